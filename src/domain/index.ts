@@ -160,6 +160,7 @@ export * from "./template/render.ts";
 export * from "./template/replica.ts";
 export * from "./template/resolve.ts";
 export * from "./template/retention.ts";
+export * from "./template/storage-options.ts";
 export * from "./transfer/backup.ts";
 export * from "./transfer/bundle.ts";
 export * from "./transfer/restore.ts";

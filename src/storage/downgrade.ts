@@ -5,6 +5,7 @@
  */
 import {
   hasCopyOptions,
+  hasStorageOptions,
   type ClusterConfig,
   type JobRecord,
   type SandboxInfo,
@@ -58,6 +59,20 @@ const OBSTACLES: readonly Obstacle[] = [
     prefix: spaceKey(SPACES.entry, "job\0"),
     sign: /"BUILD"/,
     isIn: (row: { value?: JobRecord }) => row.value?.operation === "BUILD",
+  },
+  {
+    // Quarantines them as damaged.
+    name: "jobs with on_demand or expire_after_s",
+    prefix: spaceKey(SPACES.entry, "job\0"),
+    sign: /"(on_demand|expire_after_s)":/,
+    isIn: (row: { value?: JobRecord }) => hasStorageOptions(row.value?.request),
+  },
+  {
+    // Copies them to every node, and can't start their replicas.
+    name: "on-demand templates",
+    prefix: spaceKey(SPACES.entry, "template\0"),
+    sign: /"on_demand":/,
+    isIn: (row: { value?: TemplateRecord }) => row.value?.on_demand === true,
   },
   {
     // Makes replicas in which the command does not run.

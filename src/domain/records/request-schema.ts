@@ -6,6 +6,9 @@ import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 
+export const DEFAULT_COPIES = 2;
+const MAX_EXPIRY_S = 10 * 365 * 86_400;
+
 export const createFromImageSchema = z.strictObject({
   request_id: shortTextSchema.optional(),
   source_image_ref: z.string().trim().min(1, "must not be blank").max(1_024),
@@ -23,6 +26,24 @@ export const createFromImageSchema = z.strictObject({
   writable_layer_size: z.string().trim().min(1, "must not be blank").max(32),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
+  on_demand: z
+    .boolean()
+    .optional()
+    .describe("only some nodes hold the image whole; the others fetch what their sandboxes read"),
+  copies: z
+    .number()
+    .int()
+    .min(1)
+    .max(1_000)
+    .optional()
+    .describe(`with on_demand: nodes that hold the image whole; default ${DEFAULT_COPIES}`),
+  expire_after_s: z
+    .number()
+    .int()
+    .min(1)
+    .max(MAX_EXPIRY_S)
+    .optional()
+    .describe("delete the template after it has had no sandbox on any node for this many seconds"),
   container_overrides: containerOverridesSchema.optional(),
   labels: stringMapSchema.optional(),
   wait: z.boolean().optional().describe("accepted and ignored: clients poll the job instead"),

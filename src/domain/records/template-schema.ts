@@ -113,6 +113,11 @@ export const templateRecordSchema = z.looseObject({
   desired_nodes: z.array(shortTextSchema),
   /** Node ids or addresses that may hold it; empty for every node, including later members. */
   distribution_scope: z.array(shortTextSchema).optional(),
+  /** Only `copies` nodes are desired. Other nodes in the scope make a replica when they need one. */
+  on_demand: z.boolean().optional(),
+  copies: z.number().int().positive().optional(),
+  /** Takes the place of the cluster's `retention_unused_ttl`. */
+  expire_after_s: z.number().int().positive().optional(),
   /**
    * Epoch of the leader that wrote the record last. A leader with a lower epoch must not write the
    * record.
@@ -170,6 +175,15 @@ export const templateInfoSchema = z.object({
     .describe("what the root filesystem takes on the disk of the responding node, if it is there"),
   replicas: z.array(replicaSchema),
   desired_nodes: z.array(z.string()),
+  on_demand: z
+    .boolean()
+    .optional()
+    .describe("desired_nodes hold the image whole; the others fetch what their sandboxes read"),
+  copies: z.number().optional().describe("with on_demand: nodes that should hold the image whole"),
+  expire_after_s: z
+    .number()
+    .optional()
+    .describe("it is deleted after it has had no sandbox on any node for this many seconds"),
   cube_egress_ca_baked: z.boolean(),
   cube_egress_ca_fingerprint: z.string(),
   cube_egress_ca_targets_written: z.number(),

@@ -10,7 +10,7 @@ import {
   assertNoProblems,
   environmentProblems,
 } from "../base/request-rules.ts";
-import type { CreateFromImageRequest } from "../records/request-schema.ts";
+import { DEFAULT_COPIES, type CreateFromImageRequest } from "../records/request-schema.ts";
 import { networkProblems } from "../guest/network-rules.ts";
 
 /**
@@ -52,8 +52,12 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
     ...environmentProblems(request.container_overrides?.envs, "/container_overrides/envs"),
     ...labelProblems(request.labels),
   );
+  const { on_demand, copies, ...others } = request;
+  if (copies !== undefined && on_demand !== true) {
+    problems.push({ pointer: "/copies", detail: "needs on_demand (--on-demand)" });
+  }
   assertNoProblems(problems);
-  const { registry_password, request_id, template_id, wait, enable_ivshmem, ...rest } = request;
+  const { registry_password, request_id, template_id, wait, enable_ivshmem, ...rest } = others;
   return {
     ...rest,
     ...storedSizes(rest),
@@ -61,6 +65,7 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
     network_type: request.network_type?.trim() || "tap",
     exposed_ports: [...new Set(request.exposed_ports ?? [])].sort((a, b) => a - b),
     ...(enable_ivshmem === true ? { enable_ivshmem } : {}),
+    ...(on_demand === true ? { on_demand, copies: copies ?? DEFAULT_COPIES } : {}),
   };
 }
 

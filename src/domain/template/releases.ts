@@ -8,7 +8,7 @@ import type { CreateFromImageRequest } from "../records/request-schema.ts";
 
 /**
  * Level of the records that this release understands. Level 2 adds builds from steps and probes
- * without a path, level 3 projects. Nodes that publish no level have 1.
+ * without a path, level 3 projects, and templates that are on demand or expire. Nodes that publish no level have 1.
  */
 export const RECORD_LEVEL = 3;
 
@@ -41,6 +41,13 @@ export const assertAllKnowProjects = (nodes: readonly Node[]): void =>
 /** @throws AppError upgrade_incomplete */
 export const assertAllReadCopyOptions = (nodes: readonly Node[]): void =>
   assertAllAt(nodes, 3, "copies with a symbolic mode or with the parents of a stage's files");
+
+/**
+ * A node of an earlier release can't read their jobs, and would place them on every node.
+ * @throws AppError upgrade_incomplete
+ */
+export const assertAllKnowStorageOptions = (nodes: readonly Node[]): void =>
+  assertAllAt(nodes, 3, "templates that are on demand or expire");
 
 /**
  * Gives a probe without a path the default path that nodes of level 1 insert when they read it, as

@@ -1,6 +1,6 @@
 /**
  * Decides which templates retention deletes: those superseded by newer ones of the same line, and
- * those unused for long. Pure. The deletion itself still checks everything that protects a
+ * those unused for longer than the policy or their own expiry allows. Pure. The deletion itself still checks everything that protects a
  * template.
  */
 import { qualifiedName } from "../access/ownership.ts";
@@ -83,6 +83,15 @@ export function policyInForce(nodes: readonly Pick<NodeFact, "retention">[]): Re
 /** The longest grace period that any node has configured. */
 export const graceInForce = (nodes: readonly Pick<NodeFact, "retention_rule">[]): number =>
   Math.max(0, ...nodes.map(({ retention_rule: rule }) => rule?.grace_ms ?? 0));
+
+/** The announcement takes this share of a template's own expiry, unless the grace period is shorter. */
+const NOTICE_SHARE = 0.1;
+
+/** Time between the announcement of the template's deletion and the deletion. */
+export const noticeMs = (
+  template: Pick<TemplateRecord, "expire_after_s"> | undefined,
+  graceMs: number,
+): number => Math.min(graceMs, (template?.expire_after_s ?? Infinity) * 1_000 * NOTICE_SHARE);
 
 /** The display name; else the image without tag and digest; else blank. */
 export function templateLine({
@@ -192,14 +201,16 @@ export function planRetention(
   const tagged = taggedBy(sight.tags);
   return templates
     .flatMap((one): RetentionItem[] => {
-      if (policy.unused_ttl_ms === 0 && !superseded.has(one)) return [];
+      const ttlMs = (one.expire_after_s ?? 0) * 1_000 || policy.unused_ttl_ms;
+      if (ttlMs === 0 && !superseded.has(one)) return [];
       const use = sight.use(one.template_id);
       const since = lastUse(one, use, sight.now);
-      const isUnused =
-        policy.unused_ttl_ms > 0 &&
-        (since === undefined || sight.now - since > policy.unused_ttl_ms);
+      const isUnused = ttlMs > 0 && (since === undefined || sight.now - since > ttlMs);
       if (!isUnused && !superseded.has(one)) return [];
-      const kept = keptBy(one, use.count, tagged.get(one.template_id), sight);
+      // Its own name does not keep a template that was made to expire.
+      const ownName = one.expire_after_s && qualifiedName(one.project, one.display_name ?? "");
+      const tag = tagged.get(one.template_id)?.findLast(({ name }) => name !== ownName);
+      const kept = keptBy(one, use.count, tag?.reason, sight);
       return [
         {
           template_id: one.template_id,
@@ -216,17 +227,21 @@ export function planRetention(
     .sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
 }
 
-/** Maps template ids to the tag that needs them: it points there, or would after a rollback. */
-function taggedBy(tags: Iterable<TagRecord>): Map<string, string> {
-  const reasons = new Map<string, string>();
+/**
+ * Maps template ids to the tags that need them: first those that would point there after a
+ * rollback, then those that do.
+ */
+function taggedBy(tags: Iterable<TagRecord>): Map<string, { name: string; reason: string }[]> {
+  const needs = new Map<string, { name: string; reason: string }[]>();
   for (const { name, template_id, history } of tags) {
     const before = history.at(-2)?.template_id;
-    if (before !== undefined && !reasons.has(before)) {
-      reasons.set(before, `a rollback of tag ${name} needs it`);
+    if (before !== undefined) {
+      const reason = `a rollback of tag ${name} needs it`;
+      needs.set(before, [{ name, reason }, ...(needs.get(before) ?? [])]);
     }
-    reasons.set(template_id, `tag ${name}`);
+    needs.set(template_id, [...(needs.get(template_id) ?? []), { name, reason: `tag ${name}` }]);
   }
-  return reasons;
+  return needs;
 }
 
 function keptBy(

@@ -16,6 +16,8 @@ import {
   assertAllKnowProjects,
   isProjectKey,
   parseProject,
+  assertAllKnowStorageOptions,
+  hasStorageOptions,
   type ClusterConfig,
   type CreatedToken,
   type Entry,
@@ -50,6 +52,10 @@ const hasProjects = (catalog: HelloDeps["catalog"]): boolean =>
   [...catalog.list("cluster", { owner: CLUSTER })].some(
     ({ id, value }) => isProjectKey(id) && parseProject(value) !== undefined,
   );
+
+const usesStorageOptions = (catalog: HelloDeps["catalog"]): boolean =>
+  [...catalog.list("template")].some(({ value }) => hasStorageOptions(value)) ||
+  [...catalog.list("job")].some(({ value }) => hasStorageOptions(value?.request));
 
 const joinSchema = z.looseObject({
   v: z.literal(1),
@@ -160,6 +166,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     }
     checkSkew(clock.now(), body.now);
     if (hasProjects(deps.catalog)) assertAllKnowProjects([body]);
+    if (usesStorageOptions(deps.catalog)) assertAllKnowStorageOptions([body]);
     const applicant = {
       clusterId: body.cluster_id,
       peerId: from,

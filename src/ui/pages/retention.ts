@@ -99,7 +99,7 @@ const dryRun = (model: RetentionModel): Html => {
     ...(form.keepLast === "" ? {} : { keep_last: form.keepLast }),
     ...(form.unusedDays === "" ? {} : { unused_days: form.unusedDays }),
   }).toString();
-  if (isOff(report.policy)) {
+  if (isOff(report.policy) && report.items.length === 0) {
     return emptyState(
       "No templates are deleted automatically",
       "No rule is configured on every node. Try other numbers to see their effect.",

@@ -16,7 +16,7 @@ import { readTextFile } from "../../host/text-file.ts";
 import { collect } from "./context.ts";
 import type { CliIo } from "./io.ts";
 import { readLabels, readVariables, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
-import { mebibytes } from "./quantities.ts";
+import { mebibytes, wholeSeconds } from "./quantities.ts";
 
 export interface CreateFlags {
   readonly image: string;
@@ -28,6 +28,9 @@ export interface CreateFlags {
   readonly instanceType?: string;
   readonly networkType?: string;
   readonly node?: string[];
+  readonly onDemand?: boolean;
+  readonly copies?: number;
+  readonly expireAfter?: number;
   readonly allowInternetAccess?: boolean;
   readonly allowOutCidr?: string[];
   readonly denyOutCidr?: string[];
@@ -91,6 +94,17 @@ export function addCreateFlags(command: Command): Command {
     .option("--instance-type <type>", "only cubebox, which is the default: a micro-VM")
     .option("--network-type <type>", "network type (default: tap)")
     .option("--node <id>", "node that gets a replica (repeat for more; default: all)", collect)
+    .option("--on-demand", "store the image on a few nodes; the others fetch what sandboxes read")
+    .option(
+      "--copies <n>",
+      "with --on-demand: nodes that hold the image whole (default: 2)",
+      positive,
+    )
+    .option(
+      "--expire-after <duration>",
+      "delete the template after it has had no sandbox for this long, such as 12h or 7d",
+      wholeSeconds,
+    )
     .option("--allow-internet-access", "let the guest reach the internet")
     .option("--no-allow-internet-access", "keep the guest off the internet")
     .option("--allow-out-cidr <cidr>", "network the guest may reach (repeat for more)", collect)
@@ -146,6 +160,9 @@ export async function createRequest(
     network_type: flags.networkType,
     exposed_ports: flags.exposePort,
     distribution_scope: flags.node,
+    on_demand: flags.onDemand,
+    copies: flags.copies,
+    expire_after_s: flags.expireAfter,
     registry_username: flags.registryUsername,
     registry_password: password,
     with_cube_ca: flags.withCubeCa,

@@ -42,7 +42,7 @@ export function registerRetention(program: Command, context: CliContext): void {
 
 function reportText({ items, policy, in_touch, dry_run, held_back }: RetentionReport): string {
   const { keep_last, unused_ttl_ms } = policy;
-  if (keep_last === 0 && unused_ttl_ms === 0) {
+  if (keep_last === 0 && unused_ttl_ms === 0 && items.length === 0) {
     return "no retention rule is set: see retention_keep_last and retention_unused_ttl\n";
   }
   if (items.length === 0) return "nothing to delete\n";

@@ -1,5 +1,11 @@
 import { Option, type Command } from "commander";
-import { AppError, formatBytes, isAppError, replicaState } from "../../../domain/core.ts";
+import {
+  AppError,
+  formatBytes,
+  isAppError,
+  replicaState,
+  durationText,
+} from "../../../domain/core.ts";
 import type {
   JobInfo,
   ReplicaStatus,
@@ -198,6 +204,8 @@ function templateText(one: TemplateDetail): string {
     ["status", one.status],
     ["last_error", one.last_error],
     ["warning", one.warning],
+    ["on_demand", one.on_demand === true ? holdersText(one) : ""],
+    ["expire_after", one.expire_after_s === undefined ? "" : durationText(one.expire_after_s)],
     ["deleted_by_retention", one.retention?.due_at ?? ""],
     ["created_at", one.created_at],
     ["image_info", one.image_info],
@@ -220,6 +228,9 @@ function templateText(one: TemplateDetail): string {
   const request = stored === undefined ? "" : `\n${json(stored)}`;
   return `${head}\n${replicaTable(one.replicas)}${request}`;
 }
+
+const holdersText = ({ copies, desired_nodes }: TemplateInfo): string =>
+  `copies: ${copies}; holders: ${desired_nodes.join(", ") || "none yet"}`;
 
 const replicaTable = (items: readonly ReplicaStatus[]): string =>
   table(

@@ -18,6 +18,8 @@ import {
   webhookView,
   assertAllKnowProjects,
   isProjectKey,
+  assertAllKnowStorageOptions,
+  hasStorageOptions,
   type BackupKind,
   type BackupRecords,
   type Catalog,
@@ -100,6 +102,9 @@ export async function restoreRecords(
     assertAllReadCopyOptions(deps.nodes.all());
   }
   if ([...saved.cluster.keys()].some(isProjectKey)) assertAllKnowProjects(deps.nodes.all());
+  if ([...saved.template.values()].some(hasStorageOptions)) {
+    assertAllKnowStorageOptions(deps.nodes.all());
+  }
   // Tokens come first, so that nothing that they protect is ever open.
   const tokens = await restoreTokens(deps, saved, isInUse);
   const nodes = deps.nodes.all();

@@ -18,6 +18,7 @@ import {
   projectField,
   qualifiedName,
   sharingField,
+  storageOptions,
   type ArtifactRecord,
   type Catalog,
   type CreateFromImageRequest,
@@ -109,6 +110,7 @@ export async function defineTemplate(
       generation: (current?.generation ?? 0) + 1,
       desired_nodes: nodes,
       distribution_scope: scope,
+      ...storageOptions(request),
       last_error: "",
       created_at:
         current?.created_at ?? firstRequestedAt(listTemplateJobs(records, job.template_id)) ?? at,

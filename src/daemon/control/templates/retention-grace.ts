@@ -28,6 +28,7 @@ export interface DueTemplate {
   readonly item: RetentionItem;
   /** Rule that makes the template due. */
   readonly basis: string;
+  readonly graceMs: number;
 }
 
 /** After a longer pause between two rounds, this process or its host was suspended. */
@@ -87,12 +88,12 @@ export class RetentionGrace {
   /**
    * Announces templates that are due for the first time. @returns those whose grace period is over
    */
-  async count(due: readonly DueTemplate[], graceMs: number): Promise<RetentionItem[]> {
+  async count(due: readonly DueTemplate[]): Promise<RetentionItem[]> {
     const { records, clock } = this.#deps;
     const before = this.#counted;
     this.#counted = new Map();
     const over: RetentionItem[] = [];
-    for (const { item, basis } of due) {
+    for (const { item, basis, graceMs } of due) {
       const { template_id: id } = item;
       const notice = records.get("template", id)?.retention_notice;
       if (!isStanding(notice, basis, clock.now())) {

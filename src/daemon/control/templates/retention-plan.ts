@@ -44,9 +44,11 @@ export function planOne(
 
 /** Judges all templates over several turns. Oldest first. */
 export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<RetentionItem[]> {
-  if (isRetentionOff(policy)) return [];
   const { records, clock } = deps;
-  const templates = [...records.list("template")];
+  const isOff = isRetentionOff(policy);
+  const templates = [...records.list("template")].filter(
+    (one) => !isOff || one.expire_after_s !== undefined,
+  );
   const limits = new Map<string, string>();
   const lines = policy.keep_last > 0 ? groupBy(templates, lineKey) : [];
   for await (const some of slicesInTurns(clock, lines, SCANNED_PER_TURN)) {

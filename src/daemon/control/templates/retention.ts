@@ -13,6 +13,7 @@ import {
   graceInForce,
   policyInForce,
   slicesInTurns,
+  noticeMs,
   type Catalog,
   type Clock,
   type Log,
@@ -150,10 +151,14 @@ export function createRetention(deps: RetentionDeps): Retention {
       const graceMs = graceInForce(nodes.all());
       const due = items
         .filter((item) => item.kept_by === "")
-        .map((item) => ({ item, basis: noticeBasis(policy, item, graceMs) }));
+        .map((item) => ({
+          item,
+          basis: noticeBasis(policy, item, graceMs),
+          graceMs: noticeMs(records.get("template", item.template_id), graceMs),
+        }));
       const ids = new Set(due.map(({ item }) => item.template_id));
       await grace.withdraw("it is no longer due", ids);
-      for (const item of await grace.count(due, graceMs)) {
+      for (const item of await grace.count(due)) {
         await remove(item, policy, "retention", (current, now) =>
           isAnnounced(current, noticeBasis(policy, now), clock),
         );

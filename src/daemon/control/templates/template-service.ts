@@ -5,6 +5,8 @@ import {
   normalizeFromImage,
   withCommonProbe,
   projectField,
+  assertAllKnowStorageOptions,
+  hasStorageOptions,
   type CreateFromImageRequest,
   type ImageInspection,
   type InspectImageRequest,
@@ -82,6 +84,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       refuseWhenDraining();
       deps.checkReference(request.source_image_ref);
       const stored = normalizeFromImage(withCommonProbe(request, deps.nodes.all()));
+      if (hasStorageOptions(stored)) assertAllKnowStorageOptions(deps.nodes.all());
       targetNodes(deps.nodes.all(), stored.distribution_scope ?? []);
       const requestId = request.request_id ?? context.requestId;
       const isShared = context.joins === true;

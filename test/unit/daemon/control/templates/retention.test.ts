@@ -339,3 +339,46 @@ it("a line that is longer than a turn keeps its newest template only", async () 
   const plan = await planAll({ ...deps, clock: { ...realClock, now: clock.now } }, configured);
   expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, -1)]);
 });
+
+describe("a template with an expiry of its own", () => {
+  const used = (owner: string, count: number, version: number) => {
+    const last_used_at = new Date(clock.now()).toISOString();
+    const value = { template_id: "tpl-1", count, sandboxes: [], last_used_at };
+    return catalog.merge([{ owner, kind: "refs", id: "tpl-1", version, value }]);
+  };
+  beforeEach(async () => {
+    nodes = [node("a")];
+    await records.update("template", "tpl-1", (one) => one && { ...one, expire_after_s: 3_600 });
+  });
+
+  it("goes without any policy, a tenth of the time after its last use on any node", async () => {
+    const one = retention();
+    await used("a", 0, 1);
+    await rounds(one, 30 * MINUTE_MS);
+    await used("b", 0, 1);
+    await rounds(one, 65 * MINUTE_MS);
+    expect(findNotice("tpl-1")).toMatchObject({ reason: "unused", grace_ms: 6 * MINUTE_MS });
+    await rounds(one, 3 * MINUTE_MS);
+    expect(left()).toEqual(["tpl-2", "tpl-3"]);
+  });
+
+  it("stays while any node has a sandbox of it, and counts from that sandbox's end", async () => {
+    const one = retention();
+    await used("b", 1, 1);
+    await rounds(one, 3 * HOUR_MS);
+    await used("b", 0, 2);
+    await rounds(one, HOUR_MS);
+    expect(left()).toContain("tpl-1");
+    await rounds(one, 10 * MINUTE_MS);
+    expect(left()).not.toContain("tpl-1");
+  });
+
+  it("is kept by a tag, but not by its own name", async () => {
+    const keptBy = async () =>
+      (await retention().apply({ dryRun: true, actor: "me" })).items.map((item) => item.kept_by);
+    await records.update("tag", "web", () => ({ ...tag("tpl-1"), name: "web" }));
+    expect(await keptBy()).toEqual([""]);
+    await records.update("tag", "prod", () => tag("tpl-1"));
+    expect(await keptBy()).toEqual(["tag prod"]);
+  });
+});

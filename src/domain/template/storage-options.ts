@@ -1,0 +1,13 @@
+/** The options of a template that say where it is stored, and for how long. */
+import type { TemplateRecord } from "../records/template-schema.ts";
+
+export type StorageOptions = Pick<TemplateRecord, "on_demand" | "copies" | "expire_after_s">;
+
+/** Copies the options that are set from a stored request or a record. */
+export const storageOptions = ({ on_demand, copies, expire_after_s }: StorageOptions = {}) => ({
+  ...(on_demand === true ? { on_demand, copies } : {}),
+  ...(expire_after_s === undefined ? {} : { expire_after_s }),
+});
+
+export const hasStorageOptions = (options: StorageOptions | undefined): boolean =>
+  options?.on_demand === true || options?.expire_after_s !== undefined;
