@@ -182,6 +182,7 @@ export interface GuestAccess {
   accounts(): Promise<GuestAccounts>;
   /**
    * Connects to a port from inside, so that ports on the sandbox's loopback can be reached too.
+   * Waits for a closed port while a command that `start` has just started still runs.
    * @throws AppError port_closed when nothing listens there
    */
   connect(port: number): Promise<GuestConnection>;

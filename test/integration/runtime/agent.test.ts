@@ -192,6 +192,25 @@ describe("files and ports", () => {
     await new Promise((done) => server.close(done));
     await expect(link.open(REQUEST.dial, port, 4).started).rejects.toMatchObject({ errno: 111 });
   });
+
+  test("a closed port is waited for while a command that has just started runs", async () => {
+    const guest = await AgentClient.of(await openLink());
+    const server = createServer((socket) => socket.end("hello"));
+    await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+    const { port } = server.address() as { port: number };
+    await new Promise((done) => server.close(done));
+    const command = { argv: ["cat"], env: [], user: "", workingDir: "/", hasInput: true };
+    const starting = await guest.start(command);
+    const connecting = guest.connect(port);
+    // The agent responds in order, so each of these requests lets it refuse one address first.
+    for (let turn = 0; turn < 6; turn++) await guest.stat("/");
+    await new Promise<void>((done) => server.listen(port, "127.0.0.1", done));
+    expect(String((await (await connecting).output().next()).value)).toBe("hello");
+    await new Promise((done) => server.close(done));
+    starting.endInput();
+    await starting.ended;
+    await expect(guest.connect(port)).rejects.toMatchObject({ code: "port_closed" });
+  });
 });
 
 describe("input that is being sent", () => {

@@ -3,6 +3,7 @@ import { constants } from "node:os";
 import { posix } from "node:path";
 import {
   AppError,
+  isAppError,
   type GuestAccess,
   type GuestAccounts,
   type GuestCommand,
@@ -33,6 +34,9 @@ const FOR_WRITING = 1;
 const FILE_MODE = 0o644;
 /** Kept for the message when an archive cannot be unpacked. */
 const ERROR_BYTES = 2_000;
+/** A running command of this age may be a server that does not listen yet. */
+const MAX_SERVER_START_MS = 10_000;
+const PORT_RETRY_MS = 100;
 
 /**
  * Resolves when the sandbox's command has ended. Undefined when the connection is lost before that,
@@ -92,6 +96,8 @@ class AgentProcess implements GuestProcess {
 export class AgentClient implements GuestAccess {
   readonly #connection: AgentConnection;
   readonly #processes = new Map<GuestStream, AgentProcess>();
+  /** Monotonic times at which this client has started processes. */
+  readonly #startTimes = new WeakMap<AgentProcess, number>();
   readonly folders: AgentFolders;
 
   private constructor(connection: AgentConnection, found: readonly Found[]) {
@@ -121,6 +127,7 @@ export class AgentClient implements GuestAccess {
       note: command.notes?.[0],
     });
     this.#processes.set(stream, process);
+    this.#startTimes.set(process, this.#connection.clock.monotonic());
     return process;
   }
 
@@ -128,8 +135,23 @@ export class AgentClient implements GuestAccess {
     return readAccounts(this.#connection);
   }
 
-  connect(port: number): Promise<GuestConnection> {
-    return connectPort(this.#connection, port);
+  async connect(port: number): Promise<GuestConnection> {
+    const { clock } = this.#connection;
+    const begin = clock.monotonic();
+    const isStarting = (process: AgentProcess) => {
+      const startedAt = this.#startTimes.get(process) ?? -Infinity;
+      const isRecent = startedAt <= begin && clock.monotonic() - startedAt < MAX_SERVER_START_MS;
+      return isRecent && !process.isOver;
+    };
+    for (;;) {
+      const mayOpen = [...this.#processes.values()].some(isStarting);
+      try {
+        return await connectPort(this.#connection, port);
+      } catch (error) {
+        if (!mayOpen || !isAppError(error, "port_closed")) throw error;
+      }
+      await clock.sleep(PORT_RETRY_MS);
+    }
   }
 
   accept(port: number): Promise<GuestConnection> {

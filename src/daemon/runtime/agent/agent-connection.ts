@@ -120,6 +120,10 @@ export class AgentConnection implements Sender {
     if (channel.destroyed) onEnd(channel.errored ?? undefined);
   }
 
+  get clock(): Clock {
+    return this.#deps.clock;
+  }
+
   get isOpen(): boolean {
     return this.#isOpen;
   }
