@@ -118,6 +118,20 @@ describe("commands.run", () => {
   });
 });
 
+it("pty.create returns when the shell has shown its prompt", async () => {
+  const shell = "#!/bin/sh\nbusybox sleep 0.5; echo > /tmp/profile-read; echo '$ '; read line\n";
+  const found = await request(`
+    const root = { user: "root" };
+    await sandbox.files.write("/bin/slow", ${JSON.stringify(shell)}, root);
+    await sandbox.commands.run("busybox chmod +x /bin/slow; busybox mv /bin/slow /bin/bash", root);
+    const terminal = await sandbox.pty.create({ cols: 80, rows: 24, onData() {}, ...root });
+    const isRead = await sandbox.files.exists("/tmp/profile-read");
+    await sandbox.files.remove("/bin/bash", root);
+    await terminal.kill();
+    return isRead;`);
+  expect(found).toBe(true);
+});
+
 it("pty gives a terminal that can be resized, left and found again", async () => {
   const found = await request(`
     let text = "";

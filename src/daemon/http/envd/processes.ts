@@ -6,7 +6,7 @@ import {
   type GuestProcess,
   type ProcessEnd,
 } from "../../../domain/index.ts";
-import { parse, readMessages, readTimeout, type MessageStream } from "./connect.ts";
+import { parse, readMessages, readTimeout } from "./connect.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";
 import { closeInput, sendInput, type KnownProcess } from "./known-processes.ts";
@@ -48,16 +48,33 @@ function toEndEvent({ code, signal }: ProcessEnd): object {
   return { exitCode, exited: signal === 0, status, ...(isGood ? {} : { error: status }) };
 }
 
-/** Sends what the process writes from now on, as fast as the client reads. */
-async function follow(known: KnownProcess, stream: MessageStream): Promise<void> {
+/** Longest wait for the first output of a new terminal's shell. */
+const MAX_PROMPT_WAIT_MS = 5_000;
+
+/**
+ * Sends what the process writes from now on, as fast as the client reads.
+ * @param waitMs how long the start event waits for the first output
+ */
+async function follow(known: KnownProcess, { stream, clock }: StreamCall, waitMs = 0) {
   const { process, note, end } = known;
   // E2B's clients expect a pause to end the stream, and connect to the process again.
   const output = process.output({ untilPause: true });
   stream.gone.addEventListener("abort", () => output.leave(), { once: true });
+  let first = waitMs > 0 ? output.next() : undefined;
+  await new Promise<void>((resolve) => {
+    if (first === undefined) return resolve();
+    const timer = clock.after(waitMs, resolve);
+    const done = () => {
+      timer.cancel();
+      resolve();
+    };
+    first.then(done, done);
+  });
   await stream.send({ event: { start: { pid: process.pid } } });
   try {
     while (end === undefined && !stream.gone.aborted) {
-      const next = await output.next();
+      const next = await (first ?? output.next());
+      first = undefined;
       if (next.done === true) break;
       const { from, bytes } = next.value;
       const data = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
@@ -171,10 +188,15 @@ export const processStreams: Readonly<
   Record<string, (call: StreamCall, message: unknown) => Promise<void>>
 > = {
   StreamInput: streamInput,
-  Start: async (call, message) => follow(await start(call, message), call.stream),
+  Start: async (call, message) => {
+    const known = await start(call, message);
+    // Clients type at once and expect a quick response, so the shell must have read its profile.
+    const isShell = known.note.pty === true && known.note.config.args.includes("-i");
+    await follow(known, call, isShell ? MAX_PROMPT_WAIT_MS : 0);
+  },
   Connect: async (call, message) => {
     const { process } = parse(processSchema, message);
-    await follow(call.state.processes.find(process, { ended: true }), call.stream);
+    await follow(call.state.processes.find(process, { ended: true }), call);
   },
 };
 
