@@ -168,3 +168,4 @@ export * from "./webhook/lifecycle-events.ts";
 export * from "./webhook/webhook-events.ts";
 export * from "./webhook/webhook-outbox.ts";
 export * from "./webhook/webhook.ts";
+export * from "./catalog/chunk-store.ts";

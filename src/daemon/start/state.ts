@@ -3,8 +3,10 @@ import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
+  noChunkStore,
   type ArtifactStore,
   type Catalog,
+  type ChunkStore,
   type Clock,
   type DiskHolders,
   type Folders,
@@ -128,6 +130,8 @@ export interface ClusterState {
   readonly cluster: Cluster;
   /** Fetches artifacts from other nodes after verifying their provenance. */
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
+  /** Artifacts that guests here read on demand. */
+  readonly chunks: ChunkStore;
   readonly provenances: Provenances;
   readonly packageLists: PackageLists;
   readonly membership: Membership;
@@ -191,6 +195,7 @@ export interface HostDeps {
   readonly meter: DiskMeter;
   /** Absent where no sandbox can have a volume. */
   readonly volumes?: Volumes;
+  readonly chunks?: ChunkStore;
   readonly pins?: Pins;
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
@@ -365,6 +370,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     diskRpc,
     storage,
     ...provenanceServices,
+    chunks: host.chunks ?? noChunkStore,
     accessTokens,
     projects,
     ...createQuotas({ catalog, cluster, nodes, projects, inventory }, clock),

@@ -22,6 +22,8 @@ const ACTIONS = {
   /** `exportSnapshot` and `importSnapshot` */
   transfer: "transfer snapshots between hosts",
   copySnapshot: "share a snapshot between templates",
+  /** A `rootfsPath` that `ChunkStore.prepare` has returned */
+  onDemand: "start images before they are downloaded",
   volumes: "attach volumes to sandboxes",
   /** `GuestSpec.isolated` */
   isolation: "cut guests off from the network",
@@ -66,7 +68,8 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
   }
   const common = ["snapshot", "rollback", "transfer"] as const;
   if (driver === "rootfs") return toCapabilities([...common, "pause", "fork", "commit"]);
-  if (driver !== "exec") return { ...toCapabilities(DRIVER_CAPABILITIES), restart: false };
+  if (driver !== "exec")
+    return { ...toCapabilities(DRIVER_CAPABILITIES), restart: false, onDemand: false };
   return toCapabilities([...common, "runsGuests", "isolation", "networkRules", "guestAccess"]);
 }
 

@@ -139,6 +139,11 @@ export interface SnapshotExport {
   readonly files: readonly SnapshotFile[];
 }
 
+/**
+ * A `rootfsPath` names an artifact's file. With the capability `onDemand` the file need not exist,
+ * if `ChunkStore.prepare` has returned the path: guests then read the artifact's chunks on demand.
+ * The choice is made at each start of a VM, so snapshots and sandboxes are the same in both cases.
+ */
 export interface RuntimeDriver {
   readonly name: "qemu" | "rootfs" | "exec";
   /**
