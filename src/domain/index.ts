@@ -112,6 +112,7 @@ export * from "./records/template.ts";
 export * from "./sandbox/batch.ts";
 export * from "./sandbox/commit.ts";
 export * from "./sandbox/delivery.ts";
+export * from "./sandbox/guest-size.ts";
 export * from "./sandbox/identity.ts";
 export * from "./sandbox/inherited-network.ts";
 export * from "./sandbox/inventory.ts";

@@ -172,6 +172,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes/{id}/pause", 200, { path: box }),
   post("/v1/sandboxes/{id}/resume", 201, { path: box }),
   post("/v1/sandboxes/{id}/start", 409, { path: box }),
+  post("/v1/sandboxes/{id}/resize", 501, { path: box, body: { cpus: 1 } }),
 
   post("/v1/sandboxes/{id}/snapshots", 201, {
     path: box,

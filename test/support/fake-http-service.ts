@@ -641,6 +641,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         const at = service.sandboxes.indexOf(services.sandboxes.get(id));
         service.sandboxes.splice(at, 1);
       },
+      async resize(id, request, context) {
+        enter("resizeSandbox", { id, request }, context);
+        return services.sandboxes.get(id);
+      },
       async setNetwork(id, network, context) {
         enter("setSandboxNetwork", { id, network }, context);
         return { ...services.sandboxes.get(id), network };

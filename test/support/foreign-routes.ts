@@ -117,6 +117,7 @@ const SANDBOXES = {
   "POST /v1/sandboxes/{id}/pause": hidden(),
   "POST /v1/sandboxes/{id}/resume": hidden(),
   "POST /v1/sandboxes/{id}/start": hidden(),
+  "POST /v1/sandboxes/{id}/resize": hidden(json({ cpus: 1 })),
   "POST /v1/sandboxes/{id}/fork": hidden(),
   "DELETE /v1/sandboxes/{id}": hidden(),
   "PUT /v1/sandboxes/{id}/network": hidden(json()),

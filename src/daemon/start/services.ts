@@ -1,6 +1,8 @@
 /** The part of the composition root that creates the service of each noun. */
 import {
   AppError,
+  CLUSTER,
+  frozenFor,
   imagePolicy,
   type ClusterConfig,
   type Services,
@@ -233,6 +235,10 @@ export function createControl(
     volumeService,
     templates: templateService,
     templateNames: (id) => templateNames(catalog, id),
+    isFrozen(id, generation) {
+      const template = catalog.get(CLUSTER, "template", id)?.value;
+      return template?.kind !== "template" || frozenFor(template, generation) !== undefined;
+    },
     refuseWhenDraining,
   });
   const scheduling = createScheduling(deps, state, runtime, {

@@ -65,6 +65,7 @@ export const ERRORS = {
   sandbox_not_found: row(404, 3, "sandbox not found"),
   sandbox_already_exists: row(409, 4, "sandbox already exists"),
   sandbox_has_volumes: row(409, 4, "the sandbox has volumes"),
+  size_unavailable: row(409, 4, "the sandbox cannot have this many processors or this memory"),
   volume_not_found: row(404, 3, "volume not found"),
   volume_already_exists: row(409, 4, "volume already exists"),
   name_ambiguous: row(409, 4, "several nodes have a sandbox or volume of that name"),

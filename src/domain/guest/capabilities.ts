@@ -24,6 +24,10 @@ const ACTIONS = {
   copySnapshot: "share a snapshot between templates",
   /** A `rootfsPath` that `ChunkStore.prepare` has returned */
   onDemand: "start images before they are downloaded",
+  /** `makeSnapshot` with `usesBase` */
+  baseSnapshot: "start images without booting them",
+  /** `restore` with `sizing`, and `resize` */
+  resize: "choose the size of a sandbox",
   volumes: "attach volumes to sandboxes",
   /** `GuestSpec.isolated` */
   isolation: "cut guests off from the network",
@@ -68,8 +72,10 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
   }
   const common = ["snapshot", "rollback", "transfer"] as const;
   if (driver === "rootfs") return toCapabilities([...common, "pause", "fork", "commit"]);
-  if (driver !== "exec")
-    return { ...toCapabilities(DRIVER_CAPABILITIES), restart: false, onDemand: false };
+  if (driver !== "exec") {
+    const later = { restart: false, onDemand: false, baseSnapshot: false, resize: false };
+    return { ...toCapabilities(DRIVER_CAPABILITIES), ...later };
+  }
   return toCapabilities([...common, "runsGuests", "isolation", "networkRules", "guestAccess"]);
 }
 

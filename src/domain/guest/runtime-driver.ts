@@ -44,6 +44,23 @@ export interface GuestSpec {
   readonly network?: GuestNetwork;
 }
 
+/** Whole processors, and memory. */
+export interface GuestSize {
+  readonly cpus: number;
+  readonly memoryMib: number;
+}
+
+/** Gives a new sandbox the size of its `GuestSpec` instead of its snapshot's. */
+export interface Sizing {
+  /** What `resize` must be able to reach. Not less than the size at the start. */
+  readonly max: GuestSize;
+  /**
+   * The snapshot holds nothing but a booted image. If its machine cannot have the size, the image's
+   * command may be started anew in another machine.
+   */
+  readonly mayStartAnew: boolean;
+}
+
 /** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
 export interface GuestStart {
   readonly command?: string | undefined;
@@ -106,6 +123,8 @@ export interface DriverSandbox {
   readonly timings: Readonly<Record<string, number>>;
   /** Absent without volumes. */
   readonly volumes?: readonly DriverVolume[];
+  /** What `resize` can reach. Only in the result of an operation that has made a new machine. */
+  readonly maxSize?: GuestSize;
   /** The problem of a sandbox that exists but cannot be used. */
   readonly note?: string;
   /** Its record cannot be read: template, ports and timings are blank and mean nothing. */
@@ -159,10 +178,21 @@ export interface RuntimeDriver {
    * Boots the template once on a copy-on-write disk, waits for the readiness probe, snapshots
    * memory, device state and disk into `dir`, and ends the VM. Creates `dir`, and removes it on
    * failure.
+   *
+   * With `usesBase`, which needs the capability `baseSnapshot`, the image is neither booted nor
+   * read. The result links this host's base snapshot, and each `restore` starts the command anew.
+   * Only the first call for a class of sizes takes the time of a boot. A guest with a `probe` or a
+   * `start` is booted all the same.
    * @throws AppError guest_assets_missing, guest_boot_failed, guest_probe_failed, snapshot_failed
    */
   makeSnapshot(
-    input: { templateId: string; rootfsPath: string; guest: GuestSpec; dir: string },
+    input: {
+      templateId: string;
+      rootfsPath: string;
+      guest: GuestSpec;
+      dir: string;
+      usesBase?: boolean;
+    },
     options?: { signal?: AbortSignal; onLog?: GuestLog; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot>;
   /**
@@ -185,9 +215,12 @@ export interface RuntimeDriver {
   /**
    * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
    * caller ensures that a volume has either one writer or only readers.
+   * @param input.isIdle leaves out the command, unless that runs in the snapshot already
+   * @param input.sizing needs the capability `resize`
    * @param options.onRefusal gets the messages about refused connections, instead of its log
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
-   *   template_stale_needs_redo, driver_unsupported
+   *   template_stale_needs_redo, driver_unsupported; with `sizing` also size_unavailable; where the
+   *   command starts anew also command_not_found, command_not_executable, guest_probe_failed
    */
   restore(
     input: {
@@ -196,6 +229,8 @@ export interface RuntimeDriver {
       guest: GuestSpec;
       dir: string;
       volumes?: readonly DriverVolume[];
+      isIdle?: boolean;
+      sizing?: Sizing;
     },
     options?: { signal?: AbortSignal; onRefusal?: GuestLog },
   ): Promise<DriverSandbox>;
@@ -345,6 +380,12 @@ export interface RuntimeDriver {
    *   was started by a release without this
    */
   setNetwork(sandboxId: string, guest: GuestSpec): Promise<void>;
+  /**
+   * Gives a running sandbox the processors and memory of `guest`. Memory must not shrink. Only
+   * drivers with `resize` have this.
+   * @throws AppError sandbox_not_found; sandbox_unavailable; size_unavailable
+   */
+  resize?(sandboxId: string, guest: GuestSpec): Promise<void>;
   /**
    * Lists the running sandboxes that need `setNetwork`: their filter has ended, or an earlier
    * release has started them without the node's rules.

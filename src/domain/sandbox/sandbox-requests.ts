@@ -8,6 +8,7 @@ import {
   publicPorts,
   sandboxLifecycleFields,
 } from "./sandbox.ts";
+import { sizeFields } from "./guest-size.ts";
 import { environmentSchema } from "../guest/process-requests.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
@@ -80,6 +81,11 @@ export const runSandboxSchema = z.strictObject({
   public_ports: publicPorts.optional(),
   ...portFields,
   volumes: volumeMountsSchema.optional(),
+  ...sizeFields,
+  idle: z
+    .boolean()
+    .optional()
+    .describe("leaves out the template's command, unless that runs in its snapshot already"),
   limits: sandboxLimitsSchema
     .optional()
     .describe("hard limits, which its forks, snapshots and commits keep; default: none"),

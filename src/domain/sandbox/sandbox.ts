@@ -142,6 +142,8 @@ export const sandboxSchema = z.looseObject({
   cpu_count: z.number().int().optional(),
   limits: sandboxLimitsSchema.loose().optional().describe("its hard limits"),
   memory_mib: z.number().int().optional(),
+  max_cpu_count: z.number().int().optional().describe("most processors that a resize can give it"),
+  max_memory_mib: z.number().int().optional().describe("most memory that a resize can give it"),
   clock_offset_ms: z
     .number()
     .optional()

@@ -3,6 +3,7 @@ import type { CallContext } from "../access/call-context.ts";
 import type { DriverCapability } from "../guest/capabilities.ts";
 import type { NetworkConfig } from "../guest/network-rules.ts";
 import type { SandboxStats } from "../guest/sandbox-stats.ts";
+import type { ResizeSandboxRequest } from "../sandbox/guest-size.ts";
 import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
 import type {
   ForkedSandbox,
@@ -80,6 +81,12 @@ export interface SandboxService {
     request: ForkSandboxRequest,
     context: CallContext,
   ): Promise<readonly ForkedSandbox[]>;
+  /**
+   * Changes the processors of a running sandbox, or gives it more memory.
+   * @throws AppError sandbox_not_found, wrong_status, size_unavailable, quota_exceeded,
+   *   no_capacity, sandbox_unavailable, driver_unsupported
+   */
+  resize(id: string, request: ResizeSandboxRequest, context: CallContext): Promise<SandboxInfo>;
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
   setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
   /**

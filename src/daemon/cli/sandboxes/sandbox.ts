@@ -23,6 +23,13 @@ import {
   toNetworkConfig,
   type NetworkFlags,
 } from "./sandbox-network.ts";
+import {
+  addSizeFlags,
+  registerResize,
+  sizeRows,
+  toSizeFields,
+  type SizeFlags,
+} from "./sandbox-size.ts";
 import { registerStats } from "./sandbox-stats.ts";
 import { tableWithProjects } from "../kit/owner-text.ts";
 import { json, lines } from "../kit/table.ts";
@@ -50,6 +57,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
   registerCopy(group, context);
   registerNetwork(group, context);
   registerLifecycle(group, context);
+  registerResize(group, context);
   registerList(group, context);
   registerStats(group, context);
   withJson(group.command("info"))
@@ -107,7 +115,8 @@ function registerList(group: Command, context: CliContext): void {
     );
 }
 
-interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags {
+interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags {
+  idle?: boolean;
   id?: string;
   templateId?: string;
   label?: string[];
@@ -124,7 +133,9 @@ interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags {
 
 function registerRun(group: Command, context: CliContext): void {
   addNetworkFlags(
-    addLifecycleFlags(withEnvFile(withLabelFile(addLimitFlags(withJson(group.command("run")))))),
+    addLifecycleFlags(
+      withEnvFile(withLabelFile(addLimitFlags(addSizeFlags(withJson(group.command("run")))))),
+    ),
   )
     .description("start a sandbox from a template's snapshot")
     .argument("[template]", "template id or name")
@@ -142,6 +153,7 @@ function registerRun(group: Command, context: CliContext): void {
       "the only node that may start it; any: a node with a low load (default: this node if it can)",
     )
     .option("--node-label <key=value>", "label that its node must have (repeat)", pair)
+    .option("--idle", "leave out the command of a template that starts without a boot")
     .option("--public-ports", "its ports need no token")
     .option(
       "--volume <name:/folder[:ro]>",
@@ -162,6 +174,8 @@ function registerRun(group: Command, context: CliContext): void {
           public_ports: flags.publicPorts,
           volumes: flags.volume,
           limits: toLimits(flags),
+          ...toSizeFields(flags),
+          idle: flags.idle,
           node: flags.node,
           node_labels: await readLabels({ label: flags.nodeLabel }),
           ...lifecycleFields(flags),
@@ -198,6 +212,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["ports", portsText(one)],
     ["public_ports", one.public_ports],
     ["volumes", mountsText(one.volumes)],
+    ...sizeRows(one),
     ["limits", formatLimits(one.limits) || undefined],
     ...networkRows(one),
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),

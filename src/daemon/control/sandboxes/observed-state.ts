@@ -1,6 +1,10 @@
 /** Combines a sandbox's row with what was found on this host. */
 import {
+  assertCapability,
+  choosesSize,
   endRun,
+  toMaxSize,
+  toGuestSize,
   toGuestSpec,
   withoutTimeLimits,
   type DriverSandbox,
@@ -10,6 +14,7 @@ import {
   type SandboxEnd,
   type SandboxInfo,
   type SandboxRequest,
+  type Sizing,
   type ForeignSandbox,
 } from "../../../domain/index.ts";
 
@@ -20,6 +25,8 @@ export interface RunInput {
   readonly snapshot: DriverSnapshot;
   /** Generation of the template's replica on this node. */
   readonly generation?: number;
+  /** True if the snapshot has work of a sandbox, which a new start of the image would lose. */
+  readonly isFrozen?: boolean;
   readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id" | "project">;
   readonly signal?: AbortSignal;
 }
@@ -34,7 +41,7 @@ export function starting(
 ): SandboxInfo {
   const { name, timeout_s, on_timeout, auto_resume, public_ports } = request;
   const { timeout_pause_mode, request_host, https_ports } = request;
-  const { cpuMillis, memoryMib } = toGuestSpec(effective);
+  const { cpus, memoryMib } = toGuestSize(toGuestSpec(effective));
   return {
     sandbox_id: sandboxId,
     ...(name === undefined ? {} : { name }),
@@ -55,11 +62,26 @@ export function starting(
     ...(public_ports === undefined ? {} : { public_ports }),
     ...(request_host === undefined ? {} : { request_host }),
     ...(https_ports === undefined ? {} : { https_ports }),
-    cpu_count: Math.max(1, Math.ceil(cpuMillis / 1_000)),
+    cpu_count: cpus,
     memory_mib: memoryMib,
     ...(effective.limits === undefined ? {} : { limits: effective.limits }),
     ...(request.volumes === undefined ? {} : { volumes: request.volumes }),
   };
+}
+
+/**
+ * Gives the options of the driver's `restore` that follow from the request.
+ * @throws AppError invalid_request, driver_unsupported
+ */
+export function toStartOptions(
+  { request, effective, isFrozen = false }: RunInput,
+  driver: Pick<RuntimeDriver, "name" | "capabilities">,
+): { isIdle?: boolean; sizing?: Sizing } {
+  const idle = request.idle === true ? { isIdle: true } : {};
+  if (!choosesSize(request)) return idle;
+  assertCapability(driver, "resize");
+  const max = toMaxSize(request, toGuestSize(toGuestSpec(effective)));
+  return { ...idle, sizing: { max, mayStartAnew: !isFrozen } };
 }
 
 /** Describes a sandbox that exists. Its process and note come from what was found. */
@@ -90,6 +112,10 @@ export function running(info: SandboxInfo, found: DriverSandbox): SandboxInfo {
   return {
     ...present(rest, found),
     ...(found.snapshotId === undefined ? {} : { snapshot_id: found.snapshotId }),
+    ...(found.maxSize && {
+      max_cpu_count: found.maxSize.cpus,
+      max_memory_mib: found.maxSize.memoryMib,
+    }),
     ports: { ...found.ports },
     timings: { ...info.timings, ...found.timings },
   };

@@ -58,6 +58,22 @@ export class SandboxAdmission {
   }
 
   /**
+   * Call this before a running sandbox gets another size.
+   * @throws AppError quota_exceeded, no_capacity
+   */
+  async reserveGrowth(before: SandboxInfo, resized: SandboxInfo): Promise<Claim> {
+    const { quotas } = this.#deps;
+    const { key, amounts: now } = runningHolding(before);
+    const { amounts: wanted } = runningHolding(resized);
+    // A project that is above one limit may still shrink, or grow in the other resource.
+    const grown = (["cpus", "memory_mib"] as const).filter(
+      (name) => (wanted[name] ?? 0) > (now[name] ?? 0),
+    );
+    const amounts = Object.fromEntries(grown.map((name) => [name, wanted[name]]));
+    return (await quotas?.claim(before.project, { holdings: [{ key, amounts }] })) ?? NO_CLAIM;
+  }
+
+  /**
    * @param memoryBytes the most that its saved memory can take
    * @throws AppError quota_exceeded
    */

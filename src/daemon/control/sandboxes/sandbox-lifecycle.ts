@@ -16,6 +16,7 @@ import {
   type Log,
   type PauseMode,
   type PauseSandboxRequest,
+  type ResizeSandboxRequest,
   type ResumeSandboxRequest,
   type ResumedSandbox,
   type RuntimeDriver,
@@ -28,6 +29,7 @@ import {
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { Claim } from "../quotas/claims.ts";
 import { Deadlines } from "./deadlines.ts";
+import { resizeSandbox } from "./resize.ts";
 import { restartSandbox, type RestartDeps } from "./restart.ts";
 import type { SandboxAdmission } from "./sandbox-admission.ts";
 import type { SandboxDisks } from "./sandbox-disks.ts";
@@ -102,6 +104,11 @@ export class SandboxLifecycle {
 
     start: (idOrName: string, request: StartSandboxRequest = {}): Promise<SandboxInfo> =>
       this.#withLock(idOrName, (info) => this.during(() => this.#restart(info, request))),
+
+    resize: (idOrName: string, request: ResizeSandboxRequest): Promise<SandboxInfo> =>
+      this.#withLock(idOrName, ({ sandbox_id }) =>
+        this.during(() => resizeSandbox(this.#deps, this.#deps.running(sandbox_id), request)),
+      ),
   };
 
   constructor(deps: LifecycleDeps) {

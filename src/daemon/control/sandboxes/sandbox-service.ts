@@ -9,6 +9,7 @@ import {
   selectSandboxes,
   withEnvironment,
   withLimits,
+  withSize,
   withStartNetwork,
   projectField,
   findSandbox,
@@ -26,6 +27,8 @@ export interface SandboxServiceDeps {
   readonly nodeId: string;
   /** The id, name and tags of a template. */
   readonly templateNames: (templateId: string) => NamedTemplate;
+  /** Whether a generation of a template continues from the memory of a sandbox. */
+  readonly isFrozen: (templateId: string, generation: number) => boolean;
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
@@ -80,7 +83,10 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         request,
         templateId: chosen.template_id,
         effective: withStartNetwork(
-          withLimits(withEnvironment(chosen.request, request.env), request.limits),
+          withLimits(
+            withSize(withEnvironment(chosen.request, request.env), request),
+            request.limits,
+          ),
           network,
           context.caller,
         ),
@@ -90,6 +96,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
           ...projectField(context.caller),
         },
         ...made,
+        isFrozen: deps.isFrozen(chosen.template_id, made.generation),
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       };
       return sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));

@@ -59,6 +59,7 @@ import {
   running,
   starting,
   stopped,
+  toStartOptions,
   withClock,
   withoutRow,
   type RunInput,
@@ -229,6 +230,7 @@ export class Sandboxes {
     const { driver, clock, random, isolateGuests, dir, onStarted, nodeId, tracer } = this.#deps;
     const { request, effective, snapshot, signal } = input;
     assertSandboxSizes(request, effective);
+    const options = toStartOptions(input, driver);
     if (request.on_timeout === "pause" && !driver.capabilities.pause) {
       const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
       throw new AppError("driver_unsupported", what);
@@ -257,7 +259,14 @@ export class Sandboxes {
       const begun = await this.#rows.begin(initial, effective);
       try {
         const guest = toGuestSpec(effective, isolateGuests);
-        const wanted = { sandboxId, snapshot, guest, dir: join(dir, sandboxId), volumes };
+        const wanted = {
+          sandboxId,
+          snapshot,
+          guest,
+          dir: join(dir, sandboxId),
+          volumes,
+          ...options,
+        };
         const started = await inSpan(tracer, "restore", () => driver.restore(wanted, { signal }));
         const total = clock.monotonic() - began;
         onStarted(total);

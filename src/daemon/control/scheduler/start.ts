@@ -7,6 +7,7 @@ import {
   AppError,
   assertNetwork,
   assertNoProblems,
+  choosesSize,
   fitsNode,
   hasMemory,
   isAppError,
@@ -102,6 +103,7 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
   return [
     ...(options.capabilities ?? []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
+    ...(choosesSize(request) ? (["resize"] as const) : []),
     ...((request.volumes?.length ?? 0) > 0 ? (["volumes"] as const) : []),
   ];
 }

@@ -152,8 +152,12 @@ export class UsageMeter {
       if (run !== undefined) this.#countRun(run);
       this.#runs.delete(subject);
       this.#network.delete(subject);
-    } else if (run !== undefined) run.info = info;
-    else this.#runs.set(subject, { info, countedUntil: this.#deps.clock.monotonic() });
+    } else if (run !== undefined) {
+      // The time before a resize counts with the earlier size.
+      const { cpu_count, memory_mib } = run.info;
+      if (cpu_count !== info.cpu_count || memory_mib !== info.memory_mib) this.#countRun(run);
+      run.info = info;
+    } else this.#runs.set(subject, { info, countedUntil: this.#deps.clock.monotonic() });
     this.#writeSoon();
   }
 

@@ -32,6 +32,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     pause: async (id, ...rest) => sandboxes.pause(own(id), ...rest),
     resume: async (id, ...rest) => sandboxes.resume(own(id), ...rest),
     fork: async (id, ...rest) => sandboxes.fork(own(id), ...rest),
+    resize: async (id, ...rest) => sandboxes.resize(own(id), ...rest),
     setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
     setNetwork: async (id, ...rest) => sandboxes.setNetwork(own(id), ...rest),
   };

@@ -3,6 +3,7 @@ import {
   SANDBOX_STATUSES,
   mayWorkIn,
   networkConfigSchema,
+  resizeSandboxSchema,
   type SandboxFilter,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -207,6 +208,22 @@ const start = route(
     json(await services.sandboxes.start(param(c), body, callContext(c))),
 );
 
+const resize = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/resize",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "Change the processors of a running sandbox, or give it more memory",
+    tag,
+    body: named("ResizeSandboxRequest", resizeSandboxSchema),
+    responses: { 200: { description: "the sandbox with its new size", schema: Sandbox } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.resize(param(c), body, callContext(c))),
+);
+
 const fork = route(
   {
     method: "post",
@@ -275,5 +292,5 @@ const network = route(
 );
 
 export const sandboxRoutes: readonly Route[] = [
-  ...[run, list, info, stats, setTimeout, pause, resume, start, fork, remove, network],
+  ...[run, list, info, stats, setTimeout, pause, resume, start, resize, fork, remove, network],
 ];

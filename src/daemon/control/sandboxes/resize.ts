@@ -1,0 +1,73 @@
+/** Changes the processors and memory of a running sandbox. */
+import {
+  AppError,
+  fitsSize,
+  formatGuestSize,
+  toGuestSize,
+  toGuestSpec,
+  unsupportedError,
+  withSize,
+  type GuestSize,
+  type ResizeSandboxRequest,
+  type RuntimeDriver,
+  type SandboxInfo,
+  type SandboxRequest,
+} from "../../../domain/index.ts";
+import type { SandboxAdmission } from "./sandbox-admission.ts";
+import type { SandboxRows } from "./sandbox-rows.ts";
+
+export interface ResizeDeps {
+  readonly rows: Pick<SandboxRows, "specs" | "store">;
+  readonly driver: RuntimeDriver;
+  readonly admission: Pick<SandboxAdmission, "reserveGrowth">;
+  readonly isolateGuests: boolean;
+}
+
+/** @throws AppError size_unavailable */
+function assertReachable(info: SandboxInfo, before: GuestSize, wanted: GuestSize): void {
+  const { sandbox_id, max_cpu_count = before.cpus, max_memory_mib = before.memoryMib } = info;
+  if (wanted.memoryMib < before.memoryMib) {
+    const what = `sandbox ${sandbox_id} has ${formatGuestSize(before)}, and its memory can only grow`;
+    const hint = "start another sandbox with --memory";
+    throw new AppError("size_unavailable", what, { meta: { hint } });
+  }
+  const max = { cpus: max_cpu_count, memoryMib: max_memory_mib };
+  if (fitsSize(wanted, max)) return;
+  const what = `sandbox ${sandbox_id} can have at most ${formatGuestSize(max)}`;
+  const hint = "start a sandbox that is to grow further with --max-cpus and --max-memory";
+  throw new AppError("size_unavailable", what, { meta: { hint } });
+}
+
+/**
+ * Call this while no other operation on the sandbox runs. The new size is stored first, so that
+ * after a crash quotas and usage never count less memory than the guest has.
+ * @throws AppError driver_unsupported, size_unavailable, quota_exceeded, no_capacity,
+ *   sandbox_unavailable; the earlier size then stays
+ */
+export async function resizeSandbox(
+  { rows, driver, admission, isolateGuests }: ResizeDeps,
+  { info, spec }: { readonly info: SandboxInfo; readonly spec: SandboxRequest },
+  request: ResizeSandboxRequest,
+): Promise<SandboxInfo> {
+  const { sandbox_id: sandboxId } = info;
+  if (driver.resize === undefined) throw unsupportedError(driver.name, "resize");
+  const next = withSize(spec, request);
+  const guest = toGuestSpec(next, isolateGuests);
+  const size = toGuestSize(guest);
+  assertReachable(info, toGuestSize(toGuestSpec(spec)), size);
+  const resized = { ...info, cpu_count: size.cpus, memory_mib: size.memoryMib };
+  const claim = await admission.reserveGrowth(info, resized);
+  try {
+    rows.specs.set(sandboxId, next);
+    await rows.store(resized);
+    await driver.resize(sandboxId, guest);
+    claim.done();
+    return resized;
+  } catch (error) {
+    rows.specs.set(sandboxId, spec);
+    await rows.store(info);
+    throw error;
+  } finally {
+    claim.cancel();
+  }
+}

@@ -1,0 +1,103 @@
+/** The processors and memory of one sandbox: as requests choose them, and as its guest has them. */
+import { z } from "zod";
+import { formatBytes } from "../base/bytes.ts";
+import { assertNoProblems } from "../base/request-rules.ts";
+import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
+import type { SandboxRequest } from "../records/request-schema.ts";
+import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
+
+/** The largest size that a request may choose. */
+export const MAX_GUEST_SIZE: GuestSize = { cpus: 64, memoryMib: 65_536 };
+/** Minimum for a kernel to unpack itself and its initial root. */
+export const MIN_GUEST_MEMORY_MIB = 128;
+const MIN_CPU_MILLIS = 100;
+
+type Cpus = string | number;
+
+const toCpuMillis = (cpus: Cpus): number => parseCpuMillis(String(cpus)) ?? 0;
+const toMemoryMib = (memory: string): number => parseMemoryMib(memory) ?? 0;
+const toCpuCount = (cpuMillis: number): number => Math.max(1, Math.ceil(cpuMillis / 1_000));
+
+const cpusSchema = z
+  .union([z.number(), z.string().max(32)])
+  .refine(
+    (cpus) => toCpuMillis(cpus) >= MIN_CPU_MILLIS && toCpuMillis(cpus) <= MAX_GUEST_SIZE.cpus * 1e3,
+    `must be a number of processors from 0.1 to ${MAX_GUEST_SIZE.cpus}, such as 2 or "1500m"`,
+  );
+
+const memorySchema = z
+  .string()
+  .max(32)
+  .refine(
+    (text) =>
+      toMemoryMib(text) >= MIN_GUEST_MEMORY_MIB && toMemoryMib(text) <= MAX_GUEST_SIZE.memoryMib,
+    "must be a size from 128Mi to 64Gi, such as 512Mi or 2g; a bare number is in bytes",
+  );
+
+/** Fields of a start request. */
+export const sizeFields = {
+  cpus: cpusSchema
+    .optional()
+    .describe('processors, such as 2 or "1500m"; default: as its template'),
+  memory: memorySchema.optional().describe("such as 512Mi or 2g; default: as its template"),
+  max_cpus: cpusSchema.optional().describe("a resize must be able to reach this many processors"),
+  max_memory: memorySchema.optional().describe("a resize must be able to reach this much memory"),
+};
+
+export const resizeSandboxSchema = z
+  .strictObject({
+    cpus: cpusSchema.optional().describe('processors, such as 2 or "1500m"; more or fewer'),
+    memory: memorySchema.optional().describe("such as 512Mi or 2g; not less than it has"),
+  })
+  .refine(({ cpus, memory }) => (cpus ?? memory) !== undefined, "must have cpus or memory");
+export type ResizeSandboxRequest = z.infer<typeof resizeSandboxSchema>;
+
+type SizeRequest = {
+  readonly [Field in keyof typeof sizeFields]?: z.infer<(typeof sizeFields)[Field]>;
+};
+
+export const choosesSize = ({ cpus, memory, max_cpus, max_memory }: SizeRequest): boolean =>
+  (cpus ?? memory ?? max_cpus ?? max_memory) !== undefined;
+
+/** Memory that a request chooses, in bytes; 0 if it leaves that to the template. */
+export const chosenMemoryBytes = ({ memory }: SizeRequest): number =>
+  memory === undefined ? 0 : toMemoryMib(memory) * 1_048_576;
+
+/** A part of a processor is a whole one with a smaller share of the host. */
+export const toGuestSize = (guest: Pick<GuestSpec, "cpuMillis" | "memoryMib">): GuestSize => ({
+  cpus: toCpuCount(guest.cpuMillis),
+  memoryMib: guest.memoryMib,
+});
+
+export const fitsSize = (size: GuestSize, limit: GuestSize): boolean =>
+  size.cpus <= limit.cpus && size.memoryMib <= limit.memoryMib;
+
+export const formatGuestSize = ({ cpus, memoryMib }: GuestSize): string =>
+  `${cpus} processor${cpus === 1 ? "" : "s"} and ${formatBytes(memoryMib * 1_048_576)}`;
+
+/** Sets processors and memory. What is not given stays as the request has it. */
+export function withSize(request: SandboxRequest, { cpus, memory }: SizeRequest): SandboxRequest {
+  if ((cpus ?? memory) === undefined) return request;
+  const [first, ...others] = (request.containers ?? []).filter((one) => one !== null);
+  const resources = {
+    ...first?.resources,
+    ...(cpus === undefined ? {} : { cpu: `${toCpuMillis(cpus)}m` }),
+    ...(memory === undefined ? {} : { mem: `${toMemoryMib(memory)}Mi` }),
+  };
+  return { ...request, containers: [{ ...first, resources }, ...others] };
+}
+
+/**
+ * Gives the size that a new sandbox must be able to reach.
+ * @throws AppError invalid_request when the request's maximum is below the size at the start
+ */
+export function toMaxSize({ max_cpus, max_memory }: SizeRequest, size: GuestSize): GuestSize {
+  const cpus = max_cpus === undefined ? size.cpus : toCpuCount(toCpuMillis(max_cpus));
+  const memoryMib = max_memory === undefined ? size.memoryMib : toMemoryMib(max_memory);
+  const detail = `must not be below the size at the start, ${formatGuestSize(size)}`;
+  assertNoProblems([
+    ...(cpus < size.cpus ? [{ pointer: "/max_cpus", detail }] : []),
+    ...(memoryMib < size.memoryMib ? [{ pointer: "/max_memory", detail }] : []),
+  ]);
+  return { cpus, memoryMib };
+}
