@@ -2,6 +2,7 @@
  * The services over plain arrays, with a real event ring, for tests of the HTTP side. They show
  * what a route does with a response or an error, without the work behind it.
  */
+import { fakeHistory } from "./fake-history.ts";
 import { fakeVolumes } from "./fake-volumes.ts";
 import {
   AppError,
@@ -783,6 +784,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
     accessTokens: fakeAccessTokens(enter),
     projects: fakeProjects(enter),
     usage: fakeUsage,
+    history: fakeHistory,
     audit: fakeAudit,
     events: {
       subscribe(listener) {

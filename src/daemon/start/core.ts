@@ -13,6 +13,7 @@ import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import type { Work } from "./builds.ts";
 import { isolatesGuests } from "./guest-network.ts";
 import type { DaemonDeps } from "./deps.ts";
+import type { HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createControl, type Control } from "./services.ts";
 import type { Closers, State } from "./state.ts";
@@ -27,7 +28,7 @@ const RETENTION_MS = 60_000;
 const ROUND_MS = 15_000;
 
 /** Functions and values of the host and the process that the core needs. */
-export interface HostDeps extends HostLoad {
+export interface HostDeps extends HostLoad, HistoryHost {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   /** URL of the API; blank until it listens. */

@@ -4,7 +4,10 @@
  */
 import { cpus, loadavg, totalmem } from "node:os";
 import { join } from "node:path";
-import type { AppError, Catalog, Services } from "../../domain/index.ts";
+import { HISTORY_SPANS, type AppError, type Catalog, type Services } from "../../domain/index.ts";
+import { realHistoryFiles } from "../host/effects/history-files.ts";
+import { availableMemory } from "../host/effects/memory.ts";
+import { createProcessorMeter } from "../host/effects/processors.ts";
 import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
@@ -84,6 +87,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     cpuCount: Math.max(1, cpus().length),
     memoryBytes: totalmem(),
     busyCpus: () => loadavg()[0] ?? 0,
+    meters: { files: realHistoryFiles, busyShare: createProcessorMeter(), availableMemory },
   });
   const { services } = core;
   if (membership.file !== undefined) {
@@ -92,6 +96,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await core.recover();
   await core.usage.meter.start();
   opened.push(() => core.usage.meter.stop());
+  opened.push(() => core.history.stop());
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
   const disk = createDisk(deps, state, runtime, work);
   const sandboxHistory = openSandboxHistory(deps, state, runtime, opened);
@@ -133,6 +138,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     every(deps, SWEEP_MS, () => disk.orphans.sweep()),
     every(deps, SWEEP_MS, () => work.uploads?.sweep()),
     every(deps, USAGE_MS, () => core.usage.round()),
+    every(deps, HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
     every(deps, MOUNTS_MS, () => state.mounts.changed()),
   ];
   if (work.uploads !== undefined) {

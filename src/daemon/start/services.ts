@@ -17,6 +17,7 @@ import {
 } from "../control/cluster/cluster-service.ts";
 import { clusterView } from "../control/cluster/cluster-view.ts";
 import { createNodeService } from "../control/cluster/node-service.ts";
+import type { HistoryRecorder } from "../control/history/recorder.ts";
 import { createCancelJob } from "../control/jobs/job-cancel.ts";
 import { createJobService } from "../control/jobs/job-service.ts";
 import { createOverview } from "../control/cluster/overview.ts";
@@ -40,6 +41,7 @@ import { checkReference } from "../images/source/source.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
 import type { DaemonDeps } from "./deps.ts";
+import { createHistory, type HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { guestNetworkMode, isolatesGuests } from "./guest-network.ts";
@@ -56,11 +58,12 @@ export interface Control {
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
   readonly usage: Usage;
+  readonly history: HistoryRecorder;
   readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
 /** Actions on the daemon as a whole that services may trigger. */
-interface Lifecycle extends HostLoad {
+interface Lifecycle extends HostLoad, HistoryHost {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   readonly publishNode: () => Promise<unknown>;
@@ -248,6 +251,10 @@ export function createControl(
     refuseWhenDraining,
   });
   const usage = createUsage(deps, state, runtime);
+  const history = createHistory(deps, state, runtime, host, {
+    nodes: nodeService,
+    sandboxes: scheduling.sandboxes,
+  });
   const services: Services = {
     nodeId,
     templates: templateService,
@@ -281,6 +288,7 @@ export function createControl(
     accessTokens,
     projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
     usage: usage.service,
+    history: history.service,
     audit: auditTrail,
     events: hub,
     status: {
@@ -299,7 +307,16 @@ export function createControl(
     },
   };
   const { awaitResponse } = scheduling;
-  return { services, connect, deletions, resnapshot, retention, usage, awaitResponse };
+  return {
+    services,
+    connect,
+    deletions,
+    resnapshot,
+    retention,
+    usage,
+    history: history.recorder,
+    awaitResponse,
+  };
 }
 
 /**

@@ -9,6 +9,7 @@ import type { BundleService } from "./bundle-service.ts";
 import type { ClusterService } from "./cluster-service.ts";
 import type { CompatService } from "./compat-service.ts";
 import type { EventService } from "./event-service.ts";
+import type { HistoryService } from "./history-service.ts";
 import type { JobService } from "./job-service.ts";
 import type { NodeService } from "./node-service.ts";
 import type { ProjectService } from "./project-service.ts";
@@ -42,6 +43,7 @@ export interface Services {
   readonly accessTokens: AccessTokenService;
   readonly projects: ProjectService;
   readonly usage: UsageService;
+  readonly history: HistoryService;
   readonly audit: AuditService;
   readonly events: EventService;
   readonly status: StatusService;

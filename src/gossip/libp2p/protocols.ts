@@ -20,6 +20,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "bundle",
   "audit",
   "webhooks",
+  "history",
   "quotas",
   "usage",
 ];

@@ -59,6 +59,8 @@ export type Protocol =
   | "quotas"
   /** What projects have consumed on a node. */
   | "usage"
+  /** What a node, its projects and its sandboxes have used in the last day. */
+  | "history"
   /** The sandboxes and volumes of a node that is drained or removed. */
   | "contents"
   /** Scans and baselines of compat, which each node writes itself. */

@@ -3,35 +3,12 @@
  * to fix what is not.
  */
 import type { Command } from "commander";
-import {
-  AppError,
-  deadAdvice,
-  differingOn,
-  driverAdvice,
-  isActiveJob,
-  isAppError,
-  nodeCapabilities,
-  storageAdvice,
-  storageDetail,
-} from "../../../domain/core.ts";
-import type {
-  ClusterView,
-  GcReport,
-  JobInfo,
-  NodeFact,
-  Page,
-  SandboxInfo,
-  SnapshotInfo,
-  StorageList,
-} from "../../../domain/index.ts";
+import { AppError, daemonFailure, isAppError, runChecks } from "../../../domain/core.ts";
+import type { DoctorSource, Finding, Page } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
-import type { Finding } from "./finding.ts";
-import { isolationFindings } from "./isolation-findings.ts";
 
-/** A job without a change for this long is reported. */
-const STUCK_MS = 10 * 60_000;
 const OLDEST_NODE = [20, 19] as const;
 
 export function registerDoctor(program: Command, context: CliContext): void {
@@ -47,29 +24,44 @@ export function registerDoctor(program: Command, context: CliContext): void {
     });
 }
 
-/** Runs every check. A daemon that does not respond is a finding. */
+/** Gets the findings from the daemon. A daemon that does not respond is a finding. */
 export async function collectFindings(context: CliContext, command: Command): Promise<Finding[]> {
-  const { io } = context;
   const findings = [runtimeFinding()];
   try {
     await context.withClient(command, async (client) => {
-      findings.push(...(await hostFindings(client)));
-      findings.push(...clusterFindings((await client.json("/v1/cluster")) as ClusterView));
-      const { items: nodes } = (await client.json("/v1/nodes")) as Page<NodeFact>;
-      findings.push(...certificateFindings(nodes, io.clock.now()));
-      findings.push(await jobFinding(client, io.clock.now()));
-      findings.push(await snapshotFinding(client));
-      const sandboxes = (await client.json("/v1/sandboxes")) as Page<SandboxInfo>;
-      findings.push(clockFinding(sandboxes.items));
-      findings.push(...(await gcFindings(client)));
+      findings.push(...(await fetchFindings(client, context.io.clock.now())));
     });
   } catch (error) {
     if (!isAppError(error)) throw error;
-    const { hint } = error.meta;
-    const fix = typeof hint === "string" ? { fix: hint } : {};
-    findings.push({ check: "daemon", result: "fail", detail: error.message, ...fix });
+    findings.push(daemonFailure(error));
   }
   return findings;
+}
+
+async function fetchFindings(client: Client, now: number): Promise<readonly Finding[]> {
+  try {
+    return ((await client.json("/v1/doctor")) as Page<Finding>).items;
+  } catch (error) {
+    if (!isAppError(error, "not_found")) throw error;
+    // During an upgrade, the daemon may still be of a release without that route.
+    return runChecks(earlierDaemon(client), now);
+  }
+}
+
+function earlierDaemon(client: Client): DoctorSource {
+  const read = async <T>(path: string, method: "GET" | "POST" = "GET") =>
+    (await client.json(path, { method })) as T;
+  const list = async <T>(path: string) => (await read<Page<T>>(path)).items;
+  return {
+    self: () => read("/v1/nodes/self"),
+    storage: () => read("/v1/storage"),
+    cluster: () => read("/v1/cluster"),
+    nodes: () => list("/v1/nodes"),
+    jobs: () => list("/v1/jobs"),
+    failedSnapshots: () => list("/v1/snapshots?status=FAILED&limit=100"),
+    sandboxes: () => list("/v1/sandboxes"),
+    gcPlan: () => read("/v1/gc?dry_run=true", "POST"),
+  };
 }
 
 /** A table of the results, followed by how to fix each problem. */
@@ -89,274 +81,5 @@ function runtimeFinding(): Finding {
     check: "Node.js",
     result: isFit ? "ok" : "fail",
     detail: `${process.versions.node}; ${least}.${leastMinor} or newer is required`,
-  };
-}
-
-async function hostFindings(client: Client): Promise<Finding[]> {
-  const node = (await client.json("/v1/nodes/self")) as NodeFact;
-  // Requests a fresh reading of the disk.
-  const { items } = (await client.json("/v1/storage")) as StorageList;
-  const storage = items.find(({ node_id }) => node_id === node.node_id) ?? node.storage;
-  const { mode } = storage;
-  const disk = mode === "healthy" ? "ok" : mode === "warn" || mode === "unknown" ? "warn" : "fail";
-  return [
-    { check: "daemon", result: "ok", detail: `${node.node_id}, version ${node.version}` },
-    driverFinding(node),
-    ...isolationFindings(node.isolation),
-    {
-      check: "disk",
-      result: disk,
-      detail: `${mode}: ${storageDetail(storage)}`,
-      ...(disk === "ok" || mode === "unknown" ? {} : { fix: storageAdvice(storage) }),
-    },
-  ];
-}
-
-const DAY_MS = 24 * 3_600_000;
-/** Time in which an operator can renew a certificate without haste. */
-const RENEWAL_MS = 14 * DAY_MS;
-
-/** Reports nodes whose certificate for HTTPS has expired, or expires soon. */
-export function certificateFindings(
-  nodes: readonly Pick<NodeFact, "node_id" | "certificate_ends_at">[],
-  now: number,
-): Finding[] {
-  return nodes.flatMap(({ node_id: node, certificate_ends_at: end }): Finding[] => {
-    if (end === undefined) return [];
-    const left = Date.parse(end) - now;
-    const check = "certificate";
-    if (left > RENEWAL_MS) return [{ check, result: "ok", detail: `${node}: valid until ${end}` }];
-    const days = `ends in ${Math.floor(left / DAY_MS)} days, at ${end}`;
-    return [
-      {
-        check,
-        result: left > 0 ? "warn" : "fail",
-        detail: `${node}: ${left > 0 ? days : `ended at ${end}, so clients refuse it`}`,
-        fix: "replace the files of tls_cert_file and tls_key_file; no restart is needed",
-      },
-    ];
-  });
-}
-
-/** Largest acceptable offset between a sandbox's clock and its host's. */
-const CLOCK_MS = 500;
-
-export function clockFinding(sandboxes: readonly SandboxInfo[]): Finding {
-  const known = sandboxes.flatMap(({ sandbox_id: id, clock_offset_ms: offset }) =>
-    offset === undefined ? [] : [{ id, offset }],
-  );
-  const worst = known.sort((a, b) => Math.abs(b.offset) - Math.abs(a.offset))[0];
-  const check = "clocks";
-  if (worst === undefined) return { check, result: "ok", detail: "no sandbox has been measured" };
-  const detail = `sandboxes are within ${Math.abs(worst.offset)} ms of this host`;
-  if (Math.abs(worst.offset) <= CLOCK_MS) return { check, result: "ok", detail };
-  const fix = `it was corrected; if it returns, make the template of ${worst.id} again: tpl redo`;
-  return { check, result: "warn", detail, fix };
-}
-
-/** Versions of QEMU with which all operations are tested. */
-const TESTED_QEMU = { first: 7.2, last: 11 } as const;
-
-function qemuFinding(found: Finding, extra: NodeFact["versions_extra"]): Finding {
-  const version = extra["qemu_version"] ?? "";
-  const { first, last } = TESTED_QEMU;
-  const series = Number.parseFloat(version);
-  if (series < first || series >= last + 1) {
-    const fix = `QEMU ${version} is untested: use one from ${first} to ${last}`;
-    return { ...found, result: "warn", fix };
-  }
-  if (extra["accelerator"] !== "tcg") return found;
-  return {
-    ...found,
-    result: "warn",
-    fix:
-      "without KVM, guests are emulated, which is many times slower: enable virtualisation in " +
-      "the firmware or the hypervisor, load kvm_intel or kvm_amd, and add the daemon's user to " +
-      "the group kvm",
-  };
-}
-
-export function driverFinding(node: NodeFact): Finding {
-  const { driver, driver_detail, driver_error, versions_extra } = node;
-  if (driver_error !== undefined) {
-    return {
-      check: "driver",
-      result: "fail",
-      detail: `${driver}: ${driver_error}`,
-      fix: driverAdvice(driver),
-    };
-  }
-  const found = { check: "driver", detail: `${driver}: ${driver_detail}` };
-  if (driver === "qemu") return qemuFinding({ ...found, result: "ok" }, versions_extra);
-  // Nothing can be installed on a host of another architecture, which still builds and delivers.
-  const isUnfit = driver_detail.includes("need an x86-64 host");
-  if (nodeCapabilities(node).runsGuests || isUnfit)
-    return { ...found, result: isUnfit ? "warn" : "ok" };
-  const fix =
-    "to run sandboxes here, install qemu-system-x86, run `templatecenter guest install`, and start " +
-    "the daemon with --driver auto";
-  return { ...found, result: "warn", fix };
-}
-
-/** The problems of a cluster that need an operator. */
-export function clusterFindings(view: ClusterView): Finding[] {
-  if (!view.clustered) {
-    return [{ check: "cluster", result: "ok", detail: "this node is not in a cluster" }];
-  }
-  const findings = [quorumFinding(view), ...memberFindings(view), ...drainFindings(view)];
-  for (const one of view.divergence) {
-    findings.push({
-      check: "agreement",
-      result: "warn",
-      detail: `${one.node_id} and ${view.node_id} disagree ${differingOn(one)} since ${one.since}`,
-      fix: "the nodes keep comparing; `templatecenter cluster status` names the records",
-    });
-  }
-  for (const { code, node_id, detail, advice, since } of view.warnings) {
-    const text = `${node_id}: ${detail} (${code}, since ${since})`;
-    findings.push({ check: "peers", result: "fail", detail: text, fix: advice });
-  }
-  const warming = view.members.filter((member) => member.liveness === "alive" && !member.warm);
-  for (const { node_id, coverage_pct } of warming) {
-    const detail = `${node_id} has ${coverage_pct} % of its replicas so far`;
-    findings.push({ check: "coverage", result: "warn", detail });
-  }
-  return findings;
-}
-
-function quorumFinding({ quorum }: ClusterView): Finding {
-  const { available, note, voters, alive } = quorum;
-  const found = { check: "quorum", detail: note || `voters ${voters.join(", ")}` };
-  if (available) {
-    const fix =
-      voters.length === 2 ? { fix: "add a third node: `templatecenter cluster token`" } : {};
-    return { ...found, result: note === "" ? "ok" : "warn", ...fix };
-  }
-  const missing = voters.filter((node) => !alive.includes(node));
-  // This node was removed from its cluster: the note says what to do.
-  if (missing.length === 0) return { ...found, result: "fail" };
-  const fix =
-    `start ${missing.join(" and ")}; if they are gone for good, ` +
-    "`templatecenter cluster leave --force` lets one node continue alone with all its data; the " +
-    "others then join it again";
-  return { ...found, result: "fail", fix };
-}
-
-function memberFindings(view: ClusterView): Finding[] {
-  const { members } = view;
-  const down = members.filter((member) => member.liveness !== "alive");
-  if (down.length === 0) {
-    return [{ check: "members", result: "ok", detail: `${members.length} alive` }];
-  }
-  return down.map((member) => {
-    const { node_id, liveness, liveness_since } = member;
-    const found = { check: "members", detail: `${node_id} is ${liveness} since ${liveness_since}` };
-    return liveness === "dead"
-      ? { ...found, result: "fail", fix: deadAdvice(member, view) }
-      : { ...found, result: "warn" };
-  });
-}
-
-/** Drains are easily forgotten, and when all nodes are drained no template can be made. */
-function drainFindings({ members }: ClusterView): Finding[] {
-  const drained = members.filter((member) => member.drained).map(({ node_id }) => node_id);
-  if (drained.length === 0) return [];
-  const living = members.filter((member) => member.liveness !== "dead");
-  const all = living.length > 0 && living.every((member) => member.drained);
-  return [
-    {
-      check: "drained",
-      result: all ? "fail" : "warn",
-      detail: `${drained.join(", ")}${all ? ": no node is left that can make a template" : ""}`,
-      fix: `end it: \`templatecenter cluster undrain ${drained[0] ?? ""}\``,
-    },
-  ];
-}
-
-async function jobFinding(client: Client, now: number): Promise<Finding> {
-  const { items } = (await client.json("/v1/jobs")) as Page<JobInfo>;
-  const stuck = items.filter(
-    (job) => isActiveJob(job) && now - Date.parse(job.updated_at) > STUCK_MS,
-  );
-  const [first] = stuck;
-  if (first === undefined) {
-    const detail = `${items.filter(isActiveJob).length} active, all making progress`;
-    return { check: "jobs", result: "ok", detail };
-  }
-  return {
-    check: "jobs",
-    result: "warn",
-    detail: `no progress for a long time: ${stuck.map((job) => job.job_id).join(", ")}`,
-    fix: `see why: \`templatecenter job log ${first.job_id}\`, or end it: \`job cancel\``,
-  };
-}
-
-async function snapshotFinding(client: Client): Promise<Finding> {
-  const path = "/v1/snapshots?status=FAILED&limit=100";
-  return keptFinding(((await client.json(path)) as Page<SnapshotInfo>).items);
-}
-
-/** Reports snapshots of sandboxes that exist but cannot start where they are. */
-export function keptFinding(failed: readonly Pick<SnapshotInfo, "replicas">[]): Finding {
-  const kept = failed.flatMap(({ replicas }) => replicas.filter((replica) => replica.kept));
-  const check = "snapshots";
-  if (kept.length === 0) return { check, result: "ok", detail: "all can start" };
-  return {
-    check,
-    result: "fail",
-    detail: kept.map((replica) => replica.error_message ?? "").join("; "),
-    fix: "restore what they need, such as a disk or a driver; they are checked every 30 s",
-  };
-}
-
-/** Nodes that do not respond are reported by another check. */
-async function gcFindings(client: Client): Promise<Finding[]> {
-  const plan = (await client.json("/v1/gc?dry_run=true", { method: "POST" })) as GcReport;
-  return [collectionFinding(plan), orphansFinding(plan), ...unusableFindings(plan)];
-}
-
-/** Disks fill up while a node cannot tell which files are unused. */
-export function collectionFinding({
-  in_touch: isInTouch,
-  held_back: why = "this node has not yet agreed with the others",
-}: Pick<GcReport, "in_touch" | "held_back">): Finding {
-  const check = "collection";
-  if (isInTouch) return { check, result: "ok", detail: "unused data is deleted" };
-  const fix =
-    "it resumes when the members agree; if they run different releases, finish the upgrade";
-  return { check, result: "warn", detail: `nothing is deleted here: ${why}`, fix };
-}
-
-/** Data that a node keeps but cannot use now. Nothing is lost, but an operator has to act. */
-export const unusableFindings = ({ unusable = [] }: Pick<GcReport, "unusable">): Finding[] =>
-  unusable.map(({ node_id, what, name, reason, advice }) => ({
-    check: `kept ${what}`,
-    result: "warn",
-    detail: `${name} on ${node_id}: ${reason}`,
-    fix: advice,
-  }));
-
-/** Reports files without a record, and those of them that stay until somebody removes them. */
-export function orphansFinding({ orphans }: Pick<GcReport, "orphans">): Finding {
-  const check = "orphans";
-  const kept = orphans.filter(({ removed }) => !removed);
-  if (kept.length === 0) return { check, result: "ok", detail: "no files without a record" };
-  // Nodes of an earlier version do not report `kept`, and delete a sandbox's snapshot x
-  const lasting = kept.filter((one) => one.kept !== undefined || one.name.startsWith("snap-"));
-  const [first] = lasting;
-  if (first === undefined) {
-    const detail = `${kept.length} without a record, see \`gc --dry-run\``;
-    return { check, result: "ok", detail };
-  }
-  const names = lasting.map((one) => {
-    return `${one.folder}/${one.name} on ${one.node_id} (${one.kept ?? `until ${one.due_at}`})`;
-  });
-  return {
-    check,
-    result: "warn",
-    detail: `files without a record that are kept: ${names.join(", ")}`,
-    fix:
-      "restore the catalog that lists them, or remove one for good: " +
-      `\`templatecenter gc --remove ${first.folder}/${first.name}\``,
   };
 }

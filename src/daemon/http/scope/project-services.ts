@@ -42,7 +42,7 @@ function publicFact(node: NodeFact): NodeFact {
 
 function listOffered(scope: ProjectScope): Offered {
   const { project, services } = scope;
-  const { bundles, nodes, projects, status, usage } = services;
+  const { bundles, history, nodes, projects, status, usage } = services;
   const own = (name: string): string => {
     if (name === project) return name;
     throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
@@ -65,6 +65,12 @@ function listOffered(scope: ProjectScope): Offered {
       quota: async (name) => usage.quota(own(name)),
       report: async (request) =>
         usage.report({ ...request, project: own(request.project ?? project) }),
+    },
+    history: {
+      read: async (request) =>
+        history.read({ ...request, project: own(request.project ?? project) }),
+      ofSandbox: async (id, range) =>
+        history.ofSandbox(scope.sandbox(id, { all: true }).sandbox_id, range),
     },
     status: { caughtUp: async () => status.caughtUp?.() },
   };

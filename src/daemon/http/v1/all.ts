@@ -8,10 +8,12 @@ import { bundleRoutes } from "./bundles.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { compatRoutes } from "./compat.ts";
 import { debugRoute } from "./debug.ts";
+import { doctorRoute } from "./doctor.ts";
 import { documentRoutes } from "./document.ts";
 import { eventRoutes } from "./events.ts";
 import { gcRoutes } from "./gc.ts";
 import { healthRoutes } from "./health.ts";
+import { historyRoutes } from "./history.ts";
 import { imageRoutes } from "./images.ts";
 import { jobRoutes } from "./jobs.ts";
 import { nodeRoutes } from "./nodes.ts";
@@ -51,6 +53,7 @@ export const ROUTES: readonly Route[] = [
   ...runtimeRefRoutes,
   ...snapshotRoutes,
   ...nodeRoutes,
+  ...historyRoutes,
   ...storageRoutes,
   ...clusterRoutes,
   ...accessRoutes,
@@ -60,6 +63,7 @@ export const ROUTES: readonly Route[] = [
   ...eventRoutes,
   ...webhookRoutes,
   ...healthRoutes,
+  doctorRoute,
   debugRoute,
   ...documentRoutes,
 ];

@@ -6,9 +6,9 @@ import {
   keptFinding,
   orphansFinding,
   unusableFindings,
-} from "../../../../../src/daemon/cli/host/doctor.ts";
-import type { NodeFact } from "../../../../../src/domain/index.ts";
-import { aCluster, aLoneNode } from "../../../../support/fake-http-service.ts";
+} from "../../../../src/domain/maintenance/findings.ts";
+import type { NodeFact } from "../../../../src/domain/index.ts";
+import { aCluster, aLoneNode } from "../../../support/fake-http-service.ts";
 
 describe("what doctor reports about a cluster", () => {
   test("a single node is healthy", () => {

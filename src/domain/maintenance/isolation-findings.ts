@@ -1,5 +1,5 @@
 /** The findings of `doctor` about what keeps this node's VMs apart. */
-import type { HostIsolation } from "../../../domain/index.ts";
+import type { HostIsolation } from "../node/isolation.ts";
 import type { Finding } from "./finding.ts";
 
 /** What is not enforced without each controller. */

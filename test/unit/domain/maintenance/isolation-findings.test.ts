@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { isolationFindings } from "../../../../../src/daemon/cli/host/isolation-findings.ts";
-import { limitsWarning } from "../../../../../src/domain/index.ts";
+import { isolationFindings } from "../../../../src/domain/maintenance/isolation-findings.ts";
+import { limitsWarning } from "../../../../src/domain/index.ts";
 
 const full = { landlock: 6, seccomp: true, cgroup_controllers: ["cpu", "io", "memory", "pids"] };
 const none = { landlock: 0, seccomp: true, cgroup_controllers: [], cgroup_problem: "no v2" };

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { certificateFindings } from "../../../../../src/daemon/cli/host/doctor.ts";
+import { certificateFindings } from "../../../../src/domain/maintenance/findings.ts";
 
 const NOW = Date.parse("2026-06-01T00:00:00Z");
 const node = (name: string, end?: string) => ({ node_id: name, certificate_ends_at: end });

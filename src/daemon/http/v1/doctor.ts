@@ -1,0 +1,34 @@
+/** Route for the findings of `doctor`. */
+import { z } from "zod";
+import { diagnose } from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { route } from "../kit/route.ts";
+import { named } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const findingSchema = z.object({
+  check: z.string().describe("what was checked, such as disk or quorum; may occur several times"),
+  result: z.enum(["ok", "warn", "fail"]),
+  detail: z.string(),
+  fix: z.string().optional().describe("how to fix it"),
+});
+
+export const doctorRoute = route(
+  {
+    method: "get",
+    path: "/v1/doctor",
+    role: "read",
+    target: "local",
+    ownership: "none",
+    summary: "Check this node and its cluster, with a fix for each problem",
+    tag: "operations",
+    responses: {
+      200: {
+        description: "the findings, also if checks have failed",
+        schema: z.object({ items: z.array(named("Finding", findingSchema)) }),
+      },
+    },
+  },
+  async ({ services, clock }, c) =>
+    json({ items: await diagnose(services, callContext(c), clock.now()) }),
+);

@@ -1,0 +1,325 @@
+/** The checks of `doctor` that concern a running daemon and its cluster. */
+import { isAppError, type AppError } from "../base/errors.ts";
+import type { ClusterView } from "../cluster/cluster.ts";
+import { nodeCapabilities } from "../guest/capabilities.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import type { StorageList } from "../node/storage-status.ts";
+import type { JobInfo } from "../records/job-schema.ts";
+import { isActiveJob } from "../records/job.ts";
+import type { SandboxInfo } from "../sandbox/sandbox.ts";
+import type { SnapshotInfo } from "../sandbox/snapshot.ts";
+import {
+  deadAdvice,
+  differingOn,
+  driverAdvice,
+  storageAdvice,
+  storageDetail,
+} from "./attention.ts";
+import type { GcReport } from "./collection.ts";
+import type { Finding } from "./finding.ts";
+import { isolationFindings } from "./isolation-findings.ts";
+
+/** A job without a change for this long is reported. */
+const STUCK_MS = 10 * 60_000;
+
+type Read<T> = () => T | Promise<T>;
+
+/** What the checks read of a daemon. */
+export interface DoctorSource {
+  readonly self: Read<NodeFact>;
+  /** With a fresh reading of the disk. */
+  readonly storage: Read<StorageList>;
+  readonly cluster: Read<ClusterView>;
+  readonly nodes: Read<readonly NodeFact[]>;
+  readonly jobs: Read<readonly JobInfo[]>;
+  readonly failedSnapshots: Read<readonly SnapshotInfo[]>;
+  /** Those of the daemon's own node. */
+  readonly sandboxes: Read<readonly SandboxInfo[]>;
+  readonly gcPlan: Read<GcReport>;
+}
+
+/** Reports an error of the daemon, or of the connection to the daemon. */
+export function daemonFailure({ message, meta: { hint } }: AppError): Finding {
+  const fix = typeof hint === "string" ? { fix: hint } : {};
+  return { check: "daemon", result: "fail", detail: message, ...fix };
+}
+
+/**
+ * Runs every check. A read that fails is the last finding.
+ * @throws AppError forbidden for a caller who may not see the cluster
+ */
+export async function runChecks(source: DoctorSource, now: number): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  try {
+    findings.push(...hostFindings(await source.self(), await source.storage()));
+    findings.push(...clusterFindings(await source.cluster()));
+    findings.push(...certificateFindings(await source.nodes(), now));
+    findings.push(jobFinding(await source.jobs(), now));
+    findings.push(keptFinding(await source.failedSnapshots()));
+    findings.push(clockFinding(await source.sandboxes()));
+    findings.push(...gcFindings(await source.gcPlan()));
+  } catch (error) {
+    if (!isAppError(error) || (error.code === "forbidden" && findings.length === 0)) throw error;
+    findings.push(daemonFailure(error));
+  }
+  return findings;
+}
+
+function hostFindings(node: NodeFact, { items }: StorageList): Finding[] {
+  const storage = items.find(({ node_id }) => node_id === node.node_id) ?? node.storage;
+  const { mode } = storage;
+  const disk = mode === "healthy" ? "ok" : mode === "warn" || mode === "unknown" ? "warn" : "fail";
+  return [
+    { check: "daemon", result: "ok", detail: `${node.node_id}, version ${node.version}` },
+    driverFinding(node),
+    ...isolationFindings(node.isolation),
+    {
+      check: "disk",
+      result: disk,
+      detail: `${mode}: ${storageDetail(storage)}`,
+      ...(disk === "ok" || mode === "unknown" ? {} : { fix: storageAdvice(storage) }),
+    },
+  ];
+}
+
+const DAY_MS = 24 * 3_600_000;
+/** Time in which an operator can renew a certificate without haste. */
+const RENEWAL_MS = 14 * DAY_MS;
+
+/** Reports nodes whose certificate for HTTPS has expired, or expires soon. */
+export function certificateFindings(
+  nodes: readonly Pick<NodeFact, "node_id" | "certificate_ends_at">[],
+  now: number,
+): Finding[] {
+  return nodes.flatMap(({ node_id: node, certificate_ends_at: end }): Finding[] => {
+    if (end === undefined) return [];
+    const left = Date.parse(end) - now;
+    const check = "certificate";
+    if (left > RENEWAL_MS) return [{ check, result: "ok", detail: `${node}: valid until ${end}` }];
+    const days = `ends in ${Math.floor(left / DAY_MS)} days, at ${end}`;
+    return [
+      {
+        check,
+        result: left > 0 ? "warn" : "fail",
+        detail: `${node}: ${left > 0 ? days : `ended at ${end}, so clients refuse it`}`,
+        fix: "replace the files of tls_cert_file and tls_key_file; no restart is needed",
+      },
+    ];
+  });
+}
+
+/** Largest acceptable offset between a sandbox's clock and its host's. */
+const CLOCK_MS = 500;
+
+export function clockFinding(sandboxes: readonly SandboxInfo[]): Finding {
+  const known = sandboxes.flatMap(({ sandbox_id: id, clock_offset_ms: offset }) =>
+    offset === undefined ? [] : [{ id, offset }],
+  );
+  const worst = known.sort((a, b) => Math.abs(b.offset) - Math.abs(a.offset))[0];
+  const check = "clocks";
+  if (worst === undefined) return { check, result: "ok", detail: "no sandbox has been measured" };
+  const detail = `sandboxes are within ${Math.abs(worst.offset)} ms of this host`;
+  if (Math.abs(worst.offset) <= CLOCK_MS) return { check, result: "ok", detail };
+  const fix = `it was corrected; if it returns, make the template of ${worst.id} again: tpl redo`;
+  return { check, result: "warn", detail, fix };
+}
+
+/** Versions of QEMU with which all operations are tested. */
+const TESTED_QEMU = { first: 7.2, last: 11 } as const;
+
+function qemuFinding(found: Finding, extra: NodeFact["versions_extra"]): Finding {
+  const version = extra["qemu_version"] ?? "";
+  const { first, last } = TESTED_QEMU;
+  const series = Number.parseFloat(version);
+  if (series < first || series >= last + 1) {
+    const fix = `QEMU ${version} is untested: use one from ${first} to ${last}`;
+    return { ...found, result: "warn", fix };
+  }
+  if (extra["accelerator"] !== "tcg") return found;
+  return {
+    ...found,
+    result: "warn",
+    fix:
+      "without KVM, guests are emulated, which is many times slower: enable virtualisation in " +
+      "the firmware or the hypervisor, load kvm_intel or kvm_amd, and add the daemon's user to " +
+      "the group kvm",
+  };
+}
+
+export function driverFinding(node: NodeFact): Finding {
+  const { driver, driver_detail, driver_error, versions_extra } = node;
+  if (driver_error !== undefined) {
+    return {
+      check: "driver",
+      result: "fail",
+      detail: `${driver}: ${driver_error}`,
+      fix: driverAdvice(driver),
+    };
+  }
+  const found = { check: "driver", detail: `${driver}: ${driver_detail}` };
+  if (driver === "qemu") return qemuFinding({ ...found, result: "ok" }, versions_extra);
+  // Nothing can be installed on a host of another architecture, which still builds and delivers.
+  const isUnfit = driver_detail.includes("need an x86-64 host");
+  if (nodeCapabilities(node).runsGuests || isUnfit)
+    return { ...found, result: isUnfit ? "warn" : "ok" };
+  const fix =
+    "to run sandboxes here, install qemu-system-x86, run `templatecenter guest install`, and start " +
+    "the daemon with --driver auto";
+  return { ...found, result: "warn", fix };
+}
+
+/** The problems of a cluster that need an operator. */
+export function clusterFindings(view: ClusterView): Finding[] {
+  if (!view.clustered) {
+    return [{ check: "cluster", result: "ok", detail: "this node is not in a cluster" }];
+  }
+  const findings = [quorumFinding(view), ...memberFindings(view), ...drainFindings(view)];
+  for (const one of view.divergence) {
+    findings.push({
+      check: "agreement",
+      result: "warn",
+      detail: `${one.node_id} and ${view.node_id} disagree ${differingOn(one)} since ${one.since}`,
+      fix: "the nodes keep comparing; `templatecenter cluster status` names the records",
+    });
+  }
+  for (const { code, node_id, detail, advice, since } of view.warnings) {
+    const text = `${node_id}: ${detail} (${code}, since ${since})`;
+    findings.push({ check: "peers", result: "fail", detail: text, fix: advice });
+  }
+  const warming = view.members.filter((member) => member.liveness === "alive" && !member.warm);
+  for (const { node_id, coverage_pct } of warming) {
+    const detail = `${node_id} has ${coverage_pct} % of its replicas so far`;
+    findings.push({ check: "coverage", result: "warn", detail });
+  }
+  return findings;
+}
+
+function quorumFinding({ quorum }: ClusterView): Finding {
+  const { available, note, voters, alive } = quorum;
+  const found = { check: "quorum", detail: note || `voters ${voters.join(", ")}` };
+  if (available) {
+    const fix =
+      voters.length === 2 ? { fix: "add a third node: `templatecenter cluster token`" } : {};
+    return { ...found, result: note === "" ? "ok" : "warn", ...fix };
+  }
+  const missing = voters.filter((node) => !alive.includes(node));
+  // This node was removed from its cluster: the note says what to do.
+  if (missing.length === 0) return { ...found, result: "fail" };
+  const fix =
+    `start ${missing.join(" and ")}; if they are gone for good, ` +
+    "`templatecenter cluster leave --force` lets one node continue alone with all its data; the " +
+    "others then join it again";
+  return { ...found, result: "fail", fix };
+}
+
+function memberFindings(view: ClusterView): Finding[] {
+  const { members } = view;
+  const down = members.filter((member) => member.liveness !== "alive");
+  if (down.length === 0) {
+    return [{ check: "members", result: "ok", detail: `${members.length} alive` }];
+  }
+  return down.map((member) => {
+    const { node_id, liveness, liveness_since } = member;
+    const found = { check: "members", detail: `${node_id} is ${liveness} since ${liveness_since}` };
+    return liveness === "dead"
+      ? { ...found, result: "fail", fix: deadAdvice(member, view) }
+      : { ...found, result: "warn" };
+  });
+}
+
+/** Drains are easily forgotten, and when all nodes are drained no template can be made. */
+function drainFindings({ members }: ClusterView): Finding[] {
+  const drained = members.filter((member) => member.drained).map(({ node_id }) => node_id);
+  if (drained.length === 0) return [];
+  const living = members.filter((member) => member.liveness !== "dead");
+  const all = living.length > 0 && living.every((member) => member.drained);
+  return [
+    {
+      check: "drained",
+      result: all ? "fail" : "warn",
+      detail: `${drained.join(", ")}${all ? ": no node is left that can make a template" : ""}`,
+      fix: `end it: \`templatecenter cluster undrain ${drained[0] ?? ""}\``,
+    },
+  ];
+}
+
+function jobFinding(items: readonly JobInfo[], now: number): Finding {
+  const stuck = items.filter(
+    (job) => isActiveJob(job) && now - Date.parse(job.updated_at) > STUCK_MS,
+  );
+  const [first] = stuck;
+  if (first === undefined) {
+    const detail = `${items.filter(isActiveJob).length} active, all making progress`;
+    return { check: "jobs", result: "ok", detail };
+  }
+  return {
+    check: "jobs",
+    result: "warn",
+    detail: `no progress for a long time: ${stuck.map((job) => job.job_id).join(", ")}`,
+    fix: `see why: \`templatecenter job log ${first.job_id}\`, or end it: \`job cancel\``,
+  };
+}
+
+/** Reports snapshots of sandboxes that exist but cannot start where they are. */
+export function keptFinding(failed: readonly Pick<SnapshotInfo, "replicas">[]): Finding {
+  const kept = failed.flatMap(({ replicas }) => replicas.filter((replica) => replica.kept));
+  const check = "snapshots";
+  if (kept.length === 0) return { check, result: "ok", detail: "all can start" };
+  return {
+    check,
+    result: "fail",
+    detail: kept.map((replica) => replica.error_message ?? "").join("; "),
+    fix: "restore what they need, such as a disk or a driver; they are checked every 30 s",
+  };
+}
+
+/** Nodes that do not respond are reported by another check. */
+function gcFindings(plan: GcReport): Finding[] {
+  return [collectionFinding(plan), orphansFinding(plan), ...unusableFindings(plan)];
+}
+
+/** Disks fill up while a node cannot tell which files are unused. */
+export function collectionFinding({
+  in_touch: isInTouch,
+  held_back: why = "this node has not yet agreed with the others",
+}: Pick<GcReport, "in_touch" | "held_back">): Finding {
+  const check = "collection";
+  if (isInTouch) return { check, result: "ok", detail: "unused data is deleted" };
+  const fix =
+    "it resumes when the members agree; if they run different releases, finish the upgrade";
+  return { check, result: "warn", detail: `nothing is deleted here: ${why}`, fix };
+}
+
+/** Data that a node keeps but cannot use now. Nothing is lost, but an operator has to act. */
+export const unusableFindings = ({ unusable = [] }: Pick<GcReport, "unusable">): Finding[] =>
+  unusable.map(({ node_id, what, name, reason, advice }) => ({
+    check: `kept ${what}`,
+    result: "warn",
+    detail: `${name} on ${node_id}: ${reason}`,
+    fix: advice,
+  }));
+
+/** Reports files without a record, and those of them that stay until somebody removes them. */
+export function orphansFinding({ orphans }: Pick<GcReport, "orphans">): Finding {
+  const check = "orphans";
+  const kept = orphans.filter(({ removed }) => !removed);
+  if (kept.length === 0) return { check, result: "ok", detail: "no files without a record" };
+  // Nodes of an earlier version do not report `kept`, and delete a sandbox's snapshot when due.
+  const lasting = kept.filter((one) => one.kept !== undefined || one.name.startsWith("snap-"));
+  const [first] = lasting;
+  if (first === undefined) {
+    const detail = `${kept.length} without a record, see \`gc --dry-run\``;
+    return { check, result: "ok", detail };
+  }
+  const names = lasting.map((one) => {
+    return `${one.folder}/${one.name} on ${one.node_id} (${one.kept ?? `until ${one.due_at}`})`;
+  });
+  return {
+    check,
+    result: "warn",
+    detail: `files without a record that are kept: ${names.join(", ")}`,
+    fix:
+      "restore the catalog that lists them, or remove one for good: " +
+      `\`templatecenter gc --remove ${first.folder}/${first.name}\``,
+  };
+}
