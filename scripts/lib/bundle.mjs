@@ -22,7 +22,14 @@ export const ENTRIES = [
  * Packages that stay in node_modules: level finds its native part by its own path, those of the
  * page are read as text files, and libp2p and the daemon must share one instance of xsalsa20.
  */
-export const APART_PACKAGES = ["level", "htmx.org", "@xterm/xterm", "@xterm/addon-fit", "xsalsa20"];
+export const APART_PACKAGES = [
+  "level",
+  "htmx.org",
+  "chartist",
+  "@xterm/xterm",
+  "@xterm/addon-fit",
+  "xsalsa20",
+];
 const APART = new RegExp(`^(${APART_PACKAGES.join("|").replaceAll(".", "\\.")})(/|$)`);
 
 /**
