@@ -72,6 +72,7 @@ export * from "./guest/process-requests.ts";
 export * from "./guest/prompt.ts";
 export type * from "./guest/runtime-driver.ts";
 export * from "./guest/sandbox-stats.ts";
+export * from "./guest/sleep.ts";
 export * from "./guest/volume.ts";
 export * from "./image/image-policy.ts";
 export * from "./image/image-inspection.ts";

@@ -57,7 +57,7 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
       tags.delete(name);
     },
   };
-  const edits: Pick<TemplateService, "rename" | "label" | "protect" | "share"> = {
+  const edits: Pick<TemplateService, "rename" | "label" | "protect" | "share" | "setSleep"> = {
     async rename(id, name, context) {
       enter("renameTemplate", { id, name }, context);
       return edit(id, { display_name: name });
@@ -69,6 +69,10 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
     async share(id, shared, context) {
       enter("shareTemplate", { id, shared }, context);
       return edit(id, { shared });
+    },
+    async setSleep(id, seconds, context) {
+      enter("setTemplateSleep", { id, seconds }, context);
+      return edit(id, { sleep_after_s: seconds ?? undefined });
     },
     async protect(id, isProtected, context) {
       enter("protectTemplate", { id, isProtected }, context);

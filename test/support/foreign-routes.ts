@@ -70,6 +70,7 @@ const TEMPLATES = {
   "PUT /v1/templates/{id}/labels": hidden(json({ labels: { a: "b" } })),
   "PUT /v1/templates/{id}/protection": hidden(json({ protected: true })),
   "PUT /v1/templates/{id}/sharing": hidden(json({ shared: true })),
+  "PUT /v1/templates/{id}/sleep": hidden(json({ sleep_after_s: 60 })),
   "POST /v1/resolve": hidden(
     json({ template_id: "$template" }),
     json({ template_id: "$snapshot" }),

@@ -7,6 +7,7 @@ import {
   type ClusterConfig,
   type Services,
   type TemplateService,
+  sleepField,
 } from "../../domain/index.ts";
 import { deleteProject } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
@@ -242,6 +243,8 @@ export function createControl(
       const template = catalog.get(CLUSTER, "template", id)?.value;
       return template?.kind !== "template" || frozenFor(template, generation) !== undefined;
     },
+    defaultSleep: (id, project = "") =>
+      sleepField(records.get("template", id), state.projects.find(project)),
     refuseWhenDraining,
   });
   const scheduling = createScheduling(deps, state, runtime, {

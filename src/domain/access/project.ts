@@ -3,6 +3,7 @@ import { z } from "zod";
 import { parseNetwork } from "../base/networks.ts";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { defaultSleepAfterS } from "../guest/sleep.ts";
 import { quotaSchema } from "./quota.ts";
 
 export const projectNameSchema = z
@@ -23,6 +24,7 @@ const addressSchema = shortTextSchema.refine(
 /** What the operator sets for a project. A change replaces the fields that it has. */
 const settingsSchema = z.strictObject({
   ...quotaSchema.shape,
+  sleep_after_s: defaultSleepAfterS.optional(),
   image_paths: z
     .array(textSchema.regex(/^\//, "must be an absolute path"))
     .max(64)

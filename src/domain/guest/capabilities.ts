@@ -12,6 +12,8 @@ const ACTIONS = {
   rollback: "roll sandboxes back",
   /** `pause` and `resume` */
   pause: "pause sandboxes",
+  /** `sleep` */
+  sleep: "put idle sandboxes to sleep",
   /** `restart` and `stoppedFiles` */
   restart: "start or read stopped sandboxes",
   fork: "fork sandboxes",
@@ -73,7 +75,13 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
   const common = ["snapshot", "rollback", "transfer"] as const;
   if (driver === "rootfs") return toCapabilities([...common, "pause", "fork", "commit"]);
   if (driver !== "exec") {
-    const later = { restart: false, onDemand: false, baseSnapshot: false, resize: false };
+    const later = {
+      restart: false,
+      sleep: false,
+      onDemand: false,
+      baseSnapshot: false,
+      resize: false,
+    };
     return { ...toCapabilities(DRIVER_CAPABILITIES), ...later };
   }
   return toCapabilities([...common, "runsGuests", "isolation", "networkRules", "guestAccess"]);

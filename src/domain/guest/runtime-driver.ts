@@ -10,6 +10,7 @@ import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
 import type { SandboxLimits } from "./sandbox-limits.ts";
 import type { DriverUse, GuestTraffic } from "./sandbox-stats.ts";
+import type { DriverSleep } from "./sleep.ts";
 
 export interface DriverProbe {
   readonly available: boolean;
@@ -330,6 +331,8 @@ export interface RuntimeDriver {
     },
     options?: { signal?: AbortSignal },
   ): Promise<readonly (DriverSandbox | Error)[]>;
+  /** Only drivers with the capability `sleep` have this. */
+  readonly sleep?: DriverSleep;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
   paused(): Promise<readonly DriverSandbox[]>;
   /**

@@ -1,5 +1,6 @@
 /** Schemas of a template's record, of its replica facts, and of their API views. */
 import { z } from "zod";
+import { defaultSleepAfterS, sleepAfterS } from "../guest/sleep.ts";
 import { ownerSchema } from "../access/project.ts";
 import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
 import { frozenSchema } from "../guest/frozen.ts";
@@ -94,6 +95,7 @@ export const templateRecordSchema = z.looseObject({
   retain: z.boolean().optional(),
   /** Deletion is refused, even with force, until this is unset. */
   protected: z.boolean().optional(),
+  sleep_after_s: defaultSleepAfterS.optional(),
   rootfs_size_bytes_at_snapshot: z.number().nonnegative().optional(),
   frozen: frozenSchema.optional(),
   artifact_id: shortTextSchema.optional(),
@@ -148,6 +150,7 @@ export const templateInfoSchema = z.object({
     .describe("all projects may run it; default: only if it is a template without a project"),
   labels: stringMapSchema,
   protected: z.boolean(),
+  sleep_after_s: sleepAfterS.optional().describe("default of sleep_after_s for its sandboxes"),
   last_error: z.string(),
   /** A problem in how it was made that its users should know; blank when there is none. */
   warning: z.string(),

@@ -7,6 +7,7 @@ import { networkConfigSchema } from "../guest/network-rules.ts";
 import { defineMachine } from "../base/state-machine.ts";
 import { traceIdSchema } from "../base/tracing.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
+import { sleepAfterS } from "../guest/sleep.ts";
 import { volumeMountSchema } from "../guest/volume.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
@@ -50,6 +51,12 @@ export const sandboxLifecycleFields = {
     .boolean()
     .optional()
     .describe("resumes it when it is paused and somebody uses its processes, files or ports"),
+  sleep_after_s: sleepAfterS
+    .optional()
+    .describe(
+      "idle seconds after which its process ends until its next use, while it stays RUNNING; " +
+        "0: never; default: the setting of its template, else of its project, else never",
+    ),
 };
 
 export const publicPorts = z
@@ -119,6 +126,11 @@ export const sandboxSchema = z.looseObject({
   auto_resume: z.boolean().optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
   paused_at: z.string().optional(),
+  sleep_after_s: sleepAfterS.optional().describe("idle seconds after which it sleeps"),
+  asleep_since: z
+    .string()
+    .optional()
+    .describe("present while it sleeps: it is RUNNING without a process, and any use wakes it"),
   requested_end_at: z
     .string()
     .nullable()

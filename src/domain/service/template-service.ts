@@ -130,6 +130,12 @@ export interface TemplateService {
    */
   protect(id: string, isProtected: boolean, context: CallContext): Promise<TemplateInfo>;
   /**
+   * Sets the idle time after which the template's later sandboxes sleep.
+   * @param seconds 0 for never; null leaves the choice to their projects
+   * @throws AppError template_not_found, template_attempt_in_progress, no_quorum
+   */
+  setSleep(id: string, seconds: number | null, context: CallContext): Promise<TemplateInfo>;
+  /**
    * Lets all projects run the template, or takes that back. Their running sandboxes continue.
    * @throws AppError template_not_found, invalid_request for a snapshot,
    *   template_attempt_in_progress, no_quorum

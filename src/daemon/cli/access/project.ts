@@ -2,6 +2,7 @@
 import type { Command } from "commander";
 import type { Project, ProjectList } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { defaultSleepTime } from "../kit/sleep-time.ts";
 import { json, table } from "../kit/table.ts";
 import { quotaText, registerQuota, toQuota, withQuotaOptions, type QuotaFlags } from "./quota.ts";
 
@@ -10,6 +11,7 @@ interface Flags extends QuotaFlags {
   readonly allowImagePath?: string[];
   readonly allowAddress?: string[];
   readonly allowLogin?: string[];
+  readonly sleepAfter?: number | "none";
 }
 
 const NAME = ["<name>", "its name, as `project list` shows it"] as const;
@@ -32,6 +34,11 @@ const withSettings = (command: Command): Command =>
       "--allow-login <registry>",
       "registry for which its pulls use the nodes' saved logins; repeat for more, or none",
       collect,
+    )
+    .option(
+      "--sleep-after <time>",
+      "idle time after which its new sandboxes sleep by default, or none",
+      defaultSleepTime,
     );
 
 const parseList = (values: readonly string[] | undefined) =>
@@ -39,6 +46,7 @@ const parseList = (values: readonly string[] | undefined) =>
 
 const toSettings = (flags: Flags) => ({
   ...toQuota(flags),
+  sleep_after_s: flags.sleepAfter === "none" ? null : flags.sleepAfter,
   image_paths: parseList(flags.allowImagePath),
   private_addresses: parseList(flags.allowAddress),
   registry_logins: parseList(flags.allowLogin),

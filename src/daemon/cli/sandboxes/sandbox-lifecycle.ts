@@ -7,6 +7,7 @@ import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
+import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
 
 /** Accepts a duration, or `none`. */
@@ -18,6 +19,7 @@ export interface LifecycleFlags {
   readonly timeout?: number;
   readonly onTimeout?: string;
   readonly autoResume?: boolean;
+  readonly sleepAfter?: number;
 }
 
 export const addLifecycleFlags = (command: Command): Command =>
@@ -25,14 +27,26 @@ export const addLifecycleFlags = (command: Command): Command =>
     .option("--name <name>", "name that can be used instead of the id")
     .option("--timeout <time>", "ends it after this time: 90s, 15m, 1h30m, 1d", wholeSeconds)
     .option("--on-timeout <action>", "stop deletes it then (default); pause keeps its memory")
-    .option("--auto-resume", "resumes it when it is paused and somebody uses it");
+    .option("--auto-resume", "resumes it when it is paused and somebody uses it")
+    .option(
+      "--sleep-after <time>",
+      "ends its process after this idle time, until its next use; never: it stays awake",
+      sleepTime,
+    );
 
 /** The fields of a start request that the flags give. */
-export const lifecycleFields = ({ name, timeout, onTimeout, autoResume }: LifecycleFlags) => ({
+export const lifecycleFields = ({
+  name,
+  timeout,
+  onTimeout,
+  autoResume,
+  sleepAfter,
+}: LifecycleFlags) => ({
   name,
   timeout_s: timeout,
   on_timeout: onTimeout,
   auto_resume: autoResume,
+  sleep_after_s: sleepAfter,
 });
 
 /** The time of a paused sandbox stands still. */

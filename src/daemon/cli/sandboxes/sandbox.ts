@@ -32,6 +32,7 @@ import {
 } from "./sandbox-size.ts";
 import { registerStats } from "./sandbox-stats.ts";
 import { tableWithProjects } from "../kit/owner-text.ts";
+import { sleepLines } from "../kit/sleep-time.ts";
 import { json, lines } from "../kit/table.ts";
 import { mountsText, volumeMount } from "./volume.ts";
 
@@ -207,6 +208,8 @@ const sandboxText = (one: SandboxInfo): string =>
     ["timeout", timeoutAfterResume(one)],
     ["started_by", one.started_by],
     ["paused_until", one.paused_until],
+    ...sleepLines(one),
+    ["asleep_since", one.asleep_since],
     ["pid", one.pid],
     ["trace_id", one.trace_id],
     ["ports", portsText(one)],
@@ -218,8 +221,8 @@ const sandboxText = (one: SandboxInfo): string =>
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
   ]);
 
-const sandboxNote = ({ note, end }: SandboxInfo): string | undefined =>
-  note ?? (end === undefined ? undefined : endText(end));
+const sandboxNote = ({ note, end, asleep_since }: SandboxInfo): string | undefined =>
+  note ?? (end && endText(end)) ?? (asleep_since === undefined ? undefined : "asleep");
 
 /** The table has columns of names and notes only when a sandbox has one. */
 function sandboxTable(items: readonly SandboxInfo[]): string {

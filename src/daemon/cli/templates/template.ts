@@ -19,6 +19,7 @@ import { collect, followJob, requireReady, withJson, type CliContext } from "../
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines } from "../kit/job.ts";
 import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
+import { sleepLines } from "../kit/sleep-time.ts";
 import { diskText, json, lines, plain, table } from "../kit/table.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
@@ -217,6 +218,7 @@ function templateText(one: TemplateDetail): string {
     ["artifact_digest", one.artifact_digest],
     ["labels", labels.join(", ")],
     ["protected", one.protected ? "yes" : ""],
+    ...sleepLines(one),
     ...ownerLines(one),
     ["cube_egress_ca", ca],
     [

@@ -16,6 +16,7 @@ import {
   type SandboxRequest,
   type Sizing,
   type ForeignSandbox,
+  type SleepSetting,
 } from "../../../domain/index.ts";
 
 export interface RunInput {
@@ -27,6 +28,8 @@ export interface RunInput {
   readonly generation?: number;
   /** True if the snapshot has work of a sandbox, which a new start of the image would lose. */
   readonly isFrozen?: boolean;
+  /** Applies if the request has no such setting, and the driver can put sandboxes to sleep. */
+  readonly defaultSleep?: SleepSetting;
   readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id" | "project">;
   readonly signal?: AbortSignal;
 }
@@ -92,6 +95,7 @@ function present(
     end: _end,
     paused_at: _pausedAt,
     pause_mode: _mode,
+    asleep_since: _asleep,
     ...info
   }: SandboxInfo,
   { pid, note }: Found,
@@ -122,7 +126,10 @@ export function running(info: SandboxInfo, found: DriverSandbox): SandboxInfo {
 }
 
 /** Describes a sandbox whose process has exited. Its folder stays until somebody removes it. */
-export const stopped = ({ note: _note, ...info }: SandboxInfo, end: SandboxEnd): SandboxInfo => ({
+export const stopped = (
+  { note: _note, asleep_since: _asleep, ...info }: SandboxInfo,
+  end: SandboxEnd,
+): SandboxInfo => ({
   ...endRun(withoutTimeLimits(info), end.at),
   status: "STOPPED",
   end: info.end ?? end,
@@ -130,7 +137,7 @@ export const stopped = ({ note: _note, ...info }: SandboxInfo, end: SandboxEnd):
 
 /** Adds what is only known while the sandbox runs here, and is never stored. */
 export const withClock = (info: SandboxInfo, offsetMs: number | undefined): SandboxInfo =>
-  offsetMs === undefined || info.status !== "RUNNING"
+  offsetMs === undefined || info.status !== "RUNNING" || isAsleep(info)
     ? info
     : { ...info, clock_offset_ms: offsetMs };
 
@@ -187,8 +194,24 @@ export const withoutRow = (
 export const hasChanged = (before: SandboxInfo, now: SandboxInfo): boolean =>
   (["status", "note", "pid", "snapshot_id"] as const).some((key) => before[key] !== now[key]);
 
+export const isAsleep = ({ status, asleep_since }: SandboxInfo): boolean =>
+  status === "RUNNING" && asleep_since !== undefined;
+
+/** Describes a sandbox that sleeps. Unlike in a pause, its timeout runs on. */
+export function asleep(info: SandboxInfo, at: string): SandboxInfo {
+  const { pid: _pid, note: _note, ...rest } = info;
+  return { ...rest, asleep_since: info.asleep_since ?? at };
+}
+
 /** Describes a sandbox without a process whose memory is kept. Its timeout does not run. */
 export function paused(info: SandboxInfo, at: string): SandboxInfo {
-  const { pid: _pid, note: _note, end: _end, end_at: _endAt, ...rest } = info;
+  const {
+    pid: _pid,
+    note: _note,
+    end: _end,
+    end_at: _endAt,
+    asleep_since: _asleep,
+    ...rest
+  } = info;
   return { ...endRun(rest, at), status: "PAUSED", paused_at: info.paused_at ?? at };
 }

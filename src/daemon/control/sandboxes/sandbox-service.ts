@@ -17,6 +17,7 @@ import {
   type SandboxService,
   type TemplateService,
   type NamedTemplate,
+  type SleepSetting,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
@@ -29,6 +30,8 @@ export interface SandboxServiceDeps {
   readonly templateNames: (templateId: string) => NamedTemplate;
   /** Whether a generation of a template continues from the memory of a sandbox. */
   readonly isFrozen: (templateId: string, generation: number) => boolean;
+  /** The idle time that a template, or else a project, sets for new sandboxes. */
+  readonly defaultSleep: (templateId: string, project: string | undefined) => SleepSetting;
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
@@ -82,6 +85,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const input = {
         request,
         templateId: chosen.template_id,
+        defaultSleep: deps.defaultSleep(chosen.template_id, context.caller?.project),
         effective: withStartNetwork(
           withLimits(
             withSize(withEnvironment(chosen.request, request.env), request),

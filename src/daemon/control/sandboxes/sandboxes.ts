@@ -19,6 +19,7 @@ import {
   timestampNow,
   traceIdField,
   sandboxKeys,
+  sleepField,
   withChangedNetwork,
   type Caller,
   type Clock,
@@ -235,6 +236,7 @@ export class Sandboxes {
       const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
       throw new AppError("driver_unsupported", what);
     }
+    if ((request.sleep_after_s ?? 0) > 0) assertCapability(driver, "sleep");
     const sandboxId = request.sandbox_id ?? newSandboxId(random, nodeId);
     const project = input.startedBy?.project;
     const names = sandboxKeys({ sandbox_id: sandboxId, name: request.name, project });
@@ -249,6 +251,7 @@ export class Sandboxes {
       const initial = {
         ...starting(sandboxId, input, { nodeId, at: this.#now() }),
         ...networkFacts(effective, this.#deps),
+        ...(driver.capabilities.sleep ? sleepField(request, input.defaultSleep) : {}),
         ...input.startedBy,
         ...traceIdField(tracer?.current()),
       };

@@ -104,6 +104,7 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
     ...(options.capabilities ?? []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
     ...(choosesSize(request) ? (["resize"] as const) : []),
+    ...((request.sleep_after_s ?? 0) > 0 ? (["sleep"] as const) : []),
     ...((request.volumes?.length ?? 0) > 0 ? (["volumes"] as const) : []),
   ];
 }

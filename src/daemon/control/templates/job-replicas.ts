@@ -19,6 +19,7 @@ import {
   qualifiedName,
   sharingField,
   storageOptions,
+  sleepField,
   type ArtifactRecord,
   type Catalog,
   type CreateFromImageRequest,
@@ -103,6 +104,7 @@ export async function defineTemplate(
       labels: request.labels ?? {},
       ...projectField(job),
       ...sharingField(current ?? findNamesake(records, job, request.display_name)),
+      ...sleepField(current ?? findNamesake(records, job, request.display_name)),
       // This step may be repeated, and users may have labelled, renamed or protected it since.
       ...(current?.job_id === jobId ? userEdits(current) : {}),
       ...madeFrom(job, artifact),
@@ -125,7 +127,7 @@ export async function defineTemplate(
   });
 }
 
-/** A new build of a name is shared like the build before it, so that its users keep finding it. */
+/** A new build of a name is shared, and sleeps, like the build before it. */
 function findNamesake(records: Records, job: JobRecord, name = ""): TemplateRecord | undefined {
   const tag = records.get("tag", qualifiedName(job.project, name));
   const template = records.get("template", tag?.template_id ?? "");

@@ -115,7 +115,7 @@ export function createTagService(deps: TagDeps): TagService {
 /** Returns the part of the template service that changes a record without a job. */
 export function createTemplateEdits(
   deps: TagDeps,
-): Pick<TemplateService, "rename" | "label" | "protect" | "share"> {
+): Pick<TemplateService, "rename" | "label" | "protect" | "share" | "setSleep"> {
   const { records, templates } = deps;
   return {
     async rename(idOrName, name, context) {
@@ -141,6 +141,7 @@ export function createTemplateEdits(
     label: (idOrName, request) =>
       edit(deps, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
     protect: (idOrName, isProtected) => edit(deps, idOrName, () => ({ protected: isProtected })),
+    setSleep: (idOrName, seconds) => edit(deps, idOrName, () => ({ sleep_after_s: seconds })),
     share: (idOrName, shared) =>
       edit(deps, idOrName, ({ kind, template_id: id }) => {
         if (kind === "template") return { shared };

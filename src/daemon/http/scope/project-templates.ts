@@ -100,6 +100,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     rename: async (id, name, context) => templates.rename(own(id), name, context),
     label: async (id, request, context) => templates.label(own(id), request, context),
     protect: async (id, isProtected, context) => templates.protect(own(id), isProtected, context),
+    setSleep: async (id, seconds, context) => templates.setSleep(own(id), seconds, context),
     share: async (id, isShared, context) => templates.share(own(id), isShared, context),
   };
 }

@@ -1,4 +1,5 @@
 import { z } from "@hono/zod-openapi";
+import { defaultSleepAfterS } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import {
@@ -163,6 +164,22 @@ const share = route(
     json(await services.templates.share(param(c), body.shared, callContext(c))),
 );
 
+const sleep = route(
+  {
+    method: "put",
+    path: "/v1/templates/{id}/sleep",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Set the idle time after which a template's new sandboxes sleep",
+    tag: "templates",
+    body: z.strictObject({ sleep_after_s: defaultSleepAfterS }),
+    responses: template,
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.templates.setSleep(param(c), body.sleep_after_s, callContext(c))),
+);
+
 const protectSnapshot = route(
   {
     method: "put",
@@ -192,5 +209,6 @@ export const tagRoutes: readonly Route[] = [
   label,
   protect,
   share,
+  sleep,
   protectSnapshot,
 ];

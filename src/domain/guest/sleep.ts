@@ -1,0 +1,67 @@
+/**
+ * Sleep: the process of an idle sandbox ends, and its next use starts a new process with the saved
+ * state. Clients see the sandbox as RUNNING all the time.
+ */
+import { z } from "zod";
+
+/** Longest idle time that can be set: a week. */
+const MAX_SLEEP_AFTER_S = 7 * 24 * 3_600;
+
+export const sleepAfterS = z.number().int().min(0).max(MAX_SLEEP_AFTER_S);
+
+/** The setting of a template or a project. It applies to sandboxes that start later. */
+export const defaultSleepAfterS = sleepAfterS
+  .nullable()
+  .describe("default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default");
+
+/** Any template or project. */
+export interface SleepSetting {
+  readonly sleep_after_s?: number | null | undefined;
+}
+
+/** Returns the field of the first object that has the setting. */
+export function sleepField(...sources: readonly (SleepSetting | undefined)[]): {
+  sleep_after_s?: number;
+} {
+  const seconds = sources.map((one) => one?.sleep_after_s).find((one) => typeof one === "number");
+  return seconds === undefined ? {} : { sleep_after_s: seconds };
+}
+
+/** What a host sees of a running guest. The counters start with the guest's process. */
+export interface GuestActivity {
+  /** Time since the last command, file request or connection through the agent; 0 during one. */
+  readonly unusedMs: number;
+  /** Whether the guest has an open network connection, in either direction. */
+  readonly hasConnections: boolean;
+  readonly networkBytes: number;
+  readonly cpuMs: number;
+}
+
+/** The part of a runtime driver with the capability `sleep`. `resume` wakes a sandbox. */
+export interface DriverSleep {
+  /** Undefined when the guest does not respond, or is from a release without this. */
+  activity(sandboxId: string): Promise<GuestActivity | undefined>;
+  /**
+   * Pauses a sandbox so that its users do not notice: its processes keep their handles, and its
+   * host ports stay open.
+   * @returns false when the sandbox is in use, and runs on
+   * @throws AppError as `pause`
+   */
+  begin(sandboxId: string, options: { signal: AbortSignal }): Promise<boolean>;
+  /** Opens the host ports of a sandbox that an earlier daemon has put to sleep. */
+  adopt(sandbox: { sandboxId: string; ports: SleepingPorts }): Promise<void>;
+  /** Turns a sleeping sandbox into a paused sandbox. */
+  end(sandboxId: string): Promise<void>;
+  /**
+   * Sets the function that wakes a sandbox when a host port or a handle is used. If the function
+   * rejects, that use fails.
+   */
+  onDemand(wake: (sandboxId: string) => Promise<void>): void;
+  /**
+   * Makes a guest free the files that it has cached, so that their memory returns to the host.
+   * @returns false when the guest's machine cannot return memory
+   */
+  dropCaches(sandboxId: string): Promise<boolean>;
+}
+
+type SleepingPorts = Readonly<Record<string, { host: string; port: number }>>;
