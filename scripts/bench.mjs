@@ -1,4 +1,4 @@
-// Measures the figures of docs/figures.md, as ratios within one run on this machine. `npm run bench
+// Measures the figures of docs/reference/figures.md, as ratios within one run on this machine. `npm run bench
 // -- image` runs one part; `--help` lists them.
 import { execFileSync } from "node:child_process";
 import { cpus, loadavg, totalmem } from "node:os";
@@ -39,7 +39,7 @@ const wanted = process.argv.slice(2);
 const names = Object.keys(parts).join(", ");
 if (wanted.includes("--help") || wanted.includes("-h")) {
   console.log(
-    `npm run bench -- [part...]: the figures of docs/figures.md; all parts, or some of\n  ${names}`,
+    `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}`,
   );
   process.exit(0);
 }

@@ -1,4 +1,4 @@
-// The reference implementation of docs/exec-driver.md. Its "guest" is a process that serves HTTP
+// The reference implementation of docs/reference/exec-driver.md. Its "guest" is a process that serves HTTP
 // and keeps a note; the note is the guest's whole memory.
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Daemons on loopback that are lost and brought back by the commands of docs/recovery.md. */
+/** Daemons on loopback that are lost and brought back by the commands of docs/operate/recovery.md. */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -10,7 +10,7 @@ import type { ClusterState } from "./cluster.ts";
 import { TestDaemon, waitFor, type Row } from "./daemon.ts";
 import { startLayoutRegistry } from "./layout-registry.ts";
 
-const page = readFileSync(new URL("../../docs/recovery.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../docs/operate/recovery.md", import.meta.url), "utf8");
 const COMMANDS = [...page.matchAll(/^ *templatecenter ([^#\n]+)/gm)].map((line) => line[1]?.trim());
 
 /**

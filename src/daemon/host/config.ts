@@ -168,7 +168,7 @@ export const configSchema = z.strictObject({
     .string()
     .refine((path) => path === "" || isAbsolute(path), "must be an absolute path")
     .default("")
-    .describe("absolute path of the exec driver's executable; see docs/exec-driver.md"),
+    .describe("absolute path of the exec driver's executable; see docs/reference/exec-driver.md"),
   guest_dir: z
     .string()
     .min(1)
@@ -182,7 +182,7 @@ export const configSchema = z.strictObject({
     .default("auto")
     .describe(
       "what guests reach: internet (public addresses only), open or isolated; auto: internet, " +
-        "except in data folders of 0.1.0; see docs/network.md",
+        "except in data folders of 0.1.0; see docs/use/network.md",
     ),
   guest_network_allow: destinations(true)
     .default([])
@@ -206,7 +206,7 @@ export const configSchema = z.strictObject({
     .default("auto")
     .describe(
       "whether each VM gets a cgroup below the daemon's; auto: if that is delegated to the " +
-        "daemon's user; on: also for root and in containers; see docs/isolation.md",
+        "daemon's user; on: also for root and in containers; see docs/operate/isolation.md",
     ),
   kvm_trial_timeout: duration("10s or 1m", 1)
     .default("10s")
@@ -223,7 +223,9 @@ export const configSchema = z.strictObject({
     .string()
     .refine((url) => /^(off)?$/.test(url) || isHttpUrl(url), "must be off or http(s)://HOST:PORT")
     .default("")
-    .describe("URL of a collector of traces, or off; blank: as OTEL_* say; see docs/tracing.md"),
+    .describe(
+      "URL of a collector of traces, or off; blank: as OTEL_* say; see docs/operate/tracing.md",
+    ),
   allowed_hosts: list
     .default([])
     .describe(
@@ -266,7 +268,7 @@ export const configSchema = z.strictObject({
     .default([])
     .describe(
       "registries and repositories whose images may be used, such as registry.example.com/team/*; " +
-        "none: all; see docs/security.md",
+        "none: all; see docs/operate/security.md",
     ),
   image_digests: z
     .enum(["optional", "required"])

@@ -1,6 +1,6 @@
 /**
  * The daemon's Prometheus metrics: base units, and no ids as labels except names of members
- * and webhooks. docs/metrics.md lists them.
+ * and webhooks. docs/reference/metrics.md lists them.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from "prom-client";
@@ -323,7 +323,7 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
   );
 }
 
-/** Generates docs/metrics.md, which lists the registry's metrics by name. */
+/** Generates docs/reference/metrics.md, which lists the registry's metrics by name. */
 export function metricsPage(registry: Registry): string {
   const all = registry.getMetricsAsArray() as unknown as readonly {
     name: string;

@@ -13,7 +13,7 @@ export interface Machine<T extends MachineTable> {
   isTerminal(state: keyof T & string): boolean;
 }
 
-/** Defines a state machine. `npm run docs` prints it as mermaid into docs/states.md. */
+/** Defines a state machine. `npm run docs` prints it as mermaid into docs/reference/states.md. */
 export function defineMachine<const T extends MachineTable>(name: string, table: T): Machine<T> {
   return {
     name,

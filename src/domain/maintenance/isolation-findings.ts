@@ -22,7 +22,7 @@ function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolati
       result: "warn",
       detail:
         "each QEMU is confined, but a guest that escapes can use the API, which needs no token",
-      fix: "set api_token_file, or run `templatecenter token create`; see docs/isolation.md",
+      fix: "set api_token_file, or run `templatecenter token create`; see docs/operate/isolation.md",
     };
   }
   if (landlock > 0 && seccomp) {
@@ -42,7 +42,7 @@ function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolati
     detail: `a guest that escapes QEMU reaches ${reach.join(" and ")}`,
     fix:
       "use Linux 5.13 or later with landlock in /sys/kernel/security/lsm, and let the unit or " +
-      "the container allow the system calls landlock_* and seccomp; see docs/isolation.md",
+      "the container allow the system calls landlock_* and seccomp; see docs/operate/isolation.md",
   };
 }
 
@@ -59,6 +59,6 @@ function cgroupFinding({ cgroup_controllers: have, cgroup_problem }: HostIsolati
     detail: `${why}; not enforced: ${missing.map(([, what]) => what).join(", ")}`,
     fix:
       "on a host with cgroup v2, run the daemon with this release's systemd unit, or in a cgroup " +
-      "of its own with cgroups = on; see docs/isolation.md",
+      "of its own with cgroups = on; see docs/operate/isolation.md",
   };
 }

@@ -78,7 +78,7 @@ it("keeps each alert silent before its fault, and fires it with the labels that 
 });
 
 it("has each alert with its advice in the manual", () => {
-  const rows = readText("docs/monitoring.md")
+  const rows = readText("docs/reference/alerts.md")
     .split("\n")
     .filter((line) => line.startsWith("| `"))
     .map((line) => line.split(/ *\| */))

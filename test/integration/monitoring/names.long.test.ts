@@ -50,7 +50,7 @@ const listSamples = (metric: string): string =>
 /** A metric without samples shows no labels: the page generated from the registry has them. */
 function listLabels(metric: string): string[] {
   if (listSamples(metric) !== "") return listSamples(metric).match(/\w+(?==")/g) ?? [];
-  const row = readText("docs/metrics.md").split(`| \`${metric}\``)[1];
+  const row = readText("docs/reference/metrics.md").split(`| \`${metric}\``)[1];
   return row?.split("|")[2]?.match(/\w+/g) ?? [];
 }
 

@@ -14,7 +14,7 @@ const daemonsIn = (file: string): string[] =>
 
 test.each([
   ["README.md", 1],
-  ["docs/clusters.md", 2],
+  ["docs/operate/clusters.md", 2],
 ])("the daemons in %s listen on loopback only", (file, count) => {
   const daemons = daemonsIn(file);
   expect(daemons).toHaveLength(count);

@@ -1,4 +1,4 @@
-/** Checks that docs/parity.md lists every symbol of the Go package, and that each row is true. */
+/** Checks that docs/migrate/parity.md lists every symbol of the Go package, and that each row is true. */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
@@ -32,7 +32,7 @@ const places = JSON.parse(read("test/fixtures/parity.json")) as Record<
 >;
 
 /** The rows of the page. The first cell of each is the symbol. */
-const rows = read("docs/parity.md")
+const rows = read("docs/migrate/parity.md")
   .split("\n")
   .filter((line) => line.startsWith("| `"))
   .map((line) => ({ name: quoted(line)[0] ?? "", line }));
@@ -116,7 +116,7 @@ test("the page has one row for every symbol of the Go package, and no other", ()
 });
 
 test("a symbol without a counterpart is in the last table, with the reason", () => {
-  const [, last = ""] = read("docs/parity.md").split("## Without a counterpart");
+  const [, last = ""] = read("docs/migrate/parity.md").split("## Without a counterpart");
   const leftOut = Object.keys(places).filter((name) => rowOf(name) === undefined);
   const listed = rows.filter(({ line }) => last.includes(line));
   expect(listed.map(({ name }) => name).toSorted()).toEqual(leftOut.toSorted());
@@ -168,7 +168,7 @@ test("an error is thrown somewhere, with the code and status of the page", () =>
 test("each request and command of the page exists", async () => {
   const requests = new Set(ROUTES.map(({ spec }) => `${spec.method.toUpperCase()} ${spec.path}`));
   const commands = await commandLines();
-  const [callable = "", others = ""] = read("docs/parity.md").split("## Errors");
+  const [callable = "", others = ""] = read("docs/migrate/parity.md").split("## Errors");
   for (const { name, line } of rows) {
     const named = quoted(line).filter((text) => /^[A-Z]+ \//.test(text));
     for (const request of named) expect(requests, name).toContain(request);

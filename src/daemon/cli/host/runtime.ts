@@ -49,7 +49,7 @@ export function registerRuntime(program: Command, io: CliIo): void {
     .option("--json", "print JSON")
     .addHelpText(
       "after",
-      "\nCOMMAND, after --, is what the guest runs. The contract is in docs/exec-driver.md." +
+      "\nCOMMAND, after --, is what the guest runs. The contract is in docs/reference/exec-driver.md." +
         "\nExit code 1 if a rule is broken.",
     )
     .action(async (executable: string, command: readonly string[], options: CheckOptions) => {

@@ -205,9 +205,9 @@ describe("the metrics", () => {
   });
 });
 
-describe("docs/metrics.md", () => {
+describe("docs/reference/metrics.md", () => {
   test("lists every metric", () => {
-    const written = readFileSync(join(root, "docs/metrics.md"), "utf8");
+    const written = readFileSync(join(root, "docs/reference/metrics.md"), "utf8");
     expect(written, "run: npm run docs").toBe(metricsPage(everyMetric().registry));
   });
 });
