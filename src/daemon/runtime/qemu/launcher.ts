@@ -25,6 +25,8 @@ export interface Access {
   readonly write?: readonly string[];
   /** A memory file that it maps copy-on-write, and so only reads. */
   readonly privateMemory?: string;
+  /** The plan and the packs of the memory layer over that file, which it inherits read-only. */
+  readonly layer?: readonly string[];
   /** A folder that is created for it, in which it may create and write regular files. */
   readonly scratch?: string;
   /** At most two Unix sockets, which it inherits as listeners. */
@@ -77,6 +79,7 @@ export async function withConfinement([program, args]: Command, access: Access):
     ...option("read", ...read),
     ...option("write", "/dev/null", access.usesKvm === true ? "/dev/kvm" : undefined, ...write),
     ...option("private", access.privateMemory),
+    ...option("layer", ...(access.layer ?? [])),
     ...option("scratch", access.scratch),
     ...option("listen", ...listen),
     ...(access.isOnline === true ? [] : ["offline"]),

@@ -15,6 +15,7 @@ import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./disk-limits.ts";
 import { withFilter } from "./network.ts";
 import { Qmp } from "./qmp.ts";
+import { assertReadOnly } from "./shared-files.ts";
 import { spawnVm, type Spawned } from "./vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
@@ -73,10 +74,11 @@ export async function startMachine(
     if (statePath !== undefined) state = await open(statePath, "r");
     // QEMU may not create the file, but gives it its size.
     if (vm.memory.share) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
+    const access = toAccess(vm, statePath);
     started = await spawnVm({
       command: [program, vmArguments(vm)],
       cwd: dir,
-      access: toAccess(vm, statePath),
+      access,
       cgroup: vm.cgroup,
       withHelpers: (command) => withFilter(command, dir, vm.rules),
       stateFd: state?.fd,
@@ -92,6 +94,8 @@ export async function startMachine(
         })),
       }),
     ]);
+    // QEMU responds only when it has opened its files.
+    await assertReadOnly(started.id.pid, dir, access);
     await limitDisks(qmp, vm.limits);
     const agent = await connectUnix(join(dir, VM_FILES.agent));
     return { dir, process: { ...started, agent }, qmp };

@@ -15,6 +15,7 @@
  *   listen=SOCKET  passes a listener, as descriptor 7; the second as 8
  *   shim=FILE      preloads the library of guest/open-shim
  *   private=FILE   may read, and the shim turns requests to write into requests to read
+ *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
  *   offline        may accept TCP connections, but neither connect nor send datagrams
  */
 #include "launcher.h"
@@ -96,7 +97,7 @@ static void drop_capabilities(char **options, int count) {
 }
 
 static void confine(char **options, int count) {
-  int is_offline = 0, listeners = 0;
+  int is_offline = 0, listeners = 0, layer_files = 0;
   for (int at = 0; at < count; at++) {
     const char *option = options[at], *value;
     if ((value = value_of(option, "system"))) allow_path(value, SYSTEM);
@@ -106,6 +107,11 @@ static void confine(char **options, int count) {
     else if ((value = value_of(option, "private"))) {
       allow_path(value, READ);
       setenv(PRIVATE_FILE_VARIABLE, value, 1);
+    } else if ((value = value_of(option, "layer")) && layer_files <= MAX_PACKS) {
+      int fd = open(value, O_RDONLY);
+      if (fd < 0) fail(value);
+      inherit(fd, PLAN_FD + layer_files++);
+      setenv(LAYER_VARIABLE, "1", 1);
     } else if ((value = value_of(option, "scratch"))) {
       if (mkdir(value, 0750) && errno != EEXIST) fail(value);
       allow_path(value, SCRATCH);

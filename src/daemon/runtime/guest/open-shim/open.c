@@ -3,6 +3,7 @@
  * leaves it. The library enforces nothing. It names no C library, so it fits that of every host.
  */
 #define _GNU_SOURCE
+#include "memory.h"
 #include "open-shim.h"
 #include <dlfcn.h>
 #include <errno.h>
@@ -25,8 +26,10 @@
  */
 static int open_file(const char *path, int flags, int mode) {
   const char *private = getenv(PRIVATE_FILE_VARIABLE);
-  if (private && !strcmp(path, private)) flags &= ~(O_WRONLY | O_RDWR | O_CREAT);
-  return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+  if (!private || strcmp(path, private)) return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+  int fd = syscall(SYS_openat, AT_FDCWD, path, flags & ~(O_WRONLY | O_RDWR | O_CREAT | O_TRUNC), 0);
+  if (fd >= 0) note_memory_file(fd);
+  return fd;
 }
 
 int open(const char *path, int flags, ...) {
