@@ -38,6 +38,7 @@ const TEST = {
   procps: "/usr/bin/pgrep",
   iproute2: "/sbin/ip",
   gcc: "/usr/bin/gcc",
+  "libc6-dev": "/usr/include/stdio.h",
   "musl-tools": "/usr/bin/musl-gcc",
   faketime: "/usr/bin/faketime",
   xfsprogs: "/sbin/mkfs.xfs",

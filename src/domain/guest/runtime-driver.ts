@@ -157,6 +157,8 @@ export interface SnapshotExport {
   /** Description of the files for the same driver on the other host. Contains no path. */
   readonly description: Readonly<Record<string, number>>;
   readonly files: readonly SnapshotFile[];
+  /** Removes files that were made for this export. Call it once they are opened or linked. */
+  readonly release?: () => Promise<void>;
 }
 
 /**
@@ -237,11 +239,11 @@ export interface RuntimeDriver {
   ): Promise<DriverSandbox>;
   /**
    * Freezes a running sandbox into `dir`, which must not exist and must lie beside the templates'
-   * folders. Copies the initial memory while the sandbox runs; then, within a single pause, the
-   * memory written since, the state of the devices and the current disk. The sandbox continues in
-   * any case, also after a failure or an abort. `restore` starts the result like a template's
-   * snapshot. Apart from the root filesystem it needs no file of the sandbox or of what that was
-   * started from. The files are flushed before this resolves; on failure `dir` does not exist.
+   * folders. Takes, within a single pause, the memory written since the start, the state of the
+   * devices and the current disk. The sandbox continues in any case, also after a failure or an
+   * abort. `restore` starts the result like a template's snapshot. It needs the root filesystem,
+   * but outlives the sandbox and what that was started from. The files are flushed before this
+   * resolves; on failure `dir` does not exist.
    *
    * With `sync` the guest is asked to flush its file systems right before the pause and for a
    * bounded time, so that the disk alone has everything its programs wrote. A guest that does not
@@ -250,9 +252,10 @@ export interface RuntimeDriver {
    * With `boot`, which needs the capability `restart`, only the flushed disk is taken: the snapshot
    * is that of a guest which has booted from it.
    *
-   * `versions` are those that the guest was booted with. `bytes` is the space on disk. `timings`
-   * has `pause_ms`, the length of the pause; `live_ms`, the copying before it; and `total_ms`. A
-   * second call for the same sandbox, or a rollback, waits for the first.
+   * `versions` are those that the guest was booted with. `bytes` is the space on disk, without
+   * the memory shared with the template. `timings` has `pause_ms`, the length of the pause;
+   * `live_ms`, the work before it; and `total_ms`. A second call for the same sandbox, or a
+   * rollback, waits for the first.
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
    *   `note`; snapshot_failed
    */
@@ -350,8 +353,8 @@ export interface RuntimeDriver {
     readonly rootfs: Pick<SnapshotFile, "digest" | "manifest">;
   }>;
   /**
-   * Lists the snapshot's files, which do not change while it exists. Reads all of them.
-   * @throws AppError snapshot_not_found when it is not complete
+   * Lists the snapshot's files, whose content does not change while it exists. Reads all of them.
+   * @throws AppError snapshot_not_found when it is not complete; snapshot_failed
    */
   exportSnapshot(
     snapshot: DriverSnapshot,

@@ -11,7 +11,7 @@ import {
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { QEMU_FORMAT, ROOTFS_BACKING } from "../../../src/daemon/runtime/qemu/format.ts";
 import { verifySnapshot } from "../../../src/daemon/runtime/vm/snapshot.ts";
-import { importFiles, describeCopy } from "../../../src/daemon/runtime/vm/transfer.ts";
+import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
@@ -121,8 +121,7 @@ export const snapshots: Target = () => {
     const snapshot = await importFiles(QEMU_FORMAT, { ...given, description, files }, undefined);
     assert.equal(await verifySnapshot(QEMU_FORMAT, snapshot), undefined);
     // It can be passed on.
-    const again = await describeCopy(QEMU_FORMAT, { ...given, snapshot });
-    return importFiles(QEMU_FORMAT, { ...again, dir: scratchPath("copy") }, undefined);
+    return copyFiles(QEMU_FORMAT, { ...given, snapshot, dir: scratchPath("copy") }, undefined);
   };
   const described = (sample: object, take: (found: Import["description"]) => unknown): Parser => ({
     samples: [sample],

@@ -26,7 +26,8 @@ describe("a snapshot of a running sandbox", () => {
     const snapshot = await take("one", "snap-1");
     expect(snapshot).toMatchObject({ templateId: "tpl", snapshotId: "snap-1", driver: "qemu" });
     expect(readdirSync(templateDir("snap-1")).sort()).toEqual([
-      ...["disk.qcow2", "memory", "snapshot.json", "state"],
+      ...["disk.qcow2", "memory.base", "memory.layer", expect.stringMatching(/^memory\.pack-/)],
+      ...["snapshot.json", "state"],
     ]);
     expect(readdirSync(sandboxDir("one"))).not.toContain("layer.qcow2");
     // The header names its backing file. Only the record knows where that is.

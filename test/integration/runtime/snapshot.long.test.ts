@@ -69,7 +69,7 @@ describe("a snapshot of a running sandbox", () => {
 
   test("leaves nothing if it is aborted, and the sandbox continues", async () => {
     const sandbox = await restore("wanted");
-    const steps = ["copying memory while the guest runs", "the guest was paused"];
+    const steps = ["saving the pages that the guest has changed", "the guest was paused"];
     for (const step of steps) {
       const abort = new AbortController();
       const onStep = (said: string) => {
@@ -146,7 +146,7 @@ describe("after a kill of the daemon", () => {
   };
 
   test.each([
-    "copying memory while the guest runs",
+    "saving the pages that the guest has changed",
     "the guest was paused",
     "taken",
     "restoring beside",

@@ -80,7 +80,7 @@ describe("a data folder with a file from a newer release", () => {
     ["cluster.json", '{"format":2}'],
     ["identity.key", '{"version":2}'],
     ["guest/guest.json", '{"format":2}'],
-    ["templates/snap-1/snapshot.json", '{"format":2}'],
+    ["templates/snap-1/snapshot.json", '{"format":3}'],
     ["templates/snap-1/.templatecenter.json", '{"format":2}'],
     ["sandboxes/sb-1/vm.json", '{"format":2}'],
     [`artifacts/sha256/${HEX}/rfs-1.json`, '2:{"artifact":{}}'],
@@ -88,13 +88,14 @@ describe("a data folder with a file from a newer release", () => {
     withFolder(async (dataDir) => {
       await assertKnownFormats(dataDir);
       await mkdir(join(dataDir, name, ".."), { recursive: true });
-      await writeFile(join(dataDir, name), text.replace("2", "1"));
+      const newer = Number(/\d/.exec(text)?.[0]);
+      await writeFile(join(dataDir, name), text.replace(`${newer}`, `${newer - 1}`));
       await assertKnownFormats(dataDir);
       await writeFile(join(dataDir, name), text);
       const looking = assertKnownFormats(dataDir);
       await expect(looking).rejects.toMatchObject({ code: "catalog_too_new" });
       await expect(looking).rejects.toThrow(
-        `${join(dataDir, name)} was stored in version 2, but this release knows at most 1: install`,
+        `${join(dataDir, name)} was stored in version ${newer}, but this release knows at most ${newer - 1}: install`,
       );
     }),
   );

@@ -165,8 +165,8 @@ export function createExports(deps: ExportDeps) {
       const artifact = requireArtifact(record);
       const bytes = store.findDigest(artifact.digest);
       if (bytes === undefined) throw new AppError("artifact_source_missing");
-      const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, signal) : undefined;
       const signer = await deps.signer();
+      const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, signal) : undefined;
       const opened: Opened[] = [];
       try {
         const { digest } = artifact;
@@ -176,6 +176,8 @@ export function createExports(deps: ExportDeps) {
       } catch (error) {
         await Promise.all(opened.map(({ file }) => file.close()));
         throw error;
+      } finally {
+        await snapshot?.release?.();
       }
       const manifest: BundleManifest = {
         format: BUNDLE_FORMAT,

@@ -199,6 +199,7 @@ async function publishFiles(
   const { driver } = deps;
   const { id, to, about } = of;
   const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to }, { signal });
+  // A flattened snapshot has no layer, so its export makes no files that need a release.
   const exported = await driver.exportSnapshot(flat.snapshot, { signal });
   const files = exported.files.map((file) => ({
     ...file,

@@ -102,15 +102,19 @@ async function publishFrozen(
   if (made === undefined) {
     throw new AppError("template_has_no_ready_replica", `the files of ${id} are not on this node`);
   }
-  const { files, description } = await driver.exportSnapshot(made, { signal });
+  const { files, description, release } = await driver.exportSnapshot(made, { signal });
   const named = files.map((file) => ({ ...file, artifact_id: frozenArtifactId(id, file.name) }));
-  // Names the files in the job before they exist, so that they never count as orphans.
-  await enter("GENERATING_JSON", 40, { artifact_ids: named.map((file) => file.artifact_id) });
-  for (const file of named) {
-    const { artifact_id } = file;
-    signal.throwIfAborted();
-    const about = { artifact_id, build_key: `frozen:${artifact_id}` };
-    await deps.files.run(artifact_id, () => publishFile(deps, file, about));
+  try {
+    // Names the files in the job before they exist, so that they never count as orphans.
+    await enter("GENERATING_JSON", 40, { artifact_ids: named.map((file) => file.artifact_id) });
+    for (const file of named) {
+      const { artifact_id } = file;
+      signal.throwIfAborted();
+      const about = { artifact_id, build_key: `frozen:${artifact_id}` };
+      await deps.files.run(artifact_id, () => publishFile(deps, file, about));
+    }
+  } finally {
+    await release?.();
   }
   say(`published as artifacts: ${named.map((file) => file.artifact_id).join(", ")}`);
   return describeFrozen(made, { generation, templateId: made.templateId }, description, named);

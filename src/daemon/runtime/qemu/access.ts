@@ -11,7 +11,7 @@ import type { Access } from "./launcher.ts";
  * @param statePath the state file, for a restore
  */
 export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
-  const { memory, start, volumes = [] } = vm;
+  const { memory, start, volumes = [], packs = [] } = vm;
   const volumePaths = (readOnly: boolean) =>
     volumes.filter((volume) => volume.readOnly === readOnly).map(({ path }) => path);
   return {
@@ -24,6 +24,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     write: [vm.diskPath, ...volumePaths(false), ...(memory.share ? [memory.path] : [])],
     // Only a restored VM is saved while it runs.
     ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
+    ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),
     listen: [VM_FILES.qmp, VM_FILES.agent],
     usesKvm: vm.accelerator === "kvm",
     isOnline: !vm.isolated,

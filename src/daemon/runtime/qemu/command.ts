@@ -5,6 +5,7 @@
  */
 import type { DriverVolume, GuestSpec } from "../../../domain/index.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
+import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/vm-folder.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
@@ -14,7 +15,10 @@ export type Accelerator = "kvm" | "tcg";
 
 /** Files in a VM's folder. */
 export const VM_FILES = {
-  memory: "memory",
+  memory: MEMORY_FILES.full,
+  /** How the memory layer is mapped, and which of its pages the balloon has given back since. */
+  plan: "memory-plan",
+  dropped: "scratch/dropped",
   disk: "disk.qcow2",
   layer: "layer.qcow2",
   /** The only folder in which QEMU may create files, and open those that come after its start. */
@@ -33,7 +37,6 @@ export const VM_FILES = {
  * Files of the snapshot that a sandbox was started from, linked into its folder under these names.
  */
 export const BACKING_FILES = {
-  memory: backingFile(VM_FILES.memory),
   disk: backingFile(VM_FILES.disk),
   state: backingFile(VM_FILES.state),
 } as const;
@@ -65,6 +68,8 @@ export interface VmOptions extends VmNetwork {
   readonly machine: MachineConfig;
   /** With `share`, writes reach the file; otherwise they are copy-on-write. */
   readonly memory: { readonly path: string; readonly share: boolean };
+  /** The files of the memory layer over that file, in the order of the plan in the VM's folder. */
+  readonly packs?: readonly string[];
   /**
    * The writable overlay and the layers below it, topmost first. QEMU never uses the backing file
    * named in a header.

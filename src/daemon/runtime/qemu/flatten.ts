@@ -2,7 +2,7 @@
  * Makes a snapshot independent of other files: writes its disk to one raw file and replays the
  * filesystem's journal there. The saved guest must resume with its disk unchanged, because its
  * kernel has parts of the disk in memory. So the earlier content of replayed blocks is kept in an
- * overlay above the raw file.
+ * overlay above the raw file. The memory becomes one full file.
  */
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,7 +15,8 @@ import {
 import { copySparse } from "../../host/effects/file-copy.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
-import { readCompleteSnapshot, completeSnapshot } from "../vm/snapshot.ts";
+import type { MemoryDigests } from "../memory/memory-digests.ts";
+import { completeSnapshot, expandMemory, readCompleteSnapshot } from "../vm/snapshot.ts";
 import { VM_FILES } from "./command.ts";
 import { QEMU_FORMAT, ROOTFS_BACKING } from "./format.ts";
 import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
@@ -24,7 +25,11 @@ import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
 export async function flattenDisk(
   snapshot: DriverSnapshot,
   to: string,
-  deps: ReplayDeps & { readonly readManifest: ReadManifest; readonly keep: boolean },
+  deps: ReplayDeps & {
+    readonly readManifest: ReadManifest;
+    readonly digests: MemoryDigests;
+    readonly keep: boolean;
+  },
   signal: AbortSignal,
 ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
   const record = await readCompleteSnapshot(QEMU_FORMAT, snapshot);
@@ -48,6 +53,7 @@ export async function flattenDisk(
     }
     if (deps.keep) return { snapshot, rootfs: await deps.readManifest(to, { signal }) };
     await rename(`${disk}.new`, disk);
+    await expandMemory(snapshot.dir, deps.digests, signal);
     const bytes = await completeSnapshot(QEMU_FORMAT, snapshot.dir, { ...record, rootfsPath: to });
     return { snapshot: { ...snapshot, bytes }, rootfs: await deps.readManifest(to, { signal }) };
   } catch (cause) {

@@ -1,28 +1,33 @@
 /**
- * Saves a running guest to files with a short pause. The slow part happens while the guest runs:
- * copying the memory file that it was started from (or sharing its blocks, where the filesystem
- * supports that). Then the guest is paused while the pages it has written are read, its devices'
- * state is saved and a layer is put on its disk. The pages are written to the copy after the guest
- * has resumed.
+ * Saves a running guest to files with a short pause. The guest is paused while the pages it has
+ * written are read, its devices' state is saved and a layer is put on its disk. The memory layer is
+ * written after the guest has resumed.
  */
-import { open, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
-import { copySparse } from "../../host/effects/file-copy.ts";
+import { writeLayer } from "../memory/layer-writer.ts";
+import type { MemoryDigests } from "../memory/memory-digests.ts";
+import { readSavedMemory } from "../memory/saved-memory.ts";
 import type { SaveTimings } from "../vm/hypervisor.ts";
+import { backingFile } from "../vm/vm-folder.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { joinStates } from "./device-state.ts";
 import { prepareLayer, putLayer } from "./disk-layer.ts";
 import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
+import { readDroppedPages } from "./layer-plan.ts";
 import { MonitorMemory } from "./monitor-memory.ts";
 import type { Qmp, QmpEvent } from "./qmp.ts";
 import { WrittenPages } from "./written-pages.ts";
+
+/** Temporary file in the folder of the result. */
+const OVERFLOW = "memory.overflow";
 
 export interface Freeze {
   readonly qmp: Qmp;
   readonly pid: number;
   readonly vmDir: string;
-  readonly memoryBytes: number;
+  readonly digests: MemoryDigests;
   readonly diskBytes: number;
   /** Called right before the pause, while the guest still runs. */
   readonly beforePause: () => Promise<void>;
@@ -40,56 +45,38 @@ export interface Freeze {
  * @throws Error, or the signal's reason
  */
 export async function freeze(frozen: Freeze): Promise<SaveTimings> {
-  const { qmp, vmDir, to, clock, signal } = frozen;
+  const { qmp, vmDir, to, digests, clock, signal, staySuspended } = frozen;
   const began = clock.monotonic();
-  const backing = join(vmDir, BACKING_FILES.memory);
-  const path = join(to, VM_FILES.memory);
-  await copySparse(backing, path, signal);
+  const from = await readSavedMemory(vmDir, backingFile);
+  // The first layer over a base needs its digest, which takes a while.
+  await digests.describeBase(from);
   await frozen.beforePause();
   await prepareLayer(qmp, vmDir, frozen.diskBytes);
   await rm(join(vmDir, VM_FILES.devices), { force: true });
-  const { ino } = await stat(backing);
-  const pages = await WrittenPages.open(frozen.pid, ino, frozen.memoryBytes);
+  const pages = await WrittenPages.open(frozen.pid, from);
+  let memory: MemoryReader | undefined;
   try {
-    return await freezeTo(path, pages, began, frozen);
+    const reader = (memory = await openMemory(frozen, pages));
+    await reader.prepare();
+    // Before the pause: a page that the guest drops after it may have been in use at the pause.
+    const dropped = await readDroppedPages(vmDir, from);
+    signal.throwIfAborted();
+    const liveMs = clock.monotonic() - began;
+    const { pauseMs, written } = await pause(qmp, () => reader.take(), staySuspended);
+    await writeLayer({ from, written, dropped, to, digests, signal });
+    await writeState(vmDir, to);
+    return { pauseMs, liveMs };
   } finally {
-    await pages.close();
-  }
-}
-
-async function freezeTo(
-  path: string,
-  pages: WrittenPages,
-  began: number,
-  { qmp, pid, vmDir, to, clock, signal, staySuspended }: Freeze,
-): Promise<SaveTimings> {
-  const memory = await openMemory(qmp, pid, vmDir, pages);
-  try {
-    const file = await open(path, "r+");
-    try {
-      await memory.prepare();
-      signal.throwIfAborted();
-      const liveMs = clock.monotonic() - began;
-      const { pauseMs, finish } = await pause(qmp, () => memory.take(file), staySuspended);
-      await finish();
-      await writeState(vmDir, to);
-      return { pauseMs, liveMs };
-    } finally {
-      await file.close();
-    }
-  } finally {
-    await memory.close();
+    await Promise.all([memory?.close(), pages.close()]);
   }
 }
 
 async function openMemory(
-  qmp: Qmp,
-  pid: number,
-  vmDir: string,
+  { qmp, pid, vmDir, to, staySuspended }: Freeze,
   pages: WrittenPages,
 ): Promise<MemoryReader> {
   try {
-    return await ProcessMemory.open(pid, pages);
+    return await ProcessMemory.open(pid, pages, staySuspended ? undefined : join(to, OVERFLOW));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "EACCES" && code !== "EPERM") throw error;
@@ -101,7 +88,7 @@ async function openMemory(
  * Captures memory, disk and devices at one moment. QEMU handles disk and devices one by one while
  * the pages are read.
  */
-async function pause(qmp: Qmp, take: () => Promise<() => Promise<void>>, staySuspended: boolean) {
+async function pause(qmp: Qmp, take: MemoryReader["take"], staySuspended: boolean) {
   const stood = listenForPause(qmp);
   try {
     const stopped = qmp.execute("stop");
@@ -116,7 +103,7 @@ async function pause(qmp: Qmp, take: () => Promise<() => Promise<void>>, staySus
     const hasFailed = results.some(({ status }) => status === "rejected");
     if (hasFailed || !staySuspended) await qmp.execute("cont");
     for (const result of results) if (result.status === "rejected") throw result.reason;
-    return { pauseMs: stood.milliseconds(), finish: await taken };
+    return { pauseMs: stood.milliseconds(), written: await taken };
   } finally {
     stood.stop();
   }

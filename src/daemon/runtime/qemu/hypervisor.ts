@@ -12,6 +12,8 @@ import {
 } from "../../../domain/index.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
+import { MemoryDigests } from "../memory/memory-digests.ts";
+import { readSavedMemory } from "../memory/saved-memory.ts";
 import { NodeRules } from "../network/node-rules.ts";
 import type { VmCgroups } from "../vm/cgroups.ts";
 import type {
@@ -31,7 +33,8 @@ import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
 import type { KernelSupport } from "./launcher.ts";
-import { startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
+import { assertLayerMapped, writePlan } from "./layer-plan.ts";
+import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
 import { toVmNetwork } from "./network.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
@@ -57,6 +60,7 @@ export class QemuHypervisor implements Hypervisor {
   readonly format = QEMU_FORMAT;
   readonly find = findVms;
   readonly explain = withQemuLog;
+  readonly memoryDigests: MemoryDigests;
   readonly #deps: QemuDeps;
   readonly #host: QemuHost;
   readonly #nodeRules: NodeRules;
@@ -66,6 +70,7 @@ export class QemuHypervisor implements Hypervisor {
   /** @param found QEMU and the guest assets, or why no guest can be started now */
   constructor(deps: QemuDeps, found: FoundQemu | AppError) {
     this.#deps = deps;
+    this.memoryDigests = new MemoryDigests(deps.readManifest, deps.clock);
     this.#nodeRules = new NodeRules(deps.nodeNetwork);
     this.#host = new QemuHost(deps, found, this.#closing.signal);
   }
@@ -121,6 +126,9 @@ export class QemuHypervisor implements Hypervisor {
   async #prepare({ program, chosen }: Program, config: RestoreConfig, dir: string) {
     const { snapshot, record } = config;
     const { clock } = this.#deps;
+    const memory = await readSavedMemory(snapshot.dir);
+    await this.memoryDigests.verify(memory);
+    if (memory.layer !== undefined) await writePlan(dir, memory.layer.runs);
     const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
     await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
     const resources = toResources(chosen.accelerator, record.machine, config.resources);
@@ -131,7 +139,8 @@ export class QemuHypervisor implements Hypervisor {
       cgroup: this.#deps.cgroups.reserve(resources),
       limits: config.resources.limits,
       ...toVmNetwork(config.network, this.#nodeRules.text),
-      memory: { path: join(snapshot.dir, VM_FILES.memory), share: false },
+      memory: { path: memory.basePath, share: false },
+      packs: memory.packPaths,
       diskPath: VM_FILES.disk,
       below: [backing, { path: record.rootfsPath, format: "raw" }],
       guestPorts: config.guestPorts,
@@ -141,6 +150,10 @@ export class QemuHypervisor implements Hypervisor {
     const state = join(snapshot.dir, VM_FILES.state);
     const started = await startMachine(program, options, dir, state, clock);
     this.#own(started.process);
+    await assertLayerMapped(started.process.id.pid, memory).catch(async (error: unknown) => {
+      await killMachine(started, clock);
+      throw error;
+    });
     return new OwnQemuVm(started, record.machine, await this.#connectFilter(started), clock);
   }
 
@@ -181,7 +194,8 @@ export class QemuHypervisor implements Hypervisor {
 
   flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {
     const { readManifest } = this.#deps;
-    return flattenDisk(snapshot, to, { ...(await this.#replayDeps()), readManifest, keep }, signal);
+    const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests, keep };
+    return flattenDisk(snapshot, to, deps, signal);
   };
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {

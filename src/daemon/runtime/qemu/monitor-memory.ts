@@ -4,33 +4,29 @@
  * `kernel.yama.ptrace_scope` a process may read only those that it has started, and a sandbox may
  * be older than the daemon.
  */
-import { mkdir, open, rm, type FileHandle } from "node:fs/promises";
+import { closeSync, openSync } from "node:fs";
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
+import type { WrittenMemory } from "../memory/layer-writer.ts";
+import { readExactly } from "../memory/page-reader.ts";
+import { PAGE_BYTES, type PageRun } from "../memory/saved-memory.ts";
 import { VM_FILES } from "./command.ts";
 import type { MemoryReader } from "./guest-memory.ts";
 import type { Qmp } from "./qmp.ts";
-import type { Run, WrittenPages } from "./written-pages.ts";
+import type { WrittenPages } from "./written-pages.ts";
 
 /** Folder for saved memory in the VM's own folder, which is QEMU's working directory. */
 const SAVED = `${VM_FILES.scratch}/memory`;
 /** Runs with smaller gaps are saved by one command, which takes longer than copying the gap. */
-const GAP_BYTES = 262_144;
-const PART_BYTES = 1_048_576;
+const GAP_PAGES = 64;
 /** The guest's memory continues here when it does not fit below its devices. */
 const UPPER = 0x1_0000_0000;
-
-/** Part of the memory file that one command saves, with the written pages in it. */
-interface Group {
-  readonly from: number;
-  to: number;
-  readonly runs: Run[];
-}
 
 export class MonitorMemory implements MemoryReader {
   readonly #qmp: Qmp;
   readonly #folder: string;
   readonly #pages: WrittenPages;
-  /** Offset in the memory file from which on the guest has the memory at `UPPER`. */
+  /** Page from which on the guest has the memory at `UPPER`. */
   #split = Number.POSITIVE_INFINITY;
 
   constructor(qmp: Qmp, vmDir: string, pages: WrittenPages) {
@@ -42,77 +38,63 @@ export class MonitorMemory implements MemoryReader {
   async prepare(): Promise<void> {
     await this.close();
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-    const first = await this.#findOffset(0);
+    const first = await this.#findPage(0);
     if (first !== 0) throw new Error("the guest's memory does not begin as expected");
-    this.#split = (await this.#findOffset(UPPER)) ?? Number.POSITIVE_INFINITY;
+    this.#split = (await this.#findPage(UPPER)) ?? Number.POSITIVE_INFINITY;
   }
 
-  async take(file: FileHandle): Promise<() => Promise<void>> {
-    const groups = groupRuns(await this.#pages.list(), this.#split);
-    for (const [index, { from, to }] of groups.entries()) {
-      const val = from < this.#split ? from : from - this.#split + UPPER;
-      const filename = `${SAVED}/${index}`;
-      await this.#qmp.execute("pmemsave", { val, size: to - from, filename });
+  async take(): Promise<WrittenMemory> {
+    const split = this.#split;
+    const runs = (await this.#pages.list()).flatMap((run) => cut(run, split));
+    /** For each saved page the first page of its group, which names the group's file. */
+    const starts = new Uint32Array(this.#pages.memoryPages);
+    for (const { page, count } of groupRuns(runs, split)) {
+      const val = page < split ? page * PAGE_BYTES : (page - split) * PAGE_BYTES + UPPER;
+      const filename = `${SAVED}/${page}`;
+      await this.#qmp.execute("pmemsave", { val, size: count * PAGE_BYTES, filename });
+      starts.fill(page, page, page + count);
     }
-    return async () => {
-      for (const [index, group] of groups.entries()) {
-        await copyRuns(join(this.#folder, String(index)), group, file);
+    const read = (page: number, into: Buffer) => {
+      const start = starts[page] ?? 0;
+      const fd = openSync(join(this.#folder, String(start)), "r");
+      try {
+        readExactly(fd, into, (page - start) * PAGE_BYTES);
+      } finally {
+        closeSync(fd);
       }
     };
+    return { runs, read };
   }
 
   close(): Promise<void> {
     return rm(this.#folder, { recursive: true, force: true });
   }
 
-  /** Returns the offset in the memory file of a guest's address. Undefined if it has no memory. */
-  async #findOffset(guestAddress: number): Promise<number | undefined> {
+  /** Returns the page of the memory at a guest's address. Undefined if the guest has none there. */
+  async #findPage(guestAddress: number): Promise<number | undefined> {
     const text = await this.#qmp.monitor(`gpa2hva 0x${guestAddress.toString(16)}`);
     const address = Number(/ is (0x[0-9a-f]+)$/i.exec(text)?.[1]);
-    const mapping = this.#pages.mappings.find(
-      (one) => address >= one.address && address < one.address + one.bytes,
-    );
-    return mapping && address - mapping.address + mapping.offset;
+    const page = (address - this.#pages.address) / PAGE_BYTES;
+    return page >= 0 && page < this.#pages.memoryPages ? page : undefined;
   }
 }
 
-/** Joins runs that lie close to each other, but never across `split`. */
-export function groupRuns(runs: readonly Run[], split: number): Group[] {
-  const groups: Group[] = [];
-  for (const run of runs.flatMap((one) => cut(one, split))) {
+/** Joins runs that lie close to each other, but never across the page `split`. */
+export function groupRuns(runs: readonly PageRun[], split: number): PageRun[] {
+  const groups: { readonly page: number; count: number }[] = [];
+  for (const { page, count } of runs.flatMap((run) => cut(run, split))) {
     const last = groups.at(-1);
-    const to = run.offset + run.bytes;
-    if (last && run.offset - last.to < GAP_BYTES && last.from < split === run.offset < split) {
-      last.to = to;
-      last.runs.push(run);
-    } else groups.push({ from: run.offset, to, runs: [run] });
+    if (last && page - last.page - last.count < GAP_PAGES && last.page < split === page < split) {
+      last.count = page + count - last.page;
+    } else groups.push({ page, count });
   }
   return groups;
 }
 
-function cut(run: Run, at: number): Run[] {
-  const { offset, address, bytes } = run;
-  if (offset >= at || offset + bytes <= at) return [run];
-  const below = at - offset;
+function cut({ page, count }: PageRun, at: number): PageRun[] {
+  if (page >= at || page + count <= at) return [{ page, count }];
   return [
-    { offset, address, bytes: below },
-    { offset: at, address: address + below, bytes: bytes - below },
+    { page, count: at - page },
+    { page: at, count: page + count - at },
   ];
-}
-
-async function copyRuns(path: string, { from, runs }: Group, file: FileHandle): Promise<void> {
-  const source = await open(path, "r");
-  try {
-    for (const run of runs) {
-      for (let done = 0; done < run.bytes; done += PART_BYTES) {
-        const part = Buffer.alloc(Math.min(PART_BYTES, run.bytes - done));
-        const at = run.offset + done;
-        const { bytesRead } = await source.read(part, 0, part.length, at - from);
-        if (bytesRead !== part.length) throw new Error("QEMU did not save all of the memory");
-        await file.write(part, 0, part.length, at);
-      }
-    }
-  } finally {
-    await source.close();
-  }
 }

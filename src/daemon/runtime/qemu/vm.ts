@@ -38,7 +38,6 @@ import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
 import { driveName } from "./volume-drives.ts";
 
-const MEBIBYTE = 1_048_576;
 /** If the disk is still full, a resumed guest stops again within this time. */
 const RELAPSE_MS = 250;
 
@@ -103,12 +102,12 @@ export class QemuVm implements Vm {
     const { to, backing, signal, onStep } = options;
     const { diskBytes } = backing;
     await this.settleDisk();
-    onStep("copying memory while the guest runs");
+    onStep("saving the pages that the guest has changed");
     const timings = await freeze({
       qmp: this.qmp,
       pid: this.#pid,
       vmDir: this.dir,
-      memoryBytes: backing.machine.memoryMib * MEBIBYTE,
+      digests: options.digests,
       diskBytes,
       beforePause: options.beforeSuspend,
       to,

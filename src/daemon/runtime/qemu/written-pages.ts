@@ -1,66 +1,61 @@
 /**
- * Lists the pages of its memory that a guest has written. A sandbox maps its snapshot's memory file
- * copy-on-write, so its memory equals that file except for these pages. The kernel tells which they
- * are: they no longer belong to a file (Linux Documentation/admin-guide/mm/pagemap.rst). QEMU's own
- * record of written pages, used for migration, is unsuitable: under TCG it misses some.
+ * Lists the pages of its memory that a guest has written. A sandbox maps its snapshot's memory files
+ * copy-on-write, so its memory equals these files except for the written pages. The kernel tells
+ * which they are: they no longer belong to a file (Linux Documentation/admin-guide/mm/pagemap.rst).
+ * QEMU's own record of written pages, used for migration, is unsuitable: under TCG it misses some.
  */
-import { open, readFile, type FileHandle } from "node:fs/promises";
+import { open, readFile, stat, type FileHandle } from "node:fs/promises";
+import { basename } from "node:path";
+import {
+  MEMORY_FILES,
+  PAGE_BYTES,
+  type PageRun,
+  type SavedMemory,
+} from "../memory/saved-memory.ts";
+import { parseMaps } from "./process-maps.ts";
 
-const PAGE_BYTES = 4_096;
 /** Flags in the upper half of a page's entry: in memory, on swap, in a file or shared. */
 const ENTRY = { present: 0x8000_0000, swapped: 0x4000_0000, file: 0x2000_0000 } as const;
 const ENTRY_BYTES = 8;
 
-export interface Mapping {
+export interface GuestMemory {
+  /** Where it begins in QEMU's process. */
   readonly address: number;
   readonly bytes: number;
-  readonly offset: number;
-}
-
-/** Written pages that follow each other. */
-export interface Run {
-  /** Offset in the memory file. */
-  readonly offset: number;
-  /** Address in QEMU's process. */
-  readonly address: number;
-  bytes: number;
+  /** How much of it is mapped from packs. */
+  readonly layerBytes: number;
 }
 
 export class WrittenPages {
-  readonly mappings: readonly Mapping[];
+  readonly address: number;
+  readonly memoryPages: number;
   readonly #pagemap: FileHandle;
 
-  private constructor(mappings: readonly Mapping[], pagemap: FileHandle) {
-    this.mappings = mappings;
+  private constructor({ address, bytes }: GuestMemory, pagemap: FileHandle) {
+    this.address = address;
+    this.memoryPages = bytes / PAGE_BYTES;
     this.#pagemap = pagemap;
   }
 
-  /**
-   * @param inode inode of the memory file that the process maps
-   * @throws Error when the process does not map that file as a whole
-   */
-  static async open(pid: number, inode: number, memoryBytes: number): Promise<WrittenPages> {
-    const mappings = readMappings(await readFile(`/proc/${pid}/maps`, "utf8"), inode);
-    const mapped = mappings.reduce((sum, { bytes }) => sum + bytes, 0);
-    if (mapped !== memoryBytes) throw new Error("the guest's memory is not mapped as expected");
-    return new WrittenPages(mappings, await open(`/proc/${pid}/pagemap`, "r"));
+  /** @throws Error when the process does not map that memory as a whole */
+  static async open(pid: number, memory: SavedMemory): Promise<WrittenPages> {
+    const found = await findGuestMemory(pid, memory);
+    return new WrittenPages(found, await open(`/proc/${pid}/pagemap`, "r"));
   }
 
-  /** Lists the pages written until now, ordered by offset. */
-  async list(): Promise<Run[]> {
-    const runs: Run[] = [];
-    for (const { address, bytes, offset } of this.mappings) {
-      const entries = Buffer.alloc((bytes / PAGE_BYTES) * ENTRY_BYTES);
-      const at = (address / PAGE_BYTES) * ENTRY_BYTES;
-      await this.#pagemap.read(entries, 0, entries.length, at);
-      for (let page = 0; page < bytes / PAGE_BYTES; page++) {
-        if (!isWritten(entries.readUInt32LE(page * ENTRY_BYTES + 4))) continue;
-        const from = page * PAGE_BYTES;
-        const last = runs.at(-1);
-        const follows = last !== undefined && last.offset + last.bytes === offset + from;
-        if (follows) last.bytes += PAGE_BYTES;
-        else runs.push({ offset: offset + from, address: address + from, bytes: PAGE_BYTES });
-      }
+  /** Lists the pages written until now, in their order. */
+  async list(): Promise<PageRun[]> {
+    const entries = new Uint32Array(this.memoryPages * 2);
+    const at = (this.address / PAGE_BYTES) * ENTRY_BYTES;
+    const { bytesRead } = await this.#pagemap.read(entries, 0, entries.byteLength, at);
+    // The file of a process that has ended is empty, as if no page had been written.
+    if (bytesRead !== entries.byteLength) throw new Error("the guest's pages could not be listed");
+    const runs: { readonly page: number; count: number }[] = [];
+    for (let page = 0; page < this.memoryPages; page++) {
+      if (!isWritten(entries[page * 2 + 1] ?? 0)) continue;
+      const last = runs.at(-1);
+      if (last !== undefined && last.page + last.count === page) last.count++;
+      else runs.push({ page, count: 1 });
     }
     return runs;
   }
@@ -70,22 +65,43 @@ export class WrittenPages {
   }
 }
 
+/** A page of a file that the kernel is moving counts as swapped, which only costs a comparison. */
 const isWritten = (entry: number): boolean =>
   (entry & ENTRY.swapped) !== 0 || ((entry & ENTRY.present) !== 0 && (entry & ENTRY.file) === 0);
 
+/** @throws Error when the process does not map that memory as a whole */
+export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {
+  const [maps, base, packs] = await Promise.all([
+    readFile(`/proc/${pid}/maps`, "utf8"),
+    stat(memory.basePath, { bigint: true }),
+    Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
+  ]);
+  const packInodes = packs.map(({ ino }) => ino);
+  return parseGuestMemory(maps, base.ino, packInodes, Number(base.size));
+}
+
 /**
- * Parses lines such as `7f00-7f01 rw-p 00000000 fe:00 1234  /path`. Returns the mappings of one
- * file, ordered by file offset.
+ * @param maps the text of `/proc/PID/maps`
+ * @throws Error unless private mappings of these inodes fill one range of `bytes`
  */
-export function readMappings(maps: string, inode: number): Mapping[] {
-  const found: Mapping[] = [];
-  for (const line of maps.split("\n")) {
-    const [range = "", mode, offset = "", , number] = line.split(/\s+/);
-    if (Number(number) !== inode || mode?.endsWith("p") !== true) continue;
-    const [from = "", to = ""] = range.split("-");
-    const address = Number.parseInt(from, 16);
-    const bytes = Number.parseInt(to, 16) - address;
-    found.push({ address, bytes, offset: Number.parseInt(offset, 16) });
+export function parseGuestMemory(
+  maps: string,
+  base: bigint,
+  packs: readonly bigint[],
+  bytes: number,
+): GuestMemory {
+  const mappings = parseMaps(maps).filter(
+    ({ inode, path, isShared }) =>
+      // A library on another filesystem may have the same inode.
+      !isShared && [base, ...packs].includes(inode) && basename(path).startsWith(MEMORY_FILES.full),
+  );
+  const address = mappings[0]?.address ?? 0;
+  let [mapped, layerBytes] = [0, 0];
+  for (const one of mappings) {
+    if (one.address !== address + mapped || (one.inode === base && one.offset !== mapped)) break;
+    mapped += one.bytes;
+    if (one.inode !== base) layerBytes += one.bytes;
   }
-  return found.sort((a, b) => a.offset - b.offset);
+  if (mapped !== bytes) throw new Error("the guest's memory is not mapped as expected");
+  return { address, bytes, layerBytes };
 }

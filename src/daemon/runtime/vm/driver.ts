@@ -42,7 +42,7 @@ import { roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
 import { readSnapshot, verifySnapshot } from "./snapshot.ts";
 import { findStoppedDisk } from "./stopped-disk.ts";
 import { bootTemplate } from "./template-boot.ts";
-import { describeCopy, exportFiles, importFiles } from "./transfer.ts";
+import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
 import { measureMemory, measureUsage } from "./usage.ts";
 import { endVm, hasSavedMemory, tidyPaused, writeVmRecord } from "./vm-folder.ts";
 import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
@@ -471,11 +471,15 @@ export class VmDriver implements RuntimeDriver {
     return this.#hypervisor.flatten({ snapshot, to, keep }, this.#until(signal));
   };
 
-  exportSnapshot: RuntimeDriver["exportSnapshot"] = (snapshot, options = {}) =>
-    exportFiles(this.#hypervisor.format, snapshot, this.#deps.readManifest, options);
+  exportSnapshot: RuntimeDriver["exportSnapshot"] = (snapshot, options = {}) => {
+    const { sandboxesDir, random, readManifest } = this.#deps;
+    const scratchDir = join(sandboxesDir, `.export-${random.uuid()}`);
+    const deps = { hypervisor: this.#hypervisor, readManifest, scratchDir, ownDirs: this.#ownDirs };
+    return exportFiles(deps, snapshot, options);
+  };
 
-  copySnapshot: RuntimeDriver["copySnapshot"] = async (input, options) =>
-    this.importSnapshot(await describeCopy(this.#hypervisor.format, input), options);
+  copySnapshot: RuntimeDriver["copySnapshot"] = (input, { signal } = {}) =>
+    this.#writeSnapshot(input.dir, () => copyFiles(this.#hypervisor.format, input, signal));
 
   importSnapshot: RuntimeDriver["importSnapshot"] = (input, { signal } = {}) =>
     this.#writeSnapshot(input.dir, () => importFiles(this.#hypervisor.format, input, signal));

@@ -16,6 +16,7 @@ import type {
   RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
+import type { MemoryDigests } from "../memory/memory-digests.ts";
 import type { ProcessId } from "./process-id.ts";
 
 /** Maps guest ports to the host addresses that reach them. */
@@ -44,7 +45,7 @@ export interface SnapshotRecord {
 /** The hypervisor's files in the folders of snapshots and VMs. Needs no installed hypervisor. */
 export interface VmFormat {
   readonly driver: RuntimeDriver["name"];
-  /** Files that a restore needs. */
+  /** Files that a restore needs, where the memory is one full file. See `listSnapshotFiles`. */
   readonly snapshotFiles: readonly string[];
   /** The writable disk. Has this name in both kinds of folder. */
   readonly diskFile: string;
@@ -72,6 +73,7 @@ export interface Hypervisor {
   /** Includes snapshots, rollbacks, pauses, forks and transfers, which `VmDriver` always has. */
   readonly capabilities: DriverCapabilities;
   readonly format: VmFormat;
+  readonly memoryDigests: MemoryDigests;
   probe(): Promise<DriverProbe>;
   versions(): Promise<ComponentVersions>;
   isolation(): HostIsolation;
@@ -148,7 +150,7 @@ export interface VmLauncher {
   readonly accelerator: string;
   /** @throws AppError guest_boot_failed */
   boot(config: BootConfig, dir: string, signal: AbortSignal): Promise<BootedVm>;
-  /** @throws AppError guest_boot_failed */
+  /** @throws AppError guest_boot_failed; Error when the snapshot's memory is damaged */
   prepare(config: RestoreConfig, dir: string): Promise<PreparedVm>;
 }
 
@@ -164,6 +166,7 @@ export interface SaveOptions {
   readonly to: string;
   /** Of the snapshot that the VM was started from. Its files are in the VM's folder. */
   readonly backing: SnapshotRecord;
+  readonly digests: MemoryDigests;
   /** Leaves the guest suspended once its state is captured. */
   readonly staySuspended: boolean;
   /** Called right before the guest is suspended. */
@@ -175,7 +178,7 @@ export interface SaveOptions {
 export interface SaveTimings {
   /** How long the guest was suspended. */
   readonly pauseMs: number;
-  /** Duration of the copying before that. */
+  /** Duration of the preparation before that. */
   readonly liveMs: number;
 }
 

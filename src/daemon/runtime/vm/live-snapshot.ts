@@ -92,6 +92,7 @@ export async function saveVm(
   const timings = await live.vm.save({
     to,
     backing: toSnapshotRecord(backing),
+    digests: live.hypervisor.memoryDigests,
     staySuspended,
     async beforeSuspend() {
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);

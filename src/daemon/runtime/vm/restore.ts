@@ -6,6 +6,7 @@ import type { AgentConnection } from "../agent/agent-connection.ts";
 import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "./hypervisor.ts";
 import { initializeGuest, type Initialization } from "./initialization.ts";
 import { alreadyExists, markSandboxFolder } from "./sandbox-folders.ts";
+import { listSnapshotFiles } from "./snapshot.ts";
 import { backingFile, type BackingSnapshot } from "./vm-folder.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
 
@@ -33,11 +34,10 @@ export async function fillFolder(
   { snapshot, record }: RestoreConfig,
   dir: string,
 ): Promise<BackingSnapshot> {
+  const { names } = await listSnapshotFiles(format, snapshot.dir);
   const writes = [
     markSandboxFolder(dir, format.driver),
-    ...format.snapshotFiles.map((name) =>
-      link(join(snapshot.dir, name), join(dir, backingFile(name))),
-    ),
+    ...names.map((name) => link(join(snapshot.dir, name), join(dir, backingFile(name)))),
   ];
   // After a failure the folder is removed, so no write may be under way then.
   await Promise.allSettled(writes);

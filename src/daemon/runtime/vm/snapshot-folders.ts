@@ -39,7 +39,8 @@ export async function completeFolder(
   recordFile: string,
   createRecord: () => Promise<unknown>,
 ): Promise<void> {
-  for (const name of files) await flush(join(dir, name));
+  // Together, so that the filesystem can commit them in one transaction.
+  await Promise.all(files.map((name) => flush(join(dir, name))));
   const text = `${JSON.stringify(await createRecord())}\n`;
   await writeFileSynced(join(dir, recordFile), text, 0o640);
   await flush(dir);

@@ -1,16 +1,22 @@
 /** Snapshots of VMs on disk: the hypervisor's files, and the record that completes them. */
-import { stat } from "node:fs/promises";
+import { rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError, errorText, type DriverSnapshot } from "../../../domain/index.ts";
+import { writeFullMemory } from "../memory/full-memory.ts";
+import type { MemoryDigests } from "../memory/memory-digests.ts";
+import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../memory/saved-memory.ts";
 import { readJson, rootfsFrom, verifyFiles } from "./data-paths.ts";
 import { LEGACY_CPU, type SnapshotRecord, type VmFormat } from "./hypervisor.ts";
-import { completeFolder, publishFolder } from "./snapshot-folders.ts";
+import { completeFolder, flush, publishFolder } from "./snapshot-folders.ts";
 
 const RECORD = "snapshot.json";
 
 const recordSchema = z.object({
-  format: z.literal(1),
+  /** 2 with a memory layer, so that the releases without layers refuse the data folder. */
+  format: z.literal([1, 2]),
+  /** Digest of the base below the memory layer. */
+  memory_base: z.string().exactOptional(),
   memory_mib: z.number(),
   cpus: z.number(),
   cpu: z.string().default(LEGACY_CPU),
@@ -24,24 +30,59 @@ const recordSchema = z.object({
 });
 
 /**
+ * Lists the files that a restore needs from the snapshot in `dir`.
+ * @throws Error when the index of its memory layer is damaged
+ */
+export async function listSnapshotFiles({ snapshotFiles }: VmFormat, dir: string) {
+  const memory = await readSavedMemory(dir);
+  const names = snapshotFiles.flatMap((name) =>
+    name === MEMORY_FILES.full ? memoryFiles(memory) : name,
+  );
+  return { names, memory };
+}
+
+/**
+ * Replaces the base and layer in `dir` by one full file, which is flushed before they go. Afterwards
+ * the snapshot needs a new record.
+ */
+export async function expandMemory(dir: string, digests: MemoryDigests, signal?: AbortSignal) {
+  const memory = await readSavedMemory(dir);
+  if (memory.layer === undefined) return;
+  const path = join(dir, MEMORY_FILES.full);
+  try {
+    await writeFullMemory(memory, `${path}.new`, digests, signal);
+    await flush(`${path}.new`);
+    await rename(`${path}.new`, path);
+  } finally {
+    await rm(`${path}.new`, { force: true });
+  }
+  await flush(dir);
+  // The index goes first, because it decides which files count.
+  for (const name of new Set([MEMORY_FILES.index, ...memoryFiles(memory)]))
+    await rm(join(dir, name));
+}
+
+/**
  * Flushes the files in `dir` to the disk, and writes the record that completes them.
- * @returns the disk space used, in bytes, not counting holes
+ * @returns the disk space used, in bytes, not counting holes or the base of a memory layer
  */
 export async function completeSnapshot(
-  { snapshotFiles }: VmFormat,
+  format: VmFormat,
   dir: string,
   { machine, diskBytes, rootfsPath }: SnapshotRecord,
 ): Promise<number> {
+  const { names, memory } = await listSnapshotFiles(format, dir);
+  const { layer } = memory;
   let bytes = 0;
-  await completeFolder(dir, snapshotFiles, RECORD, async () => {
+  await completeFolder(dir, names, RECORD, async () => {
     const sizes: Record<string, number> = {};
-    for (const name of snapshotFiles) {
+    for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
-      bytes += found.blocks * 512;
+      if (name !== MEMORY_FILES.base) bytes += found.blocks * 512;
     }
     return {
-      format: 1,
+      ...(layer === undefined ? { format: 1 } : { format: 2, memory_base: layer.baseDigest }),
       memory_mib: machine.memoryMib,
       cpus: machine.cpus,
       cpu: machine.cpu,
@@ -112,10 +153,11 @@ export async function verifySnapshot(
   mayBlock = false,
 ): Promise<string | undefined> {
   try {
-    const { sizes, rootfs_path: path, rootfs_bytes: bytes } = await parse(dir, mayBlock);
+    const { format, sizes, rootfs_path: path, rootfs_bytes: bytes } = await parse(dir, mayBlock);
+    const names = format === 1 ? snapshotFiles : Object.keys(sizes);
     return await verifyFiles(
       [
-        ...snapshotFiles.map((name) => ({ name, path: join(dir, name), bytes: sizes[name] })),
+        ...names.map((name) => ({ name, path: join(dir, name), bytes: sizes[name] })),
         { name: "its root filesystem", path, bytes },
       ],
       mayBlock,

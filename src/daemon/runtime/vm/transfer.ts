@@ -5,16 +5,24 @@
 import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import type {
-  DriverSnapshot,
-  ReadManifest,
-  RuntimeDriver,
-  SnapshotExport,
+import {
+  AppError,
+  type DriverSnapshot,
+  type ReadManifest,
+  type RuntimeDriver,
+  type SnapshotExport,
 } from "../../../domain/index.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
-import type { SnapshotRecord, VmFormat } from "./hypervisor.ts";
-import { importError, resetFolder, snapshotIds, workFolder } from "./snapshot-folders.ts";
-import { publishSnapshot, readCompleteSnapshot, readSnapshot } from "./snapshot.ts";
+import { writeFullMemory } from "../memory/full-memory.ts";
+import { MEMORY_FILES, readSavedMemory } from "../memory/saved-memory.ts";
+import type { Hypervisor, SnapshotRecord, VmFormat } from "./hypervisor.ts";
+import { flush, importError, resetFolder, snapshotIds, workFolder } from "./snapshot-folders.ts";
+import {
+  listSnapshotFiles,
+  publishSnapshot,
+  readCompleteSnapshot,
+  readSnapshot,
+} from "./snapshot.ts";
 
 /** One number for each drive, because a description has only numbers: -1 for an unknown one. */
 const DRIVES = Array.from({ length: 8 }, (_, slot) => `volume_drive_${slot}`);
@@ -49,34 +57,81 @@ const describe = async ({ machine, diskBytes, rootfsPath }: SnapshotRecord) => (
   ...describeDrives(machine.volumeDrives),
 });
 
-/** @throws AppError snapshot_not_found when the snapshot is incomplete */
+export interface ExportDeps {
+  readonly hypervisor: Hypervisor;
+  readonly readManifest: ReadManifest;
+  /** Folder for the full memory file, which exists until the export is released. */
+  readonly scratchDir: string;
+  /** Folders that belong to work in progress. */
+  readonly ownDirs: Set<string>;
+}
+
+/**
+ * A memory layer is exported as one full file: other hosts lack its base, and may know no layers.
+ * @throws AppError snapshot_not_found when the snapshot is incomplete; snapshot_failed
+ */
 export async function exportFiles(
-  format: VmFormat,
+  { hypervisor: { format, memoryDigests }, readManifest, scratchDir, ownDirs }: ExportDeps,
   snapshot: DriverSnapshot,
-  readManifest: ReadManifest,
   options: { signal?: AbortSignal },
 ): Promise<SnapshotExport> {
   const description = await describe(await readCompleteSnapshot(format, snapshot));
-  const files = [];
-  for (const name of format.snapshotFiles) {
-    const path = join(snapshot.dir, name);
-    files.push({ name, path, ...(await readManifest(path, options)) });
+  const release = async () => {
+    // `reap` removes what is left.
+    await rm(scratchDir, { recursive: true, force: true }).catch(() => undefined);
+    ownDirs.delete(scratchDir);
+  };
+  try {
+    const memory = await readSavedMemory(snapshot.dir);
+    const files = [];
+    for (const name of format.snapshotFiles) {
+      const isLayered = name === MEMORY_FILES.full && memory.layer !== undefined;
+      const path = join(isLayered ? scratchDir : snapshot.dir, name);
+      if (isLayered) {
+        ownDirs.add(scratchDir);
+        await resetFolder(scratchDir);
+        await writeFullMemory(memory, path, memoryDigests, options.signal);
+        // The caller may link it into the store of artifacts.
+        await flush(path);
+      }
+      files.push({ name, path, ...(await readManifest(path, options)) });
+    }
+    return { description, files, release };
+  } catch (cause) {
+    await release();
+    options.signal?.throwIfAborted();
+    const what = `snapshot ${snapshot.snapshotId ?? snapshot.templateId} could not be exported`;
+    throw new AppError("snapshot_failed", what, { cause });
   }
-  return { description, files };
 }
 
 type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
 
-/** Describes a snapshot of this host for `importFiles`. */
-export async function describeCopy(
+/**
+ * Links the files of a snapshot of this host into another folder. Leaves nothing behind on failure.
+ * @throws AppError snapshot_failed, or the signal's reason
+ */
+export async function copyFiles(
   format: VmFormat,
-  { snapshot, ...to }: Parameters<RuntimeDriver["copySnapshot"]>[0],
-): Promise<Import> {
+  { snapshot, templateId, dir }: Parameters<RuntimeDriver["copySnapshot"]>[0],
+  signal: AbortSignal | undefined,
+): Promise<DriverSnapshot> {
   const record = await readSnapshot(snapshot);
-  const files = format.snapshotFiles.map((name) => ({ name, path: join(snapshot.dir, name) }));
-  const { versions } = snapshot;
-  const { rootfsPath } = record;
-  return { ...to, versions, files, rootfsPath, description: await describe(record) };
+  const work = workFolder(dir);
+  await resetFolder(work);
+  try {
+    for (const name of (await listSnapshotFiles(format, snapshot.dir)).names) {
+      signal?.throwIfAborted();
+      await linkOrCopy(join(snapshot.dir, name), join(work, name));
+    }
+    const bytes = await publishSnapshot(format, work, dir, record);
+    const { versions } = snapshot;
+    return { templateId, driver: format.driver, dir, versions, bytes, timings: {} };
+  } catch (cause) {
+    await rm(work, { recursive: true, force: true });
+    if (signal?.aborted === true) throw signal.reason;
+    throw importError({ templateId }, cause);
+  }
 }
 
 /**

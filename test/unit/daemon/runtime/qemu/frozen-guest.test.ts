@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { joinStates } from "../../../../../src/daemon/runtime/qemu/device-state.ts";
 import { groupRuns } from "../../../../../src/daemon/runtime/qemu/monitor-memory.ts";
-import { readMappings } from "../../../../../src/daemon/runtime/qemu/written-pages.ts";
+import { parseGuestMemory } from "../../../../../src/daemon/runtime/qemu/written-pages.ts";
 
 const number = (value: number, bytes: 1 | 4 | 8): Buffer => {
   const out = Buffer.alloc(bytes);
@@ -52,37 +52,38 @@ describe("a state joined from two", () => {
 });
 
 describe("the mappings of a guest's memory", () => {
-  const maps = [
-    "55d0c0000000-55d0c0001000 r--p 00000000 fe:00 77 /usr/bin/qemu",
-    "7f0000200000-7f0000400000 rw-p 00200000 fe:00 1234 /data/with blanks/memory",
-    "7f0000000000-7f0000200000 rw-p 00000000 fe:00 1234 /data/with blanks/memory (deleted)",
-    "7f0001000000-7f0001200000 rw-s 00000000 fe:00 1234 /data/with blanks/memory",
+  const lines = [
+    "55d0c0000000-55d0c0001000 r--p 00000000 fd:00 1234 /usr/bin/qemu",
+    "7f0000000000-7f0000200000 rw-p 00000000 fe:00 1234 /data/with blanks/memory.base (deleted)",
+    "7f0000200000-7f0000201000 rw-p 00005000 fe:00 99   /data/with blanks/memory.pack-0a",
+    "7f0000201000-7f0000400000 rw-p 00201000 fe:00 1234 /data/with blanks/memory.base",
+    "7f0001000000-7f0001200000 rw-s 00000000 fe:00 1234 /data/with blanks/memory.base",
     "7f0002000000-7f0002001000 rw-p 00000000 00:00 0 ",
-  ].join("\n");
+  ];
+  const maps = lines.join("\n");
 
-  test("are the private mappings of the file, in the file's order", () => {
-    expect(readMappings(maps, 1234)).toEqual([
-      { address: 0x7f00_0000_0000, bytes: 0x20_0000, offset: 0 },
-      { address: 0x7f00_0020_0000, bytes: 0x20_0000, offset: 0x20_0000 },
-    ]);
-    expect(readMappings(maps, 5)).toEqual([]);
+  test("are the private mappings of the base and the packs", () => {
+    expect(parseGuestMemory(maps, 1234n, [99n], 0x40_0000)).toEqual({
+      address: 0x7f00_0000_0000,
+      bytes: 0x40_0000,
+      layerBytes: 0x1000,
+    });
+  });
+
+  test("are refused with another base, an unknown pack or a shifted part", () => {
+    const shifted = maps.replace("rw-p 00201000", "rw-p 00202000");
+    expect(() => parseGuestMemory(maps, 5n, [99n], 0x40_0000)).toThrow("not mapped");
+    expect(() => parseGuestMemory(maps, 1234n, [], 0x40_0000)).toThrow("not mapped");
+    expect(() => parseGuestMemory(shifted, 1234n, [99n], 0x40_0000)).toThrow("not mapped");
   });
 });
 
 describe("the pages that QEMU saves by one command", () => {
-  const run = (offset: number, bytes: number) => ({ offset, address: 7 * 2 ** 40 + offset, bytes });
+  const run = (page: number, count: number) => ({ page, count });
 
   test("lie close to each other, on one side of the devices", () => {
-    const grouped = (runs: { offset: number; address: number; bytes: number }[], split: number) =>
-      groupRuns(runs, split).map(({ from, to, runs: joined }) => [from, to, joined.length]);
-    const runs = [run(0, 4_096), run(8_192, 4_096), run(2 ** 20, 4_096)];
-    expect(grouped(runs, 2 ** 30)).toEqual([
-      [0, 12_288, 2],
-      [2 ** 20, 2 ** 20 + 4_096, 1],
-    ]);
-    expect(grouped([run(4_096, 12_288)], 8_192)).toEqual([
-      [4_096, 8_192, 1],
-      [8_192, 16_384, 1],
-    ]);
+    const runs = [run(0, 1), run(2, 1), run(256, 1)];
+    expect(groupRuns(runs, 2 ** 18)).toEqual([run(0, 3), run(256, 1)]);
+    expect(groupRuns([run(1, 3)], 2)).toEqual([run(1, 1), run(2, 2)]);
   });
 });

@@ -1,0 +1,47 @@
+/** Turns a base and a layer into one full file, for those who lack the base or know no layers. */
+import { open, type FileHandle } from "node:fs/promises";
+import { copySparse } from "../../host/effects/file-copy.ts";
+import type { MemoryDigests } from "./memory-digests.ts";
+import { BATCH_PAGES, inBatches, withPages } from "./page-reader.ts";
+import { toPageTable } from "./page-table.ts";
+import { PAGE_BYTES, type SavedMemory } from "./saved-memory.ts";
+
+/**
+ * Flushes nothing; after a failure the caller removes `to`.
+ * @throws Error when the memory is damaged, or the signal's reason
+ */
+export async function writeFullMemory(
+  memory: SavedMemory,
+  to: string,
+  digests: MemoryDigests,
+  signal?: AbortSignal,
+): Promise<void> {
+  // The full file will get a digest of its own, which would hide the damage.
+  await digests.verify(memory);
+  await copySparse(memory.basePath, to, signal);
+  const { layer } = memory;
+  if (layer === undefined) return;
+  const file = await open(to, "r+");
+  try {
+    const buffer = Buffer.allocUnsafe(BATCH_PAGES * PAGE_BYTES);
+    await withPages(memory, toPageTable(layer.memoryPages, layer.runs), async (read) => {
+      for (const batch of inBatches(layer.runs)) {
+        signal?.throwIfAborted();
+        for (const { page, count } of batch) {
+          const run = buffer.subarray(0, count * PAGE_BYTES);
+          read(page, run);
+          await writeExactly(file, run, page * PAGE_BYTES);
+        }
+      }
+    });
+  } finally {
+    await file.close();
+  }
+}
+
+/** A write to a nearly full disk may store only a part, and report no error. */
+export async function writeExactly(file: FileHandle, bytes: Buffer, position: number) {
+  for (let done = 0; done < bytes.length;) {
+    done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
+  }
+}
