@@ -5,6 +5,7 @@ import { putCopiesBack } from "./copies.ts";
 import { disasters } from "./daemon/disasters.ts";
 import { identity } from "./daemon/identity.ts";
 import { operations } from "./daemon/operations.ts";
+import { ondemand } from "./daemon/on-demand.ts";
 import { scheduling } from "./daemon/scheduling.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
@@ -479,6 +480,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   purge,
   operations,
   scheduling,
+  ondemand,
   disasters: { ...operations, start: disasters },
   identity,
 };

@@ -2,6 +2,7 @@
  * One node: sandboxes, refs and snapshot operations over an in-memory catalog and a fake driver.
  */
 import { mkdir, mkdtemp, writeFile } from "node:fs/promises";
+import { OnDemandIndex } from "../../src/daemon/control/artifacts/on-demand-index.ts";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { submitCommit } from "../../src/daemon/control/snapshots/commit-request.ts";
@@ -27,6 +28,7 @@ import {
   STORAGE_THRESHOLDS,
   nodeCapabilities,
   storageFrom,
+  noChunkStore,
   type CallContext,
   type CommitTemplateRequest,
   type DriverSandbox,
@@ -366,6 +368,8 @@ export async function startNode(
     },
   };
   const replicas = new ReplicasWorker({
+    chunks: noChunkStore,
+    onDemand: new OnDemandIndex(catalog),
     catalog,
     records,
     facts,

@@ -14,7 +14,13 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
   ...["log_level", "log_format", "api_token_file", "tls_cert_file", "tls_key_file", "ca_file"],
   ...["envd_path", "insecure_registries", "registry_ca_file", "registry_auth_file"],
   ...["image_registries", "image_digests", "image_keys", "build_cache_size", "memory_reserve"],
-  ...["job_deadline", "artifact_grace", "orphan_grace", "storage_thresholds"],
+  ...[
+    "job_deadline",
+    "artifact_grace",
+    "orphan_grace",
+    "on_demand_repair_after",
+    "storage_thresholds",
+  ],
   ...["retention_unused_ttl", "retention_grace", "resnapshot_interval", "node_labels"],
 ]);
 

@@ -330,6 +330,9 @@ export const configSchema = z.strictObject({
   retention_grace: duration("0s, 15m or 24h")
     .default("24h")
     .describe("notice before retention deletes a template; the longest of all nodes applies"),
+  on_demand_repair_after: duration("0s, 30s or 5m")
+    .default("5m")
+    .describe("a holder of on-demand images that is down for this long is replaced"),
   resnapshot_interval: duration("0s, 15m or 2h")
     .default("0s")
     .describe("pause between automatic rebuilds of stale replicas: 0s (never), 15m, 2h"),
@@ -348,6 +351,7 @@ export type Config = z.output<typeof configSchema> & {
   readonly kvm_trial_timeout_ms: number;
   readonly artifact_grace_ms: number;
   readonly orphan_grace_ms: number;
+  readonly on_demand_repair_after_ms: number;
   readonly resnapshot_interval_ms: number;
   readonly retention_unused_ttl_ms: number;
   readonly retention_grace_ms: number;
@@ -478,6 +482,7 @@ export function loadConfig(input: {
       kvm_trial_timeout_ms,
       artifact_grace_ms,
       orphan_grace_ms,
+      on_demand_repair_after_ms: durationMs(parsed.data.on_demand_repair_after),
       resnapshot_interval_ms,
       retention_unused_ttl_ms,
       retention_grace_ms,

@@ -136,6 +136,7 @@ export function createBuilds(
     store,
     nodes,
     pins,
+    onDemand: state.onDemand,
     clock,
     log: log.child({ module: "gc" }),
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",

@@ -44,8 +44,10 @@ export function createBundleService(
     isUp: (nodeId) => nodes.get(nodeId)?.healthy === true,
     async open(id, signal) {
       const record = records.get("template", id);
-      if (record !== undefined) return exports.open(record, signal);
-      throw withoutRecord(records, id);
+      if (record === undefined) throw withoutRecord(records, id);
+      // No holder of the image has the files of a snapshot that was taken on another node.
+      if (record.kind === "snapshot") await replicas.fetchWhole(id, signal);
+      return exports.open(record, signal);
     },
   });
   return {

@@ -10,6 +10,7 @@ import { trimJobs } from "../control/jobs/job-list.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
+import { createLostImages } from "../control/templates/lost-images.ts";
 import type { Work } from "./builds.ts";
 import { isolatesGuests } from "./guest-network.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -23,6 +24,7 @@ import { recoverArtifacts, startWorkers } from "./workers.ts";
 const DELETIONS_MS = 5_000;
 /** A project's new limits of time apply to its sandboxes within this time. */
 const LIMITS_MS = 5_000;
+const LOST_IMAGES_MS = 5_000;
 const RETENTION_MS = 60_000;
 /** Period of the core's heartbeat, which writes the node's fact through the catalog. */
 const ROUND_MS = 15_000;
@@ -117,6 +119,7 @@ export function createCore(
         every(deps, LIMITS_MS, () => runtime.sandboxes.applyLimits()),
         every(deps, DELETIONS_MS, () => control.deletions.resume()),
         every(deps, RETENTION_MS, () => control.retention.pass()),
+        every(deps, LOST_IMAGES_MS, createRebuilds(deps, state, control)),
         every(deps, 30_000, reconcile),
         every(deps, 30_000, () => state.inventory.reconcile()),
         every(deps, 60_000, () => trimJobs(records)),
@@ -128,6 +131,15 @@ export function createCore(
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
 }
+
+const createRebuilds = ({ clock, random, log }: DaemonDeps, state: State, { services }: Control) =>
+  createLostImages({
+    records: state.records,
+    nodes: state.nodes,
+    clock,
+    log: log.child({ module: "lost-images" }),
+    redo: (id) => services.templates.redo(id, {}, { requestId: random.uuid(), actor: "repair" }),
+  });
 
 /** Tells the disk meter and the quotas about this node's sandboxes and volumes. */
 function startCounting({ clock }: DaemonDeps, state: State, { sandboxes }: Runtime): void {

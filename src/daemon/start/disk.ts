@@ -54,6 +54,7 @@ export function createDisk(
     cleanup,
     orphans,
     async reclaimCache(bytes) {
+      await replicas.dropIdle();
       const freed = (await stepCache?.reclaim(bytes)) ?? 0;
       // The root filesystems below the cached results can now be removed too.
       if (freed > 0) await pins.refresh();

@@ -182,6 +182,8 @@ export async function createRuntime(
     facts,
     store,
     swarm,
+    chunks: state.chunks,
+    onDemand: state.onDemand,
     driver,
     folders,
     jobLog,

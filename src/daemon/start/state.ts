@@ -56,6 +56,7 @@ import {
 import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
+import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
 import { assertKnownFormats } from "./formats.ts";
@@ -139,6 +140,7 @@ export interface ClusterState {
   /** The sandboxes and volumes of all members, also of those that are down. */
   readonly inventory: Inventory;
   /** By node id: how many of its replicas are ready. */
+  readonly onDemand: OnDemandIndex;
   readonly coverage: ReturnType<typeof createCoverage>;
   readonly leases: Leases;
   /** Requests to other members about jobs. */
@@ -375,6 +377,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     projects,
     ...createQuotas({ catalog, cluster, nodes, projects, inventory }, clock),
     auditTrail,
+    onDemand: new OnDemandIndex(catalog),
     coverage: createCoverage({ catalog, nodes, clock }),
   };
 }

@@ -3,6 +3,7 @@ import { isAppError, type Entry, type Log } from "../../domain/index.ts";
 import type { Artifacts } from "../control/artifacts/artifacts.ts";
 import { GcWorker } from "../control/artifacts/gc.ts";
 import { ScrubWorker } from "../control/artifacts/scrub.ts";
+import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
@@ -61,6 +62,8 @@ export async function startWorkers(
     records,
     nodes,
     leases,
+    onDemand: state.onDemand,
+    repairAfterMs: config.on_demand_repair_after_ms,
     isInTouch,
     clock,
     log: log.child({ module: "placement" }),
@@ -116,6 +119,7 @@ export async function startWorkers(
     placement.reconcile();
     gc.reconcile();
     await pins.refresh();
+    await dropSpareCopies({ ...state, nodeId: config.node_id, cleanup, log });
     return recover();
   };
 }

@@ -144,6 +144,8 @@ function listCells(
 ): Cell[] {
   const cells: Cell[] = [];
   for (const node of nodes) {
+    // Other nodes make a missing or stale replica by themselves.
+    if (template.on_demand === true && !template.desired_nodes.includes(node.node_id)) continue;
     const replica = held?.get(node.node_id);
     const isExpected =
       node.healthy &&

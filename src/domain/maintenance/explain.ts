@@ -1,6 +1,8 @@
 /** Explains why an artifact still exists, and why a template is not ready on a node. */
 import { effectiveCompat } from "../guest/compat.ts";
+import { IMAGE_IS_LOST } from "../template/holders.ts";
 import { wantedGeneration } from "../template/replica.ts";
+import { startsOnDemand } from "../template/resolve.ts";
 import { type ArtifactSight, type GcStep, keptUntil, remainingHolders } from "./gc.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
@@ -54,6 +56,10 @@ export interface ReplicaSight {
 export function explainReplica(sight: ReplicaSight): string {
   const { template, replica, node } = sight;
   if (!node.healthy) return "the node is down or cannot be reached";
+  if (startsOnDemand(template, node) && replica?.phase !== "FAILED") {
+    const isLost = template.last_error === IMAGE_IS_LOST && replica?.status !== "READY";
+    return isLost ? IMAGE_IS_LOST : "";
+  }
   if (!template.desired_nodes.includes(node.node_id)) return explainUnwanted(sight);
   const isCurrent = replica?.generation === wantedGeneration(template, node.node_id);
   // A replica of an earlier generation keeps serving during a redo.
@@ -73,6 +79,7 @@ function explainUnwanted({ template, node, isInScope }: ReplicaSight): string {
   if (!isInScope) return "the node is outside of the template's distribution scope";
   if (node.drained) return "the node is drained";
   if (template.status === "FAILED") return `the template has failed: ${template.last_error}`;
+  if (template.on_demand === true) return "it can start here when its holders are ready";
   return "the template has not been assigned to the node yet";
 }
 

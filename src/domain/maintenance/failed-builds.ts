@@ -3,6 +3,7 @@ import { qualifiedName } from "../access/ownership.ts";
 import type { TemplateInfo } from "../records/template-schema.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import type { Attention } from "../records/responses.ts";
+import { IMAGE_IS_LOST } from "../template/holders.ts";
 import { byText } from "./compat-matrix.ts";
 
 /** Entry of a list of templates and snapshots. `display_name` is the name that it was made for. */
@@ -87,7 +88,7 @@ function describe(build: Build, one: TemplateInfo): Omit<Attention, "next"> {
   const { template_id: subject, kind, display_name: name } = build;
   const ready = one.replicas.filter(({ status }) => status === "READY").length;
   const why =
-    one.status === "PARTIALLY_READY"
+    one.status === "PARTIALLY_READY" && one.on_demand !== true
       ? `ready on ${ready} of ${one.desired_nodes.length} nodes` +
         (one.last_error === "" ? "" : `; elsewhere: ${one.last_error}`)
       : one.last_error || `no reason was recorded`;
@@ -117,7 +118,12 @@ function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
       ? "restore what it needs, such as a disk or a driver; it is checked every 30 s"
       : `take another one, and delete this: \`templatecenter snapshot delete ${id}\``;
   }
+  if (one.last_error === IMAGE_IS_LOST) {
+    return `start one of its holders, or wait until it is built again: \`templatecenter job log ${job_id}\``;
+  }
   if (status === "PARTIALLY_READY") {
+    const isRepaired = one.on_demand === true && !one.replicas.some((it) => it.phase === "FAILED");
+    if (isRepaired) return "wait: its copies are being repaired, and sandboxes start meanwhile";
     return `fix the cause on these nodes, then: \`templatecenter tpl redo ${id} --failed-only\``;
   }
   const change = OTHER_REQUEST[job?.error_code ?? ""];

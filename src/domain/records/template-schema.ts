@@ -41,6 +41,10 @@ export const replicaSchema = z.looseObject({
   error_code: shortTextSchema.optional(),
   error_message: z.string().optional(),
   kept: z.boolean().optional().describe("the replica's files exist but cannot be used now"),
+  on_demand: z
+    .boolean()
+    .optional()
+    .describe("made without the whole image on its node, which fetches what sandboxes read"),
   guest_image_version: shortTextSchema.optional(),
   agent_version: shortTextSchema.optional(),
   kernel_version: shortTextSchema.optional(),

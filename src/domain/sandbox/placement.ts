@@ -23,6 +23,8 @@ export interface Candidate {
   readonly capabilities: DriverCapabilities;
   /** Its replica of the sandbox's template or snapshot. */
   readonly replica: "ready" | "stale" | "none";
+  /** The template is on demand, and the node would first have to make its replica. */
+  readonly isCold: boolean;
   /** It runs a release that has no scheduler and knows no projects. */
   readonly isLegacy: boolean;
   /** It may be able to start the sandbox, but has refused one lately or is short of disk space. */
@@ -97,7 +99,10 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
   isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
 
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
-const tier = ({ isLegacy, isTroubled }: Candidate): number => (isLegacy ? 2 : isTroubled ? 1 : 0);
+function tier({ isLegacy, isTroubled, isCold, capabilities }: Candidate): number {
+  const mustDownload = isCold && !capabilities.onDemand;
+  return isLegacy ? 2 : isTroubled || mustDownload ? 1 : 0;
+}
 
 /** Bytes of randomness that are fetched at once: a call for each draw would dominate the time. */
 const RANDOM_BYTES = 256;
@@ -123,11 +128,16 @@ export interface SampleInput {
   readonly random: Pick<Random, "bytes">;
 }
 
-/** Draws up to `count` different nodes that fit, all of the lowest tier that has any. */
+/**
+ * Draws up to `count` different nodes that fit, all of the lowest tier that has any. Cold nodes
+ * fill what is left, and one is always among them: the few nodes that have an image's chunks must
+ * not get all its sandboxes.
+ */
 export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleInput): Candidate[] {
   const left = needs.nodeId === undefined ? [...nodeIds] : [needs.nodeId];
   const draw = createDraw(random);
   let sample: Candidate[] = [];
+  let cold: Candidate[] = [];
   let bestTier = Infinity;
   while (left.length > 0 && (bestTier > 0 || sample.length < count)) {
     const at = left.length === 1 ? 0 : draw(left.length);
@@ -135,10 +145,11 @@ export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleI
     left[at] = left.at(-1) ?? "";
     left.pop();
     if (node === undefined || tier(node) > bestTier || !fitsNode(node, needs)) continue;
-    if (tier(node) < bestTier) [sample, bestTier] = [[], tier(node)];
-    if (sample.length < count) sample.push(node);
+    if (tier(node) < bestTier) [sample, cold, bestTier] = [[], [], tier(node)];
+    const drawn = node.isCold ? cold : sample;
+    if (drawn.length < count) drawn.push(node);
   }
-  return sample;
+  return [...sample, ...cold.slice(0, Math.max(1, count - sample.length))];
 }
 
 const amount = z.number().nonnegative();
@@ -171,22 +182,31 @@ export const hasMemory = (load: NodeLoad): boolean => load.free_bytes >= load.ne
 
 /** A start keeps a processor busy, which most running sandboxes don't. */
 const START_WEIGHT = 2;
+/** A cold node wins only if the others have this much more work for each processor. */
+const COLD_WEIGHT = 2;
 
 /**
  * Work for each processor, divided by the share of memory that is free. Of two equal hosts, the one
  * with half the free memory gets half the work.
  */
-function cost(load: NodeLoad): number {
+function cost(load: NodeLoad, isCold: boolean): number {
   const work = load.vcpus + load.busy_cpus + (load.starting + 1) * START_WEIGHT;
-  return work / load.cpu_count / Math.min(1, load.free_bytes / load.memory_bytes);
+  return (
+    (work / load.cpu_count + (isCold ? COLD_WEIGHT : 0)) /
+    Math.min(1, load.free_bytes / load.memory_bytes)
+  );
 }
 
 /** Picks the node with the lowest cost among those that have the memory. The first wins a tie. */
-export function leastLoaded(loads: ReadonlyMap<string, NodeLoad>): string | undefined {
+export function leastLoaded(
+  loads: ReadonlyMap<string, NodeLoad>,
+  cold: ReadonlySet<string> = new Set(),
+): string | undefined {
   let best: { nodeId: string; cost: number } | undefined;
   for (const [nodeId, load] of loads) {
     if (!hasMemory(load)) continue;
-    if (best === undefined || cost(load) < best.cost) best = { nodeId, cost: cost(load) };
+    const own = cost(load, cold.has(nodeId));
+    if (best === undefined || own < best.cost) best = { nodeId, cost: own };
   }
   return best?.nodeId;
 }

@@ -8,6 +8,7 @@ export interface OnlyCopy {
   readonly kind: TemplateRecord["kind"];
   readonly template_id: string;
   readonly display_name: string;
+  readonly on_demand?: boolean;
 }
 
 export interface CopySight {
@@ -22,9 +23,13 @@ export interface CopySight {
   readonly imported: ReadonlySet<string>;
 }
 
+const isServedOnDemand = ({ on_demand, status }: TemplateRecord): boolean =>
+  on_demand === true && status !== "FAILED";
+
 /**
  * Lists the snapshots of sandboxes whose files only that node has, usable now or not, and the
  * templates whose only root filesystem it has, unless that can be rebuilt from an image.
+ * An on-demand template counts in any case: sandboxes on other nodes read from that copy.
  */
 export function findOnlyCopies(nodeId: string, sight: CopySight): OnlyCopy[] {
   const isOnlyHere = (nodes: readonly string[]) =>
@@ -45,8 +50,10 @@ export function findOnlyCopies(nodeId: string, sight: CopySight): OnlyCopy[] {
     const isLost =
       kind === "snapshot"
         ? isOnlyHere(copies())
-        : (isImported(template) || isCommitted()) && isOnlyHere(sight.listHolders(artifact_id));
-    if (isLost) found.push({ kind, template_id, display_name });
+        : (isServedOnDemand(template) || isImported(template) || isCommitted()) &&
+          isOnlyHere(sight.listHolders(artifact_id));
+    const onDemand = template.on_demand === true ? { on_demand: true } : {};
+    if (isLost) found.push({ kind, template_id, display_name, ...onDemand });
   }
   return found.sort((a, b) => (a.template_id < b.template_id ? -1 : 1));
 }
@@ -61,10 +68,14 @@ export function assertNothingLost(nodeId: string, copies: readonly OnlyCopy[]): 
   if (copies.length === 0) return;
   const names = copies.slice(0, LISTED).map(onlyCopyName);
   const more = copies.length > LISTED ? ` and ${copies.length - LISTED} more` : "";
+  const advice = copies.every(({ on_demand }) => on_demand === true)
+    ? `which other nodes read on demand: drain it (\`templatecenter cluster drain ${nodeId}\`) and ` +
+      "wait until another node has a copy"
+    : "which cannot be rebuilt: copy it elsewhere first (`templatecenter snapshot deliver`, " +
+      "`templatecenter tpl export`)";
   throw new AppError(
     "data_would_be_lost",
-    `only ${nodeId} has ${names.join(", ")}${more}, which cannot be rebuilt: copy it ` +
-      "elsewhere first (`templatecenter snapshot deliver`, `templatecenter tpl export`), or accept the " +
+    `only ${nodeId} has ${names.join(", ")}${more}, ${advice}, or accept the ` +
       "loss (--accept-data-loss, accept_data_loss)",
     { meta: { only_copies: copies } },
   );

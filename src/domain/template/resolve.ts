@@ -24,6 +24,37 @@ export const inScope = (
   scope: readonly string[],
 ): boolean => scope.length === 0 || scope.includes(node.node_id) || scope.includes(node.node_ip);
 
+/** Reports whether the node makes a replica of the template by itself when a sandbox needs one. */
+export const startsOnDemand = (
+  { on_demand, status, distribution_scope = [] }: TemplateRecord,
+  node: Parameters<typeof inScope>[0],
+): boolean =>
+  on_demand === true &&
+  (status === "READY" || status === "PARTIALLY_READY") &&
+  inScope(node, distribution_scope);
+
+/** Adds, for each node that has no usable replica, the one that it would make for a sandbox. */
+export function withReplicasOnDemand(input: ResolveInput, all: readonly NodeFact[]): ResolveInput {
+  const { usable } = schedulable(input);
+  const cold = all.filter(
+    (node) =>
+      startsOnDemand(input.template, node) && !usable.some((one) => one.node_id === node.node_id),
+  );
+  const planned = cold.map(({ node_id, node_ip }): ReplicaStatus => ({
+    node_id,
+    node_ip,
+    status: "READY",
+    phase: "PENDING",
+    artifact_id: input.template.artifact_id,
+    on_demand: true,
+  }));
+  return {
+    ...input,
+    replicas: [...input.replicas, ...planned],
+    nodes: new Map([...input.nodes, ...cold.map((node) => [node.node_id, node] as const)]),
+  };
+}
+
 /** READY replicas on healthy nodes in the scope, and separately the nodes of the stale ones. */
 function schedulable({ replicas, nodes, scope }: ResolveInput) {
   const stale: string[] = [];

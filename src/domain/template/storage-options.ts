@@ -1,5 +1,6 @@
 /** The options of a template that say where it is stored, and for how long. */
 import type { TemplateRecord } from "../records/template-schema.ts";
+import { toGuestSpec } from "./create-request.ts";
 
 export type StorageOptions = Pick<TemplateRecord, "on_demand" | "copies" | "expire_after_s">;
 
@@ -11,3 +12,13 @@ export const storageOptions = ({ on_demand, copies, expire_after_s }: StorageOpt
 
 export const hasStorageOptions = (options: StorageOptions | undefined): boolean =>
   options?.on_demand === true || options?.expire_after_s !== undefined;
+
+/** Reports whether the template needs no boot and no memory file of its own. */
+export function startsFromBase({
+  on_demand,
+  request,
+}: Pick<TemplateRecord, "on_demand" | "request">): boolean {
+  if (on_demand !== true) return false;
+  const { probe, start } = toGuestSpec(request);
+  return probe === undefined && start === undefined;
+}

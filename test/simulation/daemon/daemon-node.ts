@@ -20,6 +20,7 @@ import { storageFrom, type ClusterConfig } from "../../../src/domain/index.ts";
 import { openSimulatedCatalog, type OnMerge } from "../disk.ts";
 import { SimNode, type Incarnation } from "../node.ts";
 import type { Network, World } from "../world.ts";
+import { simChunks } from "./chunks.ts";
 import { simDriver } from "./driver.ts";
 import { simBuilder, simSource, type BuildUnderWay } from "./images.ts";
 import { Machine, type MachineEvents, type Trouble } from "./machine.ts";
@@ -42,6 +43,8 @@ export interface DaemonSettings {
   readonly builds: Set<BuildUnderWay>;
 }
 
+/** A holder of an on-demand template that is down for this long is replaced. */
+export const REPAIR_AFTER_MS = 2_000;
 const LIMITS = { warn: 70, reject: 85, deleteOnly: 95 };
 const TERABYTE = 2 ** 40;
 const NAMES = [
@@ -54,6 +57,7 @@ const noMetrics = new Proxy({}, { get: () => () => undefined }) as Metrics;
 export class DaemonNode extends SimNode {
   readonly machine: Machine;
   readonly #settings: DaemonSettings;
+  readonly #peers: () => readonly SimNode[];
   daemon: DaemonIncarnation | undefined;
   /** Failed starts on this host, which its supervisor repeats. */
   failedStarts = 0;
@@ -69,6 +73,7 @@ export class DaemonNode extends SimNode {
   ) {
     super(world, network, name, config, onMerge, peers);
     this.#settings = settings;
+    this.#peers = peers;
     this.machine = new Machine(this.host, this.disk, settings.events, settings.trouble);
   }
 
@@ -156,6 +161,7 @@ export class DaemonNode extends SimNode {
         markVerified: async () => undefined,
       },
       store,
+      chunks: simChunks(machine, () => this.#peers().map((one) => (one as DaemonNode).machine)),
       volumes: this.#volumes(deps),
       folders: {
         async names(dir) {
@@ -215,6 +221,7 @@ export class DaemonNode extends SimNode {
         data_dir: "/",
         session_term: sessionTerm,
         job_deadline: `${jobDeadlineMs}ms`,
+        on_demand_repair_after: `${REPAIR_AFTER_MS}ms`,
         artifact_grace: `${artifactGraceMs}ms`,
       },
       environment: {},

@@ -2,6 +2,7 @@
  * The runtime driver over a simulated host: VM processes that outlive the daemon, folders that
  * exist completely or not at all, and steps between which the daemon can die.
  */
+import { basename } from "node:path";
 import {
   AppError,
   toCapabilities,
@@ -22,6 +23,8 @@ const guestVersions = (guest: string) => ({
 });
 const MEMORY = "memory";
 const DISK = "disk";
+
+const toDigest = (path: string) => path.replace("/artifacts/", "");
 
 type Failure = "guest_boot_failed" | "snapshot_failed" | "restore_failed";
 type Options = { readonly signal?: AbortSignal } | undefined;
@@ -50,9 +53,10 @@ export function simDriver(machine: Machine): RuntimeDriver {
     throw new AppError("sandbox_not_found", `no VM of ${sandboxId} runs`);
   };
   const assertRootfs = (path: string) => {
-    if (files.has(path.replace("/artifacts/", ""))) return;
+    if (files.has(toDigest(path)) || machine.prepared.has(toDigest(path))) return;
     throw new AppError("guest_boot_failed", `the root filesystem ${path} is not there`);
   };
+  const findRootfs = (dir: string) => machine.rootfs.get(basename(dir)) ?? "";
   /** Runs the work on one sandbox in sequence. */
   const queues = new Map<string, Promise<unknown>>();
   const inOrder = <T>(sandboxId: string, work: () => Promise<T>): Promise<T> => {
@@ -66,7 +70,15 @@ export function simDriver(machine: Machine): RuntimeDriver {
 
   return {
     name: "rootfs",
-    capabilities: toCapabilities(["snapshot", "rollback", "pause", "fork", "commit", "transfer"]),
+    capabilities: toCapabilities([
+      "snapshot",
+      "rollback",
+      "pause",
+      "fork",
+      "commit",
+      "transfer",
+      "onDemand",
+    ]),
     copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
     setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
     guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),
@@ -86,6 +98,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
         throw error;
       }
       const snapshot = made(machine.guest, templateId, undefined, dir);
+      machine.rootfs.set(basename(dir), toDigest(rootfsPath));
       machine.publish(dir, snapshot);
       return snapshot;
     },
@@ -115,6 +128,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
       }
       await step(machine, [5, 50], "snapshot_failed", options);
       const snapshot = made(versions.guest_image_version, templateId, snapshotId, dir);
+      machine.rootfs.set(basename(dir), toDigest(rootfsPath));
       machine.publish(dir, snapshot);
       return snapshot;
     },
@@ -141,7 +155,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
         ...(snapshotId === undefined ? {} : { snapshotId }),
       };
       const { guest_image_version: guest } = snapshot.versions;
-      vms.set(sandboxId, { sandbox, base: dir, guest });
+      vms.set(sandboxId, { sandbox, base: dir, guest, rootfs: findRootfs(dir) });
       try {
         await step(machine, [5, 60], "restore_failed", options);
       } catch (error) {
@@ -163,7 +177,8 @@ export function simDriver(machine: Machine): RuntimeDriver {
           dirs.delete(`${dir}.new`);
           throw error;
         }
-        const { sandbox, guest } = getVm(sandboxId);
+        const { sandbox, guest, rootfs } = getVm(sandboxId);
+        machine.rootfs.set(basename(dir), rootfs);
         const snapshot = made(guest, sandbox.templateId, snapshotId, dir);
         machine.publish(dir, snapshot);
         return snapshot;
@@ -180,7 +195,12 @@ export function simDriver(machine: Machine): RuntimeDriver {
         const { snapshotId } = snapshot;
         const after = snapshotId === undefined ? rest : { ...rest, snapshotId };
         const { guest_image_version: guest } = snapshot.versions;
-        vms.set(sandboxId, { sandbox: after, base: snapshot.dir, guest });
+        vms.set(sandboxId, {
+          sandbox: after,
+          base: snapshot.dir,
+          guest,
+          rootfs: findRootfs(snapshot.dir),
+        });
         // The folders are switched. The remaining steps cannot fail any more.
         await machine.host.clock().sleep(machine.host.world.chance.between(1, 20));
         return { ...after, timings: { running_ms: 1 } };

@@ -19,6 +19,8 @@ export interface Vm {
   base: string;
   /** Version of the guest image that it was booted with. */
   guest: string;
+  /** Digest of its root filesystem. */
+  rootfs: string;
 }
 
 export interface HeldFile {
@@ -72,6 +74,10 @@ export class Machine {
   readonly paused = new Map<string, Vm>();
   /** By digest. */
   readonly files = new Map<string, HeldFile>();
+  /** Digests that guests here may read from other nodes. */
+  readonly prepared = new Set<string>();
+  /** Digest of the root filesystem below each snapshot, by the name of its folder. */
+  readonly rootfs = new Map<string, string>();
   readonly partials = new Map<string, PartialFile>();
   readonly scratch = new Map<string, Uint8Array>();
   /** Version of the guest image that this host boots now. */

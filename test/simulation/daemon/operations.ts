@@ -8,6 +8,7 @@ import {
   type Services,
   type SandboxInfo,
   type TemplateRecord,
+  type StorageOptions,
 } from "../../../src/domain/index.ts";
 import type { Write } from "../disk.ts";
 import type { Scenario, Simulation } from "../simulation.ts";
@@ -26,6 +27,8 @@ interface Drawn {
   /** Confirmed results that no later request has undone. */
   readonly promised: Map<string, "deleted" | "there">;
   calls: number;
+  /** Options of the next template. */
+  options: () => StorageOptions;
 }
 
 const worlds = new WeakMap<Simulation, Drawn>();
@@ -50,6 +53,7 @@ export function getDrawn(sim: Simulation): Drawn {
     requests: [],
     promised: new Map(),
     calls: 0,
+    options: () => ({}),
   };
   worlds.set(sim, drawn);
   return drawn;
@@ -146,7 +150,7 @@ const create: Operation = async ({ sim, drawn, services, context }) => {
   if (known.size >= MAX_TEMPLATES) return;
   const source_image_ref = sim.world.chance.pick(IMAGES);
   await services.templates.createFromImage(
-    { source_image_ref, writable_layer_size: "1Gi" },
+    { source_image_ref, writable_layer_size: "1Gi", ...drawn.options() },
     context,
   );
 };

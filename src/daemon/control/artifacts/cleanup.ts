@@ -14,6 +14,7 @@ import {
   slicesInTurns,
   remainingHolders,
   takesAway,
+  isOfSandbox,
   type ArtifactRecord,
   type ArtifactReference,
   type ArtifactSight,
@@ -27,6 +28,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Pins } from "../disk/pins.ts";
 import type { GraceTimes } from "./grace-times.ts";
+import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
 
@@ -38,6 +40,7 @@ export interface CleanupDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly nodes: Pick<Nodes, "get" | "isMember">;
+  readonly onDemand: Pick<OnDemandIndex, "readers">;
   /** False while other nodes may know a reference that this node lacks. It then removes nothing. */
   readonly isInTouch: () => boolean;
   /**
@@ -112,8 +115,19 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     [...catalog.list("holding", { id: artifactId })]
       .filter(({ owner }) => deps.nodes.isMember(owner))
       .map(({ owner }) => owner);
-  const sight: Cleanup["sight"] = (artifact, found) => ({
-    references: found ?? [],
+  /** A node that was away during a template's deletion may still have sandboxes of it. */
+  const listReaders = (artifactId: string): ArtifactReference[] =>
+    deps.onDemand
+      .readers(artifactId)
+      .filter(({ nodeId }) => deps.nodes.isMember(nodeId))
+      .map(({ nodeId, templateId: id }) => ({
+        kind: isOfSandbox(id) ? "snapshot" : "template",
+        id,
+        status: records.get("template", id)?.status ?? "DELETED",
+        why: `${nodeId} reads it on demand`,
+      }));
+  const sight: Cleanup["sight"] = (artifact, found = []) => ({
+    references: [...found, ...listReaders(artifact.artifact_id)],
     isBuilding: artifact.builder !== undefined && deps.isBuilding(artifact.builder),
     holders: listHolders(artifact.artifact_id),
     nowSeconds: Math.floor(clock.now() / 1_000),
@@ -156,7 +170,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       if (value?.artifact_id === artifactId && value.phase !== "FAILED")
         return `the replica of ${id} is made from it`;
     }
-    const [reference] = referencesTo(artifactId, referring());
+    const [reference] = [...referencesTo(artifactId, referring()), ...listReaders(artifactId)];
     if (reference === undefined) return whyKept(artifactId);
     return `${reference.kind} ${reference.id} refers to it`;
   };

@@ -21,6 +21,8 @@ export interface NewTemplate {
   /** The root filesystem that has these bytes. They count only once in a project. */
   readonly artifactId?: string | undefined;
   readonly memoryMib: number;
+  /** It starts from the nodes' base snapshot, so its memory takes no disk space. */
+  readonly usesBase?: boolean;
 }
 
 /** All methods throw AppError quota_exceeded. */
@@ -41,7 +43,9 @@ export function toNewTemplate(
   const prepared = portableTemplateSchema.safeParse(job.definition).data?.request;
   const requested = parseMemoryMib(job.request?.container_overrides?.resources?.mem ?? "");
   const memoryMib = requested ?? toGuestSpec(prepared ?? {}).memoryMib;
-  return { project: job.project, templateId: job.template_id, dataBytes, memoryMib };
+  const { on_demand, container_overrides: overrides } = job.request ?? {};
+  const usesBase = on_demand === true && overrides?.probe === undefined;
+  return { project: job.project, templateId: job.template_id, dataBytes, memoryMib, usesBase };
 }
 
 export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): TemplateQuota {
@@ -51,6 +55,7 @@ export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): Templ
     dataBytes,
     artifactId,
     memoryMib,
+    usesBase = false,
   }: NewTemplate): Demand => {
     const isPaid =
       project !== undefined &&
@@ -58,7 +63,10 @@ export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): Templ
       sizes.countsArtifact(project, artifactId);
     return {
       holdings: [
-        templateHolding(templateId, (isPaid ? 0 : dataBytes) + sizes.memoryBytes(memoryMib)),
+        templateHolding(
+          templateId,
+          (isPaid ? 0 : dataBytes) + sizes.memoryBytes(usesBase ? 0 : memoryMib),
+        ),
       ],
     };
   };

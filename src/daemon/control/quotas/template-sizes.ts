@@ -6,6 +6,7 @@ import {
   CLUSTER,
   nodeCapabilities,
   toGuestSpec,
+  startsFromBase,
   type Catalog,
   type TemplateRecord,
 } from "../../../domain/index.ts";
@@ -76,7 +77,9 @@ export class TemplateSizes {
     return records.map((record) => {
       const { template_id: id, kind } = record;
       if (record.artifact_released === true) return { id, kind, bytes: 0 };
-      const memory = toGuestSpec(record.request).memoryMib * bytesPerMib;
+      const memory = startsFromBase(record)
+        ? 0
+        : toGuestSpec(record.request).memoryMib * bytesPerMib;
       // The size in an imported snapshot's record is only what its bundle claims.
       const isMeasured = kind === "snapshot" && record.job_id !== undefined;
       const own = (isMeasured ? record.rootfs_size_bytes_at_snapshot : undefined) ?? memory;

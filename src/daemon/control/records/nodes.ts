@@ -7,9 +7,12 @@ import {
   inScope,
   readRetention,
   showGuestVersions,
+  firstHolders,
   type Catalog,
   type NodeFact,
   type NodeStorage,
+  type ArtifactRecord,
+  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 
@@ -91,4 +94,19 @@ export function targetNodes(nodes: readonly NodeFact[], scope: readonly string[]
     });
   }
   return healthy.filter((node) => inScope(node, scope)).map((node) => node.node_id);
+}
+
+/**
+ * Returns the nodes that get the first replicas of a template: all in its scope, or its holders.
+ * @throws AppError as `targetNodes`
+ */
+export function firstNodes(
+  nodes: readonly NodeFact[],
+  template: Pick<TemplateRecord, "distribution_scope" | "on_demand" | "copies">,
+  artifact: ArtifactRecord | undefined,
+): string[] {
+  const targets = targetNodes(nodes, template.distribution_scope ?? []);
+  if (template.on_demand !== true) return targets;
+  const candidates = nodes.filter(({ node_id }) => targets.includes(node_id));
+  return firstHolders(template, artifact, candidates);
 }

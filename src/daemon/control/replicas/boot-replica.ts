@@ -2,6 +2,7 @@ import {
   toGuestSpec,
   isAppError,
   networkWarning,
+  startsFromBase,
   type DriverSnapshot,
   type RuntimeDriver,
   type TemplateRecord,
@@ -17,23 +18,31 @@ export interface BootDeps {
   readonly isolateGuests: boolean;
 }
 
-/** Boots the template's guest once and snapshots it. Reserves disk space for the snapshot. */
+/** Memory that a node's base snapshot may have written, if this replica is the first to need it. */
+const BASE_MIB = 256;
+
+/**
+ * Boots the template's guest once and snapshots it, or links the node's base snapshot. Reserves
+ * disk space for the snapshot.
+ */
 export async function bootReplica(
   { driver, space, jobLog, isolateGuests }: BootDeps,
-  { template_id: templateId, job_id: job = templateId, request }: TemplateRecord,
+  { template_id: templateId, job_id: job = templateId, request, on_demand }: TemplateRecord,
   at: { readonly rootfsPath: string; readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {
   const { signal, ...where } = at;
   const guest = toGuestSpec(request, isolateGuests);
   const warning = networkWarning(request.cube_network_config, driver, isolateGuests);
   if (warning !== "") jobLog.append(job, "warn", warning);
+  const usesBase = driver.capabilities.baseSnapshot && startsFromBase({ on_demand, request });
+  const saved = usesBase ? { ...guest, memoryMib: Math.min(guest.memoryMib, BASE_MIB) } : guest;
   const reservation = await space.reserve(
-    driver.capabilities.runsGuests ? snapshotBytes(guest) : 0,
+    driver.capabilities.runsGuests ? snapshotBytes(saved) : 0,
     "snapshot",
   );
   try {
     return await driver.makeSnapshot(
-      { templateId, guest, ...where },
+      { templateId, guest, ...where, ...(usesBase ? { usesBase } : {}) },
       {
         signal,
         onLog: (line) => jobLog.append(job, "debug", line),

@@ -2,11 +2,15 @@
 import {
   AppError,
   isAppError,
+  IMAGE_IS_LOST,
   type ArtifactStore,
   type Clock,
   type Log,
   type StoredArtifact,
   type TemplateRecord,
+  type ArtifactRecord,
+  type ChunkStore,
+  type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
@@ -47,10 +51,42 @@ export async function deliverArtifact(
   if (fetched === undefined) {
     throw new AppError("artifact_source_missing", `artifact ${id} is not on this node's disk`);
   }
+  // The swarm publishes no holding for an artifact that shares the bytes of another one.
+  if (facts.get("holding", id)?.complete !== true) {
+    const { digest, sizeBytes: size_bytes } = fetched;
+    await facts.put("holding", id, { artifact_id: id, digest, size_bytes, complete: true });
+  }
   const seconds = ((clock.monotonic() - began) / 1_000).toFixed(1);
   const job = template.job_id ?? template.template_id;
   jobLog.append(job, "info", `${facts.nodeId} has fetched ${id} in ${seconds} s`);
   return fetched;
+}
+
+export interface PrepareDeps extends Pick<DeliverDeps, "store" | "records" | "facts"> {
+  readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared">;
+  readonly driver: Pick<RuntimeDriver, "capabilities">;
+  readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
+}
+
+/**
+ * Lets guests read the artifact of an on-demand template from other nodes.
+ * @returns undefined if the replica is to be made on the whole file: that is here, the driver needs
+ * it, or the job of a new template waits for its holders
+ * @throws AppError fetch_failed, and as `ChunkStore.prepare`
+ */
+export async function prepareArtifact(
+  { store, records, facts, chunks, driver, isHeldElsewhere }: PrepareDeps,
+  { on_demand, status, artifact_id: id = "" }: TemplateRecord,
+  signal: AbortSignal,
+): Promise<StoredArtifact | undefined> {
+  const artifact = records.get("artifact", id);
+  if (on_demand !== true || status === "PENDING" || artifact === undefined) return undefined;
+  const isLeaving = artifact.cleaned_by?.includes(facts.nodeId) === true;
+  if (store.find(id)?.digest === artifact.digest && !isLeaving) return undefined;
+  if (!chunks.isPrepared(artifact.digest) && !isHeldElsewhere(artifact)) {
+    throw new AppError("fetch_failed", IMAGE_IS_LOST, { meta: { artifact_id: id } });
+  }
+  return driver.capabilities.onDemand ? chunks.prepare(artifact, { signal }) : undefined;
 }
 
 export async function isWhole(

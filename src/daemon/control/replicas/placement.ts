@@ -13,21 +13,29 @@ import {
   snapshotStatus,
   statusFromReplicas,
   timestampNow,
+  chooseHolders,
+  isWritable,
+  statusFromHolders,
   type Catalog,
   type Clock,
   type Log,
   type NodeFact,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { ledRecords, listReplicas, type Records } from "../records/records.ts";
+import { HolderSights } from "./holder-sight.ts";
 
 export interface PlacementDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
   readonly leases: Leases;
+  readonly onDemand: Pick<OnDemandIndex, "templates">;
+  /** A holder of an on-demand template that is down for this long is replaced. */
+  readonly repairAfterMs: number;
   /**
    * True if this node is alone or in sync with another member. A record that is missing here then
    * does not exist.
@@ -62,6 +70,7 @@ interface Sight {
 
 export class PlacementWorker {
   readonly #deps: PlacementDeps;
+  readonly #holders: HolderSights;
   readonly #due = new Set<string>();
   /** Templates that were not listed yet, since all of them became due. */
   #allDue: Iterator<TemplateRecord, undefined> | undefined;
@@ -79,20 +88,28 @@ export class PlacementWorker {
 
   constructor(deps: PlacementDeps) {
     this.#deps = deps;
+    this.#holders = new HolderSights(deps, () => this.reconcile());
   }
 
   start(): void {
-    const { catalog, nodes, leases } = this.#deps;
+    const { catalog, nodes, leases, onDemand } = this.#deps;
     this.#unsubscribe.push(
       catalog.subscribe(({ kind, id, owner, value }) => {
         if (kind === "template" || kind === "replica") this.#markDue(id);
+        if (kind === "holding" || kind === "artifact") {
+          for (const templateId of onDemand.templates(id)) this.#markDue(templateId);
+        }
+        if (kind === "node") this.#holders.see(owner);
         if (kind === "node" && this.#affectsPlacement(owner)) this.reconcile();
         if (kind === "job") this.#busy = undefined;
         if (kind === "job" && value !== undefined && "template_id" in value) {
           this.#markDue(String(value.template_id));
         }
       }),
-      nodes.onChange(() => this.reconcile()),
+      nodes.onChange((nodeId) => {
+        this.#holders.see(nodeId);
+        this.reconcile();
+      }),
       leases.onOpportunity((templateId) => this.#markDue(templateId)),
     );
     this.reconcile();
@@ -101,6 +118,7 @@ export class PlacementWorker {
   stop(): void {
     this.#stopped = true;
     this.#timer?.cancel();
+    this.#holders.stop();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
   }
 
@@ -115,7 +133,8 @@ export class PlacementWorker {
    */
   #affectsPlacement(nodeId: string): boolean {
     const node = this.#deps.nodes.get(nodeId);
-    const now = JSON.stringify([node?.node_ip, node?.healthy, node?.drained, node?.warm]);
+    const hasSpace = node !== undefined && isWritable(node.storage.mode);
+    const now = JSON.stringify([node?.node_ip, node?.healthy, node?.drained, node?.warm, hasSpace]);
     if (this.#placedBy.get(nodeId) === now) return false;
     this.#placedBy.set(nodeId, now);
     return true;
@@ -237,6 +256,7 @@ export class PlacementWorker {
     const isFrozen = template.kind === "snapshot";
     if (!isServing && !(isFrozen && template.status === "FAILED")) return undefined;
     if (sight.busy.has(template.template_id)) return undefined;
+    if (template.on_demand === true) return this.#holderChange(template, sight);
     const desired = placeTemplate(template, nodes, sight.all);
     // The facts of a removed node disappear shortly after the node.
     const replicas = listReplicas(catalog, template.template_id).filter(
@@ -266,6 +286,22 @@ export class PlacementWorker {
       error === template.last_error &&
       desired.join("\0") === template.desired_nodes.join("\0");
     return isSame ? undefined : { desired_nodes: desired, status, last_error: error };
+  }
+
+  #holderChange(template: TemplateRecord, sight: Sight): Change | undefined {
+    const { template_id: id } = template;
+    const seen = this.#holders.of(template, sight.all);
+    const desired_nodes = chooseHolders(template, seen);
+    const findReplica = (nodeId: string) => this.#deps.catalog.get(nodeId, "replica", id)?.value;
+    const { status, last_error } = statusFromHolders(desired_nodes, seen, findReplica);
+    const isSame =
+      status === template.status &&
+      last_error === template.last_error &&
+      desired_nodes.join("\0") === template.desired_nodes.join("\0");
+    if (isSame) return undefined;
+    // A node that joins or returns gets the record before the facts about the copies.
+    if (!sight.isInTouch()) return void this.#postpone(id);
+    return { desired_nodes, status, last_error };
   }
 
   /**
@@ -314,11 +350,15 @@ const goneHolders = (
 
 /**
  * Reports whether a member should have the template: it is among the desired nodes already, or is
- * healthy, undrained and in its scope. A node that is down stays among them.
+ * healthy, undrained and in its scope. A node that is down stays among them. The holders of an
+ * on-demand template are only those that its record names.
  */
 export const isPlacedOn = (template: TemplateRecord, node: NodeFact): boolean =>
   template.desired_nodes.includes(node.node_id) ||
-  (node.healthy && !node.drained && inScope(node, template.distribution_scope ?? []));
+  (template.on_demand !== true &&
+    node.healthy &&
+    !node.drained &&
+    inScope(node, template.distribution_scope ?? []));
 
 /** Returns the members that should have the template, with those whose fact has not arrived. */
 function placeTemplate(template: TemplateRecord, nodes: Nodes, all: readonly NodeFact[]): string[] {

@@ -62,6 +62,8 @@ export async function publishReplica(
     artifact_id: template.artifact_id ?? "",
     last_job_id: template.job_id ?? "",
     generation,
+    // Sandboxes of the replaced replica may still read the image from other nodes.
+    ...(current?.on_demand === true && change.status !== "READY" ? { on_demand: true } : {}),
     ...change,
   };
   const value = change.status === "READY" ? replica : keepBound(current, replica);

@@ -13,9 +13,10 @@ import {
 
 /**
  * `repair`: fetch the missing root filesystem and reuse the replica's own files.
+ * `complete`: fetch the whole root filesystem below a replica that reads it on demand.
  * `abandon`: publish that an interrupted attempt is not continued.
  */
-export type ReplicaPlan = "make" | "repair" | "abandon" | "remove" | "nothing";
+export type ReplicaPlan = "make" | "repair" | "complete" | "abandon" | "remove" | "nothing";
 
 export interface ReplicaFacts {
   readonly nodeId: string;
@@ -36,6 +37,10 @@ export interface ReplicaFacts {
   readonly canFetch: boolean;
   /** For a snapshot: only the root filesystem below it is missing here, and other nodes have it. */
   readonly canRepair: boolean;
+  /** This node has to hold the root filesystem whole, and so far reads it on demand. */
+  readonly mustComplete: boolean;
+  /** A sandbox waits for a replica of an on-demand template, and the existing one will not do. */
+  readonly isAwaited: boolean;
   readonly retry: "none" | "later" | "due";
 }
 
@@ -64,13 +69,15 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   if (isLeftOver(template, sight)) return sight.isInUse() ? "nothing" : "remove";
   // A snapshot has a sandbox's memory, which can't be made again, only fetched.
   const isFrozen = template.kind === "snapshot";
-  if (isFrozen && isMade) return "nothing";
+  const whenMade = sight.mustComplete && sight.retry !== "later" ? "complete" : "nothing";
+  if (isFrozen && isMade) return whenMade;
+  if (sight.isAwaited && sight.artifact?.status === "READY") return "make";
   if (isFrozen && sight.canRepair) return sight.retry === "later" ? "nothing" : "repair";
   if (isFrozen && !sight.canFetch) return "nothing";
   const generation = wantedGeneration(template, sight.nodeId);
   if (replica?.status === "READY") {
     if (!isMade) return "make";
-    if (replica.generation === generation) return "nothing";
+    if (replica.generation === generation) return whenMade;
   }
   const isFailed = attemptAt(replica, generation)?.phase === "FAILED";
   // A snapshot can only be fetched. That is tried once per start of the daemon, and on request.

@@ -2,7 +2,8 @@
  * Creates and removes this node's replicas. For each template that should have one, it gets the
  * artifact, boots the guest once, waits for its probe and snapshots it. When the template is
  * deleted, it removes the replica. It compares records with the local state at the start, at every
- * change and on a slow timer, so that a reboot or a lost file needs no special case.
+ * change and on a slow timer, so that a reboot or a lost file needs no special case. An on-demand
+ * template is also wanted for a while after a sandbox has needed it here.
  */
 import { join } from "node:path";
 import PQueue from "p-queue";
@@ -16,6 +17,11 @@ import {
   inTurns,
   isAppError,
   wantedGeneration,
+  effectiveCompat,
+  isErrorCode,
+  showGuestVersions,
+  startsOnDemand,
+  untilAborted,
   type ArtifactRecord,
   type ArtifactStore,
   type Clock,
@@ -29,14 +35,17 @@ import {
   type StoredArtifact,
   type TemplateRecord,
   type Tracer,
+  type ChunkStore,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
+import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Facts, Records } from "../records/records.ts";
 import { bootReplica, consoleTail } from "./boot-replica.ts";
 import { cleanReplica } from "./clean-replica.ts";
-import { deliverArtifact } from "./deliver-artifact.ts";
+import { deliverArtifact, prepareArtifact } from "./deliver-artifact.ts";
+import { Demand } from "./demand.ts";
 import { assertFits, deliverFrozen, isPublished } from "./frozen-replicas.ts";
 import { copyKnownGuest } from "./known-guest.ts";
 import { MadeReplicas, type KeptSnapshot, type MadeReplica } from "./made-replicas.ts";
@@ -60,6 +69,8 @@ export interface ReplicaDeps {
   readonly store: ArtifactStore;
   /** Fetches artifacts from other nodes into the store. */
   readonly swarm: Pick<Swarm, "fetch">;
+  readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared" | "release">;
+  readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
   readonly driver: RuntimeDriver;
   readonly folders: Folders;
@@ -85,6 +96,7 @@ const TEMPLATES_PER_TURN = 250;
 interface Work {
   readonly abort: AbortController;
   readonly generation: number;
+  readonly plan: ReplicaPlan;
   readonly done: Promise<void>;
 }
 
@@ -97,6 +109,11 @@ export class ReplicasWorker {
   readonly #boots: PQueue;
   /** By template id. */
   readonly #retries: Retries;
+  readonly #demand: Demand;
+  /** By template id: the work that the starts of sandboxes wait for. */
+  readonly #preparing = new Map<string, Promise<MadeReplica>>();
+  /** Templates whose replica is to be made now, whatever became of earlier attempts. */
+  readonly #awaited = new Set<string>();
   #stopping = false;
   #unsubscribe: () => void = () => undefined;
 
@@ -105,6 +122,7 @@ export class ReplicasWorker {
     this.#sidecars = createSnapshotSidecars(deps.folders, deps.log);
     this.#made = new MadeReplicas({ ...deps, sidecars: this.#sidecars });
     this.#retries = new Retries(deps.clock, (id) => this.#consider(id));
+    this.#demand = new Demand(deps.clock);
     this.#boots = new PQueue({ concurrency: deps.concurrency });
   }
 
@@ -117,6 +135,8 @@ export class ReplicasWorker {
       const isOwnRefs =
         entry.kind === "refs" && entry.owner === facts.nodeId && !isInventoryId(entry.id);
       if (isOwnRefs) void this.#made.dropRetired();
+      if (isOwnRefs && this.#made.has(entry.id) && this.#onDemandRecord(entry.id) !== undefined)
+        this.#demand.note(entry.id);
       if (isOwnRefs || entry.kind === "template") this.#consider(entry.id);
       if (entry.kind === "artifact" && entry.value?.status === "READY")
         this.#queueArrival(entry.id);
@@ -126,6 +146,35 @@ export class ReplicasWorker {
 
   made(templateId: string): MadeReplica | undefined {
     return this.#made.get(templateId);
+  }
+
+  /**
+   * Returns the replica for a new sandbox. Makes it first if the template is on demand, and the
+   * replica is missing, stale or of an earlier generation.
+   * @throws AppError template_has_no_ready_replica, the error of the attempt; the signal's reason
+   */
+  async forSandbox(templateId: string, signal?: AbortSignal): Promise<MadeReplica> {
+    const template = this.#onDemandRecord(templateId);
+    if (template !== undefined) this.#demand.note(templateId);
+    if (template === undefined || this.#isCurrent(template)) return this.#requireMade(templateId);
+    const preparing =
+      this.#preparing.get(templateId) ??
+      this.#prepare(templateId).finally(() => this.#preparing.delete(templateId));
+    this.#preparing.set(templateId, preparing);
+    return untilAborted(preparing, signal);
+  }
+
+  /** Fetches the whole root filesystem below a replica that reads it on demand. */
+  async fetchWhole(templateId: string, signal = new AbortController().signal): Promise<void> {
+    const { records, facts, store } = this.#deps;
+    const template = records.get("template", templateId);
+    if (template === undefined || facts.get("replica", templateId)?.on_demand !== true) return;
+    if (store.find(template.artifact_id ?? "") === undefined) await this.#deliver(template, signal);
+  }
+
+  /** Removes the unused replicas of on-demand templates for which this node is no holder. */
+  async dropIdle(): Promise<void> {
+    await Promise.all(this.#expireDemand(0).map((id) => this.#working.get(id)?.done ?? []));
   }
 
   snapshot(templateId: string): DriverSnapshot | undefined {
@@ -180,7 +229,12 @@ export class ReplicasWorker {
     };
     const taken = work();
     const done = taken.catch(() => undefined);
-    this.#working.set(id, { abort: new AbortController(), generation: record.generation, done });
+    this.#working.set(id, {
+      abort: new AbortController(),
+      generation: record.generation,
+      plan: "make",
+      done,
+    });
     try {
       await taken;
     } finally {
@@ -214,6 +268,7 @@ export class ReplicasWorker {
   }
 
   reconcile(): void {
+    this.#expireDemand();
     const ids = replicaIds(this.#deps, this.#made);
     inTurns(this.#deps.clock, ids, TEMPLATES_PER_TURN, (id) => id && this.#consider(id));
     void this.recheck();
@@ -262,9 +317,92 @@ export class ReplicasWorker {
 
   #wanted(templateId: string): TemplateRecord | undefined {
     const template = this.#deps.records.get("template", templateId);
-    return template?.desired_nodes.includes(this.#deps.facts.nodeId) === true
-      ? template
-      : undefined;
+    const isWanted = template && (this.#isHolder(template) || this.#demand.has(templateId));
+    return isWanted === true ? template : undefined;
+  }
+
+  #isHolder(template: TemplateRecord): boolean {
+    return template.desired_nodes.includes(this.#deps.facts.nodeId);
+  }
+
+  /** The template's record, if this node may make a replica of it for a sandbox. */
+  #onDemandRecord(templateId: string): TemplateRecord | undefined {
+    const { records, facts, nodeIp } = this.#deps;
+    const template = records.get("template", templateId);
+    const node = { node_id: facts.nodeId, node_ip: nodeIp };
+    return template !== undefined && startsOnDemand(template, node) ? template : undefined;
+  }
+
+  #expireDemand(maxKept?: number): string[] {
+    const isBusy = (id: string) => this.#working.has(id) || this.#deps.inUse(id);
+    const expired = this.#demand.expire(isBusy, maxKept);
+    for (const id of expired) this.#consider(id);
+    return expired;
+  }
+
+  /** Reports whether the replica is READY, fits this node's versions, and is not being removed. */
+  #isUsable(id: string): boolean {
+    const { facts } = this.#deps;
+    const replica = facts.get("replica", id);
+    if (replica?.status !== "READY" || !this.#made.has(id)) return false;
+    const node = showGuestVersions(facts.get("node", facts.nodeId));
+    return this.#working.get(id)?.plan !== "remove" && effectiveCompat(replica, node) !== "STALE";
+  }
+
+  /** A holder's earlier generation serves during a redo, as for other templates. */
+  #isCurrent(template: TemplateRecord): boolean {
+    const { template_id: id } = template;
+    const generation = wantedGeneration(template, this.#deps.facts.nodeId);
+    const mayServe = this.#isHolder(template) || this.#made.get(id)?.generation === generation;
+    return mayServe && this.#isUsable(id);
+  }
+
+  /** @throws AppError template_has_no_ready_replica */
+  #requireMade(id: string): MadeReplica {
+    const made = this.#made.get(id);
+    if (made !== undefined) return made;
+    const text = `template ${id} has no snapshot on this node`;
+    throw new AppError("template_has_no_ready_replica", text);
+  }
+
+  async #prepare(id: string): Promise<MadeReplica> {
+    const { facts } = this.#deps;
+    // Fetching the rest of an image may take long, and continues where it has stopped.
+    const working = this.#working.get(id);
+    if (working?.plan === "complete") working.abort.abort(new AppError("job_cancelled"));
+    const isMaking = working?.plan === "make";
+    if (!isMaking) this.#awaited.add(id);
+    this.#consider(id);
+    for (let work = this.#working.get(id); work !== undefined; work = this.#working.get(id)) {
+      if (work.plan === "complete" && !work.abort.signal.aborted) break;
+      await work.done;
+    }
+    this.#awaited.delete(id);
+    if (this.#isUsable(id)) return this.#requireMade(id);
+    const { error_code = "", error_message } = facts.get("replica", id) ?? {};
+    const why = error_message ?? "its image is being built again, or it is being deleted";
+    this.#demand.forget(id);
+    this.#consider(id);
+    throw new AppError(
+      isErrorCode(error_code) ? error_code : "template_has_no_ready_replica",
+      `template ${id} cannot start on ${facts.nodeId}: ${why}`,
+    );
+  }
+
+  /**
+   * A holder has to have the whole root filesystem. So has the node of a sandbox's snapshot, once
+   * no on-demand template keeps copies of it.
+   */
+  #mustComplete(template: TemplateRecord, artifact: ArtifactRecord | undefined): boolean {
+    const { store, facts, onDemand, isHeldElsewhere } = this.#deps;
+    if (artifact?.status !== "READY" || !this.#isHolder(template)) return false;
+    const { artifact_id: id, digest } = artifact;
+    const isNeeded =
+      template.kind === "snapshot"
+        ? facts.get("replica", template.template_id)?.on_demand === true &&
+          onDemand.templates(id).length === 0
+        : template.on_demand === true;
+    return isNeeded && store.find(id)?.digest !== digest && isHeldElsewhere(artifact);
   }
 
   /**
@@ -300,6 +438,8 @@ export class ReplicasWorker {
       isInUse: () => inUse(id),
       canFetch: isFrozen && this.canFetch(id),
       canRepair: isFrozen && this.#canRepair(id, artifact),
+      mustComplete: wanted !== undefined && this.#mustComplete(wanted, artifact),
+      isAwaited: this.#awaited.has(id),
       retry: !this.#retries.has(id) ? "none" : this.#retries.isDue(id) ? "due" : "later",
     });
   }
@@ -329,13 +469,15 @@ export class ReplicasWorker {
       remove: () => cleanReplica(this.#deps, templateId, () => this.#drop(templateId)),
       abandon: () => publishAbandoned(this.#deps.facts, templateId),
       repair: () => this.#repair(templateId, abort.signal),
+      complete: () => this.#complete(templateId, abort.signal),
       make: () => this.#make(templateId, abort.signal),
     }[plan]();
     const done = work.then(
       () => {
         this.#working.delete(templateId);
         const isRequested = plan === "remove" && this.#plan(templateId) === "make";
-        if (plan === "make" || plan === "abandon" || isRequested) this.#consider(templateId);
+        if (["make", "abandon", "complete"].includes(plan) || isRequested)
+          this.#consider(templateId);
       },
       (error: unknown) => {
         this.#working.delete(templateId);
@@ -344,7 +486,7 @@ export class ReplicasWorker {
         this.#retries.later(templateId);
       },
     );
-    this.#working.set(templateId, { abort, generation, done });
+    this.#working.set(templateId, { abort, generation, plan, done });
   }
 
   #publish(
@@ -373,19 +515,39 @@ export class ReplicasWorker {
     await this.#publishReady(template, snapshot);
   }
 
+  /** The replica serves meanwhile, and its next sandbox reads the file. */
+  async #complete(id: string, signal: AbortSignal): Promise<void> {
+    const template = this.#wanted(id);
+    if (template === undefined) return;
+    try {
+      await this.#deliver(template, signal);
+      this.#retries.forget(id);
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  /** The replicas that other nodes make for their sandboxes are no part of the template's job. */
+  #jobLog(template: TemplateRecord): Pick<JobLog, "append"> {
+    return this.#isHolder(template) ? this.#deps.jobLog : { append: () => undefined };
+  }
+
   async #make(templateId: string, signal: AbortSignal): Promise<void> {
+    this.#awaited.delete(templateId);
     const template = this.#wanted(templateId);
     if (template === undefined) return;
     const say = (level: "info" | "error", message: string) =>
-      this.#deps.jobLog.append(template.job_id ?? templateId, level, message);
+      this.#jobLog(template).append(template.job_id ?? templateId, level, message);
     let step: ReplicaStatus["phase"] = "DISTRIBUTING";
-    const trace = traceReplica(this.#deps, template);
+    const trace = this.#isHolder(template) ? traceReplica(this.#deps, template) : undefined;
     try {
       await this.#publish(template, UNDER_WAY);
       if (template.kind === "snapshot" && template.frozen !== undefined) {
         await assertFits(this.#deps, template.frozen, signal);
       }
-      const artifact = await this.#deliver(template, signal);
+      const artifact =
+        (await prepareArtifact(this.#deps, template, signal)) ??
+        (await this.#deliver(template, signal));
       const generation = wantedGeneration(template, this.#deps.facts.nodeId);
       const dir = this.#made.folder(template.template_id, generation);
       const logBoot = (reason: string) =>
@@ -458,12 +620,23 @@ export class ReplicasWorker {
       generation,
       signal,
     });
-    return known ?? bootReplica(this.#deps, template, { rootfsPath, dir, signal });
+    return (
+      known ??
+      bootReplica({ ...this.#deps, jobLog: this.#jobLog(template) }, template, {
+        rootfsPath,
+        dir,
+        signal,
+      })
+    );
   }
 
   async #publishReady(template: TemplateRecord, snapshot: DriverSnapshot): Promise<void> {
     const { template_id: id } = template;
     const generation = wantedGeneration(template, this.#deps.facts.nodeId);
+    const { records, store, chunks } = this.#deps;
+    const { artifact_id = "", digest = "" } =
+      records.get("artifact", template.artifact_id ?? "") ?? {};
+    const isOnDemand = chunks.isPrepared(digest) && store.find(artifact_id) === undefined;
     const publish = async (rows: readonly LocalWrite[]) =>
       this.#publish(
         template,
@@ -472,6 +645,7 @@ export class ReplicasWorker {
           phase: "READY",
           last_error_phase: "",
           cleanup_required: false,
+          ...(isOnDemand ? { on_demand: true } : {}),
           ...toReplicaVersions(snapshot.versions),
           compat_policy: "STRICT",
           compat_status: await this.#evaluateCompat(snapshot),
@@ -498,7 +672,12 @@ export class ReplicasWorker {
   }
 
   async #drop(templateId: string): Promise<void> {
+    const { facts, records, chunks } = this.#deps;
+    const { on_demand, artifact_id = "" } = facts.get("replica", templateId) ?? {};
+    const digest = records.get("artifact", artifact_id)?.digest;
     await this.#made.remove(templateId);
-    await this.#deps.facts.put("replica", templateId, undefined);
+    await facts.put("replica", templateId, undefined);
+    this.#retries.forget(templateId);
+    if (on_demand === true && digest !== undefined) await chunks.release(digest);
   }
 }

@@ -32,7 +32,7 @@ export interface SandboxServiceDeps {
   readonly isFrozen: (templateId: string, generation: number) => boolean;
   /** The idle time that a template, or else a project, sets for new sandboxes. */
   readonly defaultSleep: (templateId: string, project: string | undefined) => SleepSetting;
-  readonly replicas: Pick<ReplicasWorker, "made">;
+  readonly replicas: Pick<ReplicasWorker, "forSandbox">;
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
   readonly templates: Pick<TemplateService, "resolve">;
@@ -73,13 +73,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         preferred_node_id: deps.nodeId,
       });
       assertMayRun(context.caller, () => deps.templateNames(chosen.template_id));
-      const made = replicas.made(chosen.template_id);
-      if (made === undefined) {
-        throw new AppError(
-          "template_has_no_ready_replica",
-          `template ${chosen.template_id} has no snapshot on this node`,
-        );
-      }
+      const made = await replicas.forSandbox(chosen.template_id, context.signal);
       // A generated id needs no claim.
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
       const input = {

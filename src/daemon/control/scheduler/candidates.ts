@@ -4,6 +4,8 @@ import {
   isWritable,
   nodeCapabilities,
   showGuestVersions,
+  CLUSTER,
+  startsOnDemand,
   type Candidate,
   type Catalog,
   type Clock,
@@ -51,13 +53,17 @@ export class Candidates {
     const fact = catalog.get(nodeId, "node", nodeId)?.value;
     if (fact === undefined) return undefined;
     const replica = catalog.get(nodeId, "replica", templateId)?.value;
+    const verdict = replica?.status === "READY" ? this.#judge(replica, fact) : "none";
+    const template = verdict === "ready" ? undefined : catalog.get(CLUSTER, "template", templateId);
+    const isCold = template?.value !== undefined && startsOnDemand(template.value, fact);
     return {
       nodeId,
       isHealthy: fact.healthy && liveness.isUp(nodeId),
       isDrained: fact.drained || members.isDrained(nodeId),
       labels: fact.labels ?? NO_LABELS,
       capabilities: this.#capabilitiesOf(fact),
-      replica: replica?.status === "READY" ? this.#judge(replica, fact) : "none",
+      replica: isCold ? "ready" : verdict,
+      isCold,
       isLegacy: fact.driver_capabilities === undefined,
       isTroubled:
         fact.driver_error !== undefined ||

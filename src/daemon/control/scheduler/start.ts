@@ -74,9 +74,15 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "daemon_draining",
   "too_many_requests",
   "peer_unreachable",
+  "fetch_failed",
 ]);
 /** Errors of a start that was undone. The cause may be the node or the template. */
-const FAILURES: ReadonlySet<ErrorCode> = new Set<ErrorCode>(["restore_failed", "driver_failed"]);
+const FAILURES: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  "restore_failed",
+  "driver_failed",
+  "guest_boot_failed",
+  "snapshot_failed",
+]);
 /** A broken template must not be tried on every node. */
 const MAX_FAILURES = 3;
 
@@ -212,7 +218,8 @@ export class Scheduler {
         refusals.set(nodeId, noMemoryError(nodeId, load));
         candidates.avoid(nodeId);
       }
-      const best = leastLoaded(current);
+      const cold = new Set(sample.flatMap(({ nodeId, isCold }) => (isCold ? [nodeId] : [])));
+      const best = leastLoaded(current, cold);
       const chosen = sample.find(({ nodeId }) => nodeId === best);
       if (chosen !== undefined) return send(chosen);
     }

@@ -39,7 +39,7 @@ import { dropForgottenTags } from "./tags.ts";
 export interface DeletionDeps {
   readonly catalog: Catalog;
   readonly records: Records;
-  readonly nodes: Pick<Nodes, "self" | "isMember">;
+  readonly nodes: Pick<Nodes, "self" | "isMember" | "all">;
   /** Reports whether the node is believed to be up. */
   readonly isUp: (nodeId: string) => boolean;
   readonly templates: Pick<TemplateService, "get">;
@@ -277,6 +277,7 @@ class ClusterDeletions implements Deletions {
     const { catalog, nodes, isUp } = this.#deps;
     const { template_id: id } = template;
     const all = new Set([nodes.self, ...template.desired_nodes]);
+    if (template.on_demand === true) for (const { node_id } of nodes.all()) all.add(node_id);
     for (const { owner } of catalog.list("replica", { id })) all.add(owner);
     for (const { owner } of catalog.list("refs", { id })) all.add(owner);
     return [...all].filter((node) => nodes.isMember(node) && isUp(node)).sort();

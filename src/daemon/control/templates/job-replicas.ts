@@ -33,7 +33,7 @@ import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { firstRequestedAt, listTemplateJobs } from "../jobs/find-jobs.ts";
 import { finishJob } from "../jobs/job-record.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
+import { firstNodes, type Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 import { targetsOfRedo } from "./redo.ts";
 import type { ProgressReporter } from "./progress.ts";
@@ -87,7 +87,7 @@ export async function defineTemplate(
   const before = records.get("template", job.template_id);
   // The step is repeated when the builder is lost, which may be one of the named nodes.
   const isPlaced = before?.job_id === jobId && scope.length > 0;
-  const nodes = isPlaced ? before.desired_nodes : targetNodes(steps.nodes.all(), scope);
+  const nodes = isPlaced ? before.desired_nodes : firstNodes(steps.nodes.all(), request, artifact);
   const at = steps.now();
   const wasDefined = job.phases.some(({ phase }) => phase === "DISTRIBUTING");
   await records.update("template", job.template_id, (current) => {
@@ -175,6 +175,7 @@ export async function planRedo(steps: JobSteps, job: JobRecord): Promise<JobReco
   const mode = (job.redo_mode ?? "ALL") as RedoMode;
   const replicas = listReplicas(steps.catalog, job.template_id);
   const targets = targetsOfRedo(steps.nodes, template, replicas, {
+    artifact: steps.records.get("artifact", template.artifact_id ?? ""),
     mode,
     scope: job.redo_scope ?? [],
   });

@@ -9,6 +9,7 @@ import {
   redoTargets,
   chooseResumePhase,
   projectField,
+  firstHolders,
   type Catalog,
   type Clock,
   type JobRecord,
@@ -19,6 +20,7 @@ import {
   type ReplicaStatus,
   type TemplateRecord,
   type TemplateService,
+  type ArtifactRecord,
 } from "../../../domain/index.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
@@ -40,6 +42,8 @@ export interface RedoDeps {
 interface RedoSelection {
   readonly mode: RedoMode;
   readonly scope: readonly string[];
+  /** Decides about new holders of an on-demand template. */
+  readonly artifact?: ArtifactRecord | undefined;
 }
 
 /**
@@ -49,9 +53,9 @@ interface RedoSelection {
  */
 export function targetsOfRedo(
   nodes: Nodes,
-  template: Pick<TemplateRecord, "desired_nodes" | "distribution_scope">,
+  template: Pick<TemplateRecord, "desired_nodes" | "distribution_scope" | "on_demand" | "copies">,
   replicas: readonly ReplicaStatus[],
-  { mode, scope }: RedoSelection,
+  { mode, scope, artifact }: RedoSelection,
 ): string[] {
   if (mode === "NODES" || mode === "FAILED_NODES") {
     return redoTargets(mode, targetNodes(nodes.all(), scope), replicas);
@@ -60,7 +64,10 @@ export function targetsOfRedo(
   const healthy = new Set(targetNodes(nodes.all(), []));
   const holding = template.desired_nodes.filter((node) => healthy.has(node));
   const more = nodes.all().filter((node) => healthy.has(node.node_id) && inScope(node, own));
-  const candidates = mode === "ALL" ? [...holding, ...more.map((node) => node.node_id)] : holding;
+  const all = more.map((node) => node.node_id);
+  const ofOnDemand = holding.length > 0 ? [] : firstHolders(template, artifact, more);
+  const added = template.on_demand === true ? ofOnDemand : all;
+  const candidates = mode === "ALL" ? [...holding, ...added] : holding;
   if (candidates.length === 0) throw new AppError("no_template_nodes");
   return redoTargets(mode, candidates, replicas);
 }
@@ -104,8 +111,9 @@ function findRedo(
     );
   }
   const replicas = listReplicas(catalog, id);
-  const placement = template ?? { desired_nodes: [], distribution_scope: originalScope(jobs) };
-  const targets = targetsOfRedo(nodes, placement, replicas, { mode, scope });
+  const placement = template ?? { desired_nodes: [], ...originalRequest(jobs) };
+  const artifact = records.get("artifact", template?.artifact_id ?? "");
+  const targets = targetsOfRedo(nodes, placement, replicas, { mode, scope, artifact });
   const selected = replicas.filter((replica) => targets.includes(replica.node_id));
   return { id, template, jobs, mode, targets, resume: chooseResumePhase(latest, selected) };
 }
@@ -220,8 +228,8 @@ export async function dropLateRedo(
   return true;
 }
 
-const originalScope = (jobs: readonly JobRecord[]): string[] =>
-  jobs.find((job) => job.request !== undefined)?.request?.distribution_scope ?? [];
+const originalRequest = (jobs: readonly JobRecord[]): JobRecord["request"] =>
+  jobs.find((job) => job.request !== undefined)?.request;
 
 function newRedoJob(
   { clock, random, nodes, jobDeadlineMs }: RedoDeps,

@@ -6,6 +6,7 @@ import {
   isAppError,
   mergeRequest,
   whyNoReplica,
+  withReplicasOnDemand,
   type Catalog,
   type Clock,
   type ReplicaStatus,
@@ -41,6 +42,18 @@ function chooseOrExplain({ catalog, nodes }: ResolveDeps, input: ResolveInput): 
   }
 }
 
+/** Prefers the nodes that have a replica to those that would have to make one. */
+function chooseOnDemand(deps: ResolveDeps, input: ResolveInput): ReplicaStatus {
+  try {
+    return chooseReplica(input);
+  } catch (error) {
+    if (!isAppError(error)) throw error;
+    const { nodes } = deps;
+    const named = input.preferredNodeId && [nodes.get(input.preferredNodeId) ?? []].flat();
+    return chooseOrExplain(deps, withReplicasOnDemand(input, named || nodes.all()));
+  }
+}
+
 export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): ResolveResult {
   const { catalog, templates, clock } = deps;
   const began = clock.monotonic();
@@ -70,7 +83,8 @@ export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): Res
     const node = deps.nodes.get(value.node_id);
     if (node !== undefined) nodes.set(node.node_id, node);
   }
-  const replica = chooseOrExplain(deps, {
+  const choose = template.on_demand === true ? chooseOnDemand : chooseOrExplain;
+  const replica = choose(deps, {
     template,
     replicas: all,
     nodes,

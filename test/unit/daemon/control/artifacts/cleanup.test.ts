@@ -1,5 +1,6 @@
 /** Tests how two nodes with one register clean up artifacts, and what they never delete. */
 import { beforeEach, describe, expect, it } from "vitest";
+import { OnDemandIndex } from "../../../../../src/daemon/control/artifacts/on-demand-index.ts";
 import {
   createCleanup,
   type Cleanup,
@@ -102,6 +103,7 @@ const createSide = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side =
   } as unknown as ArtifactStore;
   const grace = new GraceTimes(clock, graceMs);
   const cleanup = createCleanup({
+    onDemand: new OnDemandIndex(catalog),
     catalog,
     records: records(),
     facts,

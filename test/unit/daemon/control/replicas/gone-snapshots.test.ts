@@ -25,6 +25,8 @@ beforeEach(async () => {
   records = createRecords(catalog, cluster.registers);
   isInTouch = true;
   placement = new PlacementWorker({
+    onDemand: { templates: () => [] },
+    repairAfterMs: 0,
     catalog,
     records,
     clock,

@@ -95,7 +95,7 @@ const acquire = (sandbox_id: string) => refs.acquire({ snapshot_id: ID, sandbox_
 const deps = (change: Partial<DeletionDeps> = {}): DeletionDeps => ({
   catalog,
   records,
-  nodes: { self: "a", isMember: () => true },
+  nodes: { self: "a", isMember: () => true, all: () => [] },
   isUp: (node) => up.has(node),
   templates: {
     get(id) {
@@ -279,7 +279,9 @@ it("refuses a second deletion while the first is running, also from another node
   const clusterRefs = {
     ...deps().clusterRefs,
     async fence(id: string, _nodes: readonly string[], version?: number) {
-      const second = createDeletions(deps({ nodes, clusterRefs: deps().clusterRefs }));
+      const second = createDeletions(
+        deps({ nodes: { ...deps().nodes, ...nodes }, clusterRefs: deps().clusterRefs }),
+      );
       const other = second.remove(ID, { force: true, actor: "other" });
       codes.push(await other.catch((error: unknown) => (error as AppError).code));
       return refs.fence(id, version);
