@@ -36,6 +36,8 @@ const FILE_MODE = 0o644;
 const ERROR_BYTES = 2_000;
 /** A running command of this age may be a server that does not listen yet. */
 const MAX_SERVER_START_MS = 10_000;
+/** Common HTTP clients give up after 5 s, and those that poll must get a response. */
+const MAX_PORT_WAIT_MS = 3_000;
 const PORT_RETRY_MS = 100;
 
 /**
@@ -144,7 +146,8 @@ export class AgentClient implements GuestAccess {
       return isRecent && !process.isOver;
     };
     for (;;) {
-      const mayOpen = [...this.#processes.values()].some(isStarting);
+      const isLate = clock.monotonic() - begin >= MAX_PORT_WAIT_MS;
+      const mayOpen = !isLate && [...this.#processes.values()].some(isStarting);
       try {
         return await connectPort(this.#connection, port);
       } catch (error) {
