@@ -104,15 +104,13 @@ it("calls as Python makes them watch a folder", async () => {
   const folder = (name: string, message: object) =>
     calls.call(`filesystem.Filesystem/${name}`, { ...message });
   expect((await folder("MakeDir", { path: "/tmp/w" })).status).toBe(200);
-  const { body } = await folder("CreateWatcher", { path: "/tmp/w" });
+  const { body } = await folder("CreateWatcher", { path: "/tmp/w", includeEntry: true });
   await folder("MakeDir", { path: "/tmp/w/new" });
-  const events: unknown[] = [];
-  await waitFor("the event", async () => {
-    const found = await folder("GetWatcherEvents", { watcherId: body["watcherId"] });
-    events.push(...(found.body["events"] as unknown[]));
-    return events.length > 0;
-  });
-  expect(events[0]).toEqual({ name: "new", type: "EVENT_TYPE_CREATE" });
+  // The first fetch has the event of a change that is done.
+  const found = await folder("GetWatcherEvents", { watcherId: body["watcherId"] });
+  expect(found.body["events"]).toMatchObject([
+    { name: "new", type: "EVENT_TYPE_CREATE", entry: { path: "/tmp/w/new" } },
+  ]);
   expect((await folder("RemoveWatcher", { watcherId: body["watcherId"] })).status).toBe(200);
   const gone = await folder("GetWatcherEvents", { watcherId: body["watcherId"] });
   expect(gone).toMatchObject({ status: 404, body: { code: "not_found" } });

@@ -49,24 +49,20 @@ const EVENT_TYPES: Readonly<Record<FolderChange["type"], string>> = {
 
 interface Watching {
   readonly watch: FolderWatch;
-  readonly events: AsyncGenerator<object, void>;
+  readonly toEvent: (change: FolderChange) => Promise<object>;
 }
 
-async function* watchEvents(
+async function describeChange(
   call: GuestCall,
-  watch: FolderWatch,
+  change: FolderChange,
   { path, includeEntry, user }: WatchMessage & { readonly user: CallUser },
-): AsyncGenerator<object, void> {
-  for await (const change of watch.changes()) {
-    const event = { name: change.path, type: EVENT_TYPES[change.type] };
-    const isThere = change.type !== "removed" && change.type !== "moved_away";
-    const full = posix.join(path, change.path);
-    const entry =
-      includeEntry && isThere
-        ? await readEntry(call, full, user).catch(() => undefined)
-        : undefined;
-    yield entry === undefined ? event : { ...event, entry };
-  }
+): Promise<object> {
+  const event = { name: change.path, type: EVENT_TYPES[change.type] };
+  const isThere = change.type !== "removed" && change.type !== "moved_away";
+  const full = posix.join(path, change.path);
+  const entry =
+    includeEntry && isThere ? await readEntry(call, full, user).catch(() => undefined) : undefined;
+  return entry === undefined ? event : { ...event, entry };
 }
 
 async function watch(call: GuestCall, message: unknown): Promise<Watching> {
@@ -76,7 +72,10 @@ async function watch(call: GuestCall, message: unknown): Promise<Watching> {
   await assertFolder(call, path);
   const { recursive } = wanted;
   const made = await call.access.folders.watch(path, { recursive });
-  return { watch: made, events: watchEvents(call, made, { ...wanted, path, user }) };
+  return {
+    watch: made,
+    toEvent: (change) => describeChange(call, change, { ...wanted, path, user }),
+  };
 }
 
 export const folderStreams: Readonly<
@@ -86,11 +85,13 @@ export const folderStreams: Readonly<
     const { stream, state } = call;
     const release = state.watchers.take();
     try {
-      const { watch: made, events } = await watch(call, message);
+      const { watch: made, toEvent } = await watch(call, message);
       stream.gone.addEventListener("abort", () => made.close(), { once: true });
       if (stream.gone.aborted) made.close();
       await stream.send({ start: {} });
-      for await (const event of events) await stream.send({ filesystem: event });
+      for await (const change of made.changes()) {
+        await stream.send({ filesystem: await toEvent(change) });
+      }
     } finally {
       release();
     }
@@ -143,16 +144,20 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
     const { watchers } = call.state;
     const release = watchers.take();
     try {
-      const { watch: made, events } = await watch(call, message);
-      return { watcherId: watchers.add(made, events, release) };
+      const watching = await watch(call, message);
+      return { watcherId: watchers.add(watching.watch, watching.toEvent, release) };
     } catch (error) {
       release();
       throw error;
     }
   },
-  GetWatcherEvents: ({ state }, message) => ({
-    events: state.watchers.fetch(parse(watcherSchema, message).watcherId),
-  }),
+  GetWatcherEvents: async ({ state, access }, message) => {
+    const { watcherId } = parse(watcherSchema, message);
+    // Clients expect the events of their own earlier changes. The agent sends those before it
+    // responds to this request.
+    await access.stat("/");
+    return { events: await state.watchers.fetch(watcherId) };
+  },
   RemoveWatcher: ({ state }, message) => {
     state.watchers.remove(parse(watcherSchema, message).watcherId);
     return {};

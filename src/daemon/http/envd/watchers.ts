@@ -1,5 +1,10 @@
 /** Watches of one sandbox's folders: those of streams, and those whose events are fetched. */
-import { AppError, type FolderWatch, type Random } from "../../../domain/index.ts";
+import {
+  AppError,
+  type FolderChange,
+  type FolderWatch,
+  type Random,
+} from "../../../domain/index.ts";
 import { RpcError } from "./errors.ts";
 
 const MAX_WATCHES = 100;
@@ -10,7 +15,7 @@ const MAX_KEPT = 2 * MAX_WATCHES;
 
 interface Watcher {
   readonly watch: FolderWatch;
-  readonly events: object[];
+  readonly events: Promise<object>[];
   isOver: boolean;
 }
 
@@ -38,17 +43,26 @@ export class Watchers {
 
   /**
    * Collects events until they are fetched.
+   * @param toEvent never rejects
    * @param release called when the watch has ended
    * @returns the watcher's id
    */
-  add(watch: FolderWatch, events: AsyncIterable<object>, release: () => void): string {
+  add(
+    watch: FolderWatch,
+    toEvent: (change: FolderChange) => Promise<object>,
+    release: () => void,
+  ): string {
     const id = this.#random.uuid();
     const watcher: Watcher = { watch, events: [], isOver: false };
     this.#forgetEnded();
     this.#fetched.set(id, watcher);
     const collect = async () => {
-      for await (const event of events) {
-        if (watcher.events.length < MAX_EVENTS) watcher.events.push(event);
+      let last = Promise.resolve({});
+      for await (const change of watch.changes()) {
+        if (watcher.events.length >= MAX_EVENTS) continue;
+        // One at a time, because each may send a request to the guest.
+        last = last.then(() => toEvent(change));
+        watcher.events.push(last);
       }
     };
     // The events up to then can still be fetched.
@@ -72,8 +86,8 @@ export class Watchers {
   }
 
   /** @throws RpcError not_found */
-  fetch(id: string): object[] {
-    return this.#find(id).events.splice(0);
+  fetch(id: string): Promise<object[]> {
+    return Promise.all(this.#find(id).events.splice(0));
   }
 
   remove(id: string): void {
