@@ -118,6 +118,7 @@ export * from "./sandbox/commit.ts";
 export * from "./sandbox/delivery.ts";
 export * from "./sandbox/guest-size.ts";
 export * from "./sandbox/identity.ts";
+export * from "./sandbox/idleness.ts";
 export * from "./sandbox/inherited-network.ts";
 export * from "./sandbox/inventory.ts";
 export * from "./sandbox/node-contents.ts";

@@ -90,6 +90,13 @@ const OBSTACLES: readonly Obstacle[] = [
     isIn: (row: SandboxInfo) => row.status === "PAUSED",
   },
   {
+    // Takes them for paused, so that no use wakes them and their timeouts stand still.
+    name: "sleeping sandboxes",
+    prefix: SANDBOXES,
+    sign: /"asleep_since":/,
+    isIn: (row: SandboxInfo) => row.asleep_since !== undefined,
+  },
+  {
     // Stops them without flushing the volumes.
     name: "sandboxes with volumes",
     prefix: SANDBOXES,

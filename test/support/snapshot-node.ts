@@ -303,8 +303,13 @@ export async function startNode(
   dir: string,
   {
     others = [],
+    sandboxClock = realClock,
     ...more
-  }: { readonly foreignSandboxes?: ForeignSandboxes; others?: NodeFact[] } = {},
+  }: {
+    readonly foreignSandboxes?: ForeignSandboxes;
+    others?: NodeFact[];
+    sandboxClock?: typeof realClock;
+  } = {},
 ) {
   const clock = realClock;
   const log = recordedLog();
@@ -320,6 +325,12 @@ export async function startNode(
   const refs = await openRuntimeRefs({ catalog, records, facts, clock, log, nodeIp: "10.0.0.1" });
   const ended = join(dir, "ended");
   await mkdir(ended, { recursive: true });
+  const memory = new MemoryAdmission({
+    nodeId: NODE,
+    clock: sandboxClock,
+    reserveBytes: 0,
+    available: () => Promise.resolve(fake.freeMemory),
+  });
   const sandboxes = new Sandboxes({
     ...more,
     catalog,
@@ -329,13 +340,8 @@ export async function startNode(
     driver,
     hub,
     space,
-    memory: new MemoryAdmission({
-      nodeId: NODE,
-      clock,
-      reserveBytes: 0,
-      available: () => Promise.resolve(fake.freeMemory),
-    }),
-    clock,
+    memory,
+    clock: sandboxClock,
     random,
     log,
     nodeId: NODE,
@@ -467,7 +473,7 @@ export async function startNode(
     store,
     jobLog,
   };
-  return { node, others, nodes, disk, ...made, commit, log };
+  return { node, others, nodes, disk, memory, ...made, commit, log };
 }
 
 /** Starts a node with a READY template and a sandbox on it. */

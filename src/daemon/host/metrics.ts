@@ -31,6 +31,7 @@ export interface Metrics {
   readonly webhooks: WebhookMetrics;
   resolveStage(stage: string, milliseconds: number): void;
   sandboxStarted(milliseconds: number): void;
+  sandboxWoken(milliseconds: number): void;
   jobEnded(job: JobRecord): void;
   loopDelay(milliseconds: number): void;
   /** Counts a large write that was refused for lack of disk space. */
@@ -94,6 +95,12 @@ export function createMetrics(version: string, node: string): Metrics {
     buckets: SECONDS.sandbox,
     registers,
   });
+  const wake = new Histogram({
+    name: `${PREFIX}sandbox_wake_seconds`,
+    help: "Time from the use of a sleeping sandbox until it runs",
+    buckets: SECONDS.sandbox,
+    registers,
+  });
   const job = new Histogram({
     name: `${PREFIX}job_duration_seconds`,
     help: "Time from a job's creation to its end",
@@ -149,6 +156,7 @@ export function createMetrics(version: string, node: string): Metrics {
     provenanceRefused: () => forged.inc(),
     resolveStage: (stage, milliseconds) => resolve.observe({ stage }, milliseconds / 1_000),
     sandboxStarted: (milliseconds) => sandbox.observe(milliseconds / 1_000),
+    sandboxWoken: (milliseconds) => wake.observe(milliseconds / 1_000),
     loopDelay: (milliseconds) => loop.observe(milliseconds / 1_000),
     jobEnded(ended) {
       const seconds = (from: string, to: string) => (Date.parse(to) - Date.parse(from)) / 1_000;
@@ -284,6 +292,9 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
         it.set({ status }, all.filter((one) => one.status === status).length);
     }
   });
+  gauge("sandboxes_asleep", "RUNNING sandboxes on this host that sleep", [], (it) =>
+    it.set(services.sandboxes.listLocal().filter((one) => one.asleep_since !== undefined).length),
+  );
   gauge("catalog_entries", "Replicated entries in memory", [], (it) =>
     it.set(catalog.health().entries),
   );

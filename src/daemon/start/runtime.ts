@@ -175,6 +175,7 @@ export async function createRuntime(
     poolSize: config.sandbox_pool_size,
     isolateGuests,
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
+    onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
   const replicas = new ReplicasWorker({
     catalog,
@@ -244,7 +245,7 @@ function createRpcServices(
     clock,
     ownVolumes: (key) => volumeService.own(key),
     freeMemoryFor: async (templateId) =>
-      replicas.made(templateId) === undefined ? 0 : memory.free(),
+      replicas.made(templateId) === undefined ? 0 : (await memory.free()) + memory.reclaimable(),
   });
   const volumeService = createVolumeService({
     nodeId: config.node_id,

@@ -166,24 +166,34 @@ export const nodeLoadSchema = z.object({
   memory_bytes: amount,
   /** Memory that sandboxes can still get. */
   free_bytes: amount,
+  /** Further memory that they can get, because idle sandboxes would sleep for them. */
+  reclaimable_bytes: amount.optional(),
   /** Memory that a sandbox of the template is expected to take. */
   needed_bytes: amount,
 });
 export type NodeLoad = z.infer<typeof nodeLoadSchema>;
 
 /** Adds starts that were sent to the node after it had reported. */
-export const withStarts = (load: NodeLoad, count: number): NodeLoad => ({
-  ...load,
-  starting: load.starting + count,
-  free_bytes: Math.max(0, load.free_bytes - count * load.needed_bytes),
-});
+export const withStarts = (load: NodeLoad, count: number): NodeLoad => {
+  const { reclaimable_bytes: reclaimable = 0 } = load;
+  const left = load.free_bytes - count * load.needed_bytes;
+  return {
+    ...load,
+    starting: load.starting + count,
+    free_bytes: Math.max(0, left),
+    ...(reclaimable > 0 ? { reclaimable_bytes: Math.max(0, reclaimable + Math.min(0, left)) } : {}),
+  };
+};
 
-export const hasMemory = (load: NodeLoad): boolean => load.free_bytes >= load.needed_bytes;
+export const hasMemory = (load: NodeLoad): boolean =>
+  load.free_bytes + (load.reclaimable_bytes ?? 0) >= load.needed_bytes;
 
 /** A start keeps a processor busy, which most running sandboxes don't. */
 const START_WEIGHT = 2;
 /** A cold node wins only if the others have this much more work for each processor. */
 const COLD_WEIGHT = 2;
+/** A start must wait for memory that is reclaimed, so free memory counts for more. */
+const RECLAIMABLE_WEIGHT = 0.1;
 
 /**
  * Work for each processor, divided by the share of memory that is free. Of two equal hosts, the one
@@ -191,9 +201,9 @@ const COLD_WEIGHT = 2;
  */
 function cost(load: NodeLoad, isCold: boolean): number {
   const work = load.vcpus + load.busy_cpus + (load.starting + 1) * START_WEIGHT;
+  const bytes = load.free_bytes + (load.reclaimable_bytes ?? 0) * RECLAIMABLE_WEIGHT;
   return (
-    (work / load.cpu_count + (isCold ? COLD_WEIGHT : 0)) /
-    Math.min(1, load.free_bytes / load.memory_bytes)
+    (work / load.cpu_count + (isCold ? COLD_WEIGHT : 0)) / Math.min(1, bytes / load.memory_bytes)
   );
 }
 

@@ -41,6 +41,7 @@ export function sandboxSentence(box: SandboxInfo): string {
   const action = box.on_timeout === "pause" ? "is paused" : "ends";
   const at = parseTime(box.end_at);
   const end = at === undefined ? "It has no end" : `It ${action} at ${absoluteTime(at)}`;
+  if (box.asleep_since !== undefined) return `Sleeps ${where}; any use wakes it. ${end}.`;
   return `Runs ${where}. ${end}.`;
 }
 

@@ -19,6 +19,13 @@ export interface MemoryDeps {
   readonly clock: Pick<Clock, "after">;
 }
 
+/** Frees memory by putting idle sandboxes to sleep. */
+export interface Reclaimer {
+  reclaimableBytes(): number;
+  /** Frees about that much. @returns false when it cannot, and has changed nothing */
+  reclaim(bytes: number): Promise<boolean>;
+}
+
 export interface MemoryReservation {
   /** Call this when the sandboxes run. Soon after, the measurement includes them. */
   started(): void;
@@ -61,6 +68,8 @@ class RunningBuild {
 /** Time after its start until a sandbox has touched the memory that it needs to run. */
 const SETTLING_MS = 3_000;
 const MEBIBYTE = 1_048_576;
+/** Memory is low when fewer sandboxes than this could start. */
+const LOW_SANDBOXES = 8;
 
 export class MemoryAdmission {
   readonly #deps: MemoryDeps;
@@ -68,6 +77,8 @@ export class MemoryAdmission {
   readonly #builds = new Set<RunningBuild>();
   /** Measured use of a sandbox, by the template or snapshot that it runs on. */
   readonly #learned = new Map<string, number>();
+
+  #reclaimer: Reclaimer | undefined;
 
   constructor(deps: MemoryDeps) {
     this.#deps = deps;
@@ -78,14 +89,27 @@ export class MemoryAdmission {
     return this.#freeBytes(await this.#available());
   }
 
+  isLow = async (): Promise<boolean> =>
+    (await this.free()) < LOW_SANDBOXES * LIMITS.sandboxMemoryBytes;
+
+  /** Bytes that sandboxes can get in addition to `free`, because others would sleep for them. */
+  reclaimable = (): number => this.#reclaimer?.reclaimableBytes() ?? 0;
+
+  reclaimBy(reclaimer: Reclaimer): void {
+    this.#reclaimer = reclaimer;
+  }
+
   async #available(): Promise<number> {
     await Promise.all([...this.#builds].map((one) => one.sample()));
     return this.#deps.available();
   }
 
-  #freeBytes(available: number): number {
+  #freeBytes = (available: number): number => Math.max(0, this.#balance(available));
+
+  /** Negative when the reserve is in use. */
+  #balance(available: number): number {
     const held = [...this.#held, ...this.#builds].reduce((sum, { bytes }) => sum + bytes, 0);
-    return Math.max(0, available - this.#deps.reserveBytes - held);
+    return available - this.#deps.reserveBytes - held;
   }
 
   expectedBytes(base: string): number {
@@ -101,13 +125,10 @@ export class MemoryAdmission {
    * @throws AppError no_capacity
    */
   async reserve(base: string, count = 1): Promise<MemoryReservation> {
-    const available = await this.#available();
-    // Nothing is awaited from here on, so that starts at the same moment see each other.
     const need = this.expectedBytes(base) * count;
     const what = count === 1 ? "another sandbox" : `${count} more sandboxes`;
-    this.#assertCapacity(need, available, what);
     const one = { bytes: need };
-    this.#held.add(one);
+    await this.#admit(need, what, () => this.#held.add(one));
     const release = () => void this.#held.delete(one);
     return { release, started: () => void this.#deps.clock.after(SETTLING_MS, release) };
   }
@@ -118,11 +139,9 @@ export class MemoryAdmission {
    * @throws AppError no_capacity
    */
   async reserveBuild(base: string, sizeBytes: number): Promise<BuildReservation> {
-    const available = await this.#available();
     const need = Math.min(sizeBytes, this.#learned.get(base) ?? LIMITS.buildMemoryBytes);
-    this.#assertCapacity(need, available, "the guest of a build");
     const build = new RunningBuild(need);
-    this.#builds.add(build);
+    await this.#admit(need, "the guest of a build", () => this.#builds.add(build));
     return {
       started: (measure) => build.started(measure),
       release: async () => {
@@ -133,11 +152,19 @@ export class MemoryAdmission {
     };
   }
 
-  #assertCapacity(need: number, available: number, what: string): void {
-    const free = this.#freeBytes(available);
-    if (need <= free) return;
+  /** @param hold called in the turn of the check, so that simultaneous starts see each other */
+  async #admit(need: number, what: string, hold: () => void): Promise<void> {
+    for (;;) {
+      const available = await this.#available();
+      if (need <= this.#freeBytes(available)) return hold();
+      if ((await this.#reclaimer?.reclaim(need - this.#balance(available))) === true) continue;
+      throw this.#noCapacity(need, this.#freeBytes(available), what);
+    }
+  }
+
+  #noCapacity(need: number, free: number, what: string): AppError {
     const text = (bytes: number) => `${Math.round(bytes / MEBIBYTE)} MiB`;
-    throw new AppError(
+    return new AppError(
       "no_capacity",
       `node ${this.#deps.nodeId} has no memory for ${what}: about ${text(need)} are needed, ` +
         `and ${text(free)} are free`,

@@ -1,11 +1,20 @@
-/** Keeps the size on disk of each paused or stopped sandbox, which stays as it is in that state. */
+/** Keeps the size on disk of each sleeping, paused or stopped sandbox, which stays as it is in that state. */
 import type { RuntimeDriver, SandboxInfo } from "../../../domain/index.ts";
+import { isAsleep } from "./observed-state.ts";
 
-const isResting = ({ status }: SandboxInfo): boolean => status === "PAUSED" || status === "STOPPED";
+const isResting = (info: SandboxInfo): boolean =>
+  info.status === "PAUSED" || info.status === "STOPPED" || isAsleep(info);
 
 /** Differs after each run, in which the sandbox may have written. */
-const stateKey = ({ sandbox_id, status, created_at, paused_at, end }: SandboxInfo): string =>
-  [sandbox_id, status, created_at, paused_at ?? end?.at].join(" ");
+const stateKey = ({
+  sandbox_id,
+  status,
+  created_at,
+  paused_at,
+  asleep_since,
+  end,
+}: SandboxInfo): string =>
+  [sandbox_id, status, created_at, paused_at ?? asleep_since ?? end?.at].join(" ");
 
 export class SandboxDisks {
   readonly #driver: Pick<RuntimeDriver, "measure">;
@@ -26,7 +35,7 @@ export class SandboxDisks {
   }
 
   /**
-   * Measures those that are new, forgets those that are gone, and returns the paused and stopped.
+   * Measures those that are new, forgets those that are gone, and returns those without a process.
    */
   async refresh(all: Iterable<SandboxInfo>): Promise<SandboxInfo[]> {
     const resting = [...all].filter(isResting);

@@ -34,7 +34,8 @@ import { restartSandbox, type RestartDeps } from "./restart.ts";
 import type { SandboxAdmission } from "./sandbox-admission.ts";
 import type { SandboxDisks } from "./sandbox-disks.ts";
 import type { SandboxRows } from "./sandbox-rows.ts";
-import { paused, running } from "./observed-state.ts";
+import type { SandboxSleep } from "./sandbox-sleep.ts";
+import { isAsleep, paused, running } from "./observed-state.ts";
 
 export interface LifecycleDeps extends Pick<RestartDeps, "volumes"> {
   readonly rows: SandboxRows;
@@ -44,6 +45,7 @@ export interface LifecycleDeps extends Pick<RestartDeps, "volumes"> {
   readonly space: Pick<Space, "reserve">;
   readonly admission: SandboxAdmission;
   readonly disks: Pick<SandboxDisks, "measure">;
+  readonly sleep: Pick<SandboxSleep, "follow" | "interrupt" | "wake" | "wakeLocked">;
   readonly isolateGuests: boolean;
   readonly clock: Clock;
   readonly log: Log;
@@ -92,7 +94,9 @@ export class SandboxLifecycle {
       idOrName: string,
       { timeout_s, boot }: ResumeSandboxRequest = {},
     ): Promise<ResumedSandbox> =>
-      this.#withLock(idOrName, async (info) => {
+      this.#withLock(idOrName, async ({ sandbox_id }) => {
+        await this.#deps.sleep.wakeLocked(sandbox_id);
+        const info = this.#deps.rows.find(sandbox_id);
         if (info.status !== "RUNNING") {
           const sandbox = await this.during(() => this.#resume(info, timeout_s, boot));
           return { sandbox, resumed: true };
@@ -106,9 +110,10 @@ export class SandboxLifecycle {
       this.#withLock(idOrName, (info) => this.during(() => this.#restart(info, request))),
 
     resize: (idOrName: string, request: ResizeSandboxRequest): Promise<SandboxInfo> =>
-      this.#withLock(idOrName, ({ sandbox_id }) =>
-        this.during(() => resizeSandbox(this.#deps, this.#deps.running(sandbox_id), request)),
-      ),
+      this.#withLock(idOrName, async ({ sandbox_id: id }) => {
+        await this.#deps.sleep.wakeLocked(id);
+        return this.during(() => resizeSandbox(this.#deps, this.#deps.running(id), request));
+      }),
   };
 
   constructor(deps: LifecycleDeps) {
@@ -150,10 +155,12 @@ export class SandboxLifecycle {
   follow(sandboxId: string): void {
     const info = this.#deps.rows.known.get(sandboxId);
     this.#deadlines.set(sandboxId, info?.status === "PAUSED" ? info.paused_until : info?.end_at);
+    this.#deps.sleep.follow(sandboxId);
   }
 
-  /** Resolves when a sandbox that may be paused can be used. */
+  /** Resolves when a sandbox that may be asleep or paused can be used. */
   async wake(sandboxId: string): Promise<void> {
+    await this.#deps.sleep.wake(sandboxId);
     const info = this.#deps.rows.find(sandboxId);
     const isPaused = info.status === "PAUSED" || this.#pausing.has(sandboxId);
     // A boot takes too long for a waiting request, and would not bring back the processes.
@@ -166,6 +173,7 @@ export class SandboxLifecycle {
     const what = `sandbox ${sandboxId} is being deleted`;
     const operation = this.#pausing.get(sandboxId) ?? this.#restarting.get(sandboxId);
     operation?.abort(new AppError("sandbox_not_found", what));
+    this.#deps.sleep.interrupt(sandboxId);
   }
 
   async close(): Promise<void> {
@@ -221,6 +229,8 @@ export class SandboxLifecycle {
   async #pause(sandboxId: string, mode: PauseMode = "full"): Promise<SandboxInfo> {
     const { driver, space, rows, clock, admission, disks } = this.#deps;
     sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
+    if (mode === "full" && isAsleep(rows.find(sandboxId))) return this.#pauseAsleep(sandboxId);
+    await this.#deps.sleep.wakeLocked(sandboxId);
     const { info, spec } = this.#deps.running(sandboxId);
     assertCapability(driver, "pause");
     const isDiskOnly = mode === "filesystem";
@@ -249,6 +259,21 @@ export class SandboxLifecycle {
     } finally {
       claim?.done();
       this.#pausing.delete(sandboxId);
+    }
+  }
+
+  /** The state of a sleeping sandbox is saved already, so only its row changes. */
+  async #pauseAsleep(sandboxId: string): Promise<SandboxInfo> {
+    const { driver, clock, admission, disks } = this.#deps;
+    const { info } = this.#deps.running(sandboxId);
+    const claim = await admission.claimPause(info, 0);
+    try {
+      const now = await this.#store(info, this.#limited(paused(info, timestampNow(clock))));
+      await driver.sleep?.end(sandboxId);
+      await disks.measure(now);
+      return now;
+    } finally {
+      claim.done();
     }
   }
 

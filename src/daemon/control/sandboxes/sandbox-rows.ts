@@ -65,6 +65,9 @@ export class SandboxRows {
   /** Stopped sandboxes that are booting from their disks. */
   readonly #restarting = new Set<string>();
 
+  /** Since when sandboxes are falling asleep. Only their stored rows say so. */
+  readonly #falling = new Map<string, string>();
+
   constructor(deps: RowDeps) {
     this.#deps = deps;
   }
@@ -82,6 +85,22 @@ export class SandboxRows {
   beginRestart(sandboxId: string): () => void {
     this.#restarting.add(sandboxId);
     return () => this.#restarting.delete(sandboxId);
+  }
+
+  /**
+   * Stores that the sandbox sleeps before it does, without showing that to anybody.
+   * @throws AppError catalog_degraded
+   */
+  async announceSleep(sandboxId: string, at: string): Promise<void> {
+    this.#falling.set(sandboxId, at);
+    await this.#write(this.find(sandboxId));
+  }
+
+  /** A row that cannot be corrected does no harm: a daemon that finds a process believes that. */
+  async endAnnouncement(sandboxId: string): Promise<void> {
+    this.#falling.delete(sandboxId);
+    const info = this.find(sandboxId);
+    if (info.asleep_since === undefined) await this.#write(info).catch(() => undefined);
   }
 
   #toCurrent(info: SandboxInfo): SandboxInfo {
@@ -273,7 +292,9 @@ export class SandboxRows {
   #toRows(info: SandboxInfo): LocalWrite[] {
     const key = info.sandbox_id;
     const tokens = this.#tokens.get(key);
-    const value = { ...info, spec: this.specs.get(key), has_tokens: tokens !== undefined };
+    const asleep_since = info.asleep_since ?? this.#falling.get(key);
+    const row = asleep_since === undefined ? info : { ...info, asleep_since };
+    const value = { ...row, spec: this.specs.get(key), has_tokens: tokens !== undefined };
     return [{ table: "sandbox", key, value }, tokenRow(key, tokens)];
   }
 }

@@ -8,6 +8,7 @@ import {
   type SandboxInfo,
   type SandboxStats,
 } from "../../../domain/index.ts";
+import { isAsleep } from "./observed-state.ts";
 
 export interface StatsDeps {
   readonly driver: RuntimeDriver;
@@ -29,6 +30,8 @@ const MEBIBYTE = 1_048_576;
 export class SandboxMeter {
   readonly #deps: StatsDeps;
   readonly #readings = new Map<string, Reading>();
+  /** The last response of each guest that may sleep, which holds while it does. */
+  readonly #guests = new Map<string, GuestUse>();
 
   constructor(deps: StatsDeps) {
     this.#deps = deps;
@@ -36,7 +39,11 @@ export class SandboxMeter {
 
   async measure(info: SandboxInfo): Promise<SandboxStats> {
     const { clock } = this.#deps;
-    const [{ use, usedPct }, guest] = await Promise.all([this.#onHost(info), this.#inside(info)]);
+    const { sandbox_id: id, sleep_after_s = 0 } = info;
+    const inside = isAsleep(info) ? this.#guests.get(id) : this.#inside(info);
+    const [host, guest] = await Promise.all([this.#onHost(info), inside]);
+    if (guest !== undefined && sleep_after_s > 0) this.#guests.set(id, guest);
+    const { use, usedPct = isAsleep(info) ? 0 : undefined } = host;
     return {
       sandbox_id: info.sandbox_id,
       at: timestampNow(clock),
@@ -48,6 +55,10 @@ export class SandboxMeter {
       memory_total_bytes: guest?.memoryTotalBytes ?? (info.memory_mib ?? 0) * MEBIBYTE,
       ...(guest === undefined ? {} : guestFields(guest)),
     };
+  }
+
+  forget(sandboxId: string): void {
+    this.#guests.delete(sandboxId);
   }
 
   async #onHost(info: SandboxInfo): Promise<{ use?: DriverUse; usedPct?: number }> {

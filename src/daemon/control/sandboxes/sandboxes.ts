@@ -45,6 +45,7 @@ import { changeNetwork, networkFacts, repairNetworks } from "./sandbox-network.t
 import { PoolDemand } from "./pool-demand.ts";
 import { SandboxLifecycle } from "./sandbox-lifecycle.ts";
 import { learnUse, type MemoryReservation, type MemoryAdmission } from "./memory-admission.ts";
+import { SandboxSleep } from "./sandbox-sleep.ts";
 import { SandboxMeter } from "./sandbox-stats.ts";
 import { ROLLBACK_TARGET, SandboxRows, baseSnapshotId, type RowDeps } from "./sandbox-rows.ts";
 import type { Space } from "../disk/space.ts";
@@ -53,8 +54,10 @@ import type { TokenHolder } from "./sandbox-tokens.ts";
 import { findSigner, type SignedFile } from "./signed-files.ts";
 import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
 import {
+  asleep,
   endSeen,
   hasChanged,
+  isAsleep,
   foreignState,
   paused,
   running,
@@ -83,6 +86,7 @@ interface SandboxDeps extends RowDeps {
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;
   readonly onStarted: (milliseconds: number) => void;
+  readonly onWoken?: (milliseconds: number) => void;
 }
 
 interface RollbackInput {
@@ -112,6 +116,7 @@ export class Sandboxes {
   readonly #deps: SandboxDeps;
   readonly #rows: SandboxRows;
   readonly #lifecycle: SandboxLifecycle;
+  readonly #sleep: SandboxSleep;
   readonly #meter: SandboxMeter;
   readonly #disks: SandboxDisks;
   readonly #admission: SandboxAdmission;
@@ -134,7 +139,16 @@ export class Sandboxes {
     this.#meter = new SandboxMeter(deps);
     this.#disks = new SandboxDisks(driver);
     this.#admission = new SandboxAdmission({ ...deps, disks: this.#disks });
+    this.#sleep = new SandboxSleep({
+      ...deps,
+      rows: this.#rows,
+      queue: this.#queue,
+      beforeProcessEnds: (sandboxId) => this.#beforeProcessEnds(sandboxId),
+      during: (work) => this.#lifecycle.during(work),
+    });
+    deps.memory.reclaimBy(this.#sleep);
     this.#lifecycle = new SandboxLifecycle({
+      sleep: this.#sleep,
       rows: this.#rows,
       queue: this.#queue,
       clock,
@@ -187,11 +201,11 @@ export class Sandboxes {
     return own.map((info) => sandboxHolding(info, this.#disks.find(info)));
   }
 
-  /** Lists the paused and stopped sandboxes with their size on disk. */
+  /** Lists the sleeping, paused and stopped sandboxes with their size on disk. */
   async measureResting(): Promise<(Pick<SandboxInfo, "status" | "project"> & { bytes: number })[]> {
     const resting = await this.#disks.refresh(this.#rows.known.values());
     return resting.map((info) => ({
-      status: info.status,
+      status: isAsleep(info) ? "PAUSED" : info.status,
       project: info.project,
       bytes: this.#disks.find(info) ?? 0,
     }));
@@ -316,8 +330,8 @@ export class Sandboxes {
   }
 
   /**
-   * Call this before using what runs in a sandbox. Resumes a paused one with `auto_resume`, and
-   * does nothing for others.
+   * Call this before using what runs in a sandbox. Wakes a sleeping one, resumes a paused one with
+   * `auto_resume`, and does nothing for others.
    * @throws AppError sandbox_not_found, and as `resume`
    */
   wake = (idOrName: string): Promise<void> => this.#lifecycle.wake(this.resolveId(idOrName));
@@ -342,7 +356,7 @@ export class Sandboxes {
       begin: (info: SandboxInfo) => this.#begin(info),
       undo: (id: string) => this.#undo(id),
     };
-    return this.#queue.run(sandboxId, () =>
+    return this.#whileAwake(sandboxId, () =>
       this.#lifecycle.during((signal) =>
         forkSandbox(deps, this.#copyable(sandboxId, "forks"), request, signal),
       ),
@@ -370,6 +384,15 @@ export class Sandboxes {
     throw new AppError("sandbox_unavailable", `sandbox ${sandboxId} cannot be used now: ${why}`);
   }
 
+  /** Runs an operation that needs the sandbox's process, after the earlier operations. */
+  #whileAwake<T>(sandboxId: string, operation: () => Promise<T>): Promise<T> {
+    this.#sleep.interrupt(sandboxId);
+    return this.#queue.run(sandboxId, async () => {
+      await this.#sleep.wakeLocked(sandboxId);
+      return operation();
+    });
+  }
+
   /** @throws AppError sandbox_has_volumes, and as `running` */
   #copyable(sandboxId: string, what: string): RunningSandbox {
     const found = this.running(sandboxId);
@@ -389,7 +412,7 @@ export class Sandboxes {
     }: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean; isDiskOnly?: boolean },
     options: { signal: AbortSignal; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot> {
-    return this.#queue.run(input.sandboxId, async () => {
+    return this.#whileAwake(input.sandboxId, async () => {
       this.#copyable(input.sandboxId, "snapshots and commits");
       const { driver, isolateGuests } = this.#deps;
       if (isDiskOnly !== true) return driver.snapshotSandbox(input, options);
@@ -405,7 +428,7 @@ export class Sandboxes {
    * @throws AppError sandbox_not_found, snapshot_not_found, snapshot_deleting, restore_failed
    */
   rollback(input: RollbackInput, options: RollbackOptions): Promise<SandboxInfo> {
-    return this.#queue.run(input.sandboxId, () => this.#rollBack(input, options));
+    return this.#whileAwake(input.sandboxId, () => this.#rollBack(input, options));
   }
 
   /**
@@ -414,7 +437,7 @@ export class Sandboxes {
    *   forbidden
    */
   setNetwork(sandboxId: string, network: NetworkConfig, caller?: Caller): Promise<SandboxInfo> {
-    return this.#queue.run(sandboxId, async () => {
+    return this.#whileAwake(sandboxId, async () => {
       const { info, spec } = this.running(sandboxId);
       const keep = async (now: SandboxRequest) => {
         this.#rows.specs.set(sandboxId, now);
@@ -486,7 +509,7 @@ export class Sandboxes {
     let kept: ReadonlySet<string> = new Set();
     try {
       alive = byId(await driver.list());
-      if (before.some(({ status }) => status === "PAUSED"))
+      if (before.some((info) => info.status === "PAUSED" || isAsleep(info)))
         kept = new Set((await this.#paused()).keys());
     } catch (error) {
       // Refs are never released in doubt.
@@ -506,6 +529,7 @@ export class Sandboxes {
     }
     this.#repairNetworks();
     await this.#rows.compareRefs();
+    await this.#sleep.checkMemory();
   }
 
   /**
@@ -531,7 +555,10 @@ export class Sandboxes {
       alive.delete(id);
       const isFound = found !== undefined || isEnded || isPaused;
       const foreign = isFound ? undefined : await this.#findForeign(info);
-      if (isPaused) known.set(id, paused(info, this.#now()));
+      if (isPaused && isAsleep(info)) {
+        known.set(id, asleep(info, this.#now()));
+        await this.#sleep.adopt(info);
+      } else if (isPaused) known.set(id, paused(info, this.#now()));
       else if (foreign !== undefined) {
         this.#foreign.add(id);
         known.set(id, foreign);
@@ -574,6 +601,7 @@ export class Sandboxes {
    */
   close(): Promise<void> {
     this.#demand.close();
+    this.#sleep.close();
     return this.#lifecycle.close();
   }
 
@@ -589,7 +617,8 @@ export class Sandboxes {
     this.#foreign.delete(id);
     const live = alive.get(id);
     if (live !== undefined) return running(info, live);
-    if (info.status === "STOPPED" || (info.status === "PAUSED" && kept.has(id))) return info;
+    const isSaved = (info.status === "PAUSED" || isAsleep(info)) && kept.has(id);
+    if (info.status === "STOPPED" || isSaved) return info;
     return stopped(info, await this.#readExit(id));
   }
 
@@ -636,6 +665,7 @@ export class Sandboxes {
     else await driver.stop(sandboxId, { onLog: (log) => ended.keepLog(sandboxId, log) });
     await this.#rows.forget(sandboxId, info.end ?? end);
     this.#foreign.delete(sandboxId);
+    this.#meter.forget(sandboxId);
     this.#lifecycle.follow(sandboxId);
   }
 

@@ -11,6 +11,7 @@ import {
   type VolumeService,
 } from "../../../domain/index.ts";
 import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
+import { isAsleep } from "../sandboxes/observed-state.ts";
 import type { LocalSandboxService } from "../sandboxes/sandbox-service.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
@@ -28,7 +29,7 @@ export interface LocalStartDeps {
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
   readonly sandboxes: Pick<Sandboxes, "tokens">;
-  readonly memory: Pick<MemoryAdmission, "free" | "expectedBytes">;
+  readonly memory: Pick<MemoryAdmission, "free" | "reclaimable" | "expectedBytes">;
   readonly host: HostLoad;
   readonly isDrained: () => boolean;
 }
@@ -94,7 +95,7 @@ export class LocalStarts {
     const { local, memory, host } = this.#deps;
     // Counted before anything is awaited: the scheduler adds the starts that it sends from now on.
     const starting = this.#pending;
-    const running = local.listLocal().filter(({ status }) => status === "RUNNING");
+    const running = local.listLocal().filter((one) => one.status === "RUNNING" && !isAsleep(one));
     return {
       cpu_count: host.cpuCount,
       busy_cpus: host.busyCpus?.() ?? 0,
@@ -102,6 +103,7 @@ export class LocalStarts {
       starting,
       memory_bytes: host.memoryBytes,
       free_bytes: Math.min(await memory.free(), Number.MAX_SAFE_INTEGER),
+      reclaimable_bytes: memory.reclaimable(),
       needed_bytes: memory.expectedBytes(templateId),
     };
   }

@@ -153,22 +153,20 @@ export class UsageMeter {
       this.#runs.delete(subject);
       this.#network.delete(subject);
     } else if (run !== undefined) {
-      // The time before a resize counts with the earlier size.
-      const { cpu_count, memory_mib } = run.info;
-      if (cpu_count !== info.cpu_count || memory_mib !== info.memory_mib) this.#countRun(run);
+      // The time before a resize, a sleep or a wake counts with the earlier rates.
+      const rates = ["cpu_count", "memory_mib", "asleep_since"] as const;
+      if (rates.some((field) => run.info[field] !== info[field])) this.#countRun(run);
       run.info = info;
     } else this.#runs.set(subject, { info, countedUntil: this.#deps.clock.monotonic() });
     this.#writeSoon();
   }
 
   #countRun(run: Run): void {
-    const { project = "", cpu_count = 1, memory_mib = 0 } = run.info;
+    const { project = "", cpu_count = 1, memory_mib = 0, asleep_since } = run.info;
     const now = this.#deps.clock.monotonic();
-    const perSecond = {
-      sandbox_seconds: 1,
-      cpu_seconds: cpu_count,
-      memory_mib_seconds: memory_mib,
-    };
+    // A sleeping sandbox takes disk instead of processors and memory.
+    const awake = { cpu_seconds: cpu_count, memory_mib_seconds: memory_mib };
+    const perSecond = { sandbox_seconds: 1, ...(asleep_since === undefined ? awake : {}) };
     this.#deps.ledger.addOverTime(project, perSecond, now - run.countedUntil);
     run.countedUntil = now;
   }

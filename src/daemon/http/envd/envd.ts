@@ -39,11 +39,12 @@ export interface EnvdDeps extends CallAuditDeps {
 }
 
 /**
- * Reports whether the sandbox can be used, and resumes a paused one that allows it.
+ * Reports whether the sandbox can be used, and resumes a paused one that allows it. Needs no
+ * token, so it wakes no sleeping one.
  * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable
  */
 async function serveHealth({ guests }: EnvdDeps, call: EnvdCall): Promise<void> {
-  await guests.access(call.sandbox.sandbox_id);
+  if (call.sandbox.asleep_since === undefined) await guests.access(call.sandbox.sandbox_id);
   call.response.writeHead(204, SAFE_HEADERS);
   call.response.end();
 }

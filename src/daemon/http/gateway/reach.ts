@@ -79,10 +79,10 @@ export class SandboxPorts {
     }
   }
 
-  /** Reports whether the sandbox has an agent. Does not resume a paused one. */
-  async hasAgent({ sandbox_id, status }: SandboxInfo): Promise<boolean> {
+  /** Reports whether the sandbox has an agent. Neither resumes nor wakes it. */
+  async hasAgent({ sandbox_id, status, asleep_since }: SandboxInfo): Promise<boolean> {
     if (this.#deps.guests === undefined) return false;
-    if (status !== "RUNNING") return true;
+    if (status !== "RUNNING" || asleep_since !== undefined) return true;
     return this.#deps.guests.access(sandbox_id).then(
       () => true,
       (error: unknown) => !isAppError(error, "driver_unsupported"),

@@ -44,7 +44,16 @@ const PORT_RETRY_MS = 100;
  * Resolves when the sandbox's command has ended. Undefined when the connection is lost before that,
  * or when the command was not running any more.
  */
-export async function awaitMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
+export function awaitMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
+  const exit = mainExits.get(connection) ?? readMainExit(connection);
+  mainExits.set(connection, exit);
+  return exit;
+}
+
+/** A connection outlasts any number of sleeps, and each reader would add to the stream's credit. */
+const mainExits = new WeakMap<AgentConnection, Promise<StreamEnd | undefined>>();
+
+async function readMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
   try {
     const main = (await connection.ready).find(({ flags }) => (flags & IS_MAIN) !== 0);
     return (await main?.stream.collect())?.end;
@@ -117,7 +126,7 @@ export class AgentClient implements GuestAccess {
   }
 
   measure(): Promise<GuestUse> {
-    return measureGuest(this.#connection);
+    return this.#connection.probe(() => measureGuest(this.#connection));
   }
 
   async start(command: GuestCommand): Promise<GuestProcess> {

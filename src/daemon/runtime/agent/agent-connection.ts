@@ -71,6 +71,12 @@ export class AgentConnection implements Sender {
   #main: GuestStream | undefined;
   /** Frames that wait for the end of a pause. Undefined at other times. */
   #held: Buffer[] | undefined;
+  /** Called with each use while the guest sleeps or falls asleep. */
+  #onUse: (() => void) | undefined;
+  /** Streams for the host's own purposes, which are no use of the guest. */
+  readonly #probes = new WeakSet<GuestStream>();
+  #isProbing = false;
+  #usedAt: number;
   /** Responses that the handshake still expects. Undefined once anything else has been sent. */
   #handshakeResponses: number | undefined;
   /** Resolves with the running processes when the agent has responded. Rejects when it is gone. */
@@ -91,6 +97,7 @@ export class AgentConnection implements Sender {
   constructor(channel: Duplex, deps: AgentConnectionDeps, logFrom = 0, identity?: GuestIdentity) {
     this.#channel = channel;
     this.#deps = deps;
+    this.#usedAt = deps.clock.monotonic();
     this.#session = Buffer.from(deps.random.bytes(8));
     this.#reader = new FrameReader(
       ({ type, payload }) =>
@@ -145,6 +152,30 @@ export class AgentConnection implements Sender {
     return [...this.#streams.values()].filter((one) => one.isAwaited && one !== this.#main);
   }
 
+  /** Time since a user's last request or its last response; 0 while one is awaited. */
+  get unusedMs(): number {
+    return this.#isInUse() ? 0 : this.#deps.clock.monotonic() - this.#usedAt;
+  }
+
+  #isInUse = (): boolean => this.#awaited().some((one) => !this.#probes.has(one));
+
+  #noteUse(id: number): void {
+    const stream = this.#streams.get(id);
+    if (stream === undefined || stream === this.#main || this.#probes.has(stream)) return;
+    this.#usedAt = this.#deps.clock.monotonic();
+    this.#onUse?.();
+  }
+
+  /** The streams that `work` opens before it returns neither keep the guest awake nor wake it. */
+  probe<T>(work: () => T): T {
+    this.#isProbing = true;
+    try {
+      return work();
+    } finally {
+      this.#isProbing = false;
+    }
+  }
+
   /** Makes the agent send something, unless it still owes the response to the handshake. */
   ping(): void {
     if (this.#isReady) this.send(REQUEST.clock, 0, Buffer.alloc(0));
@@ -167,21 +198,38 @@ export class AgentConnection implements Sender {
     if (!(await this.#succeedsInTime(started))) this.release();
   }
 
+  /**
+   * Like `hold`, but all streams survive, and new ones wait for the guest's next VM.
+   * @param onUse called with each use until `release` or `resume`
+   * @returns false, and holds nothing, when the guest is in use or its agent does not respond
+   */
+  async holdForSleep(onUse: () => void): Promise<boolean> {
+    if (!this.#isReady || this.#isInUse() || this.#streams.size >= MAX_STREAMS) return false;
+    const { started } = this.open(REQUEST.clock);
+    this.#held = [];
+    this.#onUse = onUse;
+    if (await this.#succeedsInTime(started)) return true;
+    this.release();
+    return false;
+  }
+
   /** Sends what was held back. Call it when the pause has failed. */
   release(): void {
     const held = this.#held;
     if (held === undefined) return;
     this.#held = undefined;
+    this.#onUse = undefined;
     if (this.#channel.destroyed) this.close();
     else if (held.length > 0) this.#channel.write(Buffer.concat(held));
   }
 
-  /** Reads the rest of a paused guest's channel after the end of its VM. Only processes remain. */
+  /** Reads the rest of a paused guest's channel after the end of its VM. Of a pause, only processes remain. */
   async park(): Promise<void> {
     const channel = this.#channel;
     const ended = new Promise((resolve) => channel.once("close", resolve));
     if (!channel.destroyed && !(await this.#succeedsInTime(ended))) this.close();
     for (const stream of this.#streams.values()) {
+      if (this.#onUse !== undefined && !this.#probes.has(stream)) continue;
       if (stream.isProcess) stream.onPause?.(lost());
       else stream.drop(lost());
     }
@@ -225,6 +273,7 @@ export class AgentConnection implements Sender {
     }
     this.#handshakeResponses = undefined;
     this.#traffic.receivedBytes += payload.length;
+    this.#noteUse(stream);
     if (this.#held !== undefined) {
       this.#held.push(encode(payload.length, type, stream, payload));
       return;
@@ -270,7 +319,10 @@ export class AgentConnection implements Sender {
   /** Opens a stream with its first frame. @throws AppError when too many are open */
   open(type: number, ...payload: readonly Part[]): GuestStream {
     if (!this.#isOpen) throw lost();
-    if (this.isHeld) throw new AppError("sandbox_unavailable", "the sandbox is being paused");
+    const isProbe = this.#isProbing || type === REQUEST.clock;
+    if (this.isHeld && (isProbe || this.#onUse === undefined)) {
+      throw new AppError("sandbox_unavailable", "the sandbox is being paused");
+    }
     if (this.#streams.size >= MAX_STREAMS) {
       throw new AppError("too_many_requests", "the sandbox has too many open streams");
     }
@@ -280,6 +332,7 @@ export class AgentConnection implements Sender {
       isAwaited: type !== REQUEST.accept,
     });
     const bytes = encode(...payload);
+    if (isProbe) this.#probes.add(stream);
     this.#streams.set(stream.id, stream);
     try {
       this.send(type, stream.id, bytes);
@@ -362,6 +415,7 @@ export class AgentConnection implements Sender {
     } else {
       const stream = this.#streams.get(id);
       if (stream === undefined) return;
+      this.#noteUse(id);
       const isTime = type === RESPONSE.time;
       const isLast = stream.hear(isTime ? { ...frame, type: RESPONSE.started } : frame);
       // Ends the wait of a reader who expects more from this stream.

@@ -130,6 +130,10 @@ export function readForwards(usernet: string): PortMap {
   return ports;
 }
 
+/** Whether the output of `info usernet` has a TCP connection that can still carry data. */
+export const listsConnections = (usernet: string): boolean =>
+  /TCP\[(?!HOST_FORWARD|TIME_WAIT|CLOSED|CLOSING|LAST_ACK)\w+\]/.test(usernet);
+
 /** Forwards guest ports that are not forwarded yet, each from its given host port. */
 export async function addForwards(qmp: Qmp, ports: PortMap): Promise<void> {
   const there = readForwards(await qmp.monitor("info usernet"));

@@ -29,6 +29,7 @@ import {
   claimForwards,
   forwardedPorts,
   killMachine,
+  listsConnections,
   readState,
   removeForwards,
   saveState,
@@ -126,6 +127,9 @@ export class QemuVm implements Vm {
   isAgentListening = (): Promise<boolean> => isAgentListening(this.qmp);
   addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, ports);
   removePorts = (ports: PortMap): Promise<void> => removeForwards(this.qmp, ports);
+
+  hasConnections = async (): Promise<boolean> =>
+    listsConnections(await this.qmp.monitor("info usernet"));
 
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void> {
     return this.#filter.change(this.dir, network, Object.keys(ports));

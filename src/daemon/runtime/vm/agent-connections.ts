@@ -41,8 +41,10 @@ export class AgentConnections {
   readonly #deps: ConnectionDeps;
   readonly #agents = new Map<string, Promise<ConnectedAgent>>();
   readonly #guests = new WeakMap<AgentConnection, Promise<AgentClient>>();
-  /** Connections of paused sandboxes whose commands have readers. */
+  /** Connections of sleeping sandboxes, and of paused ones whose commands have readers. */
   readonly #parked = new Map<string, AgentConnection>();
+  /** Readers of the sandboxes' logs. Unlike a log's own listeners, they outlast a connection. */
+  readonly #followers = new Map<string, Set<(part: LogPart) => void>>();
   readonly #watchdog: AgentWatchdog;
 
   constructor(folder: (sandboxId: string) => string, deps: ConnectionDeps) {
@@ -64,6 +66,17 @@ export class AgentConnections {
 
   /** Why the sandbox's guest cannot be used. Undefined while it responds. */
   note = (sandboxId: string): string | undefined => this.#watchdog.note(sandboxId);
+
+  /** Returns the connection if its agent has responded. Waits for none that is being opened. */
+  async findReady(sandboxId: string): Promise<AgentConnection | undefined> {
+    const { connection } = (await this.#find(sandboxId)) ?? {};
+    return connection?.isOpen === true && connection.isReady ? connection : undefined;
+  }
+
+  #find(sandboxId: string): Promise<ConnectedAgent | undefined> {
+    const none = Promise.resolve(undefined);
+    return Promise.race([this.#agents.get(sandboxId) ?? none, none]).catch(() => undefined);
+  }
 
   /** Prepares the connection for a pause. The returned function undoes that if the pause fails. */
   async hold(sandboxId: string): Promise<() => void> {
@@ -96,6 +109,8 @@ export class AgentConnections {
 
   #onConnected(sandboxId: string, agent: ConnectedAgent): void {
     this.#watchdog.watch(sandboxId, agent.connection);
+    const onPart = (part: LogPart) => this.#followers.get(sandboxId)?.forEach((one) => one(part));
+    agent.log.then((log) => log.onPart(onPart)).catch(() => undefined);
     this.#deps.onConnected?.(sandboxId, agent);
   }
 
@@ -125,11 +140,7 @@ export class AgentConnections {
 
   /** Opens no connection, and does not wait for one that is being opened. */
   async takeTraffic(sandboxId: string): Promise<GuestTraffic | undefined> {
-    const none = Promise.resolve(undefined);
-    const agent = await Promise.race([this.#agents.get(sandboxId) ?? none, none]).catch(
-      () => undefined,
-    );
-    return agent?.connection.takeTraffic();
+    return (await this.#find(sandboxId))?.connection.takeTraffic();
   }
 
   async closeAll(): Promise<void> {
@@ -193,17 +204,25 @@ export class AgentConnections {
     sandboxId: string,
     { onPart, signal }: { onPart?: (part: LogPart) => void; signal?: AbortSignal } = {},
   ): Promise<LogPart> {
-    const agent = await this.get(sandboxId).catch((error: unknown) => {
+    const getting = this.#parked.has(sandboxId) ? undefined : this.get(sandboxId);
+    const agent = await getting?.catch((error: unknown) => {
       if (isAppError(error, "driver_unsupported")) throw error;
       return undefined;
     });
     const log = await agent?.log;
-    if (log === undefined) return readCommandLog(this.#folder(sandboxId));
-    if (onPart !== undefined) {
-      const stop = log.onPart(onPart);
-      signal?.addEventListener("abort", stop, { once: true });
-    }
-    return log.read();
+    if (onPart !== undefined && signal?.aborted !== true) this.#follow(sandboxId, onPart, signal);
+    return log?.read() ?? readCommandLog(this.#folder(sandboxId));
+  }
+
+  #follow(sandboxId: string, onPart: (part: LogPart) => void, signal?: AbortSignal): void {
+    const followers = this.#followers.get(sandboxId) ?? new Set();
+    this.#followers.set(sandboxId, followers.add(onPart));
+    signal?.addEventListener("abort", () => followers.delete(onPart), { once: true });
+  }
+
+  /** Call this for a deleted sandbox: another one may get its id. */
+  dropFollowers(sandboxId: string): void {
+    this.#followers.delete(sandboxId);
   }
 
   async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {

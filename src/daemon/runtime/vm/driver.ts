@@ -38,6 +38,7 @@ import { startSandbox, startWarmVm, type RestoreDeps, type RestoreInput } from "
 import { rollBack } from "./rollback.ts";
 import { RunningSandboxes, type Control } from "./running.ts";
 import { alreadyExists, beingStopped, findSandboxFolder } from "./sandbox-folders.ts";
+import { SleepingSandboxes } from "./sleep.ts";
 import { roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
 import { readSnapshot, verifySnapshot } from "./snapshot.ts";
 import { findStoppedDisk } from "./stopped-disk.ts";
@@ -71,6 +72,7 @@ const ignore = (): void => undefined;
 export class VmDriver implements RuntimeDriver {
   readonly name: RuntimeDriver["name"];
   readonly capabilities: DriverCapabilities;
+  readonly sleep: SleepingSandboxes;
   readonly #deps: VmDriverDeps;
   readonly #hypervisor: Hypervisor;
   readonly #pool: WarmPool;
@@ -116,6 +118,12 @@ export class VmDriver implements RuntimeDriver {
       log,
       ids: () => this.#sandboxes.known(),
       connect: (id) => this.#connect(id),
+    });
+    this.sleep = new SleepingSandboxes({
+      sandboxes: this.#sandboxes,
+      agents: this.#agents,
+      log,
+      pause: (id, signal, save) => this.#pause(id, signal, save),
     });
     this.#pool = new WarmPool(join(sandboxesDir, POOL_FOLDER), log);
     this.#readers = new DiskReaders({ ...deps, hypervisor });
@@ -365,13 +373,21 @@ export class VmDriver implements RuntimeDriver {
     });
   }
 
-  pause: RuntimeDriver["pause"] = ({ sandboxId, isDiskOnly = false }, { signal } = {}) => {
+  pause: RuntimeDriver["pause"] = ({ sandboxId, isDiskOnly = false }, { signal } = {}) =>
+    this.#pause(sandboxId, signal, (live) =>
+      isDiskOnly ? pauseDisk(live) : pauseGuest(live, () => this.#agents.hold(sandboxId)),
+    );
+
+  #pause(
+    sandboxId: string,
+    signal: AbortSignal | undefined,
+    save: (live: LiveSandbox) => Promise<void>,
+  ): Promise<DriverSandbox> {
     const { clock, log } = this.#deps;
     const running = this.#sandboxes;
     return running.withLock(sandboxId, this.#until(signal), async (control) => {
       const began = clock.monotonic();
-      if (isDiskOnly) await pauseDisk(this.#live(control));
-      else await pauseGuest(this.#live(control), () => this.#agents.hold(sandboxId));
+      await save(this.#live(control));
       // The VM exits now; do not report the sandbox as stopped.
       this.#exits.forget(sandboxId);
       const own = running.get(sandboxId)?.own;
@@ -386,7 +402,7 @@ export class VmDriver implements RuntimeDriver {
       const { pid: _exited, ...sandbox } = control.record.sandbox;
       return { ...sandbox, timings: { pausing_ms: Math.round(clock.monotonic() - began) } };
     });
-  };
+  }
 
   resume: RuntimeDriver["resume"] = ({ sandboxId, guest, boots = false }, options = {}) => {
     const running = this.#sandboxes;
@@ -403,7 +419,9 @@ export class VmDriver implements RuntimeDriver {
           const deps = await this.#restoreDeps();
           const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
           const resume = { deps, record, guest, dirs, signal, onSwitch };
-          const resumed = await resumeGuest(resume, this.#agents.unpark(sandboxId));
+          const resumed = await this.sleep.resume(sandboxId, (wake) =>
+            resumeGuest({ ...resume, wake }, this.#agents.unpark(sandboxId)),
+          );
           this.#register(sandboxId, resumed);
           await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {
             const fields = { sandbox_id: sandboxId, err: error };
@@ -515,6 +533,8 @@ export class VmDriver implements RuntimeDriver {
     await detachVolumes(dir, () => this.#connect(sandboxId), this.#deps);
     this.#sandboxes.delete(sandboxId);
     this.#exits.forget(sandboxId);
+    this.sleep.forget(sandboxId);
+    this.#agents.dropFollowers(sandboxId);
     await this.#agents.close(sandboxId);
     await running?.own?.kill();
     await endVm(this.#hypervisor, dir, clock);
@@ -569,6 +589,7 @@ export class VmDriver implements RuntimeDriver {
     await this.#pool.close();
     await this.#readers.closeAll();
     this.#clocks.close();
+    this.sleep.close();
     await this.#agents.closeAll();
     for (const sandboxId of this.#sandboxes.known()) {
       await this.#sandboxes.interrupt(sandboxId, reason);

@@ -212,6 +212,8 @@ export interface Vm {
   /** Forwards the guest ports that are not forwarded yet, each from its given host port. */
   addPorts(ports: PortMap): Promise<void>;
   removePorts(ports: PortMap): Promise<void>;
+  /** Whether the guest has an open TCP connection with anything outside it. */
+  hasConnections(): Promise<boolean>;
   /**
    * Changes what the guest may reach. Connections that the new rules deny end at once.
    * @throws AppError driver_unsupported when the VM was started by a release without rules

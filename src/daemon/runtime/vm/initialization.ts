@@ -34,17 +34,24 @@ export interface Initialization {
   readonly agent?: ConnectedAgent;
 }
 
+/** What a guest that was paused keeps. */
+export interface Continuation {
+  /** The connection that it had, if that goes on. */
+  readonly parked?: AgentConnection | undefined;
+  /** Leaves its host name, and files such as /etc/hosts, as they are. */
+  readonly keepsNames?: boolean;
+}
+
 /**
  * Writes the message before the guest resumes, so that the agent is among the first programs to
  * run. The restore does not wait for the response, because the guest's own programs run meanwhile
  * anyway.
- * @param parked the connection that the guest had when it was paused, if that goes on
  */
 export function initializeGuest(
   vm: OwnVm,
   { sandboxId, agentVersion }: { readonly sandboxId: string; readonly agentVersion: string },
   deps: { readonly clock: Clock; readonly random: Random },
-  parked?: AgentConnection,
+  { parked, keepsNames = false }: Continuation = {},
 ): Initialization {
   const { clock, random } = deps;
   const { agent: channel } = vm.process;
@@ -56,7 +63,8 @@ export function initializeGuest(
   const log = CommandLog.open(vm.dir);
   log.catch(() => undefined);
   const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
-  const identity = createIdentity(sandboxId, deps);
+  const own = createIdentity(sandboxId, deps);
+  const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
   parked?.resume(channel, onLog, identity);
   const connection = parked ?? new AgentConnection(channel, { clock, random, onLog }, 0, identity);
   void connection.closed.then(async () => (await log).close()).catch(() => undefined);

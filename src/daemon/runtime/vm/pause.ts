@@ -32,11 +32,13 @@ import {
 /**
  * When this resolves, the state is complete and the guest is suspended. After a failure it runs on.
  * @param hold called just before the guest is suspended; its result is called after a failure
+ * @param beforeCommit called last, while the guest is suspended; its failure undoes the pause
  * @throws AppError snapshot_failed, or the signal's reason
  */
 export async function pauseGuest(
   live: LiveSandbox,
-  hold: () => Promise<() => void>,
+  hold: () => Promise<() => void | Promise<void>>,
+  beforeCommit?: () => Promise<void>,
 ): Promise<void> {
   const { record, vm, signal, log } = live;
   const { sandboxId } = record.sandbox;
@@ -48,7 +50,7 @@ export async function pauseGuest(
   const work = workFolder(dir);
   // Its volumes must have everything that was written, even if it is never resumed.
   const sync = (record.sandbox.volumes ?? []).length > 0;
-  let release: (() => void) | undefined;
+  let release: (() => void | Promise<void>) | undefined;
   const beforeSuspend = async () => void (release = await hold());
   try {
     await rm(work, { recursive: true, force: true });
@@ -57,10 +59,12 @@ export async function pauseGuest(
     await saveVm(live, backing, { to: work, sync, staySuspended: true, beforeSuspend });
     await completeSnapshot(live.hypervisor.format, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
+    await beforeCommit?.();
+    signal.throwIfAborted();
     await rename(work, dir);
   } catch (cause) {
     await rm(work, { recursive: true, force: true }).catch(() => undefined);
-    release?.();
+    await release?.();
     await vm.resume();
     await settleDisk(live);
     if (signal.aborted) throw signal.reason;
@@ -107,6 +111,8 @@ export interface Resume {
   readonly signal: AbortSignal;
   /** Called just before the folders are swapped. The returned function is called afterwards. */
   readonly onSwitch: (sandbox: DriverSandbox) => () => void;
+  /** Present for a sleeping sandbox. Its guest keeps the names and files that it has changed. */
+  readonly wake?: { readonly freePorts: () => void } | undefined;
 }
 
 /**
@@ -164,9 +170,13 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     await state.prepareFolder?.(dirs.next);
     signal.throwIfAborted();
     vm = await deps.launcher.prepare(config, dirs.next);
-    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId, state.parked);
+    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId, {
+      parked: state.parked,
+      keepsNames: resume.wake !== undefined,
+    });
     await vm.load();
     signal.throwIfAborted();
+    resume.wake?.freePorts();
     const ports = await vm.claimPorts(guest.exposedPorts, record.sandbox.ports);
     const { id } = vm.process;
     const origin = await fillFolder(deps, config, dirs.next);

@@ -2,9 +2,8 @@
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, DriverSnapshot, Log, Random, RuntimeDriver } from "../../../domain/index.ts";
-import type { AgentConnection } from "../agent/agent-connection.ts";
 import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "./hypervisor.ts";
-import { initializeGuest, type Initialization } from "./initialization.ts";
+import { initializeGuest, type Continuation, type Initialization } from "./initialization.ts";
 import { alreadyExists, markSandboxFolder } from "./sandbox-folders.ts";
 import { listSnapshotFiles } from "./snapshot.ts";
 import { backingFile, type BackingSnapshot } from "./vm-folder.ts";
@@ -174,6 +173,6 @@ export const initializeFrom = (
   vm: PreparedVm,
   { versions }: DriverSnapshot,
   sandboxId: string,
-  parked?: AgentConnection,
+  continuation?: Continuation,
 ): Initialization =>
-  initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps, parked);
+  initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps, continuation);

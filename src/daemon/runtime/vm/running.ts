@@ -99,6 +99,11 @@ export class RunningSandboxes {
   readonly #settledIds = new Set<string>();
   /** Sandboxes whose folder is being swapped at this moment. */
   readonly #switching = new Map<string, DriverSandbox>();
+  /**
+   * Sandboxes that were found paused, until they get a process or are removed. A node may have
+   * thousands, whose records are not read again at each list.
+   */
+  readonly #paused = new Map<string, DriverSandbox>();
   readonly #onAdopted: RunningDeps["onAdopted"];
   #settled: Promise<void> | undefined;
 
@@ -126,6 +131,7 @@ export class RunningSandboxes {
   get = (sandboxId: string): Running | undefined => this.#running.get(sandboxId);
 
   set(sandboxId: string, own: OwnVm): void {
+    this.#paused.delete(sandboxId);
     this.#running.set(sandboxId, { pid: own.process.id.pid, own });
     this.#recordCheck(sandboxId, { note: undefined });
     // Forces a new check at the next list.
@@ -133,6 +139,7 @@ export class RunningSandboxes {
   }
 
   delete(sandboxId: string): void {
+    this.#paused.delete(sandboxId);
     this.#running.get(sandboxId)?.adopted?.close();
     this.#running.delete(sandboxId);
     this.#checks.delete(sandboxId);
@@ -164,12 +171,17 @@ export class RunningSandboxes {
     );
   }
 
-  paused(): Promise<readonly DriverSandbox[]> {
-    return this.#withoutProcess(isPaused);
+  async paused(): Promise<readonly DriverSandbox[]> {
+    return this.#withoutProcess(isPaused, (sandbox) => {
+      const { sandboxId: id, hasLostRecord } = sandbox;
+      const isSettled = !this.#lock.isBusy(id) && !this.#running.has(id);
+      if (isSettled && hasLostRecord !== true) this.#paused.set(id, sandbox);
+    });
   }
 
   async #withoutProcess(
     isWanted: (dir: string) => Promise<boolean>,
+    onFound?: (sandbox: DriverSandbox) => void,
   ): Promise<readonly DriverSandbox[]> {
     const living = new Set((await this.#living()).map(({ sandbox }) => sandbox.sandboxId));
     const found: DriverSandbox[] = [];
@@ -178,7 +190,10 @@ export class RunningSandboxes {
         continue;
       }
       const { pid: _ended, ...sandbox } =
-        (await this.#readRecord(name))?.sandbox ?? withoutRecord(name, VM_RECORD);
+        this.#paused.get(name) ??
+        (await this.#readRecord(name))?.sandbox ??
+        withoutRecord(name, VM_RECORD);
+      onFound?.(sandbox);
       found.push(sandbox);
     }
     return found;
@@ -199,13 +214,15 @@ export class RunningSandboxes {
     return there.map(({ sandboxId }) => sandboxId);
   }
 
-  async #living(): Promise<Living[]> {
+  /** @param only the one sandbox to look at */
+  async #living(only?: string): Promise<Living[]> {
     this.#settled ??= this.#settle();
     await this.#settled;
     const found: Living[] = [];
     let vms: readonly FoundVm[] | undefined;
-    for (const name of new Set([...(await foldersIn(this.#dir)), ...this.#running.keys()])) {
-      if (name.startsWith(".") || this.#switching.has(name)) continue;
+    const names = only === undefined ? [...(await foldersIn(this.#dir)), ...this.known()] : [only];
+    for (const name of new Set(names)) {
+      if (name.startsWith(".") || this.#switching.has(name) || this.#paused.has(name)) continue;
       const record = await readVmRecord(this.folder(name));
       if (record?.sandbox.sandboxId === name) {
         if (await isAlive(record.process)) found.push({ ...record, record });
@@ -316,6 +333,7 @@ export class RunningSandboxes {
    * reports the given sandbox.
    */
   switching(sandbox: DriverSandbox): () => void {
+    this.#paused.delete(sandbox.sandboxId);
     this.#switching.set(sandbox.sandboxId, sandbox);
     return () => this.#switching.delete(sandbox.sandboxId);
   }
@@ -384,7 +402,9 @@ export class RunningSandboxes {
   ): Promise<T> {
     // A check may be resuming the sandbox.
     await this.#checking.get(sandboxId);
-    const found = (await this.#living()).find(({ sandbox }) => sandbox.sandboxId === sandboxId);
+    const found = (await this.#living(sandboxId)).find(
+      ({ sandbox }) => sandbox.sandboxId === sandboxId,
+    );
     if (found === undefined) {
       throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
     }
@@ -415,10 +435,12 @@ export class RunningSandboxes {
    */
   async #settle(): Promise<void> {
     await this.#settleSwaps();
+    let all: readonly FoundVm[] | undefined;
     for (const name of await foldersIn(this.#dir)) {
       const own = this.folder(name);
       if (name.startsWith(".") || this.#lock.isBusy(name) || !(await isPaused(own))) continue;
-      const vms = (await this.#hypervisor.find([this.#dir])).filter(({ dir }) => dir === own);
+      all ??= await this.#hypervisor.find([this.#dir]);
+      const vms = all.filter(({ dir }) => dir === own);
       for (const { id } of vms) await endProcess(id, this.#clock);
       await tidyPaused(this.#hypervisor.format, own);
     }

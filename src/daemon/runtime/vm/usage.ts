@@ -16,6 +16,16 @@ export async function readCpuMs(pid: number): Promise<number | undefined> {
   return fields && (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
+/** Whether a thread of the process runs, or waits for a processor, at this moment. */
+export async function isRunnable(pid: number | undefined): Promise<boolean> {
+  const tasks = `/proc/${pid}/task`;
+  for (const thread of await readdir(tasks).catch(() => [])) {
+    const stat = await readFile(join(tasks, thread, "stat"), "utf8").catch(() => "");
+    if (stat[stat.lastIndexOf(")") + 2] === "R") return true;
+  }
+  return false;
+}
+
 /** Lists the files in a folder and those below it. */
 async function filesIn(dir: string): Promise<Stats[]> {
   const entries = await readdir(dir, { withFileTypes: true }).catch(() => []);
