@@ -12,6 +12,8 @@ export const versionsSchema = z.object({
   extra: z.record(z.string(), z.string()),
 });
 
+export const SNAPSHOT_RECORD = "snapshot.json";
+
 /** Temporary folder for a snapshot in progress. */
 export const workFolder = (dir: string): string => `${dir}.new`;
 export const isWorkFolder = (dir: string): boolean => dir.endsWith(".new");

@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { z } from "zod";
 import type { Clock, ComponentVersions, DriverSandbox } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
+import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import { rootfsFrom } from "./data-paths.ts";
 import {
   LEGACY_CPU,
@@ -17,7 +18,7 @@ import {
 } from "./hypervisor.ts";
 import { bootMark, endProcess, isAlive, type ProcessId } from "./process-id.ts";
 import { DRIVER_FILE, namesIn } from "./sandbox-folders.ts";
-import { versionsSchema } from "./snapshot-folders.ts";
+import { SNAPSHOT_RECORD, versionsSchema } from "./snapshot-folders.ts";
 
 export const VM_RECORD = "vm.json";
 /**
@@ -140,6 +141,12 @@ export async function tidyPaused({ logFile, diskFile }: VmFormat, vmDir: string)
   }
   // Releases without pauses keep the folder of a sandbox that has a disk.
   await link(join(vmDir, PAUSED, diskFile), join(vmDir, diskFile));
+  // Releases without memory layers would resume the guest on empty memory. They look only here for
+  // a record that is too new for them, and then refuse to start.
+  const saved = await namesIn(join(vmDir, PAUSED));
+  if (saved.includes(MEMORY_FILES.index) && saved.includes(SNAPSHOT_RECORD)) {
+    await link(join(vmDir, PAUSED, SNAPSHOT_RECORD), join(vmDir, SNAPSHOT_RECORD));
+  }
 }
 
 /** The sandbox's folder, the new VM's, and where the old VM is moved for removal. */
