@@ -39,6 +39,8 @@ test("every API refuses what is above a limit", async () => {
   expect(await post("/e2b/sandboxes", { templateID: "web" })).toMatchObject(byE2b);
   const { body: one } = await acme.call(0, "GET", "/v1/sandboxes/one");
   const id = String(one["sandbox_id"]);
+  // A pause or snapshot takes only the few MiB that the guest has changed.
+  await acme.limit({ max_disk_bytes: MIB });
   expect(await post(`/e2b/sandboxes/${id}/pause`)).toMatchObject(byE2b);
 
   expect(await post("/v1/sandboxes/one/pause")).toMatchObject(refusedBy("max_disk_bytes"));
@@ -58,7 +60,8 @@ test("every API refuses what is above a limit", async () => {
 });
 
 test("paused sandboxes, snapshots and volumes count, and the operator sees them", async () => {
-  await acme.limit({ max_disk_bytes: 1_000 * MIB });
+  // Beside the volume this leaves less than the guest's memory.
+  await acme.limit({ max_disk_bytes: 128 * MIB });
   expect((await post("/v1/volumes", { name: "data", size_bytes: 64 * MIB })).status).toBe(201);
   expect((await post("/v1/sandboxes/one/snapshots")).status).toBe(201);
   // The traffic just before a pause must not be lost with the process.

@@ -425,6 +425,11 @@ export interface RuntimeDriver {
   /** Measures what this host spends on a sandbox. */
   measure?(sandboxId: string): Promise<DriverUse>;
   /**
+   * Estimates generously how much disk a pause or snapshot of a running sandbox would take now.
+   * @throws Error when the sandbox does not run
+   */
+  measureSave?(sandboxId: string): Promise<number>;
+  /**
    * Reads a running sandbox's traffic. `api` is what has passed between the daemon and the guest
    * since the last call. `network` counts since the start of the VM, or of its filter.
    */

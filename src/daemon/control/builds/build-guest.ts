@@ -7,7 +7,7 @@ import {
   type GuestSpec,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import { saveBytes, type Space } from "../disk/space.ts";
 import type { StepCache, StepResult } from "./step-cache.ts";
 
 /** Reserves memory of this node for the guests in which steps run. */
@@ -80,7 +80,7 @@ export class BuildGuest {
   async save(path: readonly string[]): Promise<StepResult> {
     const { driver, cache, space, guest, signal } = this.#deps;
     const { id, dir } = cache.allocate();
-    const reservation = await space.reserve(snapshotBytes(guest), "snapshot");
+    const reservation = await space.reserve(await saveBytes(driver, this.#id, guest), "snapshot");
     try {
       const snapshot = await driver.snapshotSandbox(
         // Flush the guest's file systems: the artifact is made from the disk.

@@ -65,6 +65,9 @@ export function keyAfter(key: string, step: BuildStep, source?: string): string 
   return sha256([key, sortKeys(done), source ?? ""]);
 }
 
+const isOn = ({ path }: StepResult, boot: StepResult): boolean =>
+  path.length > 1 && path[0] === boot.key;
+
 export class StepCache {
   readonly #deps: CacheDeps;
   readonly #results = new Map<string, StepResult>();
@@ -187,17 +190,31 @@ export class StepCache {
     await this.reclaim(this.bytes - this.#deps.limitBytes);
   }
 
-  /** Removes the oldest results until that many bytes are free. @returns the bytes */
+  /**
+   * Removes the oldest results until that many bytes are free. A boot's result goes only after the
+   * results of its steps: they link its memory file, but do not count it.
+   * @returns the bytes
+   */
   async reclaim(bytes: number): Promise<number> {
     let freed = 0;
     const oldest = [...this.#results.values()].sort((a, b) => a.used_ms - b.used_ms);
-    for (const one of oldest) {
-      if (freed >= bytes) break;
-      if (this.#pins.has(one.id)) continue;
-      await this.#remove(one);
-      freed += one.snapshot.bytes;
+    /** Results of boots that are old enough to go as soon as their steps have gone. */
+    const waiting: StepResult[] = [];
+    for (const next of oldest) {
+      const isBoot = next.path.length === 1;
+      if (isBoot) waiting.push(next);
+      for (const one of isBoot ? [next] : [next, ...waiting.filter((boot) => isOn(next, boot))]) {
+        if (freed >= bytes) return freed;
+        if (this.#pins.has(one.id) || !this.#results.has(one.id) || this.#hasSteps(one)) continue;
+        await this.#remove(one);
+        freed += one.snapshot.bytes;
+      }
     }
     return freed;
+  }
+
+  #hasSteps(boot: StepResult): boolean {
+    return boot.path.length === 1 && [...this.#results.values()].some((one) => isOn(one, boot));
   }
 
   async #store(result: StepResult): Promise<StepResult> {

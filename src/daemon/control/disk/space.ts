@@ -11,6 +11,7 @@ import {
   type GuestSpec,
   type Log,
   type NodeStorage,
+  type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { DiskMeter } from "./meter.ts";
 
@@ -59,6 +60,18 @@ const BOOT_BYTES = 64 * 1024 ** 2;
 /** Largest possible size of a guest's snapshot: all of its memory. */
 export const snapshotBytes = ({ memoryMib }: Pick<GuestSpec, "memoryMib">): number =>
   memoryMib * 1024 ** 2 + BOOT_BYTES;
+
+/** Size of a pause or snapshot of a running sandbox, which may be far less than its memory. */
+export async function saveBytes(
+  driver: Pick<RuntimeDriver, "capabilities" | "measureSave">,
+  sandboxId: string,
+  guest: Pick<GuestSpec, "memoryMib">,
+): Promise<number> {
+  if (!driver.capabilities.runsGuests) return 0;
+  // If the sandbox does not run, the save itself says why.
+  const measured = await driver.measureSave?.(sandboxId).catch(() => undefined);
+  return Math.min(measured ?? Infinity, snapshotBytes(guest));
+}
 
 const reservedBytes = ({ total_bytes }: NodeStorage): number =>
   Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));

@@ -26,7 +26,7 @@ import {
   type SandboxTimeoutRequest,
   type StartSandboxRequest,
 } from "../../../domain/index.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import { saveBytes, type Space } from "../disk/space.ts";
 import type { Claim } from "../quotas/claims.ts";
 import { Deadlines } from "./deadlines.ts";
 import { resizeSandbox } from "./resize.ts";
@@ -240,8 +240,7 @@ export class SandboxLifecycle {
     const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
     let claim: Claim | undefined;
     try {
-      const bytes =
-        driver.capabilities.runsGuests && !isDiskOnly ? snapshotBytes(toGuestSpec(spec)) : 0;
+      const bytes = isDiskOnly ? 0 : await saveBytes(driver, sandboxId, toGuestSpec(spec));
       claim = await admission.claimPause(info, bytes);
       const reservation = await space.reserve(bytes, "snapshot");
       try {

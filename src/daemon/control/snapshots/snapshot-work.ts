@@ -26,7 +26,7 @@ import {
   type SandboxRequest,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import { saveBytes, snapshotBytes, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { JobTimes, enterPhase, finishJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -254,11 +254,12 @@ export class SnapshotsWorker {
       updated_at: at,
     };
     const dataBytes = await sandboxes.measureDisk(info);
+    const bytes = await this.#measure(job, spec);
     const wanted = {
       project: info.project,
       templateId: id,
       dataBytes,
-      memoryMib: toGuestSpec(spec).memoryMib,
+      memoryMib: Math.min(toGuestSpec(spec).memoryMib, Math.ceil(bytes / 1024 ** 2)),
     };
     await this.#deps.templateQuota.within(wanted, () => this.#save(job, record, spec, signal));
   }
@@ -286,14 +287,18 @@ export class SnapshotsWorker {
     await this.#finishCreate(job, made.bytes);
   }
 
-  async #take(
-    { sandbox_id: sandboxId = "", resource_id: id, snapshot_mode }: JobRecord,
-    spec: SandboxRequest,
-    signal: AbortSignal,
-  ): Promise<DriverSnapshot> {
-    const { sandboxes, space, driver, templatesDir } = this.#deps;
-    const bytes = driver.capabilities.runsGuests ? snapshotBytes(toGuestSpec(spec)) : 0;
-    const reservation = await space.reserve(bytes, "snapshot");
+  /** A snapshot without memory boots a guest, whose memory is saved whole. */
+  async #measure({ sandbox_id = "", snapshot_mode }: JobRecord, spec: SandboxRequest) {
+    const { driver } = this.#deps;
+    const boots = snapshot_mode === "filesystem" && driver.capabilities.runsGuests;
+    const guest = toGuestSpec(spec);
+    return boots ? snapshotBytes(guest) : saveBytes(driver, sandbox_id, guest);
+  }
+
+  async #take(job: JobRecord, spec: SandboxRequest, signal: AbortSignal): Promise<DriverSnapshot> {
+    const { sandboxes, space, templatesDir } = this.#deps;
+    const { sandbox_id: sandboxId = "", resource_id: id, snapshot_mode } = job;
+    const reservation = await space.reserve(await this.#measure(job, spec), "snapshot");
     try {
       const dir = join(templatesDir, id);
       const isDiskOnly = snapshot_mode === "filesystem";

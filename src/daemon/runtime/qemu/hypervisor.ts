@@ -38,6 +38,7 @@ import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./m
 import { toVmNetwork } from "./network.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
+import { measureSave } from "./save-size.ts";
 import type { Chosen } from "./trial.ts";
 import { findVms } from "./vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
@@ -60,6 +61,7 @@ export class QemuHypervisor implements Hypervisor {
   readonly format = QEMU_FORMAT;
   readonly find = findVms;
   readonly explain = withQemuLog;
+  readonly measureSave = measureSave;
   readonly memoryDigests: MemoryDigests;
   readonly #deps: QemuDeps;
   readonly #host: QemuHost;

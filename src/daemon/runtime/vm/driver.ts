@@ -517,6 +517,12 @@ export class VmDriver implements RuntimeDriver {
   measure = (sandboxId: string) =>
     measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);
 
+  async measureSave(sandboxId: string): Promise<number> {
+    const pid = this.#sandboxes.get(sandboxId)?.pid;
+    if (pid === undefined) throw new Error(`sandbox ${sandboxId} does not run`);
+    return this.#hypervisor.measureSave(pid, this.#sandboxes.folder(sandboxId));
+  }
+
   takeTraffic = async (sandboxId: string) => {
     const api = await this.#agents.takeTraffic(sandboxId);
     const network = await this.#connectedVm(sandboxId)?.traffic();

@@ -114,6 +114,8 @@ export interface Hypervisor {
     input: { snapshot: DriverSnapshot; to: string; keep: boolean },
     signal: AbortSignal,
   ): ReturnType<RuntimeDriver["flattenSnapshot"]>;
+  /** Implements `RuntimeDriver.measureSave`. */
+  measureSave(pid: number, dir: string): Promise<number>;
   /** Replays the journal of a volume's image, if a guest has left it open. */
   repairVolume(path: string, signal: AbortSignal): Promise<void>;
   /** Ends background work, and waits for it. Leaves VMs running. */

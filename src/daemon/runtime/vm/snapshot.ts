@@ -8,9 +8,7 @@ import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../memory/saved-memory.ts";
 import { readJson, rootfsFrom, verifyFiles } from "./data-paths.ts";
 import { LEGACY_CPU, type SnapshotRecord, type VmFormat } from "./hypervisor.ts";
-import { completeFolder, flush, publishFolder } from "./snapshot-folders.ts";
-
-const RECORD = "snapshot.json";
+import { completeFolder, flush, publishFolder, SNAPSHOT_RECORD } from "./snapshot-folders.ts";
 
 const recordSchema = z.object({
   /** 2 with a memory layer, so that the releases without layers refuse the data folder. */
@@ -64,7 +62,7 @@ export async function expandMemory(dir: string, digests: MemoryDigests, signal?:
 
 /**
  * Flushes the files in `dir` to the disk, and writes the record that completes them.
- * @returns the disk space used, in bytes, not counting holes or the base of a memory layer
+ * @returns the disk space used, in bytes, not counting holes or a base that others have too
  */
 export async function completeSnapshot(
   format: VmFormat,
@@ -74,12 +72,13 @@ export async function completeSnapshot(
   const { names, memory } = await listSnapshotFiles(format, dir);
   const { layer } = memory;
   let bytes = 0;
-  await completeFolder(dir, names, RECORD, async () => {
+  await completeFolder(dir, names, SNAPSHOT_RECORD, async () => {
     const sizes: Record<string, number> = {};
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
-      if (name !== MEMORY_FILES.base) bytes += found.blocks * 512;
+      // With two links, only the sandbox shares the base: it has booted by itself.
+      if (name !== MEMORY_FILES.base || found.nlink <= 2) bytes += found.blocks * 512;
     }
     return {
       ...(layer === undefined ? { format: 1 } : { format: 2, memory_base: layer.baseDigest }),
@@ -139,7 +138,7 @@ export async function readCompleteSnapshot(
 }
 
 const parse = async (dir: string, mayBlock = false) => {
-  const record = recordSchema.parse(await readJson(join(dir, RECORD), mayBlock));
+  const record = recordSchema.parse(await readJson(join(dir, SNAPSHOT_RECORD), mayBlock));
   return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 };
 
@@ -163,6 +162,6 @@ export async function verifySnapshot(
       mayBlock,
     );
   } catch (error) {
-    return `its ${RECORD} cannot be read: ${errorText(error)}`;
+    return `its ${SNAPSHOT_RECORD} cannot be read: ${errorText(error)}`;
   }
 }

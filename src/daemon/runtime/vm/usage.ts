@@ -3,6 +3,8 @@ import type { Stats } from "node:fs";
 import { lstat, readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { DriverUse } from "../../../domain/index.ts";
+import { isPackName } from "../memory/saved-memory.ts";
+import { PAUSED } from "./vm-folder.ts";
 
 /** Linux gives processor time in hundredths of a second on every architecture. */
 const TICK_MS = 10;
@@ -39,7 +41,10 @@ async function filesIn(dir: string): Promise<Stats[]> {
   return found.flat().filter((one) => one?.isFile() === true) as Stats[];
 }
 
-/** Counts what only this sandbox has: links to its template's files take no space of their own. */
+/**
+ * Counts what only this sandbox has: links to its template's files take no space of their own. The
+ * packs of a paused sandbox count in any case, because those who share them now may go at any time.
+ */
 async function measureDisk(dir: string): Promise<number> {
   const links = new Map<number, { readonly file: Stats; count: number }>();
   for (const file of await filesIn(dir)) {
@@ -47,8 +52,17 @@ async function measureDisk(dir: string): Promise<number> {
     known.count++;
     links.set(file.ino, known);
   }
-  const own = [...links.values()].filter(({ file, count }) => file.nlink <= count);
+  const packs = await listPausedPacks(dir);
+  const own = [...links.values()].filter(
+    ({ file, count }) => file.nlink <= count || packs.some(({ ino }) => ino === file.ino),
+  );
   return own.reduce((sum, { file }) => sum + file.blocks * BLOCK_BYTES, 0);
+}
+
+async function listPausedPacks(vmDir: string): Promise<Stats[]> {
+  const names = await readdir(join(vmDir, PAUSED)).catch(() => []);
+  const packs = names.filter(isPackName).map((name) => join(vmDir, PAUSED, name));
+  return (await Promise.all(packs.map((path) => lstat(path).catch(() => [])))).flat();
 }
 
 export async function measureUsage(vmDir: string, pid: number | undefined): Promise<DriverUse> {

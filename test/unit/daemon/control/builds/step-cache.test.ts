@@ -87,6 +87,18 @@ test("the one that was not used for longest goes first, but none that a build ho
   expect([a.key, b.key]).toEqual(["a", "b"]);
 });
 
+test("the result of a boot goes only after those of its steps, which link its memory", async () => {
+  const cache = open(1_000);
+  await keep(cache, "base");
+  await keep(cache, "base", "one");
+  await keep(cache, "base", "one", "two");
+  const other = await keep(cache, "other");
+  expect(await cache.reclaim(1)).toBe(40);
+  expect(readdirSync(dir)).toHaveLength(3);
+  expect(await cache.reclaim(80)).toBe(80);
+  expect(readdirSync(dir)).toEqual([other.id]);
+});
+
 test("a forgotten result takes those with it that were made from it", async () => {
   const cache = open(1_000);
   await keep(cache, "base");
