@@ -20,6 +20,7 @@ const DRIVER_TESTS = [
   "live-snapshot.long",
   "snapshot.long",
   "kept-faults.long",
+  "memory-layers.long",
 ]
   .map((name) => `test/integration/runtime/${name}.test.ts`)
   .concat("test/compliance/driver/qemu.long.test.ts")

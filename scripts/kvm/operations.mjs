@@ -78,6 +78,19 @@ async function operations() {
   await end("sb-copy");
   done("live snapshot of an older sandbox with ptrace_scope 1");
 
+  for (const note of ["paused", "three"]) {
+    assert.equal(await page(first, `/cgi-bin/note?${note}`), note);
+    await callApi("POST", "/v1/sandboxes/sb-first/pause");
+    const { disk_host_bytes: bytes } = await callApi("GET", "/v1/sandboxes/sb-first/stats");
+    assert.ok(bytes < 32 * 2 ** 20, `the pause takes ${bytes} bytes`);
+    await callApi("POST", "/v1/sandboxes/sb-first/resume", {});
+    assert.equal(await page(first, "/cgi-bin/note"), note);
+  }
+  const { items } = await callApi("POST", "/v1/sandboxes/sb-first/fork", {});
+  assert.equal(await page(items[0].sandbox, "/cgi-bin/note"), "three");
+  await end(items[0].sandbox.sandbox_id);
+  done("two pauses and a fork as memory layers");
+
   await cli("snapshot", "export", later, "-o", "/tmp/snapshot.tpl");
   done("flatten");
 

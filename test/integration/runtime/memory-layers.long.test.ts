@@ -1,0 +1,95 @@
+/** Real guests whose memory is saved as a base and a layer. */
+import * as fs from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { parseMaps } from "../../../src/daemon/runtime/qemu/process-maps.ts";
+import { errorText } from "../../../src/domain/index.ts";
+import { fetchState } from "../../support/guest.ts";
+import { shareGuests } from "./guests.ts";
+import { fillMemory, fork, MIB, pause, readDigests, resume, sumMemory } from "./saved-guests.ts";
+
+const on = shareGuests();
+const templateFiles = () =>
+  ["memory", "disk.qcow2", "state"].map((name) => join(on.template.dir, name));
+
+test("a pause writes what has changed, and forks of forks share it", async () => {
+  const before = await readDigests(templateFiles());
+  await on.restore("one");
+  const idle = await pause(on, "one");
+  expect(idle.bytes).toBeLessThan(10 * MIB);
+  expect(idle.layer?.baseDigest).toBe(before[0]);
+  expect(fs.statSync(idle.basePath).ino).toBe(fs.statSync(templateFiles()[0]!).ino);
+
+  await resume(on, "one");
+  const sum = await fillMemory(on, "one", 16);
+  const estimate = await on.driver.measureSave!("one");
+  const [large] = (await pause(on, "one")).packs;
+  expect(large?.bytes).toBeGreaterThan(16 * MIB);
+  const { diskBytes } = await on.driver.measure!("one");
+  expect(diskBytes).toBeGreaterThan(large!.bytes);
+  expect(diskBytes).toBeLessThan(estimate);
+  expect(estimate).toBeLessThan(diskBytes + 16 * MIB);
+
+  await resume(on, "one");
+  await fork(on, "one", "child");
+  const [grandchild] = await fork(on, "child", "grandchild");
+  expect(await sumMemory(on, "grandchild")).toBe(sum);
+  const mapped = parseMaps(fs.readFileSync(`/proc/${grandchild!.pid}/maps`, "utf8"))
+    .filter(({ inode }) => inode === BigInt(large!.ino))
+    .reduce((total, { bytes }) => total + bytes, 0);
+  expect(mapped).toBeGreaterThan(16 * MIB);
+  const last = await pause(on, "grandchild");
+  expect(last.packs[0]?.ino).toBe(large!.ino);
+  expect(last.bytes - large!.bytes).toBeLessThan(10 * MIB);
+  // The others may go, and leave the pack to this sandbox alone.
+  expect((await on.driver.measure!("grandchild")).diskBytes).toBeGreaterThan(last.bytes);
+  expect(await readDigests(templateFiles())).toEqual(before);
+  await on.driver.stop("grandchild");
+});
+
+test("a damaged layer or another base is refused, and the sandbox stays paused", async () => {
+  await fetchState(await on.restore("two"), "kept");
+  const { basePath, packPaths } = await pause(on, "two");
+  const index = join(on.sandboxDir("two"), "paused/memory.layer");
+  for (const path of [packPaths[0]!, index, basePath]) {
+    const changed = fs.readFileSync(path);
+    changed[200] = (changed[200] ?? 0) ^ 1;
+    fs.renameSync(path, join(on.short, "intact"));
+    fs.writeFileSync(path, changed);
+    const refusal = await resume(on, "two").catch((error: unknown) => error);
+    expect(refusal).toMatchObject({ code: "restore_failed" });
+    expect(errorText(refusal)).toContain("the saved memory is damaged");
+    expect(await on.processes()).toEqual([]);
+    fs.renameSync(join(on.short, "intact"), path);
+  }
+  expect((await fetchState(await resume(on, "two"))).note).toBe("kept");
+});
+
+test("a layer outlives its template, and is exported as one file that leaves nothing behind", async () => {
+  // A template with files of its own, so that nothing else keeps them.
+  const exported = await on.driver.exportSnapshot(on.template);
+  const files = exported.files.map(({ name, path }) => {
+    fs.copyFileSync(path, join(on.short, name));
+    return { name, path: join(on.short, name) };
+  });
+  const { versions } = on.template;
+  const input = { ...on.bootOf("own", on.guest), ...exported, versions, files };
+  const template = await on.driver.importSnapshot(input);
+  for (const { path } of files) fs.rmSync(path);
+  await fetchState(await on.restore("three", template), "alone");
+  const snapshot = await on.take("three", "layered");
+  expect(snapshot.bytes).toBeLessThan(template.bytes / 4);
+  await on.driver.stop("three");
+  await on.driver.removeSnapshot(template);
+  expect(fs.statSync(join(snapshot.dir, "memory.base")).nlink).toBe(1);
+  expect(await on.driver.verifySnapshot(snapshot)).toBeUndefined();
+
+  const { release, ...whole } = await on.driver.exportSnapshot(snapshot);
+  expect(await on.driver.reap()).toEqual([]);
+  const full = on.keep(await on.driver.importSnapshot({ ...input, ...whole }));
+  await release?.();
+  expect(fs.readdirSync(join(on.dataDir, "sandboxes"))).toEqual([]);
+  for (const [id, from] of Object.entries({ layered: snapshot, full })) {
+    expect((await fetchState(await on.restore(id, from))).note).toBe("alone");
+  }
+});
