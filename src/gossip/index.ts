@@ -23,3 +23,4 @@ export type {
   Swarm,
   Transport,
 } from "./ports/ports.ts";
+export { Deflater, inflateChunk, type Compressor } from "./channels/compression.ts";

@@ -104,6 +104,13 @@ const OBSTACLES: readonly Obstacle[] = [
     isIn: (row: SandboxInfo) => (row.volumes ?? []).length > 0,
   },
   {
+    // Runs a copy that another node may own.
+    name: "moves that are not settled",
+    prefix: spaceKey(TABLE_SPACES.setting, "move/"),
+    sign: /"move_id":/,
+    isIn: () => true,
+  },
+  {
     // Has no filter for them.
     name: "sandboxes with network rules",
     prefix: SANDBOXES,

@@ -368,3 +368,58 @@ describe("the scheduler", () => {
     expect(await start(2)).toMatchObject({ node_id: "node-2" });
   });
 });
+
+describe("a move", () => {
+  let template_id: string;
+  beforeAll(async () => {
+    template_id = await template();
+  });
+  const post = async (index: number, path: string, body: Row = {}): Promise<Row> =>
+    (await own.node(index).request("POST", `/v1/sandboxes${path}`, body)).body;
+
+  it("takes the sandbox's name and ref along, on request to any node", async () => {
+    const { sandbox_id: id } = await post(1, "", { template_id, name: "mover" });
+    const moved = await own.node(0).cli(["sandbox", "move", "mover", "node-2"]);
+    expect(moved.stdout).toMatch(/^mover moved from node-1 to node-2: \d+ B sent/);
+    for (const index of [0, 1, 2]) {
+      const found = await own.node(index).get("/v1/sandboxes/mover");
+      expect(found).toMatchObject({ sandbox_id: id, node_id: "node-2", status: "RUNNING" });
+    }
+    expect(await own.findUsers(template_id, 0)).toEqual([`${String(id)}@node-2`]);
+    const again = await post(1, "", { template_id, name: "mover" });
+    expect(again["code"]).toBe("sandbox_already_exists");
+    expect(await post(0, "/mover/move", { node: "node-2" })).toMatchObject({ sent_bytes: 0 });
+    expect(await post(0, "/mover/move", { node: "node-9" })).toMatchObject({
+      code: "node_not_found",
+    });
+  });
+
+  it("empties a drained node, and names what fits nowhere", async () => {
+    const scoped = await own.build(0, "small", { distribution_scope: ["node-2"] });
+    await cluster.inSync();
+    await own.start(2, scoped.template_id, "bound");
+    await own.start(2, template_id, "resting");
+    await post(2, "/resting/pause");
+    const drain = () => own.node(0).cli(["cluster", "drain", "node-2", "--move"]);
+    const first = await drain();
+    expect(first.stderr).toMatch(/^\d+ moved, .* sent; left: 1 sandbox$/m);
+    expect(first.stderr).toMatch(
+      /cannot move sandbox bound: node node-. is not among the nodes of/,
+    );
+    expect(first.stdout).toMatch(/node-2 still has 1 sandbox:\n.*\nbound /);
+    expect(first.code).not.toBe(0);
+    expect(await own.node(2).get("/v1/sandboxes/resting")).toMatchObject({
+      status: "PAUSED",
+      moved_from: "node-2",
+    });
+    expect(await post(0, "/resting/move", { node: "node-2" })).toMatchObject({
+      code: "no_capacity",
+      detail: "cannot move sandbox resting: node node-2 is drained",
+    });
+    await post(0, "/bound/move", { node: "node-0" });
+    expect(await drain()).toMatchObject({
+      code: 0,
+      stdout: "node-2 is drained\nnode-2 is empty\n",
+    });
+  });
+});

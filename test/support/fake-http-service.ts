@@ -3,7 +3,7 @@
  * what a route does with a response or an error, without the work behind it.
  */
 import { fakeHistory } from "./fake-history.ts";
-import { fakeVolumes } from "./fake-volumes.ts";
+import { FAKE_MOVE, fakeVolumes } from "./fake-volumes.ts";
 import {
   AppError,
   getCompatMatrix,
@@ -631,6 +631,11 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
           (one) => one === findSandbox(service.sandboxes, id),
           () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
         ),
+      async move(id, request, context) {
+        enter("moveSandbox", { id, ...request }, context);
+        const sandbox = { ...services.sandboxes.get(id), node_id: request.node ?? "node-b" };
+        return { ...FAKE_MOVE, sandbox };
+      },
       async run(request, context) {
         enter("runSandbox", request, context);
         const sandbox = aSandbox({ sandbox_id: request.sandbox_id ?? "sb-new" });
@@ -774,6 +779,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       },
       async removeNode(id, options, context) {
         enter("removeNode", { id, ...options }, context);
+        services.nodes.get(id);
+      },
+      async evacuateNode(id, context) {
+        enter("evacuateNode", { id }, context);
         services.nodes.get(id);
       },
       async drainNode(id, drained, context) {

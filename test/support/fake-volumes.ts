@@ -10,6 +10,14 @@ const volume: VolumeInfo = {
   used_by: [],
 };
 
+export const FAKE_MOVE = {
+  from_node_id: "node-a",
+  sent_bytes: 4_096,
+  final_bytes: 1_024,
+  stopped_ms: 120,
+  total_ms: 300,
+};
+
 export const fakeVolumes = (
   enter: (name: string, input: unknown, context: CallContext) => void,
 ): VolumeService => ({
@@ -18,6 +26,10 @@ export const fakeVolumes = (
   async create(request, context) {
     enter("createVolume", request, context);
     return { ...volume, name: request.name };
+  },
+  async move(name, request, context) {
+    enter("moveVolume", { name, ...request }, context);
+    return { ...FAKE_MOVE, volume: { ...volume, name, node_id: request.node ?? "node-b" } };
   },
   async delete(name, context) {
     enter("deleteVolume", name, context);

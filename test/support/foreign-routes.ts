@@ -120,6 +120,7 @@ const SANDBOXES = {
   "POST /v1/sandboxes/{id}/start": hidden(),
   "POST /v1/sandboxes/{id}/resize": hidden(json({ cpus: 1 })),
   "POST /v1/sandboxes/{id}/fork": hidden(),
+  "POST /v1/sandboxes/{id}/move": hidden({ ownerFails: "there is no other node" }),
   "DELETE /v1/sandboxes/{id}": hidden(),
   "PUT /v1/sandboxes/{id}/network": hidden(json()),
   "POST /v1/sandboxes/{id}/processes": hidden(json({ command: ["true"] })),
@@ -137,6 +138,7 @@ const SANDBOXES = {
   "POST /v1/volumes": filtered(json({ name: "own-volume" })),
   "GET /v1/volumes": filtered(),
   "GET /v1/volumes/{name}": hidden(),
+  "POST /v1/volumes/{name}/move": hidden({ ownerFails: "there is no other node" }),
   "DELETE /v1/volumes/{name}": hidden(),
 
   "POST /v1/sandboxes/{id}/snapshots": hidden(json({ request_id: "taken" })),

@@ -5,6 +5,7 @@
 import { Inventory } from "../../src/daemon/control/inventory/inventory.ts";
 import { createEventHub } from "../../src/daemon/control/records/events.ts";
 import { createFacts } from "../../src/daemon/control/records/records.ts";
+import { RequestGate } from "../../src/daemon/control/sandboxes/request-gate.ts";
 import { createSandboxRpc } from "../../src/daemon/control/sandboxes/sandbox-rpc.ts";
 import {
   AppError,
@@ -118,6 +119,7 @@ export class InventoryNet {
       nodes: { get: () => undefined },
       sandboxes: {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
+        gate: new RequestGate(clock),
         ended: () => [],
         findSigner: () => undefined,
       },

@@ -335,7 +335,7 @@ export async function startNode(
     ...more,
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),
-    volumes: { has: () => false, imagePath: (name) => name },
+    volumes: { has: () => false, assertNotMoving: () => undefined, imagePath: (name) => name },
     refs,
     driver,
     hub,

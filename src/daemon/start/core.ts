@@ -96,7 +96,7 @@ export function createCore(
       await cluster.start();
       logRename(state.catalog, state.nodes, log);
       await recoverArtifacts(work.artifacts, log);
-      await runtime.sandboxes.recover();
+      await control.moves.recover(() => runtime.sandboxes.recover());
       startCounting(deps, state, runtime);
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),
@@ -107,6 +107,7 @@ export function createCore(
     async work(opened) {
       const reconcile = await startWorkers(deps, state, runtime, work, publishNode, opened);
       opened.push(() => runtime.sandboxes.close());
+      opened.push(() => control.moves.close());
       control.resnapshot.start();
       opened.push(() => control.resnapshot.stop());
       const round = async () => {
@@ -122,6 +123,7 @@ export function createCore(
         every(deps, LOST_IMAGES_MS, createRebuilds(deps, state, control)),
         every(deps, 30_000, reconcile),
         every(deps, 30_000, () => state.inventory.reconcile()),
+        every(deps, 30_000, () => control.moves.sweep()),
         every(deps, 60_000, () => trimJobs(records)),
         every(deps, 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
         every(deps, 60_000, () => jobLog.dropForgotten()),

@@ -3,11 +3,13 @@ import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
 import type { Nodes } from "../control/records/nodes.ts";
 import { locateSandbox, type LocateDeps } from "../control/sandboxes/locate.ts";
+import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import type { NodeVolumes } from "../control/volumes/volume-service.ts";
 import type { SandboxRelay } from "../http/kit/ports.ts";
 
 export type RelayDeps = LocateDeps & {
   readonly nodes: Pick<Nodes, "get">;
+  readonly sandboxes: Pick<Sandboxes, "gate">;
   readonly transport: Transport;
   readonly members: Members;
   readonly volumeService: Pick<NodeVolumes, "findNode">;
@@ -16,6 +18,7 @@ export type RelayDeps = LocateDeps & {
 export function createRelay(deps: RelayDeps): SandboxRelay {
   const { nodes } = deps;
   return {
+    gate: deps.sandboxes.gate,
     async findNode(sandboxId) {
       try {
         const { nodeId } = await locateSandbox(deps, sandboxId);

@@ -7,7 +7,11 @@ import {
   type DriverSnapshot,
   type RuntimeDriver,
   type ForeignSandboxes,
+  type CheckpointFiles,
 } from "../../domain/index.ts";
+import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
+import { readManifest } from "../host/bulk/file-manifest.ts";
+import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -35,6 +39,9 @@ interface DriverDeps {
   /** Why the driver does not respond; undefined while it does. */
   readonly failure?: () => string | undefined;
   readonly nodeIp: string;
+  readonly checkpointFiles: CheckpointFiles;
+  /** Absent where checkpoints travel uncompressed. */
+  readonly compress?: Compressor;
   /** Bytes of memory that new processes can use. Absent when there is enough. */
   readonly availableMemory?: () => Promise<number>;
 }
@@ -119,7 +126,9 @@ export async function openRuntime(
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
   const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
-  return createRuntime(deps, state, { ...made, ...own });
+  const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest };
+  const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
+  return createRuntime(deps, state, { ...made, ...own, ...moving });
 }
 
 /** Finds what earlier runs recorded about this host's driver. */

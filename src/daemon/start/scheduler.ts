@@ -7,6 +7,7 @@ import {
   type TemplateService,
   type VolumeService,
 } from "../../domain/index.ts";
+import { toOrder, type Moves } from "../control/migration/moves.ts";
 import type { LocalSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import { traceSandboxes, type AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { Candidates } from "../control/scheduler/candidates.ts";
@@ -19,6 +20,7 @@ import { Scheduler } from "../control/scheduler/start.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import { createLegacyStart } from "../http/forward/legacy-start.ts";
 import type { DaemonDeps } from "./deps.ts";
+import { createMoves } from "./moves.ts";
 import { connectToMember } from "./relay.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
@@ -35,15 +37,18 @@ export interface Scheduling {
   readonly sandboxes: SandboxService;
   readonly volumes: VolumeService;
   readonly contents: ReadContents;
+  readonly moves: Moves;
   readonly awaitResponse: AwaitResponse | undefined;
 }
 
 export function createScheduling(
-  { clock, random, log, tracer }: DaemonDeps,
-  { catalog, cluster, nodes, inventory }: State,
+  deps: DaemonDeps,
+  state: State,
   runtime: Runtime,
   { local: untraced, templates, host, refuseWhenDraining }: SchedulingDeps,
 ): Scheduling {
+  const { clock, random, log, tracer } = deps;
+  const { catalog, cluster, nodes, inventory } = state;
   const { members, transport, liveness } = cluster;
   const nodeId = nodes.self;
   const { service: local, awaitResponse } = traceSandboxes(tracer, untraced, runtime.sandboxes);
@@ -96,21 +101,32 @@ export function createScheduling(
     random,
     log: log.child({ module: "scheduler" }),
   });
+  const moves = createMoves(deps, state, runtime, { starts, fetchLoad: rpc.load });
   const sandboxes: SandboxService = {
     ...local,
     run: async (request, context, options = {}) =>
       scheduler.start(await scheduler.plan(request, context, options), context, options),
     fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
+    move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),
     onMonitoredStart: (listener) => starts.onMonitoredStart(listener),
   };
   const volumes: VolumeService = {
     ...runtime.volumeService,
+    move: (name, request, context) => moves.moveVolume(name, toOrder(request, context)),
     async create(request, context) {
       refuseWhenDraining();
       return placeVolume({ nodes, createOn: rpc.createVolume }, request, context);
     },
   };
   const { listLocal } = local;
-  const contents = createReadContents({ transport, members, nodes, inventory, listLocal, starts });
-  return { sandboxes, volumes, contents, awaitResponse };
+  const contents = createReadContents({
+    transport,
+    members,
+    nodes,
+    inventory,
+    listLocal,
+    starts,
+    evacuation: moves.evacuation,
+  });
+  return { sandboxes, volumes, contents, moves, awaitResponse };
 }

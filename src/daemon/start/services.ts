@@ -60,6 +60,7 @@ export interface Control {
   readonly retention: Retention;
   readonly usage: Usage;
   readonly history: HistoryRecorder;
+  readonly moves: Scheduling["moves"];
   readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
@@ -93,7 +94,7 @@ const createResnapshot = (
 const createCluster = (
   { config, clock, random, log }: DaemonDeps,
   { catalog, records, nodes, cluster, membership }: State,
-  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view" | "contents">,
+  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view" | "contents" | "evacuate">,
 ) =>
   createClusterService({
     catalog,
@@ -287,7 +288,13 @@ export function createControl(
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
     storage,
     nodes: nodeService,
-    cluster: createCluster(deps, state, { connect, restart, view, contents: scheduling.contents }),
+    cluster: createCluster(deps, state, {
+      connect,
+      restart,
+      view,
+      contents: scheduling.contents,
+      evacuate: (id) => scheduling.moves.evacuate(id),
+    }),
     accessTokens,
     projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
     usage: usage.service,
@@ -309,7 +316,7 @@ export function createControl(
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };
-  const { awaitResponse } = scheduling;
+  const { awaitResponse, moves } = scheduling;
   return {
     services,
     connect,
@@ -318,6 +325,7 @@ export function createControl(
     retention,
     usage,
     history: history.recorder,
+    moves,
     awaitResponse,
   };
 }

@@ -64,6 +64,8 @@ export const ERRORS = {
   bundle_conflict: row(409, 4, "existing data differs from the bundle's"),
   sandbox_not_found: row(404, 3, "sandbox not found"),
   sandbox_already_exists: row(409, 4, "sandbox already exists"),
+  move_in_progress: row(409, 4, "the sandbox or volume is being moved", "info", true),
+  move_failed: row(503, 75, "the move failed, and its subject stays where it was", "warn", true),
   sandbox_has_volumes: row(409, 4, "the sandbox has volumes"),
   size_unavailable: row(409, 4, "the sandbox cannot have this many processors or this memory"),
   volume_not_found: row(404, 3, "volume not found"),

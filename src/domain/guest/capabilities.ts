@@ -23,6 +23,8 @@ const ACTIONS = {
   buildSteps: "run build steps that change files",
   /** `exportSnapshot` and `importSnapshot` */
   transfer: "transfer snapshots between hosts",
+  /** `moves`, and `beforeRun` of `resume` */
+  move: "move sandboxes between hosts",
   copySnapshot: "share a snapshot between templates",
   /** A `rootfsPath` that `ChunkStore.prepare` has returned */
   onDemand: "start images before they are downloaded",
@@ -81,6 +83,7 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
       onDemand: false,
       baseSnapshot: false,
       resize: false,
+      move: false,
     };
     return { ...toCapabilities(DRIVER_CAPABILITIES), ...later };
   }

@@ -6,6 +6,7 @@ import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
+import type { DriverMoves } from "./driver-moves.ts";
 import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
 import type { SandboxLimits } from "./sandbox-limits.ts";
@@ -293,11 +294,12 @@ export interface RuntimeDriver {
   /**
    * Lets a paused sandbox continue where it was paused, with its host ports if they are free.
    * Without saved memory, or with `boots`, it is booted from its disk as by `restart`.
+   * @param options.beforeRun awaited when the saved memory is loaded; if it fails, nothing runs
    * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
    */
   resume(
     input: { sandboxId: string; guest: GuestSpec; boots?: boolean },
-    options?: { signal?: AbortSignal },
+    options?: { signal?: AbortSignal; beforeRun?: () => Promise<void> },
   ): Promise<DriverSandbox>;
   /**
    * Boots a sandbox that has ended from its disk, with its host ports if they are free. Resolves
@@ -336,6 +338,8 @@ export interface RuntimeDriver {
   ): Promise<readonly (DriverSandbox | Error)[]>;
   /** Only drivers with the capability `sleep` have this. */
   readonly sleep?: DriverSleep;
+  /** Only drivers with the capability `move` have this. */
+  readonly moves?: DriverMoves;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
   paused(): Promise<readonly DriverSandbox[]>;
   /**

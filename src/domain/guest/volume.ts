@@ -77,6 +77,7 @@ export const volumeSchema = z.looseObject({
   used_bytes: z.number().nonnegative().describe("space that it takes on the node's disk"),
   created_at: z.string(),
   created_by: z.string().optional(),
+  move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
   unreachable: z.boolean().optional().describe("its node does not respond; its use is not known"),
   used_by: z
     .array(z.looseObject({ sandbox_id: z.string(), read_only: z.boolean() }))

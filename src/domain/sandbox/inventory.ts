@@ -35,6 +35,9 @@ const sandboxFields = z.object({
   memory_mib: z.number().int().optional(),
   labels: stringMapSchema.optional(),
   end: sandboxEndSchema.optional().catch(undefined),
+  move_count: z.number().int().optional(),
+  /** With the status DELETED: the sandbox has not ended, but left for this node. */
+  moved_to: z.string().optional(),
 });
 
 const volumeFields = z.object({
@@ -43,6 +46,7 @@ const volumeFields = z.object({
   size_bytes: z.number().nonnegative(),
   created_at: z.string(),
   created_by: z.string().optional(),
+  move_count: z.number().int().optional(),
 });
 
 export type SandboxSummary = Readonly<z.infer<typeof sandboxFields> & { node_id: string }>;

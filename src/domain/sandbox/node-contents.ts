@@ -2,11 +2,30 @@
 import { z } from "zod";
 import { SANDBOX_STATUSES } from "./sandbox.ts";
 
+const itemSchema = z.object({
+  kind: z.enum(["sandbox", "volume"]),
+  id: z.string().describe("id of a sandbox, or qualified name of a volume"),
+});
+
+const evacuationSchema = z.object({
+  is_active: z.boolean(),
+  moved: z.number().int().describe("sandboxes, and volumes without a sandbox, that have left"),
+  sent_bytes: z.number(),
+  moving: z.array(itemSchema),
+  failed: z
+    .array(itemSchema.extend({ code: z.string(), reason: z.string() }))
+    .describe("what could not be moved, and why"),
+});
+export type Evacuation = z.infer<typeof evacuationSchema>;
+
 export const nodeContentsSchema = z.object({
   node_id: z.string(),
   drained: z.boolean().describe("the node itself knows that it is drained, if it responds"),
   responds: z.boolean().describe("if not, the lists are what the cluster last heard"),
   pending: z.number().int().nonnegative().describe("starts and other creations under way"),
+  evacuation: evacuationSchema
+    .optional()
+    .describe("progress of a drain with move; absent without one, and after a restart of the node"),
   sandboxes: z.array(
     z.object({
       sandbox_id: z.string(),

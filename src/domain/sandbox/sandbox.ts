@@ -97,6 +97,12 @@ export const sandboxSchema = z.looseObject({
   snapshot_id: shortTextSchema.optional(),
   forked_from: shortTextSchema.optional().describe("the sandbox that it is a copy of"),
   node_id: shortTextSchema,
+  moved_from: shortTextSchema.optional().describe("the node that had it before its last move"),
+  move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
+  node_labels: z
+    .record(shortTextSchema, shortTextSchema)
+    .optional()
+    .describe("labels that its start has asked of its node; they also limit its moves"),
   status: z.enum(SANDBOX_STATUSES),
   note: textSchema.optional().describe("the problem, if the sandbox exists but cannot be used"),
   unreachable: z

@@ -71,4 +71,10 @@ export interface ClusterService {
    * @throws AppError node_not_found, no_quorum
    */
   drainNode(nodeId: string, drained: boolean, context: CallContext): Promise<void>;
+  /**
+   * Drains the node, which then moves its sandboxes and volumes to other nodes. Resolves when it has
+   * begun; `contents` has the progress.
+   * @throws AppError as `drainNode`; peer_unreachable, driver_unsupported, upgrade_incomplete
+   */
+  evacuateNode(nodeId: string, context: CallContext): Promise<void>;
 }

@@ -4,6 +4,7 @@ import type { DriverCapability } from "../guest/capabilities.ts";
 import type { NetworkConfig } from "../guest/network-rules.ts";
 import type { SandboxStats } from "../guest/sandbox-stats.ts";
 import type { ResizeSandboxRequest } from "../sandbox/guest-size.ts";
+import type { MovedSandbox, MoveRequest } from "../sandbox/move.ts";
 import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
 import type {
   ForkedSandbox,
@@ -87,6 +88,12 @@ export interface SandboxService {
    *   no_capacity, sandbox_unavailable, driver_unsupported
    */
   resize(id: string, request: ResizeSandboxRequest, context: CallContext): Promise<SandboxInfo>;
+  /**
+   * Moves a running, paused or stopped sandbox of this node to another node, with its volumes.
+   * @throws AppError sandbox_not_found, wrong_status, move_in_progress, volume_in_use, move_failed,
+   *   and why no node fits: it stays here then. no_quorum: it is on either node afterwards
+   */
+  move(id: string, request: MoveRequest, context: CallContext): Promise<MovedSandbox>;
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
   setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
   /**

@@ -23,6 +23,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "history",
   "quotas",
   "usage",
+  "move",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

@@ -63,6 +63,8 @@ export type Protocol =
   | "history"
   /** The sandboxes and volumes of a node that is drained or removed. */
   | "contents"
+  /** Moves of sandboxes and volumes, with the chunks of their checkpoints. */
+  | "move"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

@@ -24,6 +24,7 @@ import { simChunks } from "./chunks.ts";
 import { simDriver } from "./driver.ts";
 import { simBuilder, simSource, type BuildUnderWay } from "./images.ts";
 import { Machine, type MachineEvents, type Trouble } from "./machine.ts";
+import { simMoves } from "./move-files.ts";
 import { SimStore } from "./store.ts";
 
 export interface DaemonIncarnation {
@@ -96,10 +97,12 @@ export class DaemonNode extends SimNode {
     await state.volumes.load();
     const { cluster, catalog } = state;
     const plain = simDriver(machine);
+    const { moves, checkpointFiles } = simMoves(machine);
     // The daemon then creates and lends volumes. No simulated guest reads them.
-    const capabilities = { ...plain.capabilities, volumes: true };
+    const capabilities = { ...plain.capabilities, volumes: true, move: true };
     const driver = {
-      driver: { ...plain, capabilities },
+      driver: { ...plain, capabilities, moves },
+      checkpointFiles,
       detail: () => "simulated",
       nodeIp: this.#ip(),
     };
@@ -203,7 +206,7 @@ export class DaemonNode extends SimNode {
         write,
       },
       images: {
-        make: (path) => write(path, "image"),
+        make: (path) => write(path, `image ${path} of ${this.name} at ${this.host.world.now}`),
         measure: async () => ({ sizeBytes: 1, usedBytes: 1 }),
       },
     });

@@ -15,7 +15,7 @@ import { frozenContent } from "./images.ts";
 import type { Machine } from "./machine.ts";
 import { computeDigest } from "./store.ts";
 
-const guestVersions = (guest: string) => ({
+export const guestVersions = (guest: string) => ({
   guest_image_version: guest,
   agent_version: "a1",
   kernel_version: "k1",
@@ -221,6 +221,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
         const vm = machine.paused.get(sandboxId);
         if (vm === undefined) throw new AppError("sandbox_not_found", `${sandboxId} is not paused`);
         await step(machine, [10, 100], "restore_failed", options);
+        await options?.beforeRun?.();
         if (!machine.paused.delete(sandboxId)) throw new AppError("sandbox_not_found");
         vms.set(sandboxId, vm);
         await machine.host.clock().sleep(machine.host.world.chance.between(1, 20));
@@ -251,6 +252,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
       await machine.host.clock().sleep(machine.host.world.chance.between(1, 20));
       vms.delete(sandboxId);
       machine.paused.delete(sandboxId);
+      machine.unflushed.delete(sandboxId);
     },
     list: async () => [...vms.values()].map(({ sandbox }) => sandbox),
     ended: async () => [],

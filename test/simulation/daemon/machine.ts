@@ -21,6 +21,8 @@ export interface Vm {
   guest: string;
   /** Digest of its root filesystem. */
   rootfs: string;
+  /** Stands for its memory in the scenario `moves`: rises while it runs. */
+  work?: number;
 }
 
 export interface HeldFile {
@@ -67,6 +69,10 @@ export class Machine {
   unreadableUntil = 0;
   /** The daemon started without seeing its folders, so they may still contain leftovers. */
   missedSweep = false;
+  /** Files of checkpoints that are being sent or received, by path. */
+  readonly moveFiles = new Map<string, string>();
+  /** Imported sandboxes that a loss of power would take. */
+  readonly unflushed = new Set<string>();
   /** Small files in those folders, by path. */
   readonly sidecars = new Map<string, string>();
   readonly vms = new Map<string, Vm>();
@@ -160,12 +166,15 @@ export class Machine {
   /** Power loss. Unlike the exit of a daemon, this stops the VMs. */
   powerOff(): void {
     this.vms.clear();
+    for (const id of this.unflushed) this.paused.delete(id);
+    this.unflushed.clear();
     this.boot();
   }
 
   /** Work in progress ends with its process. */
   boot(): void {
     this.scratch.clear();
+    this.moveFiles.clear();
     for (const dir of [...this.dirs.keys()]) {
       if (dir.endsWith(".new") || dir.startsWith("/work/")) this.dirs.delete(dir);
     }

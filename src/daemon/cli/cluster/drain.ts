@@ -14,8 +14,10 @@ import { withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { seconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
+import { evacuationError, followEvacuation, TIMED_OUT } from "./evacuation.ts";
 
 interface DrainFlags {
+  readonly move?: boolean;
   readonly wait?: boolean;
   readonly runningOnly?: boolean;
   readonly timeout?: number;
@@ -23,7 +25,6 @@ interface DrainFlags {
 }
 
 const POLL_MS = 1_000;
-const TIMED_OUT = 7;
 
 const nodePath = (id: string, part: string): string =>
   `/v1/nodes/${encodeURIComponent(id)}/${part}`;
@@ -35,10 +36,14 @@ const isDrained = async (client: Client, id: string): Promise<boolean> =>
   ((await client.json(`/v1/nodes/${encodeURIComponent(id)}`)) as NodeFact).drained;
 
 /** Returns the node's id. */
-async function setDrained(client: Client, given: string, drained: boolean): Promise<string> {
+async function setDrained(
+  client: Client,
+  given: string,
+  body: { drained: boolean; move?: true },
+): Promise<string> {
   const { node_id: self } = (await client.json("/v1/nodes/self")) as { node_id: string };
   const id = given === "self" ? self : given;
-  await client.json(nodePath(id, "drain"), { method: "POST", body: { drained } });
+  await client.json(nodePath(id, "drain"), { method: "POST", body });
   return id;
 }
 
@@ -68,9 +73,9 @@ async function waitUntilEmpty(
   client: Client,
   first: NodeContents,
   { runningOnly, timeout = Infinity }: DrainFlags,
+  deadline: number,
 ): Promise<NodeContents> {
   const { node_id: id } = first;
-  const deadline = io.clock.monotonic() + timeout * 1_000;
   let told = "";
   for (let contents = first; ; contents = await readContents(client, id)) {
     const left = runningOnly === true ? runningContents(contents) : contents;
@@ -100,20 +105,30 @@ export function registerDrain(group: Command, context: CliContext): void {
       "give a node no new sandboxes, volumes, templates or leadership, and list what remains on it",
     )
     .argument("[node]", "node id", "self")
+    .option("--move", "move its sandboxes and volumes to other nodes, and wait until that is done")
     .option("--wait", "wait until the node has no sandboxes and no volumes")
     .option("--running-only", "wait only for running sandboxes: the rest survives a reboot")
     .option("--timeout <time>", "stop waiting after this time, with exit code 7: 90s, 15m", seconds)
     .action(async (given: string, flags: DrainFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const isJson = flags.json === true;
-        const id = await setDrained(client, given, true);
+        const id = await setDrained(client, given, {
+          drained: true,
+          ...(flags.move && { move: true }),
+        });
         if (!isJson) io.out(`${id} is drained\n`);
-        const contents = await readContents(client, id);
+        const deadline = io.clock.monotonic() + (flags.timeout ?? Infinity) * 1_000;
+        const read = () => readContents(client, id);
+        const isMoving = flags.move === true;
+        const contents = isMoving ? await followEvacuation(io, read, deadline) : await read();
         if (!isJson) io.out(contentsText(contents));
-        const waits = (flags.wait ?? flags.runningOnly ?? flags.timeout) !== undefined;
-        const last = waits ? await waitUntilEmpty(io, client, contents, flags) : contents;
+        const timed = isMoving ? undefined : flags.timeout;
+        const waits = (flags.wait ?? flags.runningOnly ?? timed) !== undefined;
+        const last = waits ? await waitUntilEmpty(io, client, contents, flags, deadline) : contents;
         if (isJson) io.out(json(last));
-        else if (waits) io.out(`${id} ${hasContents(last) ? "runs no sandboxes" : "is empty"}\n`);
+        if (isMoving && !waits && hasContents(last)) throw evacuationError(last);
+        if (isJson || !(waits || isMoving)) return;
+        io.out(`${id} ${hasContents(last) ? "runs no sandboxes" : "is empty"}\n`);
       }),
     );
   group
@@ -122,7 +137,7 @@ export function registerDrain(group: Command, context: CliContext): void {
     .argument("[node]", "node id", "self")
     .action(async (given: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        io.out(`${await setDrained(client, given, false)} is no longer drained\n`);
+        io.out(`${await setDrained(client, given, { drained: false })} is no longer drained\n`);
       }),
     );
 }

@@ -9,6 +9,7 @@ import { readLabels } from "../kit/pair-files.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
+import { registerMove } from "./move.ts";
 
 /** Accepts a duration, or `none`. */
 const timeoutOrNone = (text: string): number | null =>
@@ -131,6 +132,7 @@ export function registerLifecycle(group: Command, context: CliContext): void {
       }),
     );
   registerFork(group, context, change);
+  registerMove(group, context, "sandbox");
 }
 
 interface ForkFlags {

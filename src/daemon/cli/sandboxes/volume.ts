@@ -4,6 +4,7 @@ import { formatBytes, parseSizeBytes, qualifiedName } from "../../../domain/core
 import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
+import { registerMove } from "./move.ts";
 
 const EXAMPLES = `
 Examples:
@@ -116,6 +117,7 @@ export function registerVolume(program: Command, context: CliContext): void {
         }
       }),
     );
+  registerMove(group, context, "volume");
 }
 
 const volumeTable = ({ items }: VolumeList): string =>

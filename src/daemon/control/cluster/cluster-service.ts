@@ -45,6 +45,8 @@ export interface ClusterServiceDeps {
   readonly onlyCopies: (nodeId: string) => readonly OnlyCopy[];
   /** @throws AppError node_not_found */
   readonly contents: (nodeId: string) => Promise<NodeContents>;
+  /** Tells a drained node to move everything away. */
+  readonly evacuate: (nodeId: string) => Promise<void>;
   readonly cluster: Cluster;
   readonly clock: Clock;
   readonly random: Random;
@@ -249,6 +251,13 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
     }
   };
 
+  const drainNode = async (wanted: string, drained: boolean): Promise<void> => {
+    assertClustered();
+    await cluster.admission.setDrained(wanted, drained);
+    if (wanted === nodeId && drained) await cluster.leadership.releaseAll();
+    await untilKnown(wanted, drained);
+  };
+
   return {
     view: deps.view,
     onlyCopies: deps.onlyCopies,
@@ -283,11 +292,10 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
       }
       await cluster.admission.removeMember(wanted);
     },
-    async drainNode(wanted, drained) {
-      assertClustered();
-      await cluster.admission.setDrained(wanted, drained);
-      if (wanted === nodeId && drained) await cluster.leadership.releaseAll();
-      await untilKnown(wanted, drained);
+    drainNode,
+    async evacuateNode(wanted) {
+      await drainNode(wanted, true);
+      await deps.evacuate(wanted);
     },
   };
 }

@@ -11,6 +11,8 @@ import {
   summarizeSandbox,
   summarizeVolume,
   toSandboxInfo,
+  volumeKey,
+  withoutMoved,
   type Catalog,
   type ChangeEvent,
   type Entry,
@@ -76,9 +78,9 @@ export class Inventory {
   volumes = (nodeId: string): readonly VolumeSummary[] => this.#index.volumesByNode.get(nodeId);
   /** The project's sandboxes on all nodes. */
   projectSandboxes = (project: string): readonly SandboxSummary[] =>
-    this.#index.sandboxesByProject.get(project);
+    withoutMoved(this.#index.sandboxesByProject.get(project), toSandboxId);
   projectVolumes = (project: string): readonly VolumeSummary[] =>
-    this.#index.volumesByProject.get(project);
+    withoutMoved(this.#index.volumesByProject.get(project), volumeKey);
   /** The sandboxes of all nodes that have this id or qualified name. */
   findSandboxes = (idOrName: string): readonly SandboxSummary[] =>
     this.#index.sandboxesByName.get(idOrName);
@@ -158,7 +160,7 @@ export class Inventory {
     const key = `sandbox/${subject}`;
     const before = this.#own.get(key) as SandboxSummary | undefined;
     const item =
-      data["deleted"] === true
+      data["deleted"] === true || data["moved_to"] !== undefined
         ? before && { ...before, status: "DELETED" as const, ...endField(data) }
         : summarizeSandbox({ ...(data as SandboxInfo), node_id: self });
     if (item === undefined || !this.#setOwn(key, isDeleted(item) ? undefined : item)) return;
@@ -179,7 +181,11 @@ export class Inventory {
     else this.#deps.hub.publish("sandbox", item.sandbox_id, toSandboxInfo(item), owner);
   }
 
-  #announceEnd({ sandbox_id, node_id, project, end }: SandboxSummary): void {
+  #announceEnd(item: SandboxSummary): void {
+    const { sandbox_id, node_id, project, end } = item;
+    const copies = withoutMoved([item, ...this.findSandboxes(sandbox_id)], toSandboxId);
+    // It lives on at another node, whose event follows or has come.
+    if (item.moved_to !== undefined || !copies.includes(item)) return;
     const data = { sandbox_id, deleted: true, project, end };
     this.#deps.hub.publish("sandbox", sandbox_id, data, node_id);
   }
@@ -206,5 +212,9 @@ export class Inventory {
   }
 }
 
-const endField = ({ end }: ChangeEvent["data"]) =>
-  end === undefined ? {} : { end: end as SandboxEnd };
+const toSandboxId = ({ sandbox_id }: SandboxSummary): string => sandbox_id;
+
+const endField = ({ end, moved_to }: ChangeEvent["data"]) => ({
+  ...(end === undefined ? {} : { end: end as SandboxEnd }),
+  ...(typeof moved_to === "string" ? { moved_to } : {}),
+});

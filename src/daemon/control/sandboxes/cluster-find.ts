@@ -16,6 +16,8 @@ export interface SandboxLocation {
   readonly isEnded: boolean;
   /** Its node does not respond, and had it when it was last heard. */
   readonly isUnreachable?: boolean;
+  /** Absent if it has never moved. */
+  readonly moveCount?: number | undefined;
 }
 
 export interface FoundSandbox {
@@ -51,12 +53,15 @@ export async function findInCluster(
   const ask = async (nodeId: string): Promise<void> => {
     try {
       const found = await findOn(nodeId, key);
-      if (found !== undefined) locations.push(found);
+      const isNew = !locations.some((one) => one.nodeId === found?.nodeId);
+      if (found !== undefined && isNew && nodeIds.includes(found.nodeId)) locations.push(found);
     } catch (error) {
       unanswered.push({ node_id: nodeId, reason: errorText(error) });
-      const sandboxId = known.find(({ node_id }) => node_id === nodeId)?.sandbox_id;
-      if (sandboxId === undefined) return;
-      locations.push({ sandboxId, nodeId, isEnded: false, isUnreachable: true });
+      const last = known.find(({ node_id }) => node_id === nodeId);
+      if (last === undefined) return;
+      const { sandbox_id: sandboxId, move_count: moveCount } = last;
+      const moves = moveCount === undefined ? {} : { moveCount };
+      locations.push({ sandboxId, nodeId, isEnded: false, isUnreachable: true, ...moves });
     }
   };
   const likely = new Set([
@@ -67,7 +72,12 @@ export async function findInCluster(
   // A name that has ended on one node may be in use on another, of which no gossip has come yet.
   const isSettled = locations.some(({ isEnded }) => !isEnded || known.length === 0);
   if (!isSettled) await Promise.all(nodeIds.filter((nodeId) => !likely.has(nodeId)).map(ask));
-  const live = locations.filter(({ isEnded }) => !isEnded);
+  // A former owner reports its copy until it has learned that the move was committed.
+  const isOutdated = ({ sandboxId, moveCount = 0 }: SandboxLocation): boolean =>
+    locations.some(
+      (one) => !one.isEnded && one.sandboxId === sandboxId && (one.moveCount ?? 0) > moveCount,
+    );
+  const live = locations.filter((one) => !one.isEnded && !isOutdated(one));
   if (live.length > 1) {
     const duplicates = live.map(({ nodeId, sandboxId }) => ({
       node_id: nodeId,

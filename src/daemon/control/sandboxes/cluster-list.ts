@@ -15,6 +15,7 @@ import {
   toPosition,
   toSandboxInfo,
   AppError,
+  withoutMoved,
   type SandboxFilter,
   type SandboxInfo,
   type SandboxPage,
@@ -118,7 +119,10 @@ export async function listCluster(
   const first = await read(until === undefined ? filter : { ...filter, until }, count);
   const isShort = until !== undefined && first.length < count;
   const rest = isShort ? await read({ ...filter, next_token: until }, count - first.length) : [];
-  const page = selectSandboxes([...first, ...rest], filter);
+  const page = selectSandboxes(
+    withoutMoved([...first, ...rest], (one) => one.sandbox_id),
+    filter,
+  );
   const unanswered = [...reasons].sort().map(([node_id, reason]) => ({ node_id, reason }));
   return unanswered.length === 0 ? page : { ...page, unanswered };
 }

@@ -53,6 +53,7 @@ export function starting(
     ...(snapshot.snapshotId === undefined ? {} : { snapshot_id: snapshot.snapshotId }),
     ...(generation === undefined ? {} : { generation }),
     node_id: nodeId,
+    ...(request.node_labels === undefined ? {} : { node_labels: request.node_labels }),
     status: "STARTING",
     ports: {},
     labels: request.labels ?? {},

@@ -18,7 +18,7 @@ export interface RestartDeps {
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
   readonly admission: Pick<SandboxAdmission, "reserve">;
-  readonly volumes: Pick<Volumes, "has" | "imagePath">;
+  readonly volumes: Pick<Volumes, "has" | "imagePath" | "assertNotMoving">;
   readonly isolateGuests: boolean;
 }
 

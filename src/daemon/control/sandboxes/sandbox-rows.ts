@@ -50,6 +50,9 @@ const tokenRow = (sandboxId: string, value?: StoredTokens): LocalWrite => ({
 /** Binding that protects a rollback's snapshot until the sandbox runs on it. */
 export const ROLLBACK_TARGET = "rollback_target";
 
+/** Binding that protects the snapshot of a sandbox that is moving to this node. */
+const MOVE_TARGET = "move_target";
+
 /** The template or snapshot that a sandbox runs on. */
 export const baseSnapshotId = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
 
@@ -62,6 +65,8 @@ export class SandboxRows {
   readonly #tokens = new Map<string, StoredTokens>();
   /** Snapshots of running rollbacks, by sandbox id. */
   readonly targets = new Map<string, string>();
+  /** Sandboxes that are moving to this node, by their ids. */
+  readonly arriving = new Map<string, SandboxInfo>();
   /** Stopped sandboxes that are booting from their disks. */
   readonly #restarting = new Set<string>();
 
@@ -176,6 +181,8 @@ export class SandboxRows {
     return stored === undefined ? [] : allTokens(info, stored);
   }
 
+  storedTokens = (sandboxId: string): StoredTokens | undefined => this.#tokens.get(sandboxId);
+
   /** Yields the tokens of the sandboxes that can be used. */
   *tokens(): Generator<readonly [sandboxId: string, SandboxTokens]> {
     for (const [id, { status }] of this.known) {
@@ -240,8 +247,46 @@ export class SandboxRows {
     await this.#deps.refs.acquire(request, "driver", { local: this.#toRows(info) });
   }
 
+  /** @throws AppError snapshot_not_found, snapshot_deleting */
+  async protectArriving(info: SandboxInfo): Promise<void> {
+    const { sandbox_id } = info;
+    this.arriving.set(sandbox_id, info);
+    const request = { snapshot_id: baseSnapshotId(info), sandbox_id, binding_type: MOVE_TARGET };
+    await this.#deps.refs.acquire(request, "driver");
+  }
+
+  /**
+   * Stores a sandbox that has moved here. Its event says `arrived`, because it has not started.
+   * @throws AppError catalog_degraded
+   */
+  async adopt(
+    { info, spec, tokens }: { info: SandboxInfo; spec: SandboxRequest; tokens?: StoredTokens },
+    local: readonly LocalWrite[],
+  ): Promise<void> {
+    const { catalog, hub, log } = this.#deps;
+    const { sandbox_id } = info;
+    this.specs.set(sandbox_id, spec);
+    if (tokens !== undefined) this.#tokens.set(sandbox_id, tokens);
+    await catalog.merge([], { local: [...this.#toRows(info), ...local] });
+    this.known.set(sandbox_id, info);
+    this.arriving.delete(sandbox_id);
+    hub.publish("sandbox", sandbox_id, { ...info, arrived: true });
+    // Replaces the ref of the move by the sandbox's own, in one batch.
+    await this.compareRefs().catch((error: unknown) => {
+      log.warn("runtime refs could not be compared yet", { sandbox_id, err: error });
+    });
+  }
+
+  /** Forgets a sandbox that another node has now. Its event has `moved_to`, and no status. */
+  forgetMoved = (sandboxId: string, movedTo: string): Promise<void> =>
+    this.#forget(sandboxId, undefined, { moved_to: movedTo });
+
   /** @param end keeps a record of the sandbox that says why it ended */
-  async forget(sandboxId: string, end?: SandboxEnd): Promise<void> {
+  forget(sandboxId: string, end?: SandboxEnd): Promise<void> {
+    return this.#forget(sandboxId, end, { deleted: true, ...(end === undefined ? {} : { end }) });
+  }
+
+  async #forget(sandboxId: string, end: SandboxEnd | undefined, event: object): Promise<void> {
     const { refs, hub, ended } = this.#deps;
     const gone = this.known.get(sandboxId);
     const kept = gone === undefined || end === undefined ? undefined : ended.row(gone, end);
@@ -257,13 +302,7 @@ export class SandboxRows {
     this.specs.delete(sandboxId);
     this.#tokens.delete(sandboxId);
     if (kept !== undefined) await ended.keep(kept);
-    const why = end === undefined ? {} : { end };
-    hub.publish("sandbox", sandboxId, {
-      sandbox_id: sandboxId,
-      deleted: true,
-      ...projectField(gone),
-      ...why,
-    });
+    hub.publish("sandbox", sandboxId, { sandbox_id: sandboxId, ...projectField(gone), ...event });
   }
 
   /** Makes sure that every known sandbox has its ref, and that this daemon has no other refs. */
@@ -277,7 +316,12 @@ export class SandboxRows {
       sandbox_id,
       binding_type: ROLLBACK_TARGET,
     }));
-    return this.#deps.refs.refresh([...own, ...targets], "driver");
+    const arriving = [...this.arriving.values()].map((info) => ({
+      snapshot_id: baseSnapshotId(info),
+      sandbox_id: info.sandbox_id,
+      binding_type: MOVE_TARGET,
+    }));
+    return this.#deps.refs.refresh([...own, ...targets, ...arriving], "driver");
   }
 
   #publish(info: SandboxInfo): void {

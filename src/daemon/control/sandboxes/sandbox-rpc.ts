@@ -33,6 +33,8 @@ const word = z.string().max(1_024);
 /** The response to a claim. Earlier releases send none. */
 const holders = z.array(holderSchema).optional();
 
+const MAX_HOPS = 3;
+
 /** A page must fit into a frame, also with three bytes for each character. */
 const MAX_PAGE_CHARACTERS = 2 * 1024 * 1024;
 
@@ -43,7 +45,15 @@ export const sandboxProtocol = defineProtocol({
     find: {
       request: z.object({ sandbox: word, claim: z.array(word).max(8).optional() }),
       response: z.looseObject({
-        found: z.object({ sandbox_id: z.string(), is_ended: z.boolean() }).optional(),
+        found: z
+          .object({
+            sandbox_id: z.string(),
+            is_ended: z.boolean(),
+            move_count: z.number().optional(),
+          })
+          .optional(),
+        /** The node to which it has just moved. */
+        moved_to: z.string().optional(),
         holders,
       }),
     },
@@ -109,7 +119,7 @@ export interface SandboxRpcDeps {
   readonly transport: Transport;
   readonly members: Members;
   readonly nodes: Pick<Nodes, "get">;
-  readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "findSigner">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "findSigner" | "gate">;
   readonly inventory: Inventory;
   readonly clock: Pick<Clock, "monotonic">;
   readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
@@ -137,8 +147,11 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   };
   const findHere = (key: string) => {
     const live = findSandbox(sandboxes.list(), key);
+    const moved_to = live === undefined ? sandboxes.gate.movedTo(key) : undefined;
     const found = live ?? findSandbox(sandboxes.ended(), key);
-    return found && { sandbox_id: found.sandbox_id, is_ended: live === undefined };
+    if (found === undefined) return { moved_to };
+    const { sandbox_id, move_count } = found;
+    return { moved_to, found: { sandbox_id, is_ended: live === undefined, move_count } };
   };
   /** A node that is starting does not know its sandboxes yet. The others use its inventory. */
   const assertStarted = (): void => {
@@ -148,7 +161,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   serveRpc(transport, sandboxProtocol, {
     find({ sandbox, claim }, peer) {
       assertStarted();
-      if (claim === undefined) return { found: findHere(sandbox) };
+      if (claim === undefined) return findHere(sandbox);
       return { holders: claims.respond("sandbox", claim, toNode(peer)) };
     },
     room: async ({ template_id }) => ({
@@ -173,12 +186,21 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     return client.call(nodeId, name, request);
   };
 
-  const findOn = async (nodeId: string, key: string): Promise<SandboxLocation | undefined> => {
-    const found =
-      nodeId === members.self
-        ? findHere(key)
-        : (await call(nodeId, "find", { sandbox: key })).found;
-    return found && { nodeId, sandboxId: found.sandbox_id, isEnded: found.is_ended };
+  /** Follows a sandbox that has just moved: its new node may have been asked a moment too early. */
+  const findOn = async (
+    nodeId: string,
+    key: string,
+    hops = 0,
+  ): Promise<SandboxLocation | undefined> => {
+    const { found, moved_to } =
+      nodeId === members.self ? findHere(key) : await call(nodeId, "find", { sandbox: key });
+    if (moved_to !== undefined && hops < MAX_HOPS) {
+      const there = await findOn(moved_to, key, hops + 1).catch(() => undefined);
+      if (there !== undefined) return there;
+    }
+    if (found === undefined) return undefined;
+    const { sandbox_id: sandboxId, is_ended: isEnded, move_count: moveCount } = found;
+    return { nodeId, sandboxId, isEnded, ...(moveCount !== undefined && { moveCount }) };
   };
   const pageOf = async (nodeId: string, filter: SandboxFilter): Promise<SandboxPage> => {
     // The other node refuses unknown statuses.

@@ -42,7 +42,7 @@ export interface SandboxServiceDeps {
 }
 
 /** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
-export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart">;
+export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move">;
 
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
   const { replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;

@@ -40,6 +40,8 @@ import {
 import { sandboxHolding, type Holding } from "../quotas/holdings.ts";
 import { SandboxAdmission, type AdmissionDeps } from "./sandbox-admission.ts";
 import { SandboxDisks } from "./sandbox-disks.ts";
+import { SandboxHandOver } from "./hand-over.ts";
+import { RequestGate } from "./request-gate.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts, repairNetworks } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
@@ -74,7 +76,7 @@ interface SandboxDeps extends RowDeps {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;
   readonly space: Pick<Space, "reserve">;
-  readonly volumes: Pick<Volumes, "has" | "imagePath">;
+  readonly volumes: Pick<Volumes, "has" | "imagePath" | "assertNotMoving">;
   readonly memory: MemoryAdmission;
   readonly quotas?: AdmissionDeps["quotas"];
   readonly clock: Clock;
@@ -113,6 +115,8 @@ const byId = (found: Found) => new Map(found.map((one) => [one.sandboxId, one]))
 export class Sandboxes {
   /** The operations that change the state of one sandbox. */
   readonly lifecycle: SandboxLifecycle["operations"];
+  readonly handOver: SandboxHandOver;
+  readonly gate: RequestGate;
   readonly #deps: SandboxDeps;
   readonly #rows: SandboxRows;
   readonly #lifecycle: SandboxLifecycle;
@@ -164,6 +168,18 @@ export class Sandboxes {
       running: (sandboxId) => this.running(sandboxId),
     });
     this.lifecycle = this.#lifecycle.operations;
+    this.gate = new RequestGate(clock);
+    this.handOver = new SandboxHandOver({
+      ...deps,
+      rows: this.#rows,
+      queue: this.#queue,
+      lifecycle: this.#lifecycle,
+      disks: this.#disks,
+      sleep: this.#sleep,
+      meter: this.#meter,
+      starts: this.#starts,
+      beforeProcessEnds: (sandboxId) => this.#beforeProcessEnds(sandboxId),
+    });
     driver.watchExits?.((sandboxId, pid) => void this.#onEnd(sandboxId, pid));
   }
 
@@ -580,6 +596,7 @@ export class Sandboxes {
     }
     for (const found of [...alive.values(), ...ended.values(), ...kept.values()]) {
       const { sandboxId: id } = found;
+      if (this.handOver.unsettled.has(id)) continue;
       log.warn("a sandbox without a row was found and is kept", { sandbox_id: id });
       const info = running(withoutRow(found, nodeId, clock.now()), found);
       if (alive.has(id)) await this.#rows.see(info);

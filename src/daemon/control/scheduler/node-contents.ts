@@ -23,6 +23,7 @@ export interface ContentsDeps extends RpcDeps {
   readonly nodes: Pick<Nodes, "get">;
   readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted">;
   readonly listLocal: () => readonly SandboxInfo[];
+  readonly evacuation: () => NodeContents["evacuation"];
   readonly starts: Pick<LocalStarts, "pending">;
 }
 
@@ -52,7 +53,8 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
       throw new AppError("catalog_unavailable", `${members.self} has not found its sandboxes yet`);
     }
     const sandboxes = [...deps.listLocal()];
-    return { ...lastKnown(members.self), responds: true, pending: starts.pending, sandboxes };
+    const work = { pending: starts.pending, evacuation: deps.evacuation() };
+    return { ...lastKnown(members.self), responds: true, ...work, sandboxes };
   };
   serveRpc(deps.transport, contentsProtocol, { list: () => nodeContentsSchema.parse(own()) });
 

@@ -52,7 +52,7 @@ export interface SchedulerDeps {
   readonly log: Log;
 }
 
-/** A checked request, with the id of its template and without the fields that choose the node. */
+/** A checked request, with the id of its template and without the name of a node. */
 export interface StartPlan {
   readonly request: RunSandboxRequest;
   readonly needs: PlacementNeeds;
@@ -136,7 +136,12 @@ export class Scheduler {
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
     const nodeId = await this.#nodeWithVolumes(request, named, context);
     return {
-      request: { ...request, template_id },
+      // The sandbox keeps the labels for its moves.
+      request: {
+        ...request,
+        template_id,
+        ...(Object.keys(node_labels).length > 0 && { node_labels }),
+      },
       needs: {
         capabilities: neededCapabilities(request, options),
         labels: node_labels,

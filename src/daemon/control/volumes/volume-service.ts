@@ -12,6 +12,7 @@ import {
   qualifiedName,
   toUnreachableVolume,
   volumeKey,
+  withoutMoved,
   type RuntimeDriver,
   type SandboxInfo,
   type VolumeInfo,
@@ -45,7 +46,7 @@ export interface VolumeServiceDeps {
   readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
 
-export interface NodeVolumes extends VolumeService {
+export interface NodeVolumes extends Omit<VolumeService, "move"> {
   /** Those of this node, or only the one of that name. */
   own(key?: string): Promise<readonly VolumeInfo[]>;
   /**
@@ -84,7 +85,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         return inventory.volumes(node_id).map(toUnreachableVolume);
       }
     });
-    const all = (await Promise.all(lists)).flat();
+    const all = withoutMoved((await Promise.all(lists)).flat(), volumeKey);
     const items = all.filter((one) => key === undefined || volumeKey(one) === key);
     const order = (one: VolumeInfo) => `${volumeKey(one)} ${one.node_id}`;
     items.sort((a, b) => (order(a) < order(b) ? -1 : 1));
@@ -150,6 +151,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     async delete(reference) {
       const { key, nodeId = self } = parseReference(reference);
       if (nodeId !== self) throw new AppError("volume_not_found", `volume ${reference} not found`);
+      volumes.assertNotMoving(key);
       const [user] = volumeUsers(sandboxes.list(), key);
       if (user !== undefined) {
         const what = `sandbox ${user.sandbox_id} has the volume ${key}: delete that first`;

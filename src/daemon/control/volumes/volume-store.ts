@@ -37,6 +37,7 @@ const recordSchema = z.object({
   size_bytes: z.number(),
   created_at: z.string(),
   created_by: z.string().optional(),
+  move_count: z.number().optional(),
 });
 
 export interface StoredVolume extends Omit<z.infer<typeof recordSchema>, "format"> {
@@ -51,6 +52,8 @@ export class Volumes {
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   readonly #making = new Set<string>();
+  /** Volumes that are leaving this node, or coming to it. */
+  readonly #moving = new Set<string>();
 
   constructor(deps: VolumeDeps) {
     this.#deps = deps;
@@ -87,6 +90,7 @@ export class Volumes {
     return [...this.#known.values()].sort((a, b) => (volumeKey(a) < volumeKey(b) ? -1 : 1));
   }
 
+  get = (name: string): StoredVolume | undefined => this.#known.get(name);
   has = (name: string): boolean => this.#known.has(name);
   imagePath = (name: string): string => this.#file(name, IMAGE);
 
@@ -103,7 +107,7 @@ export class Volumes {
   async create(name: string, sizeBytes: number, by: string): Promise<StoredVolume> {
     const { folders, images, clock } = this.#deps;
     if (images === undefined) throw new AppError("driver_unsupported", "this node has no volumes");
-    if (this.#known.has(name) || this.#making.has(name)) {
+    if (this.#known.has(name) || this.#making.has(name) || this.#moving.has(name)) {
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
     }
     this.#making.add(name);
@@ -136,6 +140,44 @@ export class Volumes {
     }
     await this.#deps.folders.remove(this.#file(name, RECORD));
     return gone;
+  }
+
+  /** @throws AppError move_in_progress */
+  assertNotMoving = (name: string): void => {
+    if (!this.#moving.has(name)) return;
+    throw new AppError("move_in_progress", `volume ${name} is being moved`);
+  };
+
+  /**
+   * Keeps sandboxes and requests from the volumes, and their names from new volumes, for a move.
+   * @returns a function that ends this
+   * @throws AppError move_in_progress, volume_already_exists
+   */
+  hold(names: readonly string[]): () => void {
+    for (const name of names) {
+      this.assertNotMoving(name);
+      if (!this.#making.has(name)) continue;
+      throw new AppError("volume_already_exists", `this node has a volume ${name}`);
+    }
+    for (const name of names) this.#moving.add(name);
+    return () => names.forEach((name) => this.#moving.delete(name));
+  }
+
+  /** Forgets an image that `load` has found, and that a move has not handed over yet. */
+  conceal = (name: string): void => void this.#known.delete(name);
+
+  /** Makes the image that a move has written to `imagePath` a volume. */
+  async accept(volume: StoredVolume): Promise<void> {
+    const { name: _name, project: _project, ...record } = volume;
+    const text = JSON.stringify({ format: 1, ...record });
+    await this.#deps.folders.write(this.#file(volumeKey(volume), RECORD), text);
+    this.#known.set(volumeKey(volume), volume);
+  }
+
+  /** Removes what a failed move has written. */
+  async discard(name: string): Promise<void> {
+    if (this.#known.has(name)) return;
+    for (const end of [IMAGE, RECORD]) await this.#deps.folders.remove(this.#file(name, end));
   }
 
   #file = (name: string, end: string): string =>

@@ -24,11 +24,11 @@ export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, key: string): Volu
 
 /**
  * Nothing may happen between this and the moment when the new sandbox is among the others.
- * @throws AppError volume_not_found, volume_in_use
+ * @throws AppError volume_not_found, volume_in_use, move_in_progress
  */
 export function takeVolumes(
   wanted: readonly VolumeMount[],
-  volumes: Pick<Volumes, "has" | "imagePath">,
+  volumes: Pick<Volumes, "has" | "imagePath" | "assertNotMoving">,
   sandboxes: Iterable<SandboxInfo>,
   project?: string,
 ): DriverVolume[] {
@@ -37,6 +37,7 @@ export function takeVolumes(
     const { name, path, read_only = false } = mount;
     const key = qualifiedName(project, name);
     if (!volumes.has(key)) throw new AppError("volume_not_found", `volume ${name} not found`);
+    volumes.assertNotMoving(key);
     assertVolumeFree(mount, volumeUsers(others, key));
     return { name, path: volumes.imagePath(key), mountPath: path, readOnly: read_only };
   });

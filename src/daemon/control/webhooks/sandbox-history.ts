@@ -68,12 +68,13 @@ export class SandboxHistory {
   hear({ type, subject, at, data, node_id }: ChangeEvent): void {
     if (type === "template") return this.#hearSnapshot(subject, at, data as TemplateRecord);
     if (type !== "sandbox" || node_id !== undefined || data["status"] === "STARTING") return;
+    if (data["moved_to"] !== undefined) return void this.#states.delete(subject);
     const info = (data["deleted"] === true ? { ...data, status: "DELETED" } : data) as SandboxInfo;
     const before = this.#states.get(subject);
     const seen = observeSandbox(info, true);
     const token_id = before?.tokenId ?? info.token_id;
     const now = isDeleted(seen.data) ? { ...before?.data, ...seen.data } : seen.data;
-    for (const type of deriveEvents(before?.data, seen)) {
+    for (const type of data["arrived"] === true ? [] : deriveEvents(before?.data, seen)) {
       if (toLifecycleType(type, before?.data))
         this.#add({ type, timestamp: at, data: now }, token_id);
     }

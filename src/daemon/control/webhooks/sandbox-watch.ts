@@ -31,8 +31,12 @@ export class SandboxWatch {
   hear({ type, subject, data, node_id }: ChangeEvent): void {
     // Each node reports its own sandboxes.
     if (!this.#isWatching || type !== "sandbox" || node_id !== undefined) return;
-    const info = data["deleted"] === true ? { ...data, status: "DELETED" as const } : data;
-    this.#channel.recorder.observe(subject, this.#observe(info));
+    const hasLeft = data["moved_to"] !== undefined;
+    const isGone = hasLeft || data["deleted"] === true;
+    const info = isGone ? { ...data, status: "DELETED" as const } : data;
+    // A move is neither an end on the one node nor a start on the other.
+    const isSilent = hasLeft || data["arrived"] === true;
+    this.#channel.recorder.observe(subject, this.#observe(info), isSilent);
   }
 
   /**
@@ -52,8 +56,8 @@ export class SandboxWatch {
     const gone = new Set(outboxes.subjects());
     for (const info of sandboxes.list()) {
       const { sandbox_id: id } = info;
-      const isOlder = outboxes.get(id).state === undefined && info.created_at < since;
-      recorder.observe(id, this.#observe(info), isOlder);
+      const isReported = info.created_at < since || info.moved_from !== undefined;
+      recorder.observe(id, this.#observe(info), isReported && outboxes.get(id).state === undefined);
       gone.delete(id);
     }
     const ended = new Map(sandboxes.ended().map((info) => [info.sandbox_id, info]));

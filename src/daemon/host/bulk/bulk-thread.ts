@@ -3,7 +3,7 @@
  * wait for it. Each task has its own port; closing the port cancels the task.
  */
 import { parentPort, type MessagePort } from "node:worker_threads";
-import type { FileManifest } from "../../../domain/index.ts";
+import type { FileManifest, ReadManifest } from "../../../domain/index.ts";
 import { readManifest } from "./file-manifest.ts";
 import { sumFile } from "./file-sum.ts";
 
@@ -11,7 +11,7 @@ import { sumFile } from "./file-sum.ts";
 export interface Task {
   readonly path: string;
   /** The part whose manifest is wanted; absent for the sum of the whole file. */
-  readonly range?: { readonly start?: number; readonly sizeBytes?: number };
+  readonly range?: Omit<NonNullable<Parameters<ReadManifest>[1]>, "signal">;
   readonly port: MessagePort;
 }
 

@@ -20,14 +20,15 @@ const BLOCK = Buffer.allocUnsafeSlow(BLOCK_BYTES);
  * Reads synchronously: asynchronous reads would occupy libuv's small thread pool, which all other
  * file work of the process shares. The daemon therefore calls this in `bulk-thread.ts`.
  */
-export const readManifest: ReadManifest = async (path, { start = 0, sizeBytes, signal } = {}) => {
+export const readManifest: ReadManifest = async (path, options = {}) => {
+  const { start = 0, sizeBytes, chunkBytes = CHUNK_SIZE_BYTES, signal } = options;
   signal?.throwIfAborted();
   const file = openSync(path, "r");
   try {
     const left = Math.max(0, fstatSync(file).size - start);
     const layout = {
       sizeBytes: Math.min(left, sizeBytes ?? left),
-      chunkSizeBytes: CHUNK_SIZE_BYTES,
+      chunkSizeBytes: chunkBytes,
     };
     const hashes = new Uint8Array(chunkCount(layout) * CHUNK_HASH_BYTES);
     for (let at = 0; at < layout.sizeBytes; at += BLOCK_BYTES) {
@@ -36,7 +37,7 @@ export const readManifest: ReadManifest = async (path, { start = 0, sizeBytes, s
       const wanted = Math.min(BLOCK_BYTES, layout.sizeBytes - at);
       const bytesRead = readSync(file, BLOCK, 0, wanted, start + at);
       if (bytesRead < wanted) throw new Error(`${path} was truncated while it was read`);
-      hashChunks(BLOCK.subarray(0, wanted), hashes, at / CHUNK_SIZE_BYTES);
+      hashChunks(BLOCK.subarray(0, wanted), hashes, at / chunkBytes, chunkBytes);
     }
     const manifest = { ...layout, hashes };
     const digest = createHash("sha256").update(encodeChunkManifest(manifest)).digest("hex");
@@ -46,10 +47,10 @@ export const readManifest: ReadManifest = async (path, { start = 0, sizeBytes, s
   }
 };
 
-function hashChunks(bytes: Buffer, hashes: Uint8Array, first: number): void {
-  for (let at = 0; at < bytes.length; at += CHUNK_SIZE_BYTES) {
-    const chunk = bytes.subarray(at, at + CHUNK_SIZE_BYTES);
+function hashChunks(bytes: Buffer, hashes: Uint8Array, first: number, chunkBytes: number): void {
+  for (let at = 0; at < bytes.length; at += chunkBytes) {
+    const chunk = bytes.subarray(at, at + chunkBytes);
     if (chunk.equals(ZEROS.subarray(0, chunk.length))) continue;
-    hashes.set(hash("sha256", chunk, "buffer"), (first + at / CHUNK_SIZE_BYTES) * CHUNK_HASH_BYTES);
+    hashes.set(hash("sha256", chunk, "buffer"), (first + at / chunkBytes) * CHUNK_HASH_BYTES);
   }
 }

@@ -62,15 +62,35 @@ async function findTargetNode(
   }
 }
 
+/** Another member may not know yet that a sandbox has left this node. */
+function findNewNode(
+  services: AppDeps["services"],
+  { gate }: SandboxRelay,
+  c: AppContext,
+): string | undefined {
+  const nodeId = routePolicy(c).target === "sandbox" ? gate?.movedTo(targetParam(c)) : undefined;
+  const isHere = nodeId !== undefined && findLocalSandbox(services, targetParam(c)) !== undefined;
+  return isHere ? undefined : nodeId;
+}
+
 export const relayToNode =
   (deps: Pick<AppDeps, "relay" | "services" | "auth">): AppMiddleware =>
   async (c, next) => {
     const { relay, services } = deps;
     const { incoming, outgoing } = c.env ?? {};
     const canRelay = relay !== undefined && incoming !== undefined && outgoing !== undefined;
-    if (!canRelay || listenerKind(c) === "member") return next();
-    const node = await findTargetNode(deps, relay, c);
+    if (!canRelay) return next();
+    const isForSandbox = routePolicy(c).target === "sandbox";
+    const leave = isForSandbox ? await relay.gate?.enter(targetParam(c)) : undefined;
+    if (leave !== undefined) outgoing.once("close", leave);
+    if (outgoing.closed) leave?.();
+    c.set("leaveGate", leave);
+    const node =
+      listenerKind(c) === "member"
+        ? findNewNode(services, relay, c)
+        : await findTargetNode(deps, relay, c);
     if (node === undefined) return next();
+    leave?.();
     c.set("passedOn", true);
     const clientGone = new AbortController();
     outgoing.once("close", () => clientGone.abort());

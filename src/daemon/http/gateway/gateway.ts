@@ -129,10 +129,14 @@ function createReach(deps: GatewayDeps) {
   return async (
     incoming: IncomingMessage,
     { target, door: listener }: Destination,
+    client: ServerResponse | Duplex,
   ): Promise<Reached> => {
     const { port } = target;
     const admitted = deps.admit(incoming, listener);
     const sandboxId = toReference(admitted.caller, target.sandboxId);
+    const leave = await deps.relay?.gate?.enter(sandboxId);
+    if (leave !== undefined) client.once("close", leave);
+    if (client.closed) leave?.();
     const location = await ports.find(sandboxId, listener !== "member").catch((error: unknown) => {
       // Only E2B's clients need to know that a sandbox is gone before they have shown a token.
       const isOwn = incoming.headers[SANDBOX_HEADER] !== undefined && listener !== "member";
@@ -140,6 +144,7 @@ function createReach(deps: GatewayDeps) {
       throw error;
     });
     if ("nodeId" in location) {
+      leave?.();
       const connection = await ports.connectNode(sandboxId, location.nodeId);
       const headers = headersFor(incoming, target, { isNode: true, door: listener, admitted });
       return { connection, headers };
@@ -188,7 +193,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
     destination: Destination,
   ): Promise<void> => {
     const onResponse = deps.awaitResponse?.(destination.target.sandboxId, destination.target.port);
-    const reached = { ...(await reach(incoming, destination)), onResponse };
+    const reached = { ...(await reach(incoming, destination, outgoing)), onResponse };
     if ("sandbox" in reached) return deps.envd.serve(incoming, outgoing, reached);
     await proxyRequest({ ...reached, incoming, outgoing });
   };
@@ -199,7 +204,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
     destination: Destination,
   ): Promise<void> => {
     const onResponse = deps.awaitResponse?.(destination.target.sandboxId, destination.target.port);
-    const reached = await reach(incoming, destination);
+    const reached = await reach(incoming, destination, client);
     if ("sandbox" in reached) throw new AppError("port_closed", "envd takes no other protocol");
     const { connection } = reached;
     client.once("close", () => connection.destroy());

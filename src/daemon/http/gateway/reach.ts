@@ -58,12 +58,14 @@ export class SandboxPorts {
     const own = findSandbox(here, sandboxId);
     if (own !== undefined && own.status !== "STOPPED") {
       // Refuses the traffic if a partition has left a duplicate.
-      if (canRelay) await this.#deps.relay?.findNode(sandboxId);
-      return { sandbox: own };
+      const owner = canRelay ? await this.#deps.relay?.findNode(sandboxId) : undefined;
+      this.#nodes.delete(sandboxId);
+      return owner === undefined ? { sandbox: own } : { nodeId: owner };
     }
     // No other node has it: an id stays with its sandbox.
     if (here.some(({ sandbox_id: id }) => id === sandboxId)) throw notFound(sandboxId);
-    const nodeId = canRelay ? await this.#findNode(sandboxId) : undefined;
+    const { gate } = this.#deps.relay ?? {};
+    const nodeId = canRelay ? await this.#findNode(sandboxId) : gate?.movedTo(sandboxId);
     if (nodeId === undefined) throw notFound(sandboxId);
     return { nodeId };
   }

@@ -85,6 +85,13 @@ export interface HealthPort {
 }
 
 export interface SandboxRelay {
+  /** Holds back a sandbox's requests while it changes its node. */
+  readonly gate?: {
+    /** @returns a function to call at the request's end @throws AppError sandbox_unavailable */
+    enter(idOrName: string): Promise<() => void>;
+    /** The node to which a sandbox of this node has lately moved. */
+    movedTo(idOrName: string): string | undefined;
+  };
   /**
    * Undefined for a sandbox of this node, and for one that no node knows.
    * @throws AppError name_ambiguous, peer_unreachable
@@ -219,6 +226,8 @@ export interface AppEnv {
     via: string;
     /** Another node serves the request, and has it in its audit trail. */
     passedOn: boolean;
+    /** Keeps a move of the request's sandbox from waiting for the request. */
+    leaveGate: (() => void) | undefined;
     /** The request's span, if it is traced. */
     span: string | undefined;
   };

@@ -33,6 +33,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     resume: async (id, ...rest) => sandboxes.resume(own(id), ...rest),
     fork: async (id, ...rest) => sandboxes.fork(own(id), ...rest),
     resize: async (id, ...rest) => sandboxes.resize(own(id), ...rest),
+    move: async (id, ...rest) => sandboxes.move(own(id), ...rest),
     setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
     setNetwork: async (id, ...rest) => sandboxes.setNetwork(own(id), ...rest),
   };
@@ -48,6 +49,7 @@ export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
     },
     get: (name) => volumes.get(own(name)),
     create: (request, context) => volumes.create(request, context),
+    move: (name, ...rest) => volumes.move(own(name), ...rest),
     delete: (name, context) => volumes.delete(own(name), context),
   };
 }

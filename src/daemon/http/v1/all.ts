@@ -16,6 +16,7 @@ import { healthRoutes } from "./health.ts";
 import { historyRoutes } from "./history.ts";
 import { imageRoutes } from "./images.ts";
 import { jobRoutes } from "./jobs.ts";
+import { moveRoutes } from "./moves.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { processRoutes } from "./processes.ts";
 import { projectRoutes } from "./projects.ts";
@@ -50,6 +51,7 @@ export const ROUTES: readonly Route[] = [
   ...sandboxBatchRoutes,
   ...processRoutes,
   ...volumeRoutes,
+  ...moveRoutes,
   ...runtimeRefRoutes,
   ...snapshotRoutes,
   ...nodeRoutes,

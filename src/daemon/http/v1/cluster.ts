@@ -176,11 +176,25 @@ const drain = route(
     summary:
       "Drain a node: it leads no jobs and gets no new templates, sandboxes or volumes. Or end the draining",
     tag,
-    body: z.strictObject({ drained: z.boolean().default(true) }),
+    body: z
+      .strictObject({
+        drained: z.boolean().default(true),
+        move: z
+          .boolean()
+          .optional()
+          .describe(
+            "the node moves its sandboxes and volumes away; its contents have the progress",
+          ),
+      })
+      .refine(({ drained, move }) => drained || move !== true, {
+        path: ["move"],
+        error: "cannot be combined with the end of a drain",
+      }),
     responses: { 204: { description: "the node's new state is in effect" } },
   },
   async ({ services }, c, { body }) => {
-    await services.cluster.drainNode(param(c), body.drained, callContext(c));
+    if (body.move === true) await services.cluster.evacuateNode(param(c), callContext(c));
+    else await services.cluster.drainNode(param(c), body.drained, callContext(c));
     return gone();
   },
 );

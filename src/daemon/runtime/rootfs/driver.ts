@@ -28,6 +28,7 @@ import {
   withoutRecord,
 } from "../vm/sandbox-folders.ts";
 import { importError, resetFolder, roundTiming, snapshotIds } from "../vm/snapshot-folders.ts";
+import { createRootfsMoves } from "./moves.ts";
 
 /** Constant, so that replicas of this driver are compatible on every host. */
 const VERSIONS = {
@@ -160,7 +161,16 @@ export function createRootfsDriver(options: {
   };
   return {
     name: "rootfs",
-    capabilities: toCapabilities(["snapshot", "rollback", "pause", "fork", "commit", "transfer"]),
+    capabilities: toCapabilities([
+      "snapshot",
+      "rollback",
+      "pause",
+      "fork",
+      "commit",
+      "transfer",
+      "move",
+    ]),
+    moves: createRootfsMoves(sandboxesDir, SANDBOX),
     copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
     setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
     guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),
@@ -199,7 +209,11 @@ export function createRootfsDriver(options: {
     rollback: ({ sandboxId, snapshot }, options = {}) =>
       withRunning(sandboxId, options, () => write(sandboxId, snapshot, clock.monotonic())),
     pause: ({ sandboxId }) => lock.run(sandboxId, () => setPaused(sandboxId, true)),
-    resume: ({ sandboxId }) => lock.run(sandboxId, () => setPaused(sandboxId, false)),
+    resume: ({ sandboxId }, { beforeRun } = {}) =>
+      lock.run(sandboxId, async () => {
+        await beforeRun?.();
+        return setPaused(sandboxId, false);
+      }),
     paused: () => find(true),
     fork: ({ sandboxId, copies }, options = {}) =>
       withRunning(sandboxId, options, (record) =>

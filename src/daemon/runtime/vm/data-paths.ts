@@ -18,6 +18,12 @@ export function rootfsFrom(dir: string, recorded: string): string {
   return below === undefined ? recorded : join(dirname(dirname(dir)), below);
 }
 
+/** Returns the digest of the artifact at that path; blank for any other file. */
+export function findRootfsDigest(path: string): string {
+  const hex = ROOTFS.exec(path)?.[1]?.split("/")[2];
+  return hex === undefined ? "" : `sha256:${hex}`;
+}
+
 const VOLUME = /\/(volumes\/[^/]+)$/;
 
 /** Does the same for the volumes of the sandbox in `dir`. */

@@ -9,6 +9,7 @@ import {
   assertCapability,
   type Clock,
   type DriverCapabilities,
+  type DriverMoves,
   type DriverSandbox,
   type DriverSnapshot,
   type GuestSpec,
@@ -31,6 +32,7 @@ import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord, Vm } from "./hyp
 import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
 import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
+import { createVmMoves } from "./moves.ts";
 import { pauseDisk, pauseGuest, resumeGuest } from "./pause.ts";
 import { endProcess } from "./process-id.ts";
 import { restartGuest } from "./restart.ts";
@@ -73,6 +75,7 @@ export class VmDriver implements RuntimeDriver {
   readonly name: RuntimeDriver["name"];
   readonly capabilities: DriverCapabilities;
   readonly sleep: SleepingSandboxes;
+  readonly moves: DriverMoves;
   readonly #deps: VmDriverDeps;
   readonly #hypervisor: Hypervisor;
   readonly #pool: WarmPool;
@@ -127,6 +130,19 @@ export class VmDriver implements RuntimeDriver {
     });
     this.#pool = new WarmPool(join(sandboxesDir, POOL_FOLDER), log);
     this.#readers = new DiskReaders({ ...deps, hypervisor });
+    this.moves = createVmMoves({
+      hypervisor,
+      sandboxesDir,
+      ownDirs: this.#ownDirs,
+      withLock: (id, work) => this.#sandboxes.withFolderLock(id, this.#closing.signal, work),
+      snapshot: (id, dir, signal) =>
+        this.#sandboxes.withLock(id, this.#until(signal), async (control) => {
+          await hypervisor.launcher();
+          const sync = control.record.sandbox.volumes !== undefined;
+          const wanted = { snapshotId: "move", dir, sync };
+          return snapshotLive(this.#live(control), wanted).finally(() => this.#clocks.soon(id));
+        }),
+    });
   }
 
   probe: RuntimeDriver["probe"] = () => this.#hypervisor.probe();
@@ -420,7 +436,10 @@ export class VmDriver implements RuntimeDriver {
           const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
           const resume = { deps, record, guest, dirs, signal, onSwitch };
           const resumed = await this.sleep.resume(sandboxId, (wake) =>
-            resumeGuest({ ...resume, wake }, this.#agents.unpark(sandboxId)),
+            resumeGuest(
+              { ...resume, wake, beforeRun: options.beforeRun },
+              this.#agents.unpark(sandboxId),
+            ),
           );
           this.#register(sandboxId, resumed);
           await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {

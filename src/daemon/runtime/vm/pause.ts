@@ -113,6 +113,8 @@ export interface Resume {
   readonly onSwitch: (sandbox: DriverSandbox) => () => void;
   /** Present for a sleeping sandbox. Its guest keeps the names and files that it has changed. */
   readonly wake?: { readonly freePorts: () => void } | undefined;
+  /** Awaited when only the swap of the folders and the guest's continuation are left. */
+  readonly beforeRun?: (() => Promise<void>) | undefined;
 }
 
 /**
@@ -183,7 +185,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
     await writeVmRecord(dirs.next, { process: id, sandbox, origin });
     // The earlier folder goes next, and after a power cut the disk is of no use without the record.
-    await flush(join(dirs.next, VM_RECORD));
+    await Promise.all([flush(join(dirs.next, VM_RECORD)), resume.beforeRun?.()]);
     await swapAndResume(resume, vm, sandbox);
     vm.dir = dirs.own;
     const running_ms = roundTiming(deps.clock.monotonic() - began);

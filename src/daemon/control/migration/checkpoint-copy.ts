@@ -1,0 +1,111 @@
+/** This node's copy of another node's checkpoint. Each update fetches only what has changed. */
+import { join } from "node:path";
+import type {
+  KeyedLock,
+  Checkpoint,
+  CheckpointFile,
+  DriverMoves,
+  DriverSnapshot,
+  SandboxFile,
+} from "../../../domain/index.ts";
+import { allEnded, fetchFile, type FetchedFile, type FetchFileDeps } from "./fetch-file.ts";
+import type { KeptBases } from "./kept-bases.ts";
+
+export interface CopyDeps extends FetchFileDeps {
+  readonly moves: Pick<DriverMoves, "prepareBase">;
+  readonly bases: KeptBases;
+  /** Shared by all copies, so that sandboxes that arrive together fetch their base once. */
+  readonly baseLock: KeyedLock;
+  /** Folder for the driver's files. */
+  readonly dir: string;
+  readonly imagePath: (volume: string) => string;
+}
+
+export class CheckpointCopy {
+  readonly #deps: CopyDeps;
+  /** Like the next field, by name. */
+  readonly #files = new Map<string, FetchedFile & Pick<CheckpointFile, "series">>();
+  readonly #volumes = new Map<string, FetchedFile>();
+  /** Paths by digest. */
+  readonly #bases = new Map<string, string>();
+  #count = 0;
+
+  constructor(deps: CopyDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Flushes nothing.
+   * @param options.isChanging a guest still writes to the volumes
+   * @param options.replicas where a base may be found on this node
+   * @returns the driver's files
+   */
+  async update(
+    { files, volumes }: Checkpoint,
+    options: { readonly isChanging: boolean; readonly replicas: readonly DriverSnapshot[] },
+  ): Promise<Pick<SandboxFile, "name" | "path">[]> {
+    const { isChanging, replicas } = options;
+    this.#follow(files);
+    const own = files.map(async (file) => {
+      const path = await (file.is_base === true ? this.#base(file, replicas) : this.#file(file));
+      return [{ name: file.name, path }];
+    });
+    const images = volumes.map(async ({ name, digest, size_bytes: sizeBytes }) => {
+      const wanted = { digest, sizeBytes, path: this.#deps.imagePath(name), isChanging };
+      this.#volumes.set(name, await fetchFile(this.#deps, wanted, this.#volumes.get(name)));
+      return [];
+    });
+    return (await allEnded([...own, ...images])).flat();
+  }
+
+  flushFiles = (): Promise<void> => this.#flush(this.#files);
+  flushVolumes = (): Promise<void> => this.#flush(this.#volumes);
+
+  /** Leaves the images of the volumes, which are in their final places. */
+  remove = (): Promise<void> => this.#deps.files.remove(this.#deps.dir);
+
+  async #flush(fetched: ReadonlyMap<string, FetchedFile>): Promise<void> {
+    await allEnded([...fetched.values()].map(({ path }) => this.#deps.files.flush(path)));
+  }
+
+  /** Gives each new file of a series the largest file that has left it as its earlier version. */
+  #follow(files: readonly CheckpointFile[]): void {
+    const left = [...this.#files]
+      .filter(([name]) => !files.some((file) => file.name === name))
+      .sort(([, a], [, b]) => b.manifest.sizeBytes - a.manifest.sizeBytes);
+    for (const [name, earlier] of left) {
+      this.#files.delete(name);
+      const isNext = ({ name, series }: CheckpointFile): boolean =>
+        series !== undefined && series === earlier.series && !this.#files.has(name);
+      const next = files.find(isNext);
+      if (next !== undefined) this.#files.set(next.name, earlier);
+    }
+  }
+
+  #wanted({ digest, size_bytes: sizeBytes }: CheckpointFile) {
+    const path = join(this.#deps.dir, String(this.#count++));
+    return { digest, sizeBytes, path, isChanging: false };
+  }
+
+  async #file(file: CheckpointFile): Promise<string> {
+    const fetched = await fetchFile(this.#deps, this.#wanted(file), this.#files.get(file.name));
+    this.#files.set(file.name, { ...fetched, series: file.series });
+    return fetched.path;
+  }
+
+  async #base(file: CheckpointFile, replicas: readonly DriverSnapshot[]): Promise<string> {
+    const { bases, baseLock, signal } = this.#deps;
+    const known = this.#bases.get(file.digest);
+    if (known !== undefined) return known;
+    const wanted = this.#wanted(file);
+    const find = async (): Promise<void> => {
+      if (await bases.link(file.digest, wanted.path, replicas)) return;
+      await fetchFile(this.#deps, wanted, undefined);
+      await bases.keep(file.digest, wanted.path);
+    };
+    await baseLock.run(file.digest, find, { signal });
+    await this.#deps.moves.prepareBase?.(wanted.path);
+    this.#bases.set(file.digest, wanted.path);
+    return wanted.path;
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * Requests between the two sides of a move. The source offers checkpoints in rounds, and the target
+ * fetches the chunks that it lacks.
+ */
+import { z } from "zod";
+import {
+  checkpointSchema,
+  digestSchema,
+  moveTicketSchema,
+  sandboxSchema,
+  type SandboxRequest,
+} from "../../../domain/index.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import type { RpcClient } from "../rpc/rpc.ts";
+
+/** The target responds within this time, also if the round goes on. The source then asks again. */
+export const POLL_MS = 2_000;
+/** Most bytes of chunks or of a manifest in one response. */
+export const RESPONSE_BYTES = 1024 * 1024;
+export const MIN_CHUNK_BYTES = 4_096;
+
+const text = z.string().max(1_024);
+const count = z.number().int().nonnegative();
+const name = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/);
+const holderSchema = z.object({ actor: text, token_id: text.optional() });
+
+/** What moves, as the catalog and the records of volumes describe it. */
+export const subjectSchema = z.object({
+  sandbox: z
+    .object({
+      info: sandboxSchema.extend({ sandbox_id: name }),
+      // The source has checked it, and nodes store it as it is.
+      spec: z.custom<SandboxRequest>((value) => typeof value === "object" && value !== null),
+      tokens: z
+        .object({ envd: text, traffic: text, holders: z.array(holderSchema).readonly().optional() })
+        .optional(),
+    })
+    .optional(),
+  volumes: z
+    .array(
+      z.object({
+        name,
+        project: name.optional(),
+        size_bytes: count,
+        created_at: text,
+        created_by: text.optional(),
+        move_count: count.optional(),
+      }),
+    )
+    .max(8),
+});
+export type MoveSubject = z.infer<typeof subjectSchema>;
+
+const roundSchema = z.object({
+  move: moveTicketSchema,
+  round: count,
+  /** Nothing changes on the source any more. The target commits the move when it has everything. */
+  is_final: z.boolean(),
+  subject: subjectSchema,
+  checkpoint: checkpointSchema,
+  /** What the guest's own pages take on the source. */
+  memory_bytes: count,
+});
+export type Round = z.infer<typeof roundSchema>;
+
+const progressSchema = z.object({
+  is_done: z.boolean(),
+  /** Rises while the round advances. */
+  progress: count,
+  /** After the final round: the sandbox on the target, and for how long its guest has run there. */
+  sandbox: sandboxSchema.optional(),
+  running_ms: z.number().optional(),
+});
+export type RoundProgress = z.infer<typeof progressSchema>;
+
+const offered = { move_id: z.uuid(), digest: digestSchema };
+
+export const moveProtocol = defineProtocol({
+  id: "move",
+  subject: "a request about a move",
+  methods: {
+    round: { request: roundSchema, response: progressSchema, timeoutMs: POLL_MS + 8_000 },
+    cancel: { request: z.object({ move_id: z.uuid() }), response: z.object({}) },
+    manifest: {
+      request: z.object({ ...offered, offset: count }),
+      response: "bytes",
+      timeoutMs: 10_000,
+    },
+    chunks: {
+      request: z.object({
+        ...offered,
+        indexes: z.array(count).max(RESPONSE_BYTES / MIN_CHUNK_BYTES),
+      }),
+      response: "bytes",
+      timeoutMs: 20_000,
+    },
+    /** Tells a drained node to move everything away. */
+    evacuate: { request: z.object({}), response: z.object({}) },
+  },
+});
+
+export type MoveClient = RpcClient<typeof moveProtocol.methods>;

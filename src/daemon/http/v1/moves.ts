@@ -1,0 +1,57 @@
+/** Routes that move a sandbox or a volume to another node. */
+import { movedSandboxSchema, movedVolumeSchema, moveRequestSchema } from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import { named, Sandbox, Volume } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const Move = named("Move", moveRequestSchema);
+
+const sandbox = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/move",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "Move a sandbox to another node, with its processes, files and volumes",
+    tag: "sandboxes",
+    body: Move,
+    mayOmitBody: true,
+    responses: {
+      200: {
+        description: "the sandbox on its new node; after an error it stays where it was",
+        schema: named("MovedSandbox", movedSandboxSchema.extend({ sandbox: Sandbox })),
+      },
+    },
+  },
+  async ({ services }, c, { body }) => {
+    // The move waits for the sandbox's requests, and must not wait for this one.
+    c.get("leaveGate")?.();
+    return json(await services.sandboxes.move(param(c), body, callContext(c)));
+  },
+);
+
+const volume = route(
+  {
+    method: "post",
+    path: "/v1/volumes/{name}/move",
+    role: "write",
+    target: "volume",
+    ownership: "none",
+    summary: "Move a volume that no sandbox has to another node",
+    tag: "volumes",
+    body: Move,
+    mayOmitBody: true,
+    responses: {
+      200: {
+        description: "the volume on its new node; after an error it stays where it was",
+        schema: named("MovedVolume", movedVolumeSchema.extend({ volume: Volume })),
+      },
+    },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.move(param(c, "name"), body, callContext(c))),
+);
+
+export const moveRoutes: readonly Route[] = [sandbox, volume];

@@ -1,0 +1,158 @@
+/**
+ * Takes a sandbox's folder to another host. Its records name other files in a way that holds in any
+ * data folder, so the folder of a sandbox without a process works wherever it is copied to.
+ */
+import { mkdir, readdir, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import {
+  AppError,
+  type DriverMoves,
+  type DriverSnapshot,
+  type SandboxExport,
+  type SandboxFile,
+} from "../../../domain/index.ts";
+import { linkOrCopy } from "../../host/effects/file-copy.ts";
+import { assertOverlay } from "../disk/qcow2-merge.ts";
+import { isPackName, MEMORY_FILES, PAGE_BYTES, readSavedMemory } from "../memory/saved-memory.ts";
+import { findRootfsDigest } from "./data-paths.ts";
+import type { Hypervisor } from "./hypervisor.ts";
+import { alreadyExists, markSandboxFolder, namesIn } from "./sandbox-folders.ts";
+import { flush } from "./snapshot-folders.ts";
+import { readSnapshot } from "./snapshot.ts";
+import { findStoppedDisk } from "./stopped-disk.ts";
+import {
+  hasSavedMemory,
+  isCommandLog,
+  markOwnOrigin,
+  PAUSED,
+  PAUSED_DISK,
+  readVmRecord,
+  tidyPaused,
+  VM_RECORD,
+  writeVmRecord,
+} from "./vm-folder.ts";
+
+export interface MoveDeps {
+  readonly hypervisor: Hypervisor;
+  readonly sandboxesDir: string;
+  /** Folders that belong to work in progress. */
+  readonly ownDirs: Set<string>;
+  /** Saves a running sandbox, also one with volumes. */
+  readonly snapshot: (id: string, dir: string, signal: AbortSignal) => Promise<DriverSnapshot>;
+  /** Runs work after the driver has cleaned up what a crash has left. */
+  readonly withLock: <T>(sandboxId: string, work: () => Promise<T>) => Promise<T>;
+}
+
+/** No process has this id, so nothing that runs on this host is taken for the sandbox's VM. */
+const NO_PROCESS = { pid: 2 ** 31 - 1, startTicks: "0" };
+
+/** Lists the files of a saved state under the names that they have in a paused sandbox's folder. */
+const listState = async (dir: string): Promise<SandboxFile[]> =>
+  (await readdir(dir)).map((name) => ({
+    name: `${PAUSED}/${name}`,
+    path: join(dir, name),
+    // A pause of a release without layers has left a full file, which nothing else shares.
+    isBase: name === MEMORY_FILES.base,
+    ...(isPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
+  }));
+
+const listOwn = async (dir: string, isWanted: (name: string) => boolean): Promise<SandboxFile[]> =>
+  (await namesIn(dir)).filter(isWanted).map((name) => ({ name, path: join(dir, name) }));
+
+async function preview(deps: MoveDeps, id: string, signal: AbortSignal): Promise<SandboxExport> {
+  const dir = join(deps.sandboxesDir, `.move-${id}`);
+  const release = async (): Promise<void> => {
+    await rm(dir, { recursive: true, force: true });
+    deps.ownDirs.delete(dir);
+  };
+  deps.ownDirs.add(dir);
+  try {
+    const snapshot = await deps.snapshot(id, dir, signal);
+    const { origin } = (await readVmRecord(join(deps.sandboxesDir, id))) ?? {};
+    return {
+      files: await listState(dir),
+      versions: origin?.versions ?? snapshot.versions,
+      rootfsDigest: findRootfsDigest((await readSnapshot(snapshot)).rootfsPath),
+      release,
+    };
+  } catch (error) {
+    await release();
+    throw error;
+  }
+}
+
+async function exportFolder({ hypervisor, sandboxesDir }: MoveDeps, id: string) {
+  const { format } = hypervisor;
+  const dir = join(sandboxesDir, id);
+  const { origin } = (await findStoppedDisk(hypervisor, id, dir)).record;
+  const hasMemory = await hasSavedMemory(dir);
+  const disk = hasMemory ? [] : [PAUSED_DISK, ...format.diskLayers.map(({ name }) => name)];
+  const own = await listOwn(
+    dir,
+    (name) => [VM_RECORD, ...disk].includes(name) || isCommandLog(name),
+  );
+  return {
+    files: [...own, ...(hasMemory ? await listState(join(dir, PAUSED)) : [])],
+    ...(hasMemory && { versions: origin.versions }),
+    rootfsDigest: findRootfsDigest(origin.rootfsPath),
+    release: () => Promise.resolve(),
+  };
+}
+
+type Files = Parameters<DriverMoves["import"]>[1];
+
+async function fill({ format }: Hypervisor, id: string, dir: string, files: Files): Promise<void> {
+  const hasMemory = files.some(({ name }) => name.startsWith(`${PAUSED}/`));
+  await mkdir(hasMemory ? join(dir, PAUSED) : dir, { recursive: true, mode: 0o750 });
+  await Promise.all(files.map(({ name, path }) => linkOrCopy(path, join(dir, name))));
+  const record = await readVmRecord(dir);
+  if (record?.origin === undefined || record.sandbox.sandboxId !== id) {
+    throw new Error(`its record ${VM_RECORD} cannot be read`);
+  }
+  if (hasMemory) {
+    await assertOverlay(join(dir, PAUSED, format.diskFile), record.origin.diskBytes);
+    await tidyPaused(format, dir);
+  } else await markOwnOrigin(dir);
+  const sandbox = { ...record.sandbox, pid: NO_PROCESS.pid };
+  await Promise.all([
+    writeVmRecord(dir, { ...record, sandbox, process: NO_PROCESS }),
+    markSandboxFolder(dir, format.driver),
+  ]);
+}
+
+async function importFolder(deps: MoveDeps, id: string, files: Files): Promise<void> {
+  const { sandboxesDir, ownDirs } = deps;
+  const [dir, work] = [join(sandboxesDir, id), join(sandboxesDir, `.import-${id}`)];
+  if ((await namesIn(dir)).length > 0) throw alreadyExists(id);
+  ownDirs.add(work);
+  try {
+    await rm(work, { recursive: true, force: true });
+    await fill(deps.hypervisor, id, work, files);
+    await rename(work, dir);
+  } catch (cause) {
+    await rm(work, { recursive: true, force: true });
+    throw new AppError("restore_failed", `sandbox ${id} cannot be imported`, { cause });
+  } finally {
+    ownDirs.delete(work);
+  }
+}
+
+async function flushFolder(sandboxesDir: string, id: string): Promise<void> {
+  const dir = join(sandboxesDir, id);
+  const names = await readdir(dir, { recursive: true });
+  // At once, so that the file system commits its journal once for all of them.
+  await Promise.all([...names.map((name) => join(dir, name)), dir, sandboxesDir].map(flush));
+}
+
+export const createVmMoves = (deps: MoveDeps): DriverMoves => ({
+  preview: (id, { signal }) => preview(deps, id, signal),
+  export: (id) => deps.withLock(id, () => exportFolder(deps, id)),
+  async findBase({ dir }) {
+    const memory = await readSavedMemory(dir);
+    const { baseDigest } = await deps.hypervisor.memoryDigests.describeBase(memory);
+    return { path: memory.basePath, digest: baseDigest };
+  },
+  prepareBase: async (path) => void (await deps.hypervisor.memoryDigests.digestFile(path)),
+  import: (id, files) => deps.withLock(id, () => importFolder(deps, id, files)),
+  flush: (id) => flushFolder(deps.sandboxesDir, id),
+});

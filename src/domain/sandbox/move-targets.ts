@@ -1,0 +1,61 @@
+/** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
+import { AppError, type ErrorCode } from "../base/errors.ts";
+import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
+import type { PublishedVersions } from "../guest/compat.ts";
+import { misfit } from "../guest/frozen.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import { inScope } from "../template/resolve.ts";
+
+export interface MoveNeeds {
+  /** The driver that has written the sandbox's files. Absent for a volume alone. */
+  readonly driver?: string | undefined;
+  /** Absent if there is no memory to resume. */
+  readonly versions?: PublishedVersions | undefined;
+  readonly hasVolumes: boolean;
+  /** The labels that the sandbox's start has asked for. */
+  readonly labels: Readonly<Record<string, string>>;
+  /** The nodes that its template is limited to; empty for all. */
+  readonly scope: readonly string[];
+}
+
+/** Returns undefined if the node's fact shows no obstacle. Lasting obstacles come first. */
+export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | undefined {
+  const obstacle = (code: ErrorCode, text: string) =>
+    new AppError(code, `node ${node.node_id} ${text}`);
+  if (node.driver_capabilities === undefined) {
+    return obstacle("upgrade_incomplete", "runs an earlier release");
+  }
+  const capabilities = nodeCapabilities(node);
+  for (const name of needs.hasVolumes ? (["move", "volumes"] as const) : (["move"] as const)) {
+    if (capabilities[name]) continue;
+    return obstacle("driver_unsupported", `has a driver that cannot ${capabilityAction(name)}`);
+  }
+  const { driver = node.driver, versions, labels, scope } = needs;
+  if (driver !== node.driver) {
+    return obstacle("snapshot_incompatible", `has the driver ${node.driver}, not ${driver}`);
+  }
+  const why = versions && misfit({ ...versions, driver }, node);
+  if (why !== undefined) return obstacle("snapshot_incompatible", `cannot resume it: ${why}`);
+  const [key, value] = Object.entries(labels).find(([k, v]) => node.labels?.[k] !== v) ?? [];
+  if (key !== undefined) return obstacle("node_not_found", `lacks the label ${key}=${value ?? ""}`);
+  if (!inScope(node, scope)) {
+    return obstacle("template_has_no_ready_replica", "is not among the nodes of its template");
+  }
+  if (!node.healthy) return obstacle("peer_unreachable", "is down");
+  return node.drained ? obstacle("no_capacity", "is drained") : undefined;
+}
+
+/** Obstacles that an error names. */
+const MAX_NAMED = 5;
+
+/**
+ * Explains why nothing was moved. The code is that of the first obstacle that may pass, if any.
+ * @param subject such as `sandbox web`
+ */
+export function noTargetError(subject: string, obstacles: readonly AppError[]): AppError {
+  const sorted = obstacles.toSorted((a, b) => Number(b.row.retryable) - Number(a.row.retryable));
+  const texts = sorted.slice(0, MAX_NAMED).map(({ message }) => message);
+  if (sorted.length > MAX_NAMED) texts.push(`and ${sorted.length - MAX_NAMED} more`);
+  const why = texts.length === 0 ? "there is no other node" : texts.join("; ");
+  return new AppError(sorted[0]?.code ?? "node_not_found", `cannot move ${subject}: ${why}`);
+}

@@ -1,0 +1,86 @@
+/**
+ * The record that says which node owns a sandbox or volume that has begun to move. The owner opens
+ * a move in it. The move is then decided by one compare-and-set: the target commits it, which raises
+ * the epoch, or either side aborts it. Both sides act only on that decision.
+ */
+import { z } from "zod";
+import { AppError } from "../base/errors.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
+import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+
+const ownerRecordSchema = z.looseObject({
+  node_id: shortTextSchema,
+  /** The subject's `move_count`. */
+  epoch: z.number().int().nonnegative(),
+  /** The move that has made the node the owner. */
+  committed: shortTextSchema.optional(),
+  /** The move that its target may commit. */
+  open: shortTextSchema.optional(),
+  /** Former owners that may still have a copy. The record stays until they have removed it. */
+  stale: z.array(shortTextSchema),
+});
+export type OwnerRecord = z.infer<typeof ownerRecordSchema>;
+
+export const OWNER_PREFIX = "owner-";
+
+/** An id or name may be used again, so the time of the creation is part of the record's id. */
+export const ownerRecordId = (kind: "sandbox" | "volume", key: string, createdAt: string): string =>
+  `${OWNER_PREFIX}${kind}-${key.replace("/", ".")}-${Date.parse(createdAt)}`;
+
+export const toOwnerCarrier = (owner: OwnerRecord): ClusterConfig => carrierRecord({ owner });
+
+/** @throws ZodError for a record that cannot be read, which must not count as a missing one */
+export const parseOwner = (record: ClusterConfig | undefined): OwnerRecord | undefined =>
+  record === undefined ? undefined : ownerRecordSchema.parse(record["owner"]);
+
+/** What both sides of a move know about it. */
+export const moveTicketSchema = z.object({
+  move_id: z.uuid(),
+  record_id: shortTextSchema,
+  /** The epoch before the move. */
+  epoch: z.number().int().nonnegative(),
+  from: shortTextSchema,
+  to: shortTextSchema,
+});
+export type MoveTicket = z.infer<typeof moveTicketSchema>;
+
+/** @throws AppError fenced if the source has only an outdated copy */
+export function openMove(record: OwnerRecord | undefined, move: MoveTicket): OwnerRecord {
+  if (record !== undefined && record.epoch > move.epoch) {
+    const what = `${move.from} has an outdated copy: ${record.node_id} has taken over since`;
+    throw new AppError("fenced", what);
+  }
+  return { stale: [], ...record, node_id: move.from, epoch: move.epoch, open: move.move_id };
+}
+
+/** Returns undefined if the move is decided already. */
+export function commitMove(
+  record: OwnerRecord | undefined,
+  { move_id, epoch, from, to }: MoveTicket,
+): OwnerRecord | undefined {
+  if (record?.open !== move_id || record.epoch !== epoch) return undefined;
+  const { open: _open, ...rest } = record;
+  const stale = [...record.stale.filter((nodeId) => nodeId !== to && nodeId !== from), from];
+  return { ...rest, node_id: to, epoch: epoch + 1, committed: move_id, stale };
+}
+
+/** Returns undefined if the move is decided already. */
+export function abortMove(
+  record: OwnerRecord | undefined,
+  { move_id }: Pick<MoveTicket, "move_id">,
+): OwnerRecord | undefined {
+  if (record?.open !== move_id) return undefined;
+  const { open: _open, ...rest } = record;
+  return rest;
+}
+
+/**
+ * Reports whether the move was committed, as one of its sides must see it. The source may read the
+ * record after further moves. The target cannot: it moves nothing on before it has settled this one.
+ */
+export const isCommitted = (
+  record: OwnerRecord | undefined,
+  move: MoveTicket,
+  self: string,
+): boolean =>
+  self === move.from ? (record?.epoch ?? 0) > move.epoch : record?.committed === move.move_id;

@@ -1,0 +1,105 @@
+/** The driver's part in moves, and the files of checkpoints, over a simulated host. */
+import { createHash } from "node:crypto";
+import {
+  AppError,
+  type CheckpointFiles,
+  type DriverMoves,
+  type SandboxExport,
+} from "../../../src/domain/index.ts";
+import { guestVersions } from "./driver.ts";
+import type { Machine, Vm } from "./machine.ts";
+import { computeDigest } from "./store.ts";
+
+/** Small, so that the few bytes of a simulated file make several chunks. */
+const CHUNK_BYTES = 64;
+
+function createFiles(machine: Machine): CheckpointFiles {
+  const holder = (path: string) =>
+    path.startsWith("/volumes/") ? machine.volumeFiles : machine.moveFiles;
+  const read = (path: string): Buffer => {
+    const text = holder(path).get(path);
+    if (text === undefined) throw new Error(`ENOENT: ${path}`);
+    return Buffer.from(text, "latin1");
+  };
+  const write = (path: string, bytes: Buffer) => holder(path).set(path, bytes.toString("latin1"));
+  return {
+    async manifest(path) {
+      await machine.takes(1, 20);
+      const bytes = read(path);
+      const hashes: Buffer[] = [];
+      for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
+        hashes.push(
+          createHash("sha256")
+            .update(bytes.subarray(at, at + CHUNK_BYTES))
+            .digest(),
+        );
+      }
+      const sizeBytes = bytes.length;
+      const manifest = { sizeBytes, chunkSizeBytes: CHUNK_BYTES, hashes: Buffer.concat(hashes) };
+      return { manifest, digest: computeDigest(manifest) };
+    },
+    read: async (path, start, length) => read(path).subarray(start, start + length),
+    async open(path, sizeBytes) {
+      await machine.takes(1, 10);
+      write(path, Buffer.concat(holder(path).has(path) ? [read(path)] : [Buffer.of(0)], sizeBytes));
+      return {
+        async write(start, bytes) {
+          const content = read(path);
+          content.set(bytes, start);
+          write(path, content);
+        },
+        close: async () => undefined,
+      };
+    },
+    flush: () => machine.takes(1, 20),
+    async link(from, to) {
+      if (holder(from).has(from)) write(to, read(from));
+      return holder(from).has(from);
+    },
+    async remove(path) {
+      for (const one of [...machine.moveFiles.keys()]) {
+        if (one === path || one.startsWith(`${path}/`)) machine.moveFiles.delete(one);
+      }
+    },
+    removeUnlinked: async () => undefined,
+  };
+}
+
+function createMoves(machine: Machine): DriverMoves {
+  const { moveFiles, paused, vms, unflushed } = machine;
+  const save = async (id: string, from: ReadonlyMap<string, Vm>): Promise<SandboxExport> => {
+    await machine.takes(5, 100).catch((cause: unknown) => {
+      throw new AppError("snapshot_failed", `${id} could not be saved`, { cause });
+    });
+    const vm = from.get(id);
+    if (vm === undefined) throw new AppError("sandbox_not_found", `${id} is not there`);
+    const path = `/exports/${id}`;
+    // The guest has links to the files of its snapshot, and needs no folder on its next host.
+    moveFiles.set(path, JSON.stringify({ ...vm, base: "" }));
+    return {
+      files: [{ name: "state", path }],
+      versions: guestVersions(vm.guest),
+      rootfsDigest: vm.rootfs,
+      release: async () => void moveFiles.delete(path),
+    };
+  };
+  return {
+    preview: (id) => save(id, vms),
+    export: (id) => save(id, paused),
+    async import(id, [file]) {
+      await machine.takes(1, 20);
+      if (paused.has(id) || vms.has(id)) throw new AppError("sandbox_already_exists");
+      paused.set(id, JSON.parse(moveFiles.get(file?.path ?? "") ?? "") as Vm);
+      unflushed.add(id);
+    },
+    async flush(id) {
+      await machine.takes(5, 150);
+      unflushed.delete(id);
+    },
+  };
+}
+
+export const simMoves = (machine: Machine) => ({
+  moves: createMoves(machine),
+  checkpointFiles: createFiles(machine),
+});
