@@ -29,6 +29,7 @@ export * from "./image/packages.ts";
 export * from "./guest/capabilities.ts";
 export * from "./guest/network-text.ts";
 export * from "./guest/limits-text.ts";
+export * from "./guest/probe-defaults.ts";
 export * from "./guest/prompt.ts";
 export * from "./records/provenance-text.ts";
 export * from "./template/replica.ts";

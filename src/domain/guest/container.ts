@@ -1,6 +1,7 @@
 /** Schemas of what a template's container runs, in requests and in stored values. */
 import { z } from "zod";
 import { shortTextSchema, stringMapSchema, textSchema } from "../base/schema-fields.ts";
+import { MAX_PROBE_TIMEOUT_MS, PROBE_DEFAULTS } from "./probe-defaults.ts";
 
 /** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
 export const guestStartSchema = z.looseObject({
@@ -14,10 +15,15 @@ export const httpProbeSchema = z.strictObject({
     .startsWith("/")
     .optional()
     .describe("must respond with a status from 200 to 399; if absent, any response is enough"),
-  timeout_ms: z.number().int().min(100).max(600_000).default(30_000),
-  period_ms: z.number().int().min(10).max(60_000).default(500),
-  success_threshold: z.number().int().min(1).max(100).default(1),
-  failure_threshold: z.number().int().min(1).max(10_000).default(60),
+  timeout_ms: z
+    .number()
+    .int()
+    .min(100)
+    .max(MAX_PROBE_TIMEOUT_MS)
+    .default(PROBE_DEFAULTS.timeout_ms),
+  period_ms: z.number().int().min(10).max(60_000).default(PROBE_DEFAULTS.period_ms),
+  success_threshold: z.number().int().min(1).max(100).default(PROBE_DEFAULTS.success_threshold),
+  failure_threshold: z.number().int().min(1).max(10_000).default(PROBE_DEFAULTS.failure_threshold),
 });
 
 export const containerOverridesSchema = z.strictObject({

@@ -1,5 +1,10 @@
 /** Instructions that change the image's settings and no files. */
-import { expandVariables, parseDurationMs } from "../../../domain/core.ts";
+import {
+  expandVariables,
+  MAX_PROBE_TIMEOUT_MS,
+  PROBE_DEFAULTS,
+  parseDurationMs,
+} from "../../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
 import { readPairs } from "./pairs.ts";
 import type { BuildPlan, Findings } from "./plan.ts";
@@ -97,14 +102,14 @@ export function healthCheck(
   }
 }
 
-/** The defaults and the limit of the API's probe. */
-const PROBE = { timeoutMs: 30_000, periodMs: 500, maxTimeoutMs: 600_000 } as const;
-
 /** As with docker, failures within the start period do not count. */
 function probeLimits(startMs: number): { timeout_ms?: number; failure_threshold?: number } {
   if (startMs === 0) return {};
-  const timeoutMs = Math.min(startMs + PROBE.timeoutMs, PROBE.maxTimeoutMs);
-  return { timeout_ms: timeoutMs, failure_threshold: Math.ceil(timeoutMs / PROBE.periodMs) };
+  const timeoutMs = Math.min(startMs + PROBE_DEFAULTS.timeout_ms, MAX_PROBE_TIMEOUT_MS);
+  return {
+    timeout_ms: timeoutMs,
+    failure_threshold: Math.ceil(timeoutMs / PROBE_DEFAULTS.period_ms),
+  };
 }
 
 /** Uses an HTTP check as the readiness probe. Other checks have no effect on sandboxes. */

@@ -4,6 +4,8 @@
  */
 import { z } from "zod";
 import {
+  MAX_PROBE_TIMEOUT_MS,
+  PROBE_DEFAULTS,
   ANNOTATIONS,
   parseSizeBytes,
   type ContainerSpec,
@@ -140,10 +142,15 @@ function toProbe({ probe }: OldContainer): Pick<ContainerSpec, "probe"> {
     probe: {
       port: handler.port,
       ...(path === "" ? {} : { path: path.startsWith("/") ? path : `/${path}` }),
-      timeout_ms: within(limit, 30_000, 100, 600_000),
-      period_ms: within(probe.period_ms, 500, 10, 60_000),
-      success_threshold: within(probe.success_threshold, 1, 1, 100),
-      failure_threshold: within(probe.failure_threshold, 60, 1, 10_000),
+      timeout_ms: within(limit, PROBE_DEFAULTS.timeout_ms, 100, MAX_PROBE_TIMEOUT_MS),
+      period_ms: within(probe.period_ms, PROBE_DEFAULTS.period_ms, 10, 60_000),
+      success_threshold: within(probe.success_threshold, PROBE_DEFAULTS.success_threshold, 1, 100),
+      failure_threshold: within(
+        probe.failure_threshold,
+        PROBE_DEFAULTS.failure_threshold,
+        1,
+        10_000,
+      ),
     },
   };
 }

@@ -8,6 +8,7 @@ import {
   createFromImageSchema,
   isAppError,
   type CreateFromImageRequest,
+  PROBE_DEFAULTS,
 } from "../../../domain/index.ts";
 import { invalidFields, json } from "../kit/response.ts";
 import { readBodyText } from "../kit/body.ts";
@@ -93,10 +94,7 @@ function toOverrides(body: CreateBody): CreateFromImageRequest["container_overri
           probe: {
             port: probePort,
             path: body.probePath ?? DEFAULT_PROBE_PATH,
-            timeout_ms: 30_000,
-            period_ms: 500,
-            success_threshold: 1,
-            failure_threshold: 60,
+            ...PROBE_DEFAULTS,
           },
         }),
   };

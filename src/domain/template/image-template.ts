@@ -1,0 +1,41 @@
+/**
+ * Templates for `templatecenter run`: one for each image and project. Their sandboxes idle until a
+ * client starts a main command, so that all commands share one template.
+ */
+import { z } from "zod";
+import { inspectImageSchema } from "../image/image-inspection.ts";
+
+export const imageTemplateRequestSchema = inspectImageSchema.extend({
+  pull: z
+    .enum(["missing", "always", "never"])
+    .optional()
+    .describe(
+      "when to look the image up at its source. Default: missing for images of a registry, " +
+        "always for local ones. An unchanged image keeps its template",
+    ),
+  writable_layer_size: z.string().trim().min(1).max(32).optional().describe("default: 10Gi"),
+  cpus: z.string().max(32).optional().describe("of the sandbox that is to start, such as 2"),
+  memory: z.string().max(32).optional().describe("of the sandbox that is to start, such as 512Mi"),
+});
+export type ImageTemplateRequest = z.infer<typeof imageTemplateRequestSchema>;
+
+export const imageTemplateSchema = z.object({
+  template_id: z.string(),
+  job_id: z.string().optional().describe("the job to wait for; absent if the template is ready"),
+  has_size: z
+    .boolean()
+    .optional()
+    .describe("no node can choose a size at the start, so the template has cpus and memory"),
+  entrypoint: z.array(z.string()).describe("of the image"),
+  cmd: z.array(z.string()).describe("of the image"),
+  exposed_ports: z.array(z.number()).describe("TCP ports that the image declares"),
+});
+export type ImageTemplate = z.infer<typeof imageTemplateSchema>;
+
+/** Reads the TCP ports of an image's configuration, which has `80/tcp`, `53/udp` or `80`. */
+export const tcpPorts = (exposed: readonly string[] = []): number[] =>
+  exposed
+    .flatMap((text) => /^(\d+)(?:\/tcp)?$/i.exec(text)?.[1] ?? [])
+    .map(Number)
+    .filter((port) => port >= 1 && port <= 65_535)
+    .sort((a, b) => a - b);
