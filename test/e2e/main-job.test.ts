@@ -217,7 +217,7 @@ describe("an image from a registry", () => {
     };
     const submitted = await daemon.submit(request({ container_overrides: overrides }));
     const job = await daemon.ended(submitted.job_id);
-    expect(job).toMatchObject({ status: "FAILED", phase: "REGISTERING" });
+    expect(job).toMatchObject({ status: "FAILED", phase: "SNAPSHOTTING" });
     expect(job.error_message).toMatch(/did not respond to GET :8080\/nothing/);
     const [replica] = await daemon.items(`/v1/templates/${job.template_id}/replicas`);
     const phase = { status: "FAILED", phase: "FAILED", last_error_phase: "SNAPSHOTTING" };

@@ -1,8 +1,11 @@
 import {
+  errorText,
+  tcpPorts,
   toGuestSpec,
   isAppError,
   networkWarning,
   startsFromBase,
+  type ArtifactRecord,
   type DriverSnapshot,
   type RuntimeDriver,
   type TemplateRecord,
@@ -52,6 +55,18 @@ export async function bootReplica(
   } finally {
     reservation.release();
   }
+}
+
+/** Describes why a replica has failed. After a probe, it names the ports that the image exposes. */
+export function describeFailure(error: unknown, artifact: ArtifactRecord | undefined): string {
+  const message = errorText(error);
+  const probed = isAppError(error, "guest_probe_failed") ? error.meta["port"] : undefined;
+  if (typeof probed !== "number" || artifact?.image_config === undefined) return message;
+  const ports = tcpPorts(artifact.image_config.exposed_ports);
+  if (ports.includes(probed)) return message;
+  const named =
+    ports.length === 0 ? "no port" : `port${ports.length > 1 ? "s" : ""} ${ports.join(", ")}`;
+  return `${message}; the image exposes ${named}`;
 }
 
 /** Returns the last lines of the console of a boot that has failed. */

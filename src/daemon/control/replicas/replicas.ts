@@ -12,7 +12,6 @@ import {
   AppError,
   CLUSTER,
   toErrorCode,
-  errorText,
   evaluateCompat,
   inTurns,
   isAppError,
@@ -42,7 +41,7 @@ import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Facts, Records } from "../records/records.ts";
-import { bootReplica, consoleTail } from "./boot-replica.ts";
+import { bootReplica, consoleTail, describeFailure } from "./boot-replica.ts";
 import { cleanReplica } from "./clean-replica.ts";
 import { deliverArtifact, prepareArtifact } from "./deliver-artifact.ts";
 import { Demand } from "./demand.ts";
@@ -573,9 +572,10 @@ export class ReplicasWorker {
       const error: unknown = signal.aborted ? signal.reason : thrown;
       trace?.failed(error);
       if (isAppError(error, "daemon_draining") || this.#wanted(templateId) === undefined) return;
-      const message = errorText(error);
+      const artifact = this.#deps.records.get("artifact", template.artifact_id ?? "");
+      const message = describeFailure(error, artifact);
       say("error", `replica on ${this.#deps.facts.nodeId}: ${message}`);
-      for (const line of consoleTail(error)) say("error", `console: ${line}`);
+      for (const line of consoleTail(error)) say("info", `console: ${line}`);
       await this.#publish(template, {
         status: "FAILED",
         phase: "FAILED",

@@ -334,8 +334,8 @@ function outcome(template: TemplateRecord, job: JobRecord, replicas: readonly Re
 }
 
 /**
- * @throws AppError snapshot_failed when no node has a replica; the job then stays in its phase if
- * that is DISTRIBUTING
+ * @throws AppError snapshot_failed when no node has a replica; the job then stays in the phase
+ * in which they have failed
  */
 export async function registerReplicas(steps: JobSteps, jobId: string): Promise<void> {
   const { catalog, jobLog, records } = steps;
@@ -347,8 +347,7 @@ export async function registerReplicas(steps: JobSteps, jobId: string): Promise<
   const isRedo = seen.operation === "REDO";
   const replicas = listReplicas(catalog, seen.template_id);
   const { status, ready, failed, error } = outcome(template, seen, replicas);
-  const isLost = status === "FAILED" && seen.phase === "DISTRIBUTING";
-  const job = isRedo || isLost ? seen : await steps.enter(jobId, "REGISTERING");
+  const job = isRedo || status === "FAILED" ? seen : await steps.enter(jobId, "REGISTERING");
   const counts = { ready_node_count: ready, failed_node_count: failed };
   if (status === "FAILED") {
     await records.update("job", jobId, (current) => current && { ...current, ...counts });

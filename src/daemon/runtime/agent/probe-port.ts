@@ -10,6 +10,7 @@ async function probeOnce(
   connection: AgentConnection,
   port: number,
   address: readonly number[],
+  onOpen: () => void,
 ): Promise<ProbeResult | undefined> {
   const stream = connection.open(REQUEST.dial, port, ...address);
   try {
@@ -17,6 +18,7 @@ async function probeOnce(
   } catch {
     return undefined;
   }
+  onOpen();
   try {
     await stream.write(Buffer.from(HTTP_REQUEST));
     const first = await stream.output().next();
@@ -33,13 +35,16 @@ export const probeGuestPort =
   (connection: AgentConnection, port: number): Probe =>
   async ({ timeoutMs, signal }) => {
     const limit = AbortSignal.any([signal, AbortSignal.timeout(Math.min(OPEN_PORT_MS, timeoutMs))]);
+    // A busy guest may not even have tried to connect when the time is over.
+    let whenLate: ProbeResult = { isReady: false, said: "no response from the guest" };
+    const onOpen = () => (whenLate = { isReady: true, said: "an open port" });
     const late = new Promise<ProbeResult>((resolve) => {
-      const onAbort = () => resolve({ isReady: !signal.aborted, said: "an open port" });
+      const onAbort = () => resolve({ ...whenLate, isReady: whenLate.isReady && !signal.aborted });
       limit.addEventListener("abort", onAbort, { once: true });
     });
     try {
       for (const address of LOCAL_ADDRESSES) {
-        const found = await Promise.race([probeOnce(connection, port, address), late]);
+        const found = await Promise.race([probeOnce(connection, port, address, onOpen), late]);
         if (found !== undefined) return found;
       }
       return { isReady: false, said: "nothing listens there" };

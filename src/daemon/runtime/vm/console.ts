@@ -5,6 +5,9 @@ const TAIL_LINES = 40;
 /** Longer lines are split, because a guest may write without ever ending a line. */
 const LINE_LIMIT = 2_048;
 
+/** The kernel says this at every boot of a machine without PCI. Users would take it for the cause. */
+const HARMLESS = /\bPCI: Fatal: No config space access function found/;
+
 export interface GuestConsole {
   /** The last lines, oldest first. */
   tail(): readonly string[];
@@ -16,7 +19,7 @@ export function readConsole(stream: Duplex, onLine: (line: string) => void): Gue
   let partial = "";
   const say = (text: string) => {
     const line = text.replace(/\u001b\[[0-9;?]*[A-Za-z]|[\u0000-\u0008\u000b-\u001f\u007f]/g, "");
-    if (line.trim() === "") return;
+    if (line.trim() === "" || HARMLESS.test(line)) return;
     tail.push(line);
     if (tail.length > TAIL_LINES) tail.shift();
     onLine(line);
