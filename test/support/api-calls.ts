@@ -77,6 +77,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/uploads/{sha256}", 200, { path: { sha256: TEXT_HASH } }),
   get("/v1/uploads/{sha256}/content", 200, { path: { sha256: TEXT_HASH } }),
   post("/v1/images/inspect", 200, { body: { image } }),
+  post("/v1/images/template", 404, { body: { image, pull: "never" } }),
   post("/v1/templates/build", 200, {
     headers: wait,
     body: {
@@ -204,6 +205,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes", 201, {
     body: { template_id: "web", sandbox_id: "sb-two", volumes: [{ name: "data", path: "/data" }] },
   }),
+  post("/v1/sandboxes/{id}/stop", 200, { path: { id: "sb-two" }, body: { grace_s: 0 } }),
   remove("/v1/sandboxes/{id}", 204, { path: { id: "sb-two" } }),
   remove("/v1/volumes/{name}", 204, { path: { name: "data" } }),
 

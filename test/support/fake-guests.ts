@@ -82,6 +82,8 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     access: async () => access as GuestAccess,
     readAccess: async () => access as GuestAccess,
     start: unsupported,
+    restartMain: unsupported,
+    attach: () => () => undefined,
     process: unsupported,
     log: async () => ({ position: 0, bytes: Buffer.from(log) }),
   };

@@ -477,6 +477,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         const digest = `sha256:${"c".repeat(64)}`;
         return { ...lists, reference: request.image, digest, user: "", working_dir: "" };
       },
+      async ensureForImage(request, context) {
+        enter("ensureForImage", request, context);
+        return { template_id: "tpl-1", entrypoint: [], cmd: ["sh"], exposed_ports: [80] };
+      },
       reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
       async create(request, context) {
         enter("createTemplate", request, context);
@@ -662,6 +666,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       async resume(id, request, context) {
         enter("resumeSandbox", { id, ...request }, context);
         return { sandbox: services.sandboxes.get(id), resumed: true };
+      },
+      async stop(id, request, context) {
+        enter("stopSandbox", { id, ...request }, context);
+        return { ...services.sandboxes.get(id), status: "STOPPED" };
       },
       async start(id, request, context) {
         enter("startSandbox", { id, ...request }, context);

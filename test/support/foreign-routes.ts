@@ -75,6 +75,7 @@ const TEMPLATES = {
     json({ template_id: "$template" }),
     json({ template_id: "$snapshot" }),
   ),
+  "POST /v1/images/template": unused(json({ image: IMAGE.source_image_ref })),
   "POST /v1/images/inspect": unused(json({ image: IMAGE.source_image_ref })),
   "POST /v1/import": refused({ body: "bundle" }),
 
@@ -117,6 +118,7 @@ const SANDBOXES = {
   "PUT /v1/sandboxes/{id}/timeout": hidden(json({ timeout_s: 1 })),
   "POST /v1/sandboxes/{id}/pause": hidden(),
   "POST /v1/sandboxes/{id}/resume": hidden(),
+  "POST /v1/sandboxes/{id}/stop": hidden(),
   "POST /v1/sandboxes/{id}/start": hidden(),
   "POST /v1/sandboxes/{id}/resize": hidden(json({ cpus: 1 })),
   "POST /v1/sandboxes/{id}/fork": hidden(),

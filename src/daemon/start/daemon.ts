@@ -12,6 +12,7 @@ import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
+import { AutoDelete } from "../control/sandboxes/auto-delete.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
@@ -106,7 +107,9 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const hasQuorum = () => quorumView({ cluster }).available;
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   await core.work(opened);
-  const guests = createGuests(runtime);
+  const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, clock, log: deps.log });
+  opened.push(async () => autoDelete.close());
+  const guests = createGuests({ ...runtime, autoDelete });
   const relayDeps = { ...runtime, nodes: state.nodes, ...cluster };
   const { accessTokens, auditTrail, store } = state;
   let apiTokens = await readTokens(config);

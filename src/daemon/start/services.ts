@@ -29,6 +29,7 @@ import { createCompat } from "../control/replicas/compat.ts";
 import { onlyCopies } from "../control/replicas/only-copies.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
+import { createGuests } from "../control/sandboxes/guests.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
@@ -38,6 +39,7 @@ import { templateNames } from "../control/templates/template-names.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
+import { normalizedReference, parseReference } from "../images/source/reference.ts";
 import { checkReference } from "../images/source/source.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
@@ -230,9 +232,13 @@ export function createControl(
     cancelJob,
     inspectImage,
     checkReference: (reference) => checkReference(reference, policy),
+    normalizeReference: (reference) => normalizedReference(parseReference(reference)),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });
   const local = createSandboxService({
+    guests: createGuests(runtime),
+    hub,
+    clock,
     nodeId,
     sandboxes,
     sandboxRpc,

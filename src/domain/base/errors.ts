@@ -75,6 +75,7 @@ export const ERRORS = {
   volume_elsewhere: row(409, 4, "the volume is on another node"),
   no_capacity: row(503, 75, "the node has no capacity for another sandbox", "info", true),
   sandbox_unavailable: row(503, 75, "the sandbox cannot be used at the moment", "warn", true),
+  host_port_in_use: row(409, 4, "the port of the host is in use, or not allowed"),
   port_closed: row(502, 75, "the sandbox is running but port is not open"),
   command_not_found: row(404, 127, "the command was not found in the sandbox"),
   command_not_executable: row(422, 126, "the sandbox cannot run the command"),

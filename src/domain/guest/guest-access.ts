@@ -20,6 +20,8 @@ export interface GuestCommand {
   readonly hasInput?: boolean;
   /** Runs it in a terminal of this size. Output and errors are then one stream. */
   readonly terminal?: TerminalSize;
+  /** It is the sandbox's main command: its output goes to the log, and the sandbox ends with it. */
+  readonly isMain?: boolean;
   /**
    * Plain objects that describe the process to a daemon which finds it later. The first one that
    * fits beside the command is kept.
@@ -196,6 +198,13 @@ export interface GuestAccess {
    *   or folder
    */
   start(command: GuestCommand): Promise<GuestProcess>;
+  /** Sends a signal to the main command, which is the template's unless `start` has set one. */
+  signalMain(number: number): void;
+  /**
+   * Kills all processes, after which the guest flushes its disks and powers off.
+   * @returns false if the guest has no main process that it would end with
+   */
+  killMain(): boolean;
   /** Lists the processes that `start` has started, also those from before a daemon's restart. */
   processes(): Promise<readonly GuestProcess[]>;
   /**

@@ -29,8 +29,19 @@ export const startProcessSchema = z.strictObject({
   working_dir: z.string().max(4_096).optional().describe("the template's by default"),
   stdin: z.boolean().optional().describe("whether input follows; without it there is none"),
   terminal: terminalSchema.optional().describe("runs it in a terminal of this size"),
+  main: z
+    .boolean()
+    .optional()
+    .describe(
+      "makes it the sandbox's main command: its output also goes to the log, the sandbox stops " +
+        "when it exits, and a start of the stopped sandbox runs it again. Its environment, user " +
+        "and folder become the defaults of later commands; a missing folder is created",
+    ),
 });
 export type StartProcessRequest = z.infer<typeof startProcessSchema>;
+
+/** A sandbox's main command, as it is kept for later starts. */
+export const mainCommandSchema = startProcessSchema.omit({ env: true, main: true }).loose();
 
 export const changeProcessSchema = z.strictObject({
   signal: z.number().int().min(1).max(64).optional().describe("sent to the process and its group"),

@@ -402,6 +402,12 @@ export interface RuntimeDriver {
    */
   listUnfiltered?(): readonly string[];
   /**
+   * Moves forwarded ports of a running sandbox to the given ports of the host.
+   * @param hostPorts by the guest's port
+   * @throws AppError host_port_in_use, after which the sandbox may lack these forwards
+   */
+  bindPorts?(sandboxId: string, hostPorts: ReadonlyMap<number, number>): Promise<DriverSandbox>;
+  /**
    * Gives access to a running sandbox's processes and files.
    * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not respond;
    *   driver_unsupported when its snapshot is from a release without this

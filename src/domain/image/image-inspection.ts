@@ -19,6 +19,7 @@ export const imageInspectionSchema = z.object({
   working_dir: z.string(),
   entrypoint: texts,
   cmd: texts,
+  exposed_ports: texts.optional().describe("as in the image: `80/tcp`"),
   shell: texts.describe("of `SHELL`; empty if the image has none"),
   on_build: texts.describe("instructions of `ONBUILD`"),
 });

@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
 import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
+import { mainCommandSchema } from "../guest/process-requests.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
@@ -85,6 +86,9 @@ export const sandboxRequestSchema = z.looseObject({
   limits: sandboxLimitsSchema.loose().optional(),
   volumes: z.array(z.looseObject({ name: shortTextSchema })).optional(),
   containers: z.array(containerSchema.nullable()).optional(),
+  main_command: mainCommandSchema
+    .optional()
+    .describe("in snapshots: the main command that was started in their sandbox"),
   cube_network_config: networkConfigSchema.optional(),
   inherited_network: z
     .array(networkConfigSchema)

@@ -36,6 +36,37 @@ export const startSandboxSchema = z.strictObject({
 });
 export type StartSandboxRequest = z.infer<typeof startSandboxSchema>;
 
+export const stopSandboxSchema = z.strictObject({
+  grace_s: z
+    .number()
+    .int()
+    .min(0)
+    .max(3_600)
+    .optional()
+    .describe(
+      "seconds between SIGTERM to its main command and the end of all processes; default 10",
+    ),
+});
+export type StopSandboxRequest = z.infer<typeof stopSandboxSchema>;
+
+const portNumber = z.number().int().min(1).max(65_535);
+
+const publishedPortsSchema = z
+  .array(
+    z.strictObject({
+      port: portNumber,
+      host_port: portNumber
+        .optional()
+        .describe("needs the role write, without a project; default: a free port"),
+    }),
+  )
+  .max(64)
+  .refine(
+    (all) => new Set(all.map(({ port }) => port)).size === all.length,
+    "must have each port of the sandbox once",
+  )
+  .describe("ports that its node forwards from 127.0.0.1, besides those of the template");
+
 export interface ResumedSandbox {
   readonly sandbox: z.infer<typeof sandboxSchema>;
   /** False when it was running already. */
@@ -80,6 +111,7 @@ export const runSandboxSchema = z.strictObject({
     .describe("what it may reach, instead of the template's rules; the role use only narrows them"),
   public_ports: publicPorts.optional(),
   ...portFields,
+  ports: publishedPortsSchema.optional(),
   volumes: volumeMountsSchema.optional(),
   ...sizeFields,
   idle: z

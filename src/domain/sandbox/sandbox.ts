@@ -22,6 +22,7 @@ export const sandboxMachine = defineMachine("sandbox", {
 });
 
 const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
+const DELETE_CONDITIONS = ["stopped", "detached"] as const;
 /** Longest timeout: a year. */
 const MAX_SANDBOX_TIMEOUT_S = 366 * 24 * 3_600;
 export const sandboxTimeoutS = z.number().int().min(0).max(MAX_SANDBOX_TIMEOUT_S);
@@ -47,6 +48,13 @@ export const sandboxLifecycleFields = {
     .optional()
     .describe("at the timeout, stop deletes the sandbox (default); pause keeps memory and disk"),
   timeout_pause_mode: pauseModeSchema.optional(),
+  delete_when: z
+    .enum(DELETE_CONDITIONS)
+    .optional()
+    .describe(
+      "stopped: it is deleted when it stops. detached: also when the client that started its " +
+        "main command disconnects, or when it has had no such client for a minute",
+    ),
   auto_resume: z
     .boolean()
     .optional()
@@ -130,6 +138,7 @@ export const sandboxSchema = z.looseObject({
   end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
   on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
   auto_resume: z.boolean().optional(),
+  delete_when: z.enum(DELETE_CONDITIONS).optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
   paused_at: z.string().optional(),
   sleep_after_s: sleepAfterS.optional().describe("idle seconds after which it sleeps"),

@@ -14,6 +14,7 @@ import type {
   ResumeSandboxRequest,
   RunSandboxRequest,
   StartSandboxRequest,
+  StopSandboxRequest,
 } from "../sandbox/sandbox-requests.ts";
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
@@ -66,6 +67,11 @@ export interface SandboxService {
    *   driver_unsupported
    */
   resume(id: string, request: ResumeSandboxRequest, context: CallContext): Promise<ResumedSandbox>;
+  /**
+   * Ends a sandbox's processes, and keeps its disk. Does nothing if it is stopped.
+   * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported
+   */
+  stop(id: string, request: StopSandboxRequest, context: CallContext): Promise<SandboxInfo>;
   /**
    * Boots a stopped sandbox from its disk. After a failure it stays stopped, with its disk.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, disk_space_low, volume_in_use,

@@ -10,6 +10,7 @@ import type { JobInfo } from "../records/job-schema.ts";
 import type { CreateFromImageRequest, SandboxRequest } from "../records/request-schema.ts";
 import type { Page, PageRequest } from "../records/responses.ts";
 import type { ReplicaStatus, ResolveResult, TemplateInfo } from "../records/template-schema.ts";
+import type { ImageTemplate, ImageTemplateRequest } from "../template/image-template.ts";
 import type { CreateTemplateRequest } from "../template/prepared.ts";
 import type { RedoPreview, RedoRequest } from "../template/redo.ts";
 import type { RenderedRequest } from "../template/render.ts";
@@ -96,6 +97,16 @@ export interface TemplateService {
     context: CallContext,
     signal?: AbortSignal,
   ): Promise<ImageInspection>;
+  /**
+   * Finds the caller's template for commands of an image, or begins to create it. Requests at the
+   * same time get the same job, on any node.
+   * @throws AppError as `inspectImage` and `createFromImage`
+   */
+  ensureForImage(
+    request: ImageTemplateRequest,
+    context: CallContext,
+    signal?: AbortSignal,
+  ): Promise<ImageTemplate>;
   /** Creates the job of a build whose request is still to come. @throws AppError no_quorum */
   reserveBuild(context: CallContext, about?: ReservedBuild): Promise<JobInfo>;
   /**

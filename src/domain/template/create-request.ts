@@ -191,6 +191,13 @@ export const withLimits = (
 ): SandboxRequest =>
   limits === undefined ? request : { ...request, limits: { ...request.limits, ...limits } };
 
+/** Adds ports to those that the host forwards. */
+export function withPorts(request: SandboxRequest, ports: readonly number[]): SandboxRequest {
+  if (ports.length === 0) return request;
+  const all = [request.annotations?.[KEY.exposedPorts] ?? [], ports].flat().join(":");
+  return { ...request, annotations: { ...request.annotations, [KEY.exposedPorts]: all } };
+}
+
 /** Adds variables to the environment; of equal names the last one counts. */
 export function withEnvironment(
   request: SandboxRequest,

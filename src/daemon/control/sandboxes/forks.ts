@@ -52,6 +52,8 @@ function describeCopy(
   return {
     ...inherited,
     ...traced,
+    // No client is attached to a copy.
+    ...(info.delete_when === undefined ? {} : { delete_when: "stopped" }),
     sandbox_id: newId(),
     forked_from: info.sandbox_id,
     status: "STARTING",

@@ -5,6 +5,7 @@ import {
   toGuestSpec,
   unsupportedError,
   findSandbox,
+  withEnvironment,
   type GuestAccess,
   type GuestFiles,
   type GuestProcess,
@@ -13,6 +14,7 @@ import {
   type SandboxTokens,
   type StartProcessRequest,
 } from "../../../domain/index.ts";
+import type { AutoDelete } from "./auto-delete.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { HeldTokens, TokenHolder } from "./sandbox-tokens.ts";
 import type { SignedFile } from "./signed-files.ts";
@@ -33,6 +35,13 @@ export interface SandboxGuests {
   readAccess(sandboxId: string): Promise<GuestFiles>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
   start(sandboxId: string, request: StartProcessRequest): Promise<GuestProcess>;
+  /**
+   * Starts the main command of a sandbox that has just booted from its disk, if it has one.
+   * @throws AppError as `start`
+   */
+  restartMain(sandboxId: string): Promise<void>;
+  /** See `AutoDelete.attach`. */
+  attach(sandboxId: string): () => void;
   /** @throws AppError as `access`; not_found when no such process was started here */
   process(sandboxId: string, pid: number): Promise<GuestProcess>;
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
@@ -53,9 +62,12 @@ export interface SandboxGuests {
 export function createGuests({
   driver,
   sandboxes,
+  autoDelete,
 }: {
   readonly driver: RuntimeDriver;
   readonly sandboxes: Sandboxes;
+  /** Absent where no client can attach. */
+  readonly autoDelete?: Pick<AutoDelete, "attach">;
 }): SandboxGuests {
   const access = async (idOrName: string): Promise<GuestAccess> => {
     const sandboxId = sandboxes.resolveId(idOrName);
@@ -65,8 +77,26 @@ export function createGuests({
     return driver.guest(sandboxId);
   };
   const defaults = (sandboxId: string): CommandDefaults => {
-    const { env, user = "", workingDir } = toGuestSpec(sandboxes.running(sandboxId).spec);
-    return { env: [`HOSTNAME=${sandboxId}`, ...env], user, workingDir };
+    const { spec } = sandboxes.running(sandboxId);
+    const { env, user = "", workingDir } = toGuestSpec(spec);
+    return {
+      env: [`HOSTNAME=${sandboxId}`, ...env],
+      user: spec.main_command?.user ?? user,
+      workingDir: spec.main_command?.working_dir ?? workingDir,
+    };
+  };
+  const launch = (sandboxId: string, guest: GuestAccess, request: StartProcessRequest) => {
+    const spec = defaults(sandboxId);
+    const env = Object.entries(request.env ?? {}).map(([key, value]) => `${key}=${value}`);
+    return guest.start({
+      argv: request.command,
+      env: [...spec.env, ...env],
+      user: request.user ?? spec.user,
+      workingDir: request.working_dir ?? spec.workingDir,
+      ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
+      ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
+      ...(request.main === true ? { isMain: true } : {}),
+    });
   };
   return {
     access,
@@ -83,17 +113,29 @@ export function createGuests({
     async start(idOrName, request) {
       const sandboxId = sandboxes.resolveId(idOrName);
       const guest = await access(sandboxId);
-      const spec = defaults(sandboxId);
-      const env = Object.entries(request.env ?? {}).map(([key, value]) => `${key}=${value}`);
-      return guest.start({
-        argv: request.command,
-        env: [...spec.env, ...env],
-        user: request.user ?? spec.user,
-        workingDir: request.working_dir ?? spec.workingDir,
-        ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
-        ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
-      });
+      const { main, env, ...main_command } = request;
+      if (main !== true) return launch(sandboxId, guest, request);
+      const { working_dir: folder, user = defaults(sandboxId).user } = request;
+      if (folder?.startsWith("/") === true) await guest.folders.make(folder, { user });
+      const process = await launch(sandboxId, guest, request);
+      // Not before: a command that cannot be started must not replace the sandbox's own.
+      await sandboxes.changeSpec(sandboxId, (spec) => ({
+        ...withEnvironment(spec, env),
+        main_command,
+      }));
+      return process;
     },
+    async restartMain(sandboxId) {
+      const { main_command } = sandboxes.running(sandboxId).spec;
+      if (main_command === undefined) return;
+      const process = await launch(sandboxId, await access(sandboxId), {
+        ...main_command,
+        main: true,
+      });
+      // Without a reader, its output goes only to the log.
+      process.output().leave();
+    },
+    attach: (idOrName) => autoDelete?.attach(sandboxes.resolveId(idOrName)) ?? (() => undefined),
     async process(sandboxId, pid) {
       const all = await (await access(sandboxId)).processes();
       const found = all.find((one) => one.pid === pid);

@@ -62,6 +62,7 @@ export function starting(
     ...(timeout_s === undefined ? {} : { timeout_s }),
     ...(on_timeout === undefined ? {} : { on_timeout }),
     ...(auto_resume === undefined ? {} : { auto_resume }),
+    ...(request.delete_when === undefined ? {} : { delete_when: request.delete_when }),
     ...(timeout_pause_mode === undefined ? {} : { timeout_pause_mode }),
     ...(public_ports === undefined ? {} : { public_ports }),
     ...(request_host === undefined ? {} : { request_host }),

@@ -10,6 +10,7 @@ import {
   withEnvironment,
   withLimits,
   withSize,
+  withPorts,
   withStartNetwork,
   projectField,
   findSandbox,
@@ -20,11 +21,15 @@ import {
   type SleepSetting,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
+import type { SandboxGuests } from "./guests.ts";
+import { assertMayChoosePorts } from "./published-ports.ts";
+import { stopSandbox, type StopDeps } from "./stop.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
 
-export interface SandboxServiceDeps {
+export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
+  readonly guests: Pick<SandboxGuests, "access" | "restartMain">;
   readonly nodeId: string;
   /** The id, name and tags of a template. */
   readonly templateNames: (templateId: string) => NamedTemplate;
@@ -65,6 +70,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     async run(request, context) {
       refuseWhenDraining();
       assertNoProblems(labelProblems(request.labels));
+      assertMayChoosePorts(request, context.caller);
       const { network } = request;
       if (network !== undefined) assertNetwork(network, "/network");
       await deps.volumeService.assertHere(request.volumes ?? [], context.caller?.project);
@@ -76,13 +82,14 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const made = await replicas.forSandbox(chosen.template_id, context.signal);
       // A generated id needs no claim.
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
+      const published = request.ports?.map(({ port }) => port) ?? [];
       const input = {
         request,
         templateId: chosen.template_id,
         defaultSleep: deps.defaultSleep(chosen.template_id, context.caller?.project),
         effective: withStartNetwork(
           withLimits(
-            withSize(withEnvironment(chosen.request, request.env), request),
+            withSize(withEnvironment(withPorts(chosen.request, published), request.env), request),
             request.limits,
           ),
           network,
@@ -105,11 +112,24 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     },
     async resume(id, request) {
       refuseWhenDraining();
-      return sandboxes.lifecycle.resume(id, request);
+      const boots = request.boot === true || get(id).pause_mode === "filesystem";
+      const result = await sandboxes.lifecycle.resume(id, request);
+      if (boots && result.resumed) await deps.guests.restartMain(result.sandbox.sandbox_id);
+      return result;
     },
     async start(id, request) {
       refuseWhenDraining();
-      return sandboxes.lifecycle.start(id, request);
+      const started = await sandboxes.lifecycle.start(id, request);
+      if (request.idle !== true) await deps.guests.restartMain(started.sandbox_id);
+      return started;
+    },
+    async stop(id, request) {
+      const before = get(id);
+      await stopSandbox(deps, before, request);
+      // With `delete_when`, it may be between the two lists.
+      const after = [...sandboxes.list([before.sandbox_id]), ...sandboxes.ended()];
+      const found = after.find(({ sandbox_id }) => sandbox_id === before.sandbox_id);
+      return found ?? { ...before, status: "DELETED" };
     },
     async fork(id, request) {
       refuseWhenDraining();

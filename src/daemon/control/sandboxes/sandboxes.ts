@@ -45,6 +45,7 @@ import { RequestGate } from "./request-gate.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts, repairNetworks } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
+import { bindChosenPorts } from "./published-ports.ts";
 import { SandboxLifecycle } from "./sandbox-lifecycle.ts";
 import { learnUse, type MemoryReservation, type MemoryAdmission } from "./memory-admission.ts";
 import { SandboxSleep } from "./sandbox-sleep.ts";
@@ -304,7 +305,7 @@ export class Sandboxes {
         const total = clock.monotonic() - began;
         onStarted(total);
         if (volumes.length === 0) this.#demand.note(snapshot, guest);
-        const info = running(begun, started);
+        const info = running(begun, await bindChosenPorts(driver, started, request));
         const timings = { ...info.timings, total_ms: Math.round(total) };
         const stored = await this.#begin({ ...info, timings });
         reservation.started();
@@ -467,6 +468,19 @@ export class Sandboxes {
       };
       const next = withChangedNetwork(spec, network, caller);
       return changeNetwork({ sandboxId, spec, next, keep }, this.#deps);
+    });
+  }
+
+  /**
+   * Changes the stored request of a sandbox, which later commands and starts use.
+   * @throws AppError catalog_degraded
+   */
+  changeSpec(sandboxId: string, change: (spec: SandboxRequest) => SandboxRequest): Promise<void> {
+    return this.#queue.run(sandboxId, async () => {
+      const [info, spec] = [this.#rows.known.get(sandboxId), this.#rows.specs.get(sandboxId)];
+      if (info === undefined || spec === undefined) return;
+      this.#rows.specs.set(sandboxId, change(spec));
+      await this.#rows.store(info);
     });
   }
 

@@ -154,7 +154,9 @@ async function publish(
 ): Promise<Made> {
   const { resource_id: id } = job;
   const requested = parseCommitRequest(job).create_request ?? {};
-  const request = committedSpec(mergeRequest(requested, spec), id);
+  // The template's sandboxes get main commands of their own.
+  const { main_command: _ofSandbox, ...kept } = spec;
+  const request = committedSpec(mergeRequest(requested, kept), id);
   const fingerprint = sha256(JSON.stringify(sortKeys(request)));
   const artifactId = toArtifactId(fingerprint);
   await steps.enter("BUILDING_EXT4", 40, {

@@ -48,6 +48,7 @@ export async function inspectImage(
       working_dir: config.working_dir,
       entrypoint: [...config.entrypoint],
       cmd: [...config.cmd],
+      exposed_ports: [...config.exposed_ports],
       shell: [...(buildSettings?.shell ?? [])],
       on_build: [...(buildSettings?.onBuild ?? [])],
     };

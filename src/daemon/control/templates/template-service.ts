@@ -23,6 +23,7 @@ import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
+import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
 import { previewRedo, submitRedo } from "./redo.ts";
 import { resolveTemplate, type ResolveDeps } from "./resolve.ts";
@@ -31,6 +32,7 @@ import type { TemplateReads } from "./template-reads.ts";
 
 export interface TemplateServiceDeps extends ResolveDeps, CreateDeps, BuildRequestDeps {
   readonly nodes: Nodes;
+  readonly normalizeReference: ImageTemplateDeps["normalizeReference"];
   readonly templates: TemplateReads;
   readonly jobs: Pick<JobService, "get">;
   readonly builds: BuildRequestDeps["builds"];
@@ -65,7 +67,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       },
     );
 
-  return {
+  const service: TemplateService = {
     ...templates,
     ...createTemplateEdits(deps),
     resolve: (request) => resolveTemplate(deps, request),
@@ -120,6 +122,8 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       deps.checkReference(request.image);
       return deps.inspectImage(request, { project: context.caller?.project, signal });
     },
+    ensureForImage: (request, context, signal) =>
+      ensureImageTemplate(deps, service, request, { context, signal }),
     async reserveBuild(context, about) {
       refuseWhenDraining();
       return jobs.get(await reserveBuild(deps, context, about));
@@ -138,4 +142,5 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     },
     delete: (id, { force = false }, { actor }) => deps.deletions.remove(id, { force, actor }),
   };
+  return service;
 }

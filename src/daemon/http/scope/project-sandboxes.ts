@@ -28,6 +28,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     stats: async (id) => sandboxes.stats(own(id)),
     run: async (request, ...rest) => sandboxes.run(scopeRun(scope, request), ...rest),
     start: async (id, ...rest) => sandboxes.start(own(id), ...rest),
+    stop: async (id, ...rest) => sandboxes.stop(own(id), ...rest),
     delete: async (id, ...rest) => sandboxes.delete(own(id), ...rest),
     pause: async (id, ...rest) => sandboxes.pause(own(id), ...rest),
     resume: async (id, ...rest) => sandboxes.resume(own(id), ...rest),

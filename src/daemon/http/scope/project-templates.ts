@@ -88,6 +88,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
       return templates.create(request, context);
     },
     createFromImage: (request, context) => templates.createFromImage(request, context),
+    ensureForImage: (...call) => templates.ensureForImage(...call),
     inspectImage: (...call) => templates.inspectImage(...call),
     reserveBuild: (context, about) => templates.reserveBuild(context, about),
     async build(request, context, reserved) {

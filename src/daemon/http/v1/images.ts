@@ -1,7 +1,8 @@
 /** Routes that read images. */
+import { imageTemplateRequestSchema, imageTemplateSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { route, type Route } from "../kit/route.ts";
-import { ImageInspection, InspectImage } from "./schemas.ts";
+import { ImageInspection, InspectImage, named } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const inspect = route(
@@ -21,4 +22,26 @@ const inspect = route(
     json(await services.templates.inspectImage(body, callContext(c), c.req.raw.signal)),
 );
 
-export const imageRoutes: readonly Route[] = [inspect];
+const template = route(
+  {
+    method: "post",
+    path: "/v1/images/template",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary:
+      "Find or create the template in which commands of an image run. It expires when unused",
+    tag: "templates",
+    body: named("ImageTemplateRequest", imageTemplateRequestSchema),
+    responses: {
+      200: {
+        description: "the template, and its job if it is not ready yet",
+        schema: named("ImageTemplate", imageTemplateSchema),
+      },
+    },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.templates.ensureForImage(body, callContext(c), c.req.raw.signal)),
+);
+
+export const imageRoutes: readonly Route[] = [inspect, template];

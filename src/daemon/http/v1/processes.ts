@@ -21,7 +21,7 @@ import {
 import { API_HEADERS, json } from "../kit/response.ts";
 import { assertMayAccessInside } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
-import { flag, param, route, type Route } from "../kit/route.ts";
+import { count, flag, param, route, type Route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { streamBody } from "../kit/upload.ts";
 
@@ -96,6 +96,12 @@ function lines(deps: RouteDeps, process: GuestProcess): Response {
   return new Response(body, { headers: { ...API_HEADERS, "content-type": LINES } });
 }
 
+/** Also calls back if the client has disconnected already. */
+function onResponseEnd(c: AppContext, listener: () => void): void {
+  if (c.req.raw.signal.aborted) listener();
+  else c.env.outgoing?.once("close", listener);
+}
+
 const streamed = { 200: { description: "one event a line", contentType: LINES, schema: Event } };
 
 const start = route(
@@ -114,7 +120,9 @@ const start = route(
   async (deps, c, { body }) => {
     // Only the program: its arguments may be secrets.
     c.set("object", body.command[0] ?? "");
-    return lines(deps, await requireGuests(deps, c).start(param(c), body));
+    const guests = requireGuests(deps, c);
+    if (body.main === true) onResponseEnd(c, guests.attach(param(c)));
+    return lines(deps, await guests.start(param(c), body));
   },
 );
 
@@ -352,7 +360,10 @@ const log = route(
     queue: "sandbox",
     summary: "What a sandbox's command has written, and messages of its kernel",
     tag,
-    query: z.strictObject({ follow: flag.optional().describe("streams what comes later, too") }),
+    query: z.strictObject({
+      follow: flag.optional().describe("streams what comes later, too"),
+      tail: count(0, 1_000_000_000).optional().describe("begins with this many last lines"),
+    }),
     responses: { 200: { description: "the last 1 to 2 MiB", contentType: "text/plain" } },
   },
   async (deps, c, { query }) => {
@@ -360,11 +371,23 @@ const log = route(
     const headers = { ...API_HEADERS, "content-type": "text/plain; charset=utf-8" };
     if (query.follow !== true) {
       const { bytes } = await guests.log(param(c), {});
-      return new Response(Buffer.from(bytes), { headers });
+      return new Response(Buffer.from(lastLines(bytes, query.tail)), { headers });
     }
-    return new Response(await followLog(deps, guests, param(c)), { headers });
+    return new Response(await followLog(deps, guests, param(c), query.tail), { headers });
   },
 );
+
+const NEWLINE = 10;
+
+/** An unfinished last line counts as a line. */
+function lastLines(bytes: Uint8Array, wanted: number | undefined): Uint8Array {
+  if (wanted === undefined) return bytes;
+  let from = bytes.length;
+  for (let left = wanted; left > 0 && from > 0; left--) {
+    from = from < 2 ? 0 : bytes.lastIndexOf(NEWLINE, from - 2) + 1;
+  }
+  return bytes.subarray(from);
+}
 
 /** Chunks that may wait for a reader. A slower reader misses some. */
 const MAX_WAITING = 1_000;
@@ -375,6 +398,7 @@ async function followLog(
   { clock, services, streams }: RouteDeps,
   guests: NonNullable<RouteDeps["guests"]>,
   sandboxId: string,
+  tail: number | undefined,
 ): Promise<ReadableStream<Uint8Array>> {
   const stop = new AbortController();
   const signal = AbortSignal.any([stop.signal, streams.closing]);
@@ -393,7 +417,8 @@ async function followLog(
         const hasCapacity = (controller.desiredSize ?? 0) > -MAX_WAITING;
         if (position >= known && hasCapacity) controller.enqueue(bytes);
       };
-      if (first.bytes.length > 0) controller.enqueue(first.bytes);
+      const shown = lastLines(first.bytes, tail);
+      if (shown.length > 0) controller.enqueue(shown);
       for (const part of early) onPart(part);
       signal.addEventListener("abort", () => isOpen && controller.close(), { once: true });
       const check = (): void => {

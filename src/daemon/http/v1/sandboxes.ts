@@ -4,6 +4,7 @@ import {
   mayWorkIn,
   networkConfigSchema,
   resizeSandboxSchema,
+  stopSandboxSchema,
   type SandboxFilter,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -191,6 +192,23 @@ const resume = route(
   },
 );
 
+const stop = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/stop",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "End a sandbox's processes, and keep its disk",
+    tag,
+    body: named("StopSandboxRequest", stopSandboxSchema),
+    mayOmitBody: true,
+    responses: { 200: { description: "the sandbox is STOPPED, or deleted", schema: Sandbox } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.stop(param(c), body, callContext(c))),
+);
+
 const start = route(
   {
     method: "post",
@@ -293,4 +311,5 @@ const network = route(
 
 export const sandboxRoutes: readonly Route[] = [
   ...[run, list, info, stats, setTimeout, pause, resume, start, resize, fork, remove, network],
+  stop,
 ];

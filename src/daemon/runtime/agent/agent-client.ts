@@ -23,7 +23,7 @@ import { REQUEST } from "./frames.ts";
 import { readAccounts } from "./guest-accounts.ts";
 import { AgentFolders } from "./guest-files.ts";
 import { makeFolder, startCommand, resolveUser, workOn } from "./guest-commands.ts";
-import { IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
+import { IS_COMMAND, IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
 import { GuestError, type StreamEnd, type GuestStream } from "./guest-stream.ts";
 import { noteFor, readNote, type Note } from "./process-note.ts";
@@ -109,13 +109,19 @@ export class AgentClient implements GuestAccess {
   readonly #processes = new Map<GuestStream, AgentProcess>();
   /** Monotonic times at which this client has started processes. */
   readonly #startTimes = new WeakMap<AgentProcess, number>();
+  /** The template's command, and the command that has taken its part. */
+  readonly #main: { template?: GuestStream; own?: GuestStream } = {};
   readonly folders: AgentFolders;
 
   private constructor(connection: AgentConnection, found: readonly Found[]) {
     this.#connection = connection;
     this.folders = new AgentFolders(connection);
     for (const one of found) {
-      if ((one.flags & IS_MAIN) !== 0) continue;
+      if ((one.flags & IS_COMMAND) !== 0) this.#main.own = one.stream;
+      if ((one.flags & IS_MAIN) !== 0) {
+        this.#main.template = one.stream;
+        continue;
+      }
       this.#processes.set(one.stream, new AgentProcess(one.stream, one.pid, readNote(one.note)));
     }
   }
@@ -138,8 +144,24 @@ export class AgentClient implements GuestAccess {
       note: command.notes?.[0],
     });
     this.#processes.set(stream, process);
+    if (command.isMain === true) {
+      this.#main.own = stream;
+      // The agents of earlier releases do not end the sandbox themselves.
+      void process.ended.then((end) => end && this.killMain());
+    }
     this.#startTimes.set(process, this.#connection.clock.monotonic());
     return process;
+  }
+
+  signalMain(number: number): void {
+    const { own, template } = this.#main;
+    (own?.isOver === false ? own : template)?.control(REQUEST.signal, number, 0);
+  }
+
+  killMain(): boolean {
+    const { template } = this.#main;
+    template?.control(REQUEST.signal, constants.signals.SIGKILL, 0);
+    return template !== undefined;
   }
 
   accounts(): Promise<GuestAccounts> {

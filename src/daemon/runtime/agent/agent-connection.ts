@@ -26,6 +26,8 @@ const FRAMES_PER_TURN = 2_000;
 const HOLD_MS = 5_000;
 /** Flag of the sandbox's own command among the processes that were found. */
 export const IS_MAIN = 4;
+/** Flag of a process that was started with `GuestCommand.isMain`. */
+export const IS_COMMAND = 32;
 
 export interface AgentConnectionDeps {
   readonly clock: Clock;

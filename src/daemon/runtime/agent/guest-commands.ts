@@ -7,7 +7,7 @@ import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { findUser, type User } from "./guest-users.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16 } as const;
+const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 
@@ -88,6 +88,7 @@ export async function startCommand(
     (terminal === undefined ? 0 : FLAG.terminal) |
     (options.main === true ? FLAG.main : 0) |
     (options.tool === true ? FLAG.tool : 0) |
+    (command.isMain === true ? FLAG.command : 0) |
     (options.service === true ? FLAG.service : 0);
   const stream = connection.open(
     REQUEST.start,

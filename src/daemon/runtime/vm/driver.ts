@@ -28,6 +28,7 @@ import { snapshotDisk } from "./disk-snapshot.ts";
 import { SandboxExits } from "./exits.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
+import { bindHostPorts } from "./host-ports.ts";
 import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord, Vm } from "./hypervisor.ts";
 import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
 import { endLeftovers } from "./leftovers.ts";
@@ -365,6 +366,11 @@ export class VmDriver implements RuntimeDriver {
       vm.setNetwork(guest, record.sandbox.ports),
     );
   }
+
+  bindPorts = (sandboxId: string, hostPorts: ReadonlyMap<number, number>) =>
+    this.#sandboxes.withLock(sandboxId, this.#closing.signal, (control) =>
+      bindHostPorts(control, hostPorts),
+    );
 
   listUnfiltered(): readonly string[] {
     return this.#sandboxes.known().filter((id) => {

@@ -25,6 +25,9 @@ enum agent_frame {
 
 /* Flags of START. A service is a program that the template starts beside its command. */
 enum { HAS_INPUT = 1, HAS_TERMINAL = 2, IS_MAIN = 4, IS_TOOL = 8, IS_SERVICE = 16 };
+/* A command that is started after the main process, and takes its part: its output also goes to the
+ * log, and the sandbox ends with it. */
+enum { IS_COMMAND = 32 };
 /* Flags that only this program sets: the output is thrown away, the process is an operation on
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
@@ -115,6 +118,7 @@ extern int log_fd, kernel_fd;
 void log_begin(int fd);
 void log_seek(uint64_t from);
 void log_read(void);
+void log_add(const uint8_t *bytes, size_t count);
 void log_read_kernel(void);
 void log_send(void);
 int log_wants_more(void);

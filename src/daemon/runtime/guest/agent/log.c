@@ -17,7 +17,7 @@ int log_fd = -1, kernel_fd = -1;
 static uint8_t kept[KEPT_BYTES];
 static uint64_t total, told, taken;
 
-static void keep(const uint8_t *bytes, size_t count) {
+void log_add(const uint8_t *bytes, size_t count) {
   for (size_t done = 0; done < count;) {
     size_t at = (total + done) % KEPT_BYTES, part = KEPT_BYTES - at;
     if (part > count - done) part = count - done;
@@ -48,7 +48,7 @@ int log_is_told(void) { return taken == total; }
 void log_read(void) {
   uint8_t part[PART_BYTES];
   ssize_t count = read(log_fd, part, sizeof part);
-  if (count > 0) keep(part, count);
+  if (count > 0) log_add(part, count);
   else if (count == 0 || (errno != EAGAIN && errno != EINTR)) {
     close(log_fd);
     log_fd = -1;
@@ -73,7 +73,7 @@ static int read_kernel_message(void) {
   if (!text || (atoi(record) & 7) > LEAST_PRIORITY) return 1;
   text[1 + strcspn(text + 1, "\n")] = 0;
   int length = snprintf(line, sizeof line, "kernel: %s\n", text + 1);
-  keep((uint8_t *)line, length);
+  log_add((uint8_t *)line, length);
   return 1;
 }
 

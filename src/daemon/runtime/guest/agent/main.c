@@ -136,6 +136,7 @@ static int poll_streams(int count) {
   for (struct stream *one = streams; one && count < 4 + 3 * MAX_STREAMS - 3; one = one->next) {
     int wants = one->flags & IS_UNHEARD || (has_room && one->credit > 0);
     if (one->kind == ACCEPT_STREAM) wants = has_room;
+    if (one->flags & IS_COMMAND && !log_wants_more()) wants = 0;
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
     polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};
     polled[count++] = (struct pollfd){wants && !one->connecting ? one->output : -1, POLLIN, 0};

@@ -16,9 +16,11 @@
 #include <termios.h>
 #include <unistd.h>
 
-enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5 };
+enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5, LAST_PARTS = 16 };
 
 struct stream *main_process;
+/* The wait status of the command that has ended the sandbox, or -1. */
+static int command_status = -1;
 
 /* The needs of a new process, still in the host's payload. */
 struct wanted {
@@ -41,7 +43,8 @@ static char **read_texts(struct reader *from) {
 }
 
 static int read_wanted(struct wanted *to, struct reader from) {
-  to->flags = read_u32(&from) & (HAS_INPUT | HAS_TERMINAL | IS_MAIN | IS_TOOL | IS_SERVICE);
+  to->flags = read_u32(&from) & (HAS_INPUT | HAS_TERMINAL | IS_MAIN | IS_TOOL | IS_SERVICE |
+                                 IS_COMMAND);
   to->uid = read_u32(&from);
   to->gid = read_u32(&from);
   to->columns = read_u32(&from);
@@ -238,6 +241,24 @@ void list_processes(void) {
   }
 }
 
+/* Reads into the log what a command without a reader has left. Returns 0 if that has to wait. */
+static int log_rest(struct stream *one, int *fd) {
+  int unread = 0;
+  if (*fd < 0 || ioctl(*fd, FIONREAD, &unread) || unread <= 0) return 1;
+  if (!log_wants_more()) return 0;
+  /* A terminal reports only a part of what it holds. */
+  for (int part = 0; part < LAST_PARTS && *fd >= 0; part++) read_output(one, fd, OUTPUT);
+  return 1;
+}
+
+/* Ends the main process, which reports the command's exit as its own. A signal becomes the code
+ * that shells give, because the host takes some signals of the main process for a power-off. */
+static void end_with_command(const struct stream *one) {
+  if (!main_process || main_process->exited || command_status >= 0) return;
+  command_status = WIFSIGNALED(one->status) ? (128 + WTERMSIG(one->status)) << 8 : one->status;
+  kill(main_process->pid, SIGKILL);
+}
+
 /* A process is over when it has exited and everything it wrote is on its way to the host. Programs
  * that it left behind may keep its output open; theirs is thrown away from then on. */
 static int tell_end(struct stream *one) {
@@ -247,6 +268,7 @@ static int tell_end(struct stream *one) {
     int *fd = i ? &one->errors : &one->output;
     uint32_t type = i ? ERRORS : OUTPUT;
     int unread = 0;
+    if (!is_heard && one->flags & IS_COMMAND && !log_rest(one, fd)) return 0;
     if (*fd >= 0 && is_heard && !ioctl(*fd, FIONREAD, &unread) && unread > 0) {
       if (!one->credit || !link_has_room()) return 0;
       read_output(one, fd, type);
@@ -258,6 +280,7 @@ static int tell_end(struct stream *one) {
   else end[0] = WEXITSTATUS(one->status);
   send_frame(EXITED, one->id, end, sizeof end);
   one->flags |= IS_OVER | IS_UNHEARD;
+  if (one->flags & IS_COMMAND) end_with_command(one);
   return 0;
 }
 
@@ -265,7 +288,7 @@ void note_exit(int pid, int status) {
   for (struct stream *one = streams; one; one = one->next) {
     if (one->pid != pid || one->exited) continue;
     one->exited = 1;
-    one->status = status;
+    one->status = one == main_process && command_status >= 0 ? command_status : status;
   }
 }
 

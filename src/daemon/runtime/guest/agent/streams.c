@@ -115,6 +115,7 @@ void read_output(struct stream *one, int *fd, uint32_t type) {
   ssize_t count = read(*fd, part, most);
   if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
   if (count > 0) {
+    if (one->flags & IS_COMMAND) log_add(part, count);
     if (!is_heard) return;
     one->credit -= count;
     send_frame(type, one->id, part, count);
