@@ -1,5 +1,5 @@
-// Runs `npm start`: sets up, then runs the daemon in the foreground with the guest assets of the
-// set-up. Arguments after `--` go to `templatecenter daemon`.
+// Runs `npm start`: sets up, then runs the daemon with the guest assets of the set-up. Arguments
+// after `--` go to `templatecenter daemon`, such as `--detach`.
 import { spawn, spawnSync } from "node:child_process";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";

@@ -8,7 +8,7 @@ import { decodeText } from "../domain/core.ts";
 import { CUBE_NAME } from "./cli/cubemastercli/arguments.ts";
 import type { CliIo } from "./cli/kit/io.ts";
 import { formatError } from "./cli/kit/error-text.ts";
-import { openTerminal } from "./cli/kit/terminal.ts";
+import { catchSignals, openTerminal } from "./cli/kit/terminal.ts";
 import { registerLocal } from "./cli/host/local.ts";
 import { runCli } from "./cli/run.ts";
 import { plain } from "./cli/kit/table.ts";
@@ -26,7 +26,8 @@ const ports = { clock: realClock, random: realRandom, version: manifest.version 
 const argv = process.argv.slice(2);
 const interrupted = new AbortController();
 // The daemon stops by its own rules; a client command is interrupted.
-if (argv[0] !== "daemon") process.once("SIGINT", () => interrupted.abort());
+const isService = argv[0] === "daemon" && !argv.includes("--detach");
+if (!isService) process.once("SIGINT", () => interrupted.abort());
 const EXIT_OUTPUT = 1;
 /** As the shell has it for whoever is ended by SIGPIPE. */
 const EXIT_NO_READER = 141;
@@ -34,7 +35,7 @@ const EXIT_NO_READER = 141;
 // output nobody gets has failed.
 process.stderr.on("error", () => undefined);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-  if (argv[0] === "daemon") return;
+  if (isService) return;
   if (error.code === "EPIPE") process.exit(EXIT_NO_READER);
   process.stderr.write(`error: the output cannot be written: ${formatError(error)}\n`);
   process.exit(EXIT_OUTPUT);
@@ -63,6 +64,9 @@ const io: CliIo = {
   get isOutputApart() {
     return isOutputApart();
   },
+  get isOutputTty() {
+    return process.stdout.isTTY;
+  },
   columns: process.stderr.isTTY ? process.stderr.columns : 0,
   readStdin: async () => decodeText(await buffer(process.stdin), "standard input"),
   stdin: () => process.stdin,
@@ -72,6 +76,7 @@ const io: CliIo = {
   },
   ...(process.stdin.isTTY ? { terminal: openTerminal() } : {}),
   interrupted: interrupted.signal,
+  catchSignals,
   clock: realClock,
 };
 const code = await runCli(argv, io, {

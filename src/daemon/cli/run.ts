@@ -15,6 +15,9 @@ import { createContext, Interrupted } from "./kit/context.ts";
 import { registerDebug } from "./host/debug.ts";
 import { registerDoctor } from "./host/doctor.ts";
 import { formatError } from "./kit/error-text.ts";
+import { registerDockerCommands } from "./docker/aliases.ts";
+import { addExamples } from "./kit/examples.ts";
+import { expandIdArguments } from "./kit/id-prefixes.ts";
 import { registerGc } from "./templates/gc.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "./kit/io.ts";
@@ -37,16 +40,19 @@ import { unexpectedText } from "./kit/unexpected.ts";
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
+/** As with docker: `run` itself has failed. 126 and 127 are for a command that cannot be run. */
+const EXIT_RUN_FAILED = 125;
 const EXIT_INTERRUPTED = 130;
 
 const EXAMPLES = `
 Examples:
-  templatecenter daemon                     run the service in the foreground
-  templatecenter tpl create-from-image --image docker.io/library/nginx:1.27 --expose-port 80
-  templatecenter tpl list                   list templates
-  templatecenter sandbox run TEMPLATE       start a sandbox from its snapshot
-  templatecenter snapshot create SANDBOX    save its state, to roll back to later
-  templatecenter cluster token              create a cluster, or let another node join it
+  templatecenter daemon --detach               start the service in the background
+  templatecenter run --rm -it debian:13        open a shell in an image
+  templatecenter build . --name web            make a template from a Dockerfile
+  templatecenter run --name shop web           start a sandbox from the template's snapshot
+  templatecenter ps                            list the sandboxes of all nodes
+  templatecenter snapshot create shop          save its state, to roll back to later
+  templatecenter cluster token                 create a cluster, or let another node join it
   templatecenter --server http://10.0.0.5:7330 --token-file token tpl list
 `;
 
@@ -75,6 +81,7 @@ export async function runCli(
     return await runCubeCli(argv, io, options.version);
   }
   const program = createProgram(io, options);
+  let isRun = false;
   try {
     if (argv.length === 0) {
       program.outputHelp();
@@ -88,18 +95,21 @@ export async function runCli(
     const { addressed, args } = takeAddress(argv);
     const server = await chooseServer(addressed);
     const own = server === undefined ? [] : ["--server", server];
-    const typed = [...own, ...separateArguments(translateLegacyArgs(args))];
-    await program.parseAsync(typed, { from: "user" });
+    const separated = separateArguments(program, translateLegacyArgs(args));
+    ({ isRun } = separated);
+    await program.parseAsync([...own, ...separated.args], { from: "user" });
     return 0;
   } catch (error) {
-    return report(error, io);
+    const code = report(error, io);
+    const isOwn = isRun && !(error instanceof ExitCode) && code > 0 && code < EXIT_RUN_FAILED;
+    return isOwn ? EXIT_RUN_FAILED : code;
   }
 }
 
 function createProgram(io: CliIo, options: CliOptions): Command {
   const program = new Command("templatecenter");
   program
-    .description("build sandbox templates from OCI images on every host, without a central server")
+    .description("run OCI images as micro-VM sandboxes on many hosts, without a central server")
     .version(options.version)
     .option("--data-dir <dir>", "data directory of the local daemon")
     .option("--server <url>", "use the daemon at this address instead of the local socket")
@@ -114,6 +124,9 @@ function createProgram(io: CliIo, options: CliOptions): Command {
     })
     .exitOverride();
   const context = createContext(io);
+  program.commandsGroup("Commands as in docker:");
+  registerDockerCommands(program, context);
+  program.commandsGroup("Commands:");
   registerTemplate(program, context);
   registerTag(program, context);
   registerJob(program, context);
@@ -140,8 +153,10 @@ function createProgram(io: CliIo, options: CliOptions): Command {
   registerOldCommands(program, context);
   registerCompletion(program, io);
   options.extraCommands?.(program);
+  addExamples(program);
   inheritSettings(program);
   requireOptionsLast(program);
+  expandIdArguments(program, context);
   return program;
 }
 

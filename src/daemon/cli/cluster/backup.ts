@@ -95,7 +95,7 @@ export function registerBackup(program: Command, context: CliContext): void {
     .argument("<file>", "the file, or - for standard output")
     .option("--irreplaceable", "include snapshots, and templates that no registry can rebuild")
     .option("--artifacts", "include the files of all templates and snapshots")
-    .addHelpText("beforeAll", EXAMPLES)
+    .addHelpText("before", EXAMPLES)
     .action((file: string, flags: BackupFlags, command: Command) =>
       context.withClient(command, (client) => backUp(io, client, file, flags)),
     );
@@ -108,7 +108,7 @@ export function registerBackup(program: Command, context: CliContext): void {
     .option("--detach", "don't wait until the templates are ready")
     .addOption(only("--check", "verify the file and show what it has"))
     .addOption(only("--settings", "print its settings as a configuration file"))
-    .addHelpText("beforeAll", EXAMPLES)
+    .addHelpText("before", EXAMPLES)
     .action(async (file: string, flags: RestoreFlags, command: Command) => {
       if (!flags.check && !flags.settings) {
         return context.withClient(command, (client) => restore(context, client, file, flags));

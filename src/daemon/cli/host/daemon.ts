@@ -68,10 +68,16 @@ const FLAGS: readonly [flags: string, description: string][] = [
 export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts): void {
   const daemon = program
     .command("daemon")
-    .description("run the service in the foreground")
+    .description("run the service, in the foreground by default")
+    .option("--detach", "run it in the background, with its log in the data folder")
     .option("--config <file>", `configuration file (default ${DEFAULT_FILE})`);
   for (const [flags, description] of FLAGS) daemon.option(flags, description);
-  daemon.action(async () => {
+  daemon.action(async ({ detach }: { detach?: boolean }) => {
+    if (detach === true) {
+      const { readConfig } = await import("./read-config.ts");
+      const { config } = await readConfig(daemon, io, DEFAULT_FILE);
+      return (await import("./detach.ts")).startDetached(io, config.data_dir);
+    }
     const [{ readConfig }, { serve }] = await Promise.all([
       import("./read-config.ts"),
       import("../../start/serve.ts"),

@@ -35,7 +35,7 @@ export function registerCubeSandbox(group: Command, context: CliContext): void {
     .option("--node <node>", "only these nodes may hold the templates (repeat)", collect)
     .option("--download-dir <dir>", "folder for downloads (default: in /var/tmp)")
     .option("--detach", "return once the daemon has everything, before the first boots have ended")
-    .addHelpText("beforeAll", EXAMPLES)
+    .addHelpText("before", EXAMPLES)
     .action(async (url: string, names: string[], _own: CubeFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { importFromCube } = await import("./import.ts");

@@ -17,6 +17,7 @@ import {
 import { readTextFile } from "../../host/text-file.ts";
 import type { CliIo } from "./io.ts";
 import type { OverloadRetry } from "./retry.ts";
+import { DEFAULT_DATA_DIR, startCommand, userDataDir } from "./start-hint.ts";
 
 export interface Target {
   /** `http://host:port`; a placeholder host when the connection is a unix socket. */
@@ -60,7 +61,6 @@ export interface Client {
   close(): void;
 }
 
-const DEFAULT_DATA_DIR = "/var/lib/templatecenter";
 const SILENCE_MS = 60_000;
 const CONNECT_MS = 5_000;
 
@@ -71,10 +71,8 @@ const CONNECT_MS = 5_000;
 async function findDataDir(io: CliIo, given: string | undefined): Promise<string> {
   const named = given ?? io.env["TEMPLATECENTER_DATA_DIR"];
   if (named !== undefined && named !== "") return named;
-  const home = io.env["HOME"] ?? "";
-  const base = io.env["XDG_DATA_HOME"] ?? (home === "" ? "" : join(home, ".local", "share"));
-  if (base === "") return DEFAULT_DATA_DIR;
-  const own = join(base, "templatecenter");
+  if (!(io.env["XDG_DATA_HOME"] ?? io.env["HOME"])) return DEFAULT_DATA_DIR;
+  const own = userDataDir(io.env);
   return (await daemonFile(own)) === undefined ? DEFAULT_DATA_DIR : own;
 }
 
@@ -226,8 +224,7 @@ function unreachable(target: Target, cause: unknown, signal: AbortSignal | undef
     ? "the socket belongs to another user: run as root or join the templatecenter group"
     : target.socketPath === undefined
       ? "check the address and that the daemon listens there"
-      : `start it with: templatecenter daemon --data-dir ${target.dataDir}` +
-        ", or: systemctl start templatecenter";
+      : `start it with: ${startCommand(target.dataDir)}`;
   return new AppError("daemon_unreachable", `no daemon responds at ${target.name}`, {
     cause,
     meta: { hint },

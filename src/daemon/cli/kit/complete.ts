@@ -158,8 +158,11 @@ const byId =
 const RESOURCES: readonly Resource[] = [
   {
     pattern: /\bsandbox(es)?\b/,
-    path: () => "/v1/sandboxes",
-    candidates: byId("sandbox_id", "status", "template_id"),
+    path: () => "/v1/sandboxes?cluster=true",
+    candidates: (item) => [
+      ...byId("name", "status", "template_id")(item),
+      ...byId("sandbox_id", "status", "template_id")(item),
+    ],
   },
   {
     pattern: /\bsnapshots?\b/,

@@ -5,7 +5,7 @@ import type { JobInfo } from "../../../domain/index.ts";
 import { createClient, findTarget, type Client, type ConnectionOptions } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { wantsColor } from "./io.ts";
-import { progressBar, progressLine, watchJob } from "./job-watch.ts";
+import { CLEAR_LINE, phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
 import { createOverloadRetry } from "./retry.ts";
 
 export interface CliContext {
@@ -36,10 +36,15 @@ export async function followJob(
   context: CliContext,
   client: Client,
   jobId: string,
-  options: { intervalMs?: number; quiet?: boolean } = {},
+  options: {
+    intervalMs?: number;
+    quiet?: boolean;
+    /** Standard output belongs to something else, so plain lines go to standard error. */
+    isAside?: boolean;
+  } = {},
 ): Promise<JobInfo> {
   const { io } = context;
-  const show = options.quiet === true ? () => undefined : progressPrinter(io);
+  const show = options.quiet === true ? () => undefined : progressPrinter(io, options.isAside);
   let drawn = false;
   const handlers = {
     onJob(job: JobInfo) {
@@ -57,7 +62,7 @@ export async function followJob(
     if (!signal.aborted) throw error;
     throw new Interrupted(`the job continues; follow it with: templatecenter tpl watch ${jobId}`);
   });
-  if (drawn && options.quiet !== true) io.err("\n");
+  if (drawn && options.quiet !== true) io.err(CLEAR_LINE);
   return job;
 }
 
@@ -81,13 +86,15 @@ export class Interrupted extends Error {
   override readonly name = "Interrupted";
 }
 
-function progressPrinter(io: CliIo): (job: JobInfo) => void {
+function progressPrinter(io: CliIo, isAside = false): (job: JobInfo) => void {
   let last = "";
+  const plainLine = isAside ? phaseText : progressLine;
   return (job) => {
-    const line = io.isTty ? progressBar(job, io.columns || 80, wantsColor(io)) : progressLine(job);
+    const line = io.isTty ? progressBar(job, io.columns || 80, wantsColor(io)) : plainLine(job);
     if (line === last) return;
     last = line;
-    if (io.isTty) io.err(`\r\u001b[2K${line}`);
+    if (io.isTty) io.err(`${CLEAR_LINE}${line}`);
+    else if (isAside) io.err(`${line}\n`);
     else io.out(`${line}\n`);
   };
 }

@@ -9,6 +9,7 @@ import {
   AppError,
   LOCAL_IMAGE_FORMS,
   parsePassword,
+  PROBE_DEFAULTS,
   splitLocalImage,
 } from "../../../domain/core.ts";
 import type { CreateFromImageRequest } from "../../../domain/index.ts";
@@ -189,10 +190,7 @@ function overrides(
         : {
             port: probePort,
             path: flags.probePath,
-            timeout_ms: 30_000,
-            period_ms: 500,
-            success_threshold: 1,
-            failure_threshold: 60,
+            ...PROBE_DEFAULTS,
           },
   };
 }
@@ -231,7 +229,7 @@ export async function readPassword(file: string): Promise<string> {
 }
 
 /** Makes the path of a local image absolute: the daemon runs in another folder than the caller. */
-function absoluteReference(image: string): string {
+export function absoluteReference(image: string): string {
   const local = splitLocalImage(image.trim());
   if (local === undefined || local.rest === "") return image;
   const { kind, rest } = local;

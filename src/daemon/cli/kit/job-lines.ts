@@ -11,6 +11,8 @@ export interface LogReading {
   /** Only the part that this node keeps. */
   readonly node?: string | undefined;
   readonly print: (line: JobLogLine) => void;
+  /** Gets each state of the job while the log is followed. */
+  readonly onJob?: (job: JobInfo) => void;
 }
 
 /**
@@ -62,7 +64,10 @@ export async function followLog(
       .catch(() => undefined);
   };
   const handlers = {
-    onJob: scheduleRead,
+    onJob(job: JobInfo) {
+      reading.onJob?.(job);
+      scheduleRead();
+    },
     onLog: scheduleRead,
     ...(onTrouble === undefined ? {} : { onTrouble }),
   };

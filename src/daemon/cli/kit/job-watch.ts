@@ -147,16 +147,25 @@ export function progressLine(job: JobInfo): string {
 export const distribution = (job: JobInfo): string =>
   `${job.ready_node_count}/${job.expected_node_count} ready, ${job.failed_node_count} failed`;
 
+export const phaseText = ({ phase }: JobInfo): string =>
+  `[${phaseOrdinal(phase) || "?"}/${IMAGE_JOB_PHASES.length}] ${phase}`;
+
+/** Returns to the start of a terminal's line, and empties the line. */
+export const CLEAR_LINE = "\r\u001b[2K";
+
 const BAR = 24;
 
-/** One line of at most `columns` characters, to be drawn in place. */
-export function progressBar(job: JobInfo, columns: number, color: boolean): string {
+/**
+ * One line of at most `columns` characters, to be drawn in place.
+ * @param label replaces the job's phase and note
+ */
+export function progressBar(job: JobInfo, columns: number, color: boolean, label?: string): string {
   const done = Math.round((Math.min(100, Math.max(0, reachedPercent(job))) / 100) * BAR);
   const filled = "█".repeat(done);
   const bar = color ? `\u001b[36m${filled}\u001b[0m` : filled;
   const percent = `${Math.floor(reachedPercent(job))}%`.padStart(4);
-  const head = `[${phaseOrdinal(job.phase) || "?"}/${IMAGE_JOB_PHASES.length}] ${job.phase}`;
+  const head = phaseText(job);
   const width = Math.max(0, columns - BAR - 6 - 1);
-  const text = plain(job.note === "" ? head : `${head} ${job.note}`).slice(0, width);
+  const text = plain(label ?? (job.note === "" ? head : `${head} ${job.note}`)).slice(0, width);
   return `${bar}${"░".repeat(BAR - done)} ${percent} ${text}`;
 }

@@ -1,6 +1,8 @@
 import type { Command } from "commander";
 import { reachedPercent } from "../../../domain/core.ts";
 import type { JobInfo, JobLogLine, Page } from "../../../domain/index.ts";
+import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
+import type { CliIo } from "./io.ts";
 import { hintFor, withJson, type CliContext } from "./context.ts";
 import { followLog, logReader } from "./job-lines.ts";
 import { distribution, watchJob } from "./job-watch.ts";
@@ -20,7 +22,7 @@ export function registerJob(program: Command, context: CliContext): void {
   const group = program
     .command("job")
     .description("list, follow and cancel jobs")
-    .addHelpText("beforeAll", EXAMPLES);
+    .addHelpText("before", EXAMPLES);
   registerReads(group, context);
   registerLog(group, context);
   registerEvents(group, context);
@@ -62,8 +64,26 @@ export const jobLines = (job: JobInfo): string =>
     ["build_id", job.operation === "COMMIT" ? job.job_id : ""],
   ]);
 
-interface ListFlags {
-  json?: boolean;
+/**
+ * Prints the job that a command has started or waited for: all fields for scripts, and one line on
+ * a terminal. The caller reports a failure.
+ * @param name the name that was given to the template
+ */
+export function printJobResult(io: CliIo, job: JobInfo, name?: string): void {
+  if (io.isOutputTty !== true) {
+    // Where both streams go to one place, the caller's report would repeat the message.
+    return io.out(jobLines(io.isOutputApart === false ? { ...job, error_message: "" } : job));
+  }
+  if (job.status === "FAILED") return;
+  const { template_id: id, ready_node_count: ready, expected_node_count: expected } = job;
+  const subject = `template ${name === undefined ? id : `${name} (${id})`}`;
+  if (job.status !== "READY") return io.out(`${subject} is being made by job ${job.job_id}\n`);
+  if (job.warning) io.err(`warning: ${plain(job.warning)}\n`);
+  io.out(`${subject} is ready${expected > 1 ? ` on ${ready} of ${expected} nodes` : ""}\n`);
+  io.err(`start it with: templatecenter run ${name ?? id}\n`);
+}
+
+interface JobListFlags extends ListFlags {
   status?: string;
   templateId?: string;
   limit?: string;
@@ -72,19 +92,20 @@ interface ListFlags {
 
 function registerReads(group: Command, context: CliContext): void {
   const { io } = context;
-  withJson(group.command("list").alias("ls"))
+  addListFlags(withJson(group.command("list").alias("ls")), "status, operation, template, owner")
     .description("list jobs, newest first")
     .option("--status <status>", "only jobs with this status")
     .option("--template-id <id>", "only jobs of this template, by id or name")
     .option("--limit <n>", "at most this many", "100")
     .option("--next-token <token>", "token of the next page, as the previous page printed it")
-    .action(async (flags: ListFlags, command: Command) =>
+    .action(async (flags: JobListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { status, templateId, limit, nextToken } = flags;
         const query = { status, template_id: templateId, limit, next_token: nextToken };
         const page = (await client.json("/v1/jobs", { query })) as Page<JobInfo>;
         const more = page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`;
-        io.out(flags.json === true ? json(page) : `${jobTable(page.items)}${more}`);
+        const { printList, JOB_VIEW } = await import("../lists/views.ts");
+        printList(io, JOB_VIEW, page, flags, (items) => `${jobTable(items)}${more}`);
       }),
     );
   withJson(group.command("get").alias("info"))

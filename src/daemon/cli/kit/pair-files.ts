@@ -1,5 +1,5 @@
 /** `--env-file` and `--label-file`: KEY=VALUE lines, as docker reads them. */
-import type { Command } from "commander";
+import { InvalidArgumentError, type Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { collect } from "./context.ts";
@@ -11,6 +11,18 @@ export const splitPair = (text: string): Pair => {
   const at = text.indexOf("=");
   return [text.slice(0, at), text.slice(at + 1)];
 };
+
+/** Parses `KEY=VALUE`, or `KEY` for the value that this process has. */
+export function variable(text: string, all: string[] | undefined): string[] {
+  if (/^[^=]+=|^\w+$/.test(text)) return collect(text, all);
+  throw new InvalidArgumentError("must be written as KEY=VALUE.");
+}
+
+const withOwnValues = (io: CliIo, typed: readonly string[] | undefined) =>
+  typed?.flatMap((text) => {
+    if (text.includes("=")) return text;
+    return io.env[text] === undefined ? [] : `${text}=${io.env[text]}`;
+  });
 
 export interface VariableFlags {
   readonly env?: string[];
@@ -61,7 +73,11 @@ async function allPairs(
 
 /** Variables of `--env-file` and `--env`; the latter wins for a key that both set. */
 export const readVariables = (io: CliIo, flags: VariableFlags): Promise<Pair[] | undefined> =>
-  allPairs((file) => pairsIn(file, "the env file", (key) => io.env[key]), flags.envFile, flags.env);
+  allPairs(
+    (file) => pairsIn(file, "the env file", (key) => io.env[key]),
+    flags.envFile,
+    withOwnValues(io, flags.env),
+  );
 
 /** Labels of `--label-file` and `--label`; the latter wins for a key that both set. */
 export async function readLabels(flags: {

@@ -6,7 +6,7 @@ import { readTextFile } from "../../host/text-file.ts";
 import type { Client } from "./client.ts";
 import { followJob, requireReady, withJson, type CliContext } from "./context.ts";
 import type { CliIo } from "./io.ts";
-import { jobLines } from "./job.ts";
+import { printJobResult } from "./job.ts";
 import { json } from "./table.ts";
 
 export const templatePath = (id: string, rest = ""): string =>
@@ -60,10 +60,11 @@ export async function showJob(
   context: CliContext,
   client: Client,
   job: JobInfo,
-  flags: WaitFlags,
+  flags: WaitFlags & { readonly name?: string | undefined },
 ): Promise<void> {
   const { io } = context;
-  const print = (one: JobInfo) => io.out(flags.json === true ? json(one) : jobLines(one));
+  const print = (one: JobInfo) =>
+    flags.json === true ? io.out(json(one)) : printJobResult(io, one, flags.name);
   if (flags.detach === true || flags.wait === false || (flags.wait !== true && !io.isTty)) {
     print(job);
     if (flags.json !== true) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);

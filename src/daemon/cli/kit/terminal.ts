@@ -1,4 +1,14 @@
+import { constants } from "node:os";
 import type { CliTerminal } from "./io.ts";
+
+const CAUGHT = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
+
+/** See `CliIo.catchSignals`. */
+export function catchSignals(listener: (signal: number) => void): () => void {
+  const onSignal = (name: NodeJS.Signals) => listener(constants.signals[name]);
+  for (const name of CAUGHT) process.on(name, onSignal);
+  return () => CAUGHT.forEach((name) => process.off(name, onSignal));
+}
 
 /** The process's own terminal. */
 export const openTerminal = (): CliTerminal => ({

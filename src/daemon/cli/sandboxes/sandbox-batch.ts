@@ -9,7 +9,7 @@ import { readJsonLines } from "../kit/json-lines.ts";
 export async function runBatch(
   io: CliIo,
   client: Client,
-  body: { readonly count: number; readonly sandbox_id?: string | undefined },
+  body: { readonly count: number; readonly sandbox_id?: unknown },
   isJson: boolean,
 ): Promise<void> {
   if (body.sandbox_id !== undefined) {

@@ -9,15 +9,10 @@ import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
+import { expandId } from "../kit/id-prefixes.ts";
 import type { CliIo } from "../kit/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
 
-const HELP = `
-Examples:
-  templatecenter sandbox cp data.csv SANDBOX:/srv/           into the folder /srv
-  templatecenter sandbox cp SANDBOX:/srv/out results         the file or folder as "results"
-  templatecenter sandbox cp SANDBOX:/srv - | tar -t          as a tar archive; "-" also reads one
-`;
 const BYTES = { "content-type": "application/octet-stream" };
 
 export function registerCopy(group: Command, context: CliContext): void {
@@ -26,10 +21,10 @@ export function registerCopy(group: Command, context: CliContext): void {
     .description("copy a file or folder to or from a sandbox")
     .argument("<source>", "path on this machine, or SANDBOX:PATH; - reads a tar archive")
     .argument("<target>", "SANDBOX:PATH, or a path on this machine; - writes a tar archive")
-    .addHelpText("after", HELP)
     .action(async (source: string, target: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        const [from, to] = [parseSandboxPath(source), parseSandboxPath(target)];
+        const from = await parseSandboxPath(client, source);
+        const to = await parseSandboxPath(client, target);
         if (from === undefined && to !== undefined) await send(context.io, client, source, to);
         else if (from !== undefined && to === undefined)
           await receive(context.io, client, from, target);
@@ -49,10 +44,12 @@ interface SandboxPath {
 }
 
 /** Undefined for a path on this machine. A local path with a colon can be written as `./a:b`. */
-function parseSandboxPath(text: string): SandboxPath | undefined {
+async function parseSandboxPath(client: Client, text: string): Promise<SandboxPath | undefined> {
   const [, id, path] = /^([a-z0-9][a-z0-9-]*(?:@[\w.-]+)?):(.*)$/s.exec(text) ?? [];
   if (id === undefined || path === undefined) return undefined;
-  if (path.startsWith("/")) return { url: `/v1/sandboxes/${id}/files`, path };
+  if (path.startsWith("/")) {
+    return { url: `/v1/sandboxes/${await expandId(client, "sandbox", id)}/files`, path };
+  }
   throw new AppError("invalid_request", `${text}: the path in the sandbox must begin with /`);
 }
 

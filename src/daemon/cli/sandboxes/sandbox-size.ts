@@ -28,7 +28,7 @@ export const addSizeFlags = (command: Command): Command =>
       "processors, such as 2 or 0.5 (default: as the template)",
       processors,
     )
-    .option("--memory <size>", `memory, ${MEMORY} (default: as the template)`, mebibytes)
+    .option("-m, --memory <size>", `memory, ${MEMORY} (default: as the template)`, mebibytes)
     .option(
       "--max-cpus <number>",
       "processors that `sandbox resize` must be able to reach",

@@ -3,10 +3,22 @@ import { AppError, endText, formatLimits } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
+import type { Client } from "../kit/client.ts";
+import type { CliIo } from "../kit/io.ts";
+import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
+import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
 import { runBatch } from "./sandbox-batch.ts";
+import { portsText } from "./sandbox-ports.ts";
+import { deleteSandbox, registerStop } from "./sandbox-stop.ts";
 import { registerCopy } from "./sandbox-copy.ts";
-import { readLabels, readVariables, withEnvFile, withLabelFile } from "../kit/pair-files.ts";
-import { registerExec } from "./sandbox-exec.ts";
+import {
+  readLabels,
+  readVariables,
+  variable,
+  withEnvFile,
+  withLabelFile,
+} from "../kit/pair-files.ts";
+import { registerExec, registerLogs } from "./sandbox-exec.ts";
 import {
   addLifecycleFlags,
   lifecycleFields,
@@ -52,11 +64,13 @@ export function registerSandbox(program: Command, context: CliContext): void {
   const group = program
     .command("sandbox")
     .description("start sandboxes, and work with them")
-    .addHelpText("beforeAll", EXAMPLES);
-  registerRun(group, context);
+    .addHelpText("before", EXAMPLES);
+  registerRun(group, context, { takesImages: false });
   registerExec(group, context);
+  registerLogs(group, context);
   registerCopy(group, context);
   registerNetwork(group, context);
+  registerStop(group, context);
   registerLifecycle(group, context);
   registerResize(group, context);
   registerList(group, context);
@@ -75,28 +89,49 @@ export function registerSandbox(program: Command, context: CliContext): void {
     .command("delete")
     .alias("rm")
     .description("stop and delete sandboxes")
-    .argument("<sandboxes...>", "sandbox ids")
-    .action(async (ids: string[], _flags: unknown, command: Command) =>
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("-f, --force", "a sandbox that does not exist is no error")
+    .action(async (ids: string[], { force }: { force?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const id of ids) {
-          await client.json(sandboxPath(id), { method: "DELETE" });
+          await deleteSandbox(client, id, force);
           context.io.out(`sandbox deleted: ${id}\n`);
         }
       }),
     );
 }
 
-interface ListFlags {
+interface SandboxListFlags extends ListFlags {
   all?: boolean;
   cluster?: boolean;
   node?: string;
+  project?: string;
   label?: string[];
   status?: string;
-  json?: boolean;
+}
+
+export const SANDBOX_FILTERS = "id, name, status, exited, label, template, node, owner, volume";
+
+/** @param released the table for scripts */
+export async function printSandboxes(
+  io: CliIo,
+  client: Client,
+  page: SandboxPage,
+  flags: ListFlags,
+  released?: typeof sandboxTable,
+): Promise<void> {
+  const { fetchTemplates, printList, sandboxView } = await import("../lists/views.ts");
+  const isReleased = released !== undefined && wantsReleasedTable(io, flags);
+  const showsTemplates = !isReleased && flags.quiet !== true && flags.json !== true;
+  const needed = showsTemplates || flags.filter !== undefined ? page.items : [];
+  printList(io, sandboxView(await fetchTemplates(client, needed)), page, flags, released);
+  for (const { node_id, reason } of page.unanswered ?? []) {
+    io.err(`warning: no response from ${node_id}: ${reason}\n`);
+  }
 }
 
 function registerList(group: Command, context: CliContext): void {
-  withJson(group.command("list").alias("ls"))
+  addListFlags(withJson(group.command("list").alias("ls")), SANDBOX_FILTERS)
     .description("list the sandboxes of this node, another one, or the cluster")
     .option("-a, --all", "also those that were deleted within the last day, and why")
     .option("--cluster", "those of all nodes")
@@ -104,19 +139,17 @@ function registerList(group: Command, context: CliContext): void {
     .option("--project <name>", "only those of this project")
     .option("--label <key=value>", "only those with this label (repeat)", collect)
     .option("--status <status>", "only RUNNING, PAUSED or STOPPED ones, separated by commas")
-    .action(async (flags: ListFlags, command: Command) =>
+    .action(async (flags: SandboxListFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const { json: isJson, ...query } = flags;
+        const { all, cluster, node, project, label, status } = flags;
+        const query = { all, cluster, node, project, label, status };
         const page = (await client.json("/v1/sandboxes", { query })) as SandboxPage;
-        context.io.out(isJson === true ? json(page) : sandboxTable(page.items));
-        for (const { node_id, reason } of page.unanswered ?? []) {
-          context.io.err(`warning: no response from ${node_id}: ${reason}\n`);
-        }
+        await printSandboxes(context.io, client, page, flags, sandboxTable);
       }),
     );
 }
 
-interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags {
+interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, CommandFlags {
   idle?: boolean;
   id?: string;
   templateId?: string;
@@ -129,26 +162,40 @@ interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags {
   count?: number;
   node?: string;
   nodeLabel?: string[];
-  json?: boolean;
 }
 
-function registerRun(group: Command, context: CliContext): void {
+/** `sandbox run`, or with `takesImages` the program's `run`. */
+export function registerRun(
+  group: Command,
+  context: CliContext,
+  { takesImages }: { readonly takesImages: boolean },
+): void {
+  const run = addCommandFlags(group.command("run"));
+  if (takesImages) {
+    addImageFlags(run)
+      .description("run a command in a new sandbox of an image or template")
+      .argument(
+        "<image|template>",
+        "a template's name or id; otherwise an image, as in docker pull",
+      );
+  } else {
+    run
+      .description("start a sandbox from a template's snapshot")
+      .argument("[template]", "template id or name")
+      .option("--template-id <id>", "the template, as an option");
+  }
   addNetworkFlags(
-    addLifecycleFlags(
-      withEnvFile(withLabelFile(addLimitFlags(addSizeFlags(withJson(group.command("run")))))),
-    ),
+    addLifecycleFlags(withEnvFile(withLabelFile(addLimitFlags(addSizeFlags(withJson(run)))))),
   )
-    .description("start a sandbox from a template's snapshot")
-    .argument("[template]", "template id or name")
-    .option("--template-id <id>", "the template, as an option")
+    .argument("[command...]", "the command and its arguments; the sandbox stops when it ends")
     .option(
       "-n, --count <number>",
       "start this many over the cluster, and print each id; with --name: NAME-1, NAME-2, …",
       positive,
     )
     .option("--id <id>", "id of the sandbox (default: a new one)")
-    .option("--label <key=value>", "label (repeat)", pair)
-    .option("-e, --env <key=value>", "variable for commands in it (repeat)", pair)
+    .option("-l, --label <key=value>", "label (repeat)", pair)
+    .option("-e, --env <key=value>", "variable; KEY alone takes this shell's (repeat)", variable)
     .option(
       "--node <name>",
       "the only node that may start it; any: a node with a low load (default: this node if it can)",
@@ -157,42 +204,50 @@ function registerRun(group: Command, context: CliContext): void {
     .option("--idle", "leave out the command of a template that starts without a boot")
     .option("--public-ports", "its ports need no token")
     .option(
-      "--volume <name:/folder[:ro]>",
+      "-v, --volume <name:/folder[:ro]>",
       "volume, :ro to read; it starts on the volume's node (repeat)",
       volumeMount,
     )
-    .action(async (template: string | undefined, flags: RunFlags, command: Command) =>
-      context.withClient(command, async (client) => {
-        const template_id = template ?? flags.templateId;
-        if (template_id === undefined) throw new AppError("template_id_required");
-        const env = await readVariables(context.io, flags);
-        const body = {
-          template_id,
-          sandbox_id: flags.id,
-          env: env === undefined ? undefined : Object.fromEntries(env),
-          network: toNetworkConfig(flags),
-          labels: await readLabels(flags),
-          public_ports: flags.publicPorts,
-          volumes: flags.volume,
-          limits: toLimits(flags),
-          ...toSizeFields(flags),
-          idle: flags.idle,
-          node: flags.node,
-          node_labels: await readLabels({ label: flags.nodeLabel }),
-          ...lifecycleFields(flags),
-        };
-        const { count, json: isJson = false } = flags;
-        if (count !== undefined) return runBatch(context.io, client, { ...body, count }, isJson);
-        const made = (await client.json("/v1/sandboxes", { method: "POST", body })) as SandboxInfo;
-        context.io.out(isJson ? json(made) : sandboxText(made));
-      }),
+    .action(
+      async (template: string | undefined, argv: string[], flags: RunFlags, command: Command) =>
+        context.withClient(command, async (client) => {
+          const template_id = template ?? flags.templateId;
+          if (template_id === undefined) throw new AppError("template_id_required");
+          const env = await readVariables(context.io, flags);
+          const body = {
+            template_id,
+            sandbox_id: flags.id,
+            env: env === undefined ? undefined : Object.fromEntries(env),
+            network: toNetworkConfig(flags),
+            labels: await readLabels(flags),
+            public_ports: flags.publicPorts,
+            volumes: flags.volume,
+            limits: toLimits(flags),
+            ...toSizeFields(flags),
+            // As with docker, a command takes the place of the template's, where that is possible.
+            idle: argv.length > 0 || flags.idle,
+            ports: flags.publish,
+            node: flags.node,
+            node_labels: await readLabels({ label: flags.nodeLabel }),
+            ...lifecycleFields(flags),
+          };
+          const { rm, detach, quiet, interactive, tty, user, workdir } = flags;
+          const usesDockerFlag =
+            (rm ?? detach ?? quiet ?? interactive ?? tty ?? user ?? workdir) !== undefined;
+          if (takesImages || argv.length > 0 || usesDockerFlag) {
+            const { runInSandbox } = await import("./run-command.ts");
+            return runInSandbox(context, client, { request: body, argv, flags, takesImages });
+          }
+          const { count, json: isJson = false } = flags;
+          if (count !== undefined) return runBatch(context.io, client, { ...body, count }, isJson);
+          const made = (await client.json("/v1/sandboxes", {
+            method: "POST",
+            body,
+          })) as SandboxInfo;
+          context.io.out(isJson ? json(made) : sandboxText(made));
+        }),
     );
 }
-
-const portsText = (one: SandboxInfo): string =>
-  Object.entries(one.ports)
-    .map(([guest, { host, port }]) => `${guest}->${host}:${port}`)
-    .join(", ");
 
 const sandboxText = (one: SandboxInfo): string =>
   lines([
@@ -206,6 +261,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["end", one.end && `${endText(one.end)}, at ${one.end.at}`],
     ["end_at", one.end_at],
     ["timeout", timeoutAfterResume(one)],
+    ["delete_when", one.delete_when],
     ["started_by", one.started_by],
     ["paused_until", one.paused_until],
     ...sleepLines(one),

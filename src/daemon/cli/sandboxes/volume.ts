@@ -3,6 +3,7 @@ import { InvalidArgumentError, type Command } from "commander";
 import { formatBytes, parseSizeBytes, qualifiedName } from "../../../domain/core.ts";
 import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
+import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
 
@@ -24,6 +25,11 @@ function size(text: string): number {
 /** Reads `NAME:/FOLDER` or `NAME:/FOLDER:ro`, one for each use of the option. */
 export function volumeMount(text: string, before: readonly VolumeMount[] = []): VolumeMount[] {
   const [, name, path, mode] = /^([^:]+):(\/[^:]*)(?::(ro|rw))?$/.exec(text) ?? [];
+  if (/^[./~]/.test(text)) {
+    throw new InvalidArgumentError(
+      "folders of the host cannot be mounted: name a volume, or copy files with templatecenter cp.",
+    );
+  }
   if (name === undefined || path === undefined) {
     throw new InvalidArgumentError("must be NAME:/FOLDER or NAME:/FOLDER:ro.");
   }
@@ -38,12 +44,12 @@ export const mountsText = (volumes: readonly VolumeMount[] = []): string | undef
         .map(({ name, path, read_only }) => `${name}:${path}${read_only === true ? ":ro" : ""}`)
         .join(", ");
 
-const usersText = ({ used_by, unreachable }: VolumeInfo): string =>
+export const usersText = ({ used_by, unreachable }: VolumeInfo): string =>
   unreachable === true
     ? "UNREACHABLE"
     : used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`).join(", ");
 
-const usedText = ({ used_bytes, unreachable }: VolumeInfo): string =>
+export const usedText = ({ used_bytes, unreachable }: VolumeInfo): string =>
   unreachable === true ? "?" : formatBytes(used_bytes);
 
 const volumeText = (one: VolumeInfo): string =>
@@ -63,7 +69,7 @@ export function registerVolume(program: Command, context: CliContext): void {
   const group = program
     .command("volume")
     .description("folders of a node that outlive sandboxes")
-    .addHelpText("beforeAll", EXAMPLES);
+    .addHelpText("before", EXAMPLES);
   withJson(group.command("create"))
     .description("create an empty volume")
     .argument("<name>", "lower-case letters, digits and dashes")
@@ -84,12 +90,13 @@ export function registerVolume(program: Command, context: CliContext): void {
           io.out(flags.json === true ? json(made) : volumeText(made));
         }),
     );
-  withJson(group.command("list").alias("ls"))
+  addListFlags(withJson(group.command("list").alias("ls")), "name, node, owner, dangling")
     .description("list the volumes of all nodes")
-    .action(async (flags: { json?: boolean }, command: Command) =>
+    .action(async (flags: ListFlags, command: Command) =>
       context.withClient(command, async (client) => {
+        const { printList, VOLUME_VIEW } = await import("../lists/views.ts");
         const list = (await client.json("/v1/volumes")) as VolumeList;
-        io.out(flags.json === true ? json(list) : volumeTable(list));
+        printList(io, VOLUME_VIEW, list, flags, volumeTable);
         for (const { node_id, reason } of list.unanswered ?? []) {
           io.err(`warning: no response from ${node_id}: ${reason}\n`);
         }
@@ -120,7 +127,7 @@ export function registerVolume(program: Command, context: CliContext): void {
   registerMove(group, context, "volume");
 }
 
-const volumeTable = ({ items }: VolumeList): string =>
+const volumeTable = (items: readonly VolumeInfo[]): string =>
   table(
     ["NAME", "NODE_ID", "SIZE", "USED", "USED_BY", "CREATED_AT"],
     items.map((one) => [

@@ -6,6 +6,7 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { required } from "../cubemastercli/shell.ts";
 import { registerProtect } from "../templates/tag.ts";
 import { tableWithProjects } from "../kit/owner-text.ts";
+import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
 
 const EXAMPLES = `
@@ -24,7 +25,7 @@ export function registerSnapshot(program: Command, context: CliContext): void {
     .command("snapshot")
     .alias("snap")
     .description("save the state of running sandboxes, and restore it")
-    .addHelpText("beforeAll", EXAMPLES);
+    .addHelpText("before", EXAMPLES);
   registerCreate(group, context);
   registerList(group, context);
   withJson(group.command("info"))
@@ -115,7 +116,7 @@ function registerCreate(group: Command, context: CliContext): void {
     );
 }
 
-interface ListFlags {
+interface SnapshotListFlags extends ListFlags {
   readonly project?: string;
   id?: string;
   sandbox?: string;
@@ -127,7 +128,7 @@ interface ListFlags {
 }
 
 function registerList(group: Command, context: CliContext): void {
-  withJson(group.command("list").alias("ls"))
+  addListFlags(withJson(group.command("list").alias("ls")), "id, name, status, node, owner")
     .description("list snapshots of the whole cluster")
     .option("--id <snapshot>", "only this one")
     .option("--sandbox <sandbox>", "only snapshots of this sandbox")
@@ -139,7 +140,7 @@ function registerList(group: Command, context: CliContext): void {
     )
     .option("--limit <n>", "at most this many (default 20, maximum 100)")
     .option("--next-token <token>", "token of the next page, as the previous page printed it")
-    .action(async (flags: ListFlags, command: Command) =>
+    .action(async (flags: SnapshotListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const query = new URLSearchParams();
         const wanted = {
@@ -155,7 +156,10 @@ function registerList(group: Command, context: CliContext): void {
           if (value !== undefined) query.set(key, value);
         }
         const page = (await client.json(`/v1/snapshots?${query.toString()}`)) as Page<SnapshotInfo>;
-        context.io.out(flags.json === true ? json(page) : snapshotTable(page));
+        const { printList, SNAPSHOT_VIEW } = await import("../lists/views.ts");
+        printList(context.io, SNAPSHOT_VIEW, page, flags, (items) =>
+          snapshotTable({ ...page, items: [...items] }),
+        );
       }),
     );
 }

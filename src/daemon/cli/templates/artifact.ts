@@ -24,7 +24,7 @@ export function registerArtifact(program: Command, context: CliContext): void {
   const group = program
     .command("artifact")
     .description("list and download root filesystem artifacts")
-    .addHelpText("beforeAll", EXAMPLES);
+    .addHelpText("before", EXAMPLES);
   withJson(group.command("list").alias("ls"))
     .description("list artifacts")
     .action(async (flags: { json?: boolean }, command: Command) =>

@@ -114,7 +114,7 @@ export function registerImport(program: Command, context: CliContext): void {
     .option("--name <name>", "display name")
     .option("--node <node>", "only these nodes may hold the template (repeat)", collect)
     .option("--trust <key>", "trust this signer besides the members of the cluster", collect)
-    .addHelpText("beforeAll", EXAMPLES)
+    .addHelpText("before", EXAMPLES)
     .action(async (file: string, flags: ImportFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const stream = await openInput(context, file);

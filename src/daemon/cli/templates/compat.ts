@@ -23,7 +23,7 @@ export function registerCompat(program: Command, context: CliContext): void {
   const group = program
     .command("compat")
     .description("check whether replicas fit the guest versions that their nodes boot now")
-    .addHelpText("beforeAll", EXAMPLES);
+    .addHelpText("before", EXAMPLES);
   registerMatrix(group, context);
   registerPreview(group, context);
   registerRescan(group, context);

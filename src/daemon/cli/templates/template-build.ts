@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { Readable } from "node:stream";
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import {
   AppError,
   decodeText,
@@ -21,22 +21,16 @@ import type { Upload } from "../dockerfile/archive.ts";
 import { inspectBaseImages, pinnedDigests, type BaseImageDeps } from "../dockerfile/base-images.ts";
 import type { BuildPlan } from "../dockerfile/plan.ts";
 import { prepareBuild, type PreparedBuild } from "../dockerfile/prepare.ts";
+import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "../dockerfile/display.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
 import { translateDockerfile } from "../dockerfile/translate.ts";
 import type { CliIo } from "../kit/io.ts";
-import { jobLines } from "../kit/job.ts";
+import { printJobResult } from "../kit/job.ts";
 import { followLog } from "../kit/job-lines.ts";
 import { readLabels, withLabelFile } from "../kit/pair-files.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { json, plain } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
-
-const EXAMPLES = `
-Examples:
-  templatecenter tpl build . --name web
-  templatecenter tpl build . -f docker/Dockerfile --target test --build-arg VERSION=1.2
-  templatecenter tpl build . -q --expose 8080 --memory 4g
-`;
 
 interface BuildFlags {
   readonly file?: string;
@@ -62,6 +56,7 @@ interface BuildFlags {
   readonly check?: boolean;
   readonly detach?: boolean;
   readonly quiet?: boolean;
+  readonly progress?: string;
   readonly json?: boolean;
 }
 
@@ -100,7 +95,12 @@ export function registerBuild(group: Command, context: CliContext): void {
     .option("--check", "check everything, and print the request instead of sending it")
     .option("--detach", "print the job and return at once")
     .option("-q, --quiet", "print only the template's id")
-    .addHelpText("beforeAll", EXAMPLES)
+    .addOption(
+      new Option("--progress <mode>", "plain keeps the output of steps on a terminal").choices([
+        "auto",
+        "plain",
+      ]),
+    )
     .action(async (dir: string, flags: BuildFlags, command: Command) => {
       const { io } = context;
       const prepared = await readBuild(io, dir, flags, (body) =>
@@ -301,7 +301,8 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
   const isSilent = flags.quiet === true || flags.json === true;
   const print = (one: JobInfo): void => {
     if (flags.quiet === true) io.out(`${one.template_id}\n`);
-    else io.out(flags.json === true ? json(one) : jobLines(one));
+    else if (flags.json === true) io.out(json(one));
+    else printJobResult(io, one, flags.name ?? flags.tag?.[0]);
   };
   if (flags.detach === true) {
     print(job);
@@ -309,22 +310,31 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
     return;
   }
   const progress = new BuildProgress(files.stages, files.labels);
+  const visible =
+    io.isTty && flags.progress !== "plain"
+      ? terminalDisplay(io, progress, job)
+      : plainDisplay(io, progress);
+  const display = isSilent ? SILENT_DISPLAY : visible;
   const ended = await followLog(
     io,
     client,
     {
       jobId: job.job_id,
-      print(line) {
-        for (const text of isSilent ? [] : progress.read(line)) io.err(`${plain(text)}\n`);
-      },
+      print: (line) => display.onLine(line),
+      onJob: (now) => display.onJob(now),
     },
-    (error) => io.err(`warning: ${errorText(error)}; still trying\n`),
-  ).catch(async (error: unknown) => {
-    if (!io.interrupted.aborted) throw error;
-    throw new Interrupted(await cancel(client, job.job_id));
-  });
+    (error) => {
+      display.clear();
+      io.err(`warning: ${errorText(error)}; still trying\n`);
+    },
+  )
+    .finally(() => display.clear())
+    .catch(async (error: unknown) => {
+      if (!io.interrupted.aborted) throw error;
+      throw new Interrupted(await cancel(client, job.job_id));
+    });
   if (ended.status !== "FAILED" || flags.json === true) print(ended);
-  if (ended.status === "FAILED") throw failure(io, ended, isSilent);
+  if (ended.status === "FAILED") throw failure(io, ended, !display.keepsOutput);
 }
 
 const CANCEL_MS = 10_000;
@@ -341,9 +351,9 @@ async function cancel(client: Client, jobId: string): Promise<string> {
 /**
  * Names the line of the Dockerfile. The end of the output is printed unless it was already shown.
  */
-function failure(io: CliIo, job: JobInfo, isSilent: boolean): AppError {
+function failure(io: CliIo, job: JobInfo, printsOutput: boolean): AppError {
   const [first = "", ...output] = (job.error_message ?? "").split("\n");
-  if (isSilent) for (const line of output) io.err(`${plain(line)}\n`);
+  if (printsOutput) for (const line of output) io.err(`${plain(line)}\n`);
   const code = job.error_code ?? "";
   const known = code in ERRORS ? (code as ErrorCode) : "internal";
   const hasEnded = first.includes("command ended") && first.includes("before it was ready");

@@ -17,10 +17,11 @@ import type { Client } from "../kit/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
-import { jobLines } from "../kit/job.ts";
+import { jobLines, printJobResult } from "../kit/job.ts";
 import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { diskText, json, lines, plain, table } from "../kit/table.ts";
+import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
   allPages,
@@ -56,14 +57,14 @@ export function registerTemplate(program: Command, context: CliContext): void {
     .command("tpl")
     .alias("template")
     .description("create, show, change and delete templates")
-    .addHelpText("beforeAll", EXAMPLES);
+    .addHelpText("before", EXAMPLES);
   registerCreate(group, context);
   registerBuild(group, context);
   registerCreatePrepared(group, context);
-  registerList(group, context);
+  registerTemplateList(group.command("list").alias("ls"), context);
   registerInfo(group, context);
   registerRender(group, context);
-  registerDelete(group, context);
+  registerTemplateDelete(group.command("delete").alias("rm"), context);
   registerCommit(group, context);
   registerRedo(group, context);
   registerTemplateEdits(group, context);
@@ -89,13 +90,12 @@ function registerCreate(group: Command, context: CliContext): void {
         const headers = { "idempotency-key": newKey() };
         const call = { method: "POST" as const, body, headers };
         const job = (await client.json("/v1/templates/from-image", call)) as JobInfo;
-        await showJob(context, client, job, flags);
+        await showJob(context, client, job, { ...flags, name });
       }),
     );
 }
 
-interface ListFlags {
-  json?: boolean;
+interface TemplateListFlags extends ListFlags {
   output?: string;
   status?: string;
   label?: string;
@@ -103,15 +103,16 @@ interface ListFlags {
   project?: string;
 }
 
-function registerList(group: Command, context: CliContext): void {
-  withJson(group.command("list").alias("ls"))
+/** Makes the command `tpl list` or `images`. */
+export function registerTemplateList(list: Command, context: CliContext): void {
+  addListFlags(withJson(list), "id, name, reference, status, label, owner")
     .description("list templates, newest first")
     .option("-o, --output <format>", "wide, or json")
     .option("--status <status>", "only templates with this status")
     .option("--label <key[=value]>", "only templates with this label")
     .option("--text <text>", "only templates with this text in their id, name or image")
     .option("--project <name>", "only templates of this project")
-    .action(async (flags: ListFlags, command: Command) =>
+    .action(async (flags: TemplateListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { output, json: wantsJson, ...filter } = flags;
         if (output !== undefined && !["wide", "json"].includes(output)) {
@@ -125,7 +126,18 @@ function registerList(group: Command, context: CliContext): void {
           kind: "template",
         });
         const asJson = wantsJson === true || output === "json";
-        context.io.out(asJson ? json({ items }) : templateTable(items, output === "wide"));
+        const { printList, TEMPLATE_VIEW } = await import("../lists/views.ts");
+        const isWide = output === "wide";
+        const io = isWide ? { ...context.io, isOutputTty: false } : context.io;
+        const released = (some: readonly TemplateInfo[]) => templateTable(some, isWide);
+        const wasReleased = isWide || list.name() === "list";
+        printList(
+          io,
+          TEMPLATE_VIEW,
+          { items },
+          { ...flags, json: asJson },
+          wasReleased ? released : undefined,
+        );
       }),
     );
 }
@@ -253,13 +265,14 @@ interface DeleteFlags {
   json?: boolean;
 }
 
-function registerDelete(group: Command, context: CliContext): void {
-  withJson(group.command("delete").alias("rm"))
+/** Makes the command `tpl delete` or `rmi`. */
+export function registerTemplateDelete(remove: Command, context: CliContext): void {
+  withJson(remove)
     .description("delete templates; if one cannot be deleted, the others still are")
     .argument("[templates...]", "ids or names")
     .option("--template-id <id>", "the template, as an option (repeat for more)", collect)
     .option(
-      "--force",
+      "-f, --force",
       "also cancel jobs that are still building it; templates that sandboxes use are never deleted",
     )
     .action(async (ids: string[], flags: DeleteFlags, command: Command) =>
@@ -360,6 +373,7 @@ function registerWatch(group: Command, context: CliContext): void {
           intervalMs: Math.max(0.1, flags.interval ?? 2) * 1_000,
         });
         if (flags.json === true) context.io.out(json(job));
+        else if (context.io.isOutputTty === true) printJobResult(context.io, job);
         requireReady(job);
       }),
     );

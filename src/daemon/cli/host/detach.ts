@@ -1,0 +1,63 @@
+/** `daemon --detach`: starts the service as a process of its own, and waits until it is ready. */
+import { spawn } from "node:child_process";
+import { mkdir, open, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { AppError } from "../../../domain/core.ts";
+import { createClient, findTarget } from "../kit/client.ts";
+import { Interrupted } from "../kit/context.ts";
+import { ExitCode, type CliIo } from "../kit/io.ts";
+
+const POLL_MS = 50;
+const LAST_LINES = 20;
+
+/** Returns the daemon's address once the process with that id is ready. */
+async function findReady(io: CliIo, dataDir: string, pid: number): Promise<string | undefined> {
+  const client = createClient(await findTarget(io, { dataDir, server: "" }));
+  try {
+    const text = await readFile(join(dataDir, "daemon.json"), "utf8");
+    const found = JSON.parse(text) as { pid: number; url: string };
+    if (found.pid !== pid) return undefined;
+    // Not `/readyz`: a member that waits for its cluster serves commands all the same.
+    (await client.open("/healthz")).resume();
+    return found.url;
+  } catch {
+    return undefined;
+  } finally {
+    client.close();
+  }
+}
+
+/** @throws ExitCode with the daemon's exit code, after printing its last lines */
+export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
+  const logPath = join(dataDir, "daemon.log");
+  const log = await mkdir(dataDir, { recursive: true, mode: 0o750 }).then(() =>
+    open(logPath, "a", 0o640),
+  );
+  const { size: logStart } = await log.stat();
+  const args = [
+    ...process.execArgv,
+    ...process.argv.slice(1).filter((word) => word !== "--detach"),
+  ];
+  const child = spawn(process.execPath, args, {
+    detached: true,
+    stdio: ["ignore", log.fd, log.fd],
+  });
+  child.on("error", () => undefined).unref();
+  await log.close();
+  const { pid } = child;
+  if (pid === undefined)
+    throw new AppError("internal", "the daemon's process could not be started");
+  while (child.exitCode === null && child.signalCode === null) {
+    const url = await findReady(io, dataDir, pid);
+    if (url !== undefined) {
+      io.out(`the daemon runs; its page is at ${url}/ui/\n`);
+      return io.out(`its log is ${logPath}; stop it with: kill ${pid}\n`);
+    }
+    if (io.interrupted.aborted)
+      throw new Interrupted(`it goes on starting; stop it with: kill ${pid}`);
+    await io.clock.sleep(POLL_MS);
+  }
+  const lines = (await readFile(logPath)).subarray(logStart).toString().trimEnd().split("\n");
+  io.err(`${lines.slice(-LAST_LINES).join("\n")}\n`);
+  throw new ExitCode(child.exitCode || 1);
+}

@@ -1,0 +1,212 @@
+/** The columns, fields and filters of each kind of object. */
+import {
+  AppError,
+  endText,
+  formatBytes,
+  qualifiedName,
+  reachedPercent,
+} from "../../../domain/core.ts";
+import type {
+  JobInfo,
+  SandboxInfo,
+  SnapshotInfo,
+  TemplateInfo,
+  VolumeInfo,
+} from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import { splitPair } from "../kit/pair-files.ts";
+import { allPages, templatePath } from "../kit/template-args.ts";
+import { portsText } from "../sandboxes/sandbox-ports.ts";
+import { usedText, usersText } from "../sandboxes/volume.ts";
+import type { ListView } from "./print.ts";
+
+export { printList } from "./print.ts";
+
+const isIdOf = (id: string, typed: string): boolean =>
+  id.startsWith(typed) || id.replace(/^[a-z]+-/, "").startsWith(typed);
+
+const hasStatus = ({ status }: { status: string }, typed: string): boolean =>
+  status === typed.toUpperCase();
+
+function hasLabel({ labels }: { labels: Readonly<Record<string, string>> }, typed: string) {
+  if (!typed.includes("=")) return Object.hasOwn(labels, typed);
+  const [key, value] = splitPair(typed);
+  return labels[key] === value;
+}
+
+/** The reference as it is typed: without its digest, and without the default registry. */
+const shortImage = (info: string): string =>
+  info.replace(/@sha256:[0-9a-f]{64}$/, "").replace(/^docker\.io\/(library\/)?/, "");
+
+const isImage = (info: string, typed: string): boolean =>
+  [typed, `${typed}:latest`].map(shortImage).includes(shortImage(info));
+
+function sandboxState(one: SandboxInfo): string {
+  if (one.unreachable === true) return "UNREACHABLE";
+  return one.asleep_since === undefined ? one.status : "ASLEEP";
+}
+
+/** As a shell reports it. Undefined unless the sandbox has ended with its command. */
+const exitCode = ({ end }: SandboxInfo): number | undefined =>
+  end?.signal === undefined ? end?.exit_code : 128 + end.signal;
+
+const STATES = ["STARTING", "RUNNING", "ASLEEP", "PAUSED", "STOPPED", "DELETED", "UNREACHABLE"];
+const DOCKER_STATES: Readonly<Record<string, string>> = { EXITED: "STOPPED", CREATED: "STARTING" };
+
+function hasState(one: SandboxInfo, typed: string): boolean {
+  const state = DOCKER_STATES[typed.toUpperCase()] ?? typed.toUpperCase();
+  if (STATES.includes(state)) return [one.status, sandboxState(one)].includes(state);
+  const hint = `give one of: ${STATES.join(", ").toLowerCase()}`;
+  throw new AppError("invalid_request", `--filter status=${typed} is unknown`, { meta: { hint } });
+}
+
+/** Up to this many templates are fetched one by one; the catalog may have thousands. */
+const MAX_SINGLE_READS = 20;
+
+/** Fetches the templates of the sandboxes by id. Those that are gone are left out. */
+export async function fetchTemplates(
+  client: Client,
+  sandboxes: readonly SandboxInfo[],
+): Promise<ReadonlyMap<string, TemplateInfo>> {
+  const ids = [...new Set(sandboxes.map(({ template_id }) => template_id))];
+  const read = (id: string) => client.json(templatePath(id)).catch(() => []);
+  const found =
+    ids.length > MAX_SINGLE_READS
+      ? await allPages<TemplateInfo>(client, "/v1/templates", { kind: "template" })
+      : ((await Promise.all(ids.map(read))).flat() as TemplateInfo[]);
+  return new Map(found.map((one) => [one.template_id, one]));
+}
+
+export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListView<SandboxInfo> {
+  const image = (one: SandboxInfo) => templates.get(one.template_id)?.image_info ?? "";
+  const templateName = (one: SandboxInfo) => templates.get(one.template_id)?.display_name ?? "";
+  const isOf = (one: SandboxInfo, typed: string): boolean =>
+    templateName(one) === typed ||
+    [one.template_id, one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
+    isImage(image(one), typed);
+  return {
+    id: (one) => one.sandbox_id,
+    createdAt: (one) => one.created_at,
+    fields: {
+      Name: (one) => one.name,
+      Names: (one) => one.name,
+      Template: (one) => templateName(one) || shortImage(image(one)) || one.template_id,
+      Image: (one) => shortImage(image(one)),
+      State: (one) => sandboxState(one).toLowerCase(),
+      Status: (one) =>
+        sandboxState(one) + (exitCode(one) === undefined ? "" : ` (${exitCode(one)})`),
+      ExitCode: exitCode,
+      Node: (one) => one.node_id,
+      Owner: (one) => one.project ?? one.started_by,
+      Ports: (one) => (one.status === "RUNNING" ? portsText(one) : ""),
+      Labels: (one) => one.labels,
+      Note: ({ note, end }) => note ?? (end && end.reason !== "exited" ? endText(end) : ""),
+    },
+    columns: ["ID", "Name", "Template", "Status", "Node", "Owner", "Age", "Ports", "Note"],
+    optional: ["Note"],
+    filters: {
+      id: (one, typed) => isIdOf(one.sandbox_id, typed),
+      name: (one, typed) => one.name?.includes(typed) === true,
+      status: hasState,
+      exited: (one, typed) => String(exitCode(one)) === typed,
+      label: hasLabel,
+      template: isOf,
+      ancestor: isOf,
+      node: (one, typed) => one.node_id === typed,
+      owner: (one, typed) => [one.project, one.started_by].includes(typed),
+      volume: (one, typed) => one.volumes?.some(({ name }) => name === typed) === true,
+    },
+  };
+}
+
+const hasOwner = ({ project }: { project?: string | undefined }, typed: string): boolean =>
+  project === typed;
+
+/** Objects without a project belong to the cluster's operator. */
+const ownerText = ({ project }: { project?: string | undefined }): string => project ?? "operator";
+
+export const TEMPLATE_VIEW: ListView<TemplateInfo> = {
+  id: (one) => one.template_id,
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => one.display_name,
+    Image: (one) => shortImage(one.image_info),
+    Status: (one) => one.status,
+    Size: (one) => (one.artifact_disk_bytes ? formatBytes(one.artifact_disk_bytes) : ""),
+    Owner: ownerText,
+    Labels: (one) => one.labels,
+  },
+  columns: ["ID", "Name", "Image", "Status", "Size", "Owner", "Age"],
+  filters: {
+    id: (one, typed) => isIdOf(one.template_id, typed),
+    name: (one, typed) => one.display_name.includes(typed),
+    reference: (one, typed) => one.display_name === typed || isImage(one.image_info, typed),
+    status: hasStatus,
+    label: hasLabel,
+    owner: hasOwner,
+  },
+};
+
+export const SNAPSHOT_VIEW: ListView<SnapshotInfo> = {
+  id: (one) => one.snapshot_id,
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => one.display_name,
+    Status: (one) => one.status,
+    Sandbox: (one) => one.origin_sandbox_id,
+    Node: (one) => one.origin_node_id,
+    Size: (one) => formatBytes(one.rootfs_size_bytes_at_snapshot),
+    Owner: ownerText,
+  },
+  columns: ["ID", "Name", "Status", "Sandbox", "Node", "Size", "Owner", "Age"],
+  filters: {
+    id: (one, typed) => isIdOf(one.snapshot_id, typed),
+    name: (one, typed) => one.display_name.includes(typed),
+    status: hasStatus,
+    node: (one, typed) => one.origin_node_id === typed,
+    owner: hasOwner,
+  },
+};
+
+export const VOLUME_VIEW: ListView<VolumeInfo> = {
+  id: (one) => qualifiedName(one.project, one.name),
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => qualifiedName(one.project, one.name),
+    Node: (one) => one.node_id,
+    Size: (one) => formatBytes(one.size_bytes),
+    Used: usedText,
+    UsedBy: usersText,
+    Owner: (one) => one.project ?? one.created_by,
+  },
+  columns: ["Name", "Node", "Size", "Used", "UsedBy", "Owner", "Age"],
+  filters: {
+    name: (one, typed) => one.name.includes(typed),
+    node: (one, typed) => one.node_id === typed,
+    owner: (one, typed) => [one.project, one.created_by].includes(typed),
+    // A node that does not respond may have users that are not known here.
+    dangling: (one, typed) => String(one.used_by.length === 0 && !one.unreachable) === typed,
+  },
+};
+
+export const JOB_VIEW: ListView<JobInfo> = {
+  id: (one) => one.job_id,
+  createdAt: (one) => one.created_at,
+  fields: {
+    Operation: (one) => one.operation,
+    Template: (one) => one.template_id,
+    Status: (one) => one.status,
+    Phase: (one) => one.phase,
+    Progress: (one) => `${Math.floor(reachedPercent(one))}%`,
+    Owner: ownerText,
+    Error: (one) => one.error_message,
+  },
+  columns: ["ID", "Operation", "Template", "Status", "Phase", "Progress", "Owner", "Age", "Error"],
+  optional: ["Error"],
+  filters: {
+    status: hasStatus,
+    operation: (one, typed) => one.operation === typed.toUpperCase(),
+    template: (one, typed) => isIdOf(one.template_id, typed),
+    owner: hasOwner,
+  },
+};

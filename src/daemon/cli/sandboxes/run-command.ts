@@ -1,0 +1,241 @@
+/** `run`: from an image or template to a command in a new sandbox, and to its exit code. */
+import { InvalidArgumentError } from "commander";
+import { AppError, endText, isAppError } from "../../../domain/core.ts";
+import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import type { CliContext } from "../kit/context.ts";
+import { ExitCode, type CliIo } from "../kit/io.ts";
+import { json, plain } from "../kit/table.ts";
+import { NEVER_ABORTED, SIGNALLED, runProcess } from "./process-stream.ts";
+import type { CommandFlags, ImageFlags } from "./run-flags.ts";
+import { findRunTarget, type RunTarget } from "./run-target.ts";
+import { runBatch } from "./sandbox-batch.ts";
+import { sandboxPath } from "./sandbox-lifecycle.ts";
+
+const SIGINT = 2;
+const SIGKILL = 9;
+/** A command may ignore Ctrl-C. After this many, the client leaves. */
+const MAX_INTERRUPTS = 3;
+const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
+/** Polls for what another node has just done. */
+const POLL = { times: 20, pauseMs: 250 } as const;
+
+/** A start request whose values the daemon has yet to check. */
+type StartRequest = Pick<RunSandboxRequest, "template_id" | "ports" | "volumes" | "node"> &
+  Readonly<Record<string, unknown>>;
+
+export interface Run {
+  readonly request: StartRequest;
+  readonly argv: readonly string[];
+  readonly flags: CommandFlags & ImageFlags & { readonly count?: number };
+  /** Whether `template_id` may be an image, and missing volumes are created. */
+  readonly takesImages: boolean;
+}
+
+/**
+ * Returns the command as docker composes it. Empty for a template that only runs its own command.
+ * @throws AppError invalid_request
+ */
+export function chooseCommand(
+  image: RunTarget["image"],
+  { argv, flags }: Pick<Run, "argv" | "flags">,
+): string[] {
+  const { entrypoint: typed } = flags;
+  const entrypoint = typed === undefined ? (image?.entrypoint ?? []) : typed === "" ? [] : [typed];
+  const args = argv.length > 0 || typed !== undefined ? argv : (image?.cmd ?? []);
+  const command = [...entrypoint, ...args];
+  if (command.length > 0) return command;
+  if (flags.interactive === true || flags.tty === true) return SHELL;
+  if (image !== undefined) {
+    throw new AppError("invalid_request", "the image has no command: give one after its name");
+  }
+  if ((flags.user ?? flags.workdir) === undefined) return [];
+  throw new AppError("invalid_request", "--user and --workdir need a command after the template");
+}
+
+async function createMissingVolumes(client: Client, { volumes = [], node }: StartRequest) {
+  let home = node;
+  const missing: string[] = [];
+  for (const { name } of volumes) {
+    try {
+      const found = await client.json(`/v1/volumes/${encodeURIComponent(name)}`);
+      home = (found as { node_id: string }).node_id;
+    } catch (error) {
+      if (!isAppError(error, "volume_not_found")) throw error;
+      missing.push(name);
+    }
+  }
+  for (const name of missing) {
+    try {
+      const made = await client.json("/v1/volumes", { method: "POST", body: { name, node: home } });
+      home = (made as { node_id: string }).node_id;
+    } catch (error) {
+      if (!isAppError(error, "volume_already_exists")) throw error;
+    }
+  }
+}
+
+function toRequest({ templateId, image }: RunTarget, { request, flags }: Run): StartRequest {
+  const chosen = request.ports ?? [];
+  const others = (flags.publishAll === true ? (image?.exposed_ports ?? []) : [])
+    .filter((port) => !chosen.some((one) => one.port === port))
+    .map((port) => ({ port }));
+  return {
+    ...request,
+    template_id: templateId,
+    ...(others.length === 0 ? {} : { ports: [...chosen, ...others] }),
+    ...(image?.has_size === true ? { cpus: undefined, memory: undefined } : {}),
+  };
+}
+
+/** The node may learn of a new template's replicas a moment after the end of its job. */
+async function startSandbox(
+  { clock }: CliIo,
+  client: Client,
+  body: StartRequest,
+  { isNew, signal }: { isNew: boolean; signal: AbortSignal },
+): Promise<SandboxInfo> {
+  for (let left = isNew ? POLL.times : 0; ; left--) {
+    try {
+      const call = { method: "POST", body, signal, silenceMs: 0 } as const;
+      return (await client.json("/v1/sandboxes", call)) as SandboxInfo;
+    } catch (error) {
+      if (left === 0 || !isAppError(error, "template_has_no_ready_replica")) throw error;
+      await clock.sleep(POLL.pauseMs, { signal });
+    }
+  }
+}
+
+/** Until the command runs, a signal ends the start. From then on it goes to the command. */
+function catchSignals(io: CliIo) {
+  const leaving = new AbortController();
+  let send: ((signal: number) => void) | undefined;
+  let interrupts = 0;
+  const release = io.catchSignals?.((number) => {
+    if (number === SIGINT) interrupts++;
+    if (send !== undefined && interrupts < MAX_INTERRUPTS) send(number);
+    else leaving.abort(new ExitCode(SIGNALLED + number));
+  });
+  return {
+    signal: leaving.signal,
+    release: () => release?.(),
+    forwardSignals(to: (signal: number) => void) {
+      send = to;
+      return () => void (send = undefined);
+    },
+  };
+}
+
+/** Returns the sandbox if the connection to its command was lost because it has ended. */
+async function findEnded({ clock }: CliIo, client: Client, id: string) {
+  const call = { query: { all: true }, signal: NEVER_ABORTED };
+  for (let left = POLL.times; left > 0; left--) {
+    const one = (await client.json(sandboxPath(id), call).catch(() => undefined)) as
+      SandboxInfo | undefined;
+    if (one === undefined || one.end !== undefined) return one?.end;
+    await clock.sleep(POLL.pauseMs);
+  }
+  return undefined;
+}
+
+/** Resolves when the sandbox is gone or stopped, so that the next command of a script sees that. */
+async function finish(io: CliIo, client: Client, id: string, action: "delete" | "stop") {
+  const call = { signal: NEVER_ABORTED, silenceMs: 0 };
+  try {
+    if (action === "delete") await client.json(sandboxPath(id), { ...call, method: "DELETE" });
+    else await client.json(sandboxPath(id, "stop"), { ...call, method: "POST" });
+  } catch (error) {
+    if (!isAppError(error)) throw error;
+    if (error.code === "sandbox_not_found" || error.code === "daemon_unreachable") return;
+    io.err(`warning: could not ${action} sandbox ${id}: ${plain(error.message)}\n`);
+  }
+}
+
+function printPorts(io: CliIo, { ports }: SandboxInfo, { ports: wanted = [] }: StartRequest): void {
+  for (const { port, host_port } of wanted) {
+    const at = host_port === undefined ? ports[port] : undefined;
+    if (at !== undefined) io.err(`port ${port} is at ${at.host}:${at.port}\n`);
+  }
+}
+
+/** @returns the exit code */
+async function runMainCommand(
+  io: CliIo,
+  client: Client,
+  { sandboxId, command, flags }: { sandboxId: string; command: string[]; flags: Run["flags"] },
+  { signal, forwardSignals }: ReturnType<typeof catchSignals>,
+): Promise<number> {
+  const state = { hasStarted: false };
+  const forward: typeof forwardSignals = (send) => {
+    state.hasStarted = true;
+    return forwardSignals(send);
+  };
+  try {
+    const wanted = { sandboxId, command, flags, main: true, signal, forwardSignals: forward };
+    const code = await runProcess(io, client, wanted);
+    if (flags.detach !== true) await finish(io, client, sandboxId, flags.rm ? "delete" : "stop");
+    return code;
+  } catch (error) {
+    const isLost = state.hasStarted && !signal.aborted && isAppError(error, "sandbox_unavailable");
+    const end = isLost ? await findEnded(io, client, sandboxId) : undefined;
+    // A sandbox whose command never ran has nothing to keep.
+    if (flags.rm === true || !state.hasStarted) await finish(io, client, sandboxId, "delete");
+    else if (end === undefined)
+      io.err(`the command continues: templatecenter logs -f ${sandboxId}\n`);
+    if (end === undefined) throw withOptionHint(error, command);
+    io.err(`sandbox ${sandboxId} has ended: ${plain(endText(end))}\n`);
+    return end.exit_code ?? SIGNALLED + (end.signal ?? SIGKILL);
+  }
+}
+
+function withOptionHint(error: unknown, [program = ""]: readonly string[]): unknown {
+  if (!isAppError(error, "command_not_found") || !program.startsWith("-")) return error;
+  const hint = "options of run belong before the image or template";
+  return new AppError(error.code, error.message, { meta: { hint } });
+}
+
+/** @throws ExitCode with the command's exit code; AppError when it cannot be run */
+export async function runInSandbox(context: CliContext, client: Client, run: Run): Promise<void> {
+  const { io } = context;
+  const { flags, takesImages } = run;
+  const { detach = false, count } = flags;
+  if (flags.tty === true && flags.interactive === true && !detach && io.terminal === undefined) {
+    throw new InvalidArgumentError("-it needs a terminal: leave out -t in scripts.");
+  }
+  const { template_id: typed, cpus, memory } = run.request;
+  const target = takesImages
+    ? await findRunTarget(context, client, typed, { flags, size: { cpus, memory } })
+    : { templateId: typed };
+  const command = chooseCommand(target.image, run);
+  const isAttached = command.length > 0 && !detach;
+  const request = {
+    ...toRequest(target, run),
+    delete_when: flags.rm === true ? (isAttached ? "detached" : "stopped") : undefined,
+  };
+  if (count !== undefined) {
+    if (command.length === 0)
+      return runBatch(io, client, { ...request, count }, flags.json === true);
+    throw new AppError(
+      "invalid_request",
+      "--count starts sandboxes of a template, without a command",
+    );
+  }
+  if (takesImages) await createMissingVolumes(client, request);
+  const signals = catchSignals(io);
+  try {
+    const isNew = target.image?.job_id !== undefined;
+    const sandbox = await startSandbox(io, client, request, { isNew, signal: signals.signal });
+    const { sandbox_id: sandboxId, warning } = sandbox;
+    if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
+    if (flags.quiet !== true) printPorts(io, sandbox, request);
+    const wanted = { sandboxId, command, flags };
+    const code = command.length === 0 ? 0 : await runMainCommand(io, client, wanted, signals);
+    if (isAttached) throw new ExitCode(code);
+    io.out(flags.json === true ? json(sandbox) : `${sandboxId}\n`);
+  } catch (error) {
+    signals.signal.throwIfAborted();
+    throw error;
+  } finally {
+    signals.release();
+  }
+}

@@ -1,0 +1,80 @@
+/** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
+import { AppError, isAppError, splitLocalImage } from "../../../domain/core.ts";
+import type { ImageTemplate, TemplateInfo } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import { followJob, requireReady, type CliContext } from "../kit/context.ts";
+import { absoluteReference, registryPassword } from "../kit/create-options.ts";
+import { expandId } from "../kit/id-prefixes.ts";
+import { plain } from "../kit/table.ts";
+import { templatePath } from "../kit/template-args.ts";
+import type { ImageFlags } from "./run-flags.ts";
+
+export interface RunTarget {
+  readonly templateId: string;
+  /** Absent for a template that was named. */
+  readonly image?: ImageTemplate;
+}
+
+interface WantedImage {
+  readonly flags: ImageFlags & { readonly quiet?: boolean };
+  /** The size of the sandbox, as its request has it. */
+  readonly size?: { readonly cpus?: unknown; readonly memory?: unknown };
+}
+
+/**
+ * Resolves when the image's template is ready. Progress goes to standard error.
+ * @throws AppError of the image's source, or of the conversion; `Interrupted`
+ */
+export async function prepareImage(
+  context: CliContext,
+  client: Client,
+  reference: string,
+  { flags, size }: WantedImage,
+): Promise<ImageTemplate> {
+  const { io } = context;
+  const { registryUsername: registry_username } = flags;
+  const password = await registryPassword(io, flags);
+  const body = {
+    image: absoluteReference(reference),
+    pull: flags.pull,
+    writable_layer_size: flags.writableLayerSize,
+    cpus: size?.cpus,
+    memory: size?.memory,
+    ...(registry_username === undefined ? {} : { registry_username, registry_password: password }),
+  };
+  const call = { method: "POST", body, silenceMs: 0 } as const;
+  const image = (await client.json("/v1/images/template", call)) as ImageTemplate;
+  if (image.job_id === undefined) return image;
+  const { quiet = false } = flags;
+  if (!quiet) io.err(`converting ${plain(reference)}; later runs reuse its template\n`);
+  requireReady(await followJob(context, client, image.job_id, { quiet, isAside: true }));
+  return image;
+}
+
+/** @throws AppError as `prepareImage`; template_not_found for an id */
+export async function findRunTarget(
+  context: CliContext,
+  client: Client,
+  typed: string,
+  wanted: WantedImage,
+): Promise<RunTarget> {
+  if (/^(tpl|snap)-[0-9a-f]+$/.test(typed)) {
+    return { templateId: await expandId(client, "template", typed) };
+  }
+  const mayBeTemplate = splitLocalImage(typed) === undefined && /^[\w.:/-]+$/.test(typed);
+  try {
+    const found = mayBeTemplate ? await client.json(templatePath(typed)) : undefined;
+    if (found !== undefined) return { templateId: (found as TemplateInfo).template_id };
+  } catch (error) {
+    if (!isAppError(error, "template_not_found")) throw error;
+  }
+  try {
+    const image = await prepareImage(context, client, typed, wanted);
+    return { templateId: image.template_id, image };
+  } catch (error) {
+    if (!isAppError(error) || !mayBeTemplate || /[./]/.test(typed)) throw error;
+    const text = `there is no template ${typed}, and as an image: ${error.message}`;
+    const meta = { hint: "list the templates: templatecenter images", ...error.meta };
+    throw new AppError(error.code, text, { meta });
+  }
+}

@@ -1,0 +1,101 @@
+/** `stop`, `start` and `rm`, which go on with the other sandboxes when one fails. */
+import type { Command } from "commander";
+import { AppError, isAppError } from "../../../domain/core.ts";
+import type { SandboxInfo } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import type { CliContext } from "../kit/context.ts";
+import { ExitCode } from "../kit/io.ts";
+import { wholeSeconds } from "../kit/quantities.ts";
+import { plain } from "../kit/table.ts";
+import { sandboxPath } from "./sandbox-lifecycle.ts";
+
+/** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
+const CONCURRENCY = 8;
+
+/**
+ * Prints each sandbox for which the work has succeeded, as it was typed.
+ * @throws the error of a single sandbox; ExitCode with the first error's code
+ */
+async function forEachSandbox(
+  context: CliContext,
+  command: Command,
+  ids: readonly string[],
+  work: (client: Client, id: string) => Promise<unknown>,
+): Promise<void> {
+  const { io } = context;
+  const waiting = [...new Set(ids)];
+  let exit = 0;
+  await context.withClient(command, async (client) => {
+    const drain = async (): Promise<void> => {
+      for (let id = waiting.shift(); id !== undefined; id = waiting.shift()) {
+        try {
+          await work(client, id);
+          io.out(`${id}\n`);
+        } catch (error) {
+          if (!isAppError(error) || error.code === "daemon_unreachable" || ids.length === 1)
+            throw error;
+          io.err(`error: ${plain(error.message)}\n`);
+          exit ||= error.row.exit;
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: CONCURRENCY }, drain));
+  });
+  if (exit !== 0) throw new ExitCode(exit);
+}
+
+const post = (client: Client, id: string, action: string, body: object) =>
+  client.json(sandboxPath(id, action), { method: "POST", body, silenceMs: 0 });
+
+export function registerStop(group: Command, context: CliContext): void {
+  group
+    .command("stop")
+    .description("end the processes of sandboxes, and keep their disks")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("-t, --timeout <time>", "time between SIGTERM and SIGKILL (default: 10s)", wholeSeconds)
+    .action((ids: string[], { timeout }: { timeout?: number }, command: Command) =>
+      forEachSandbox(context, command, ids, (client, id) =>
+        post(client, id, "stop", { grace_s: timeout }),
+      ),
+    );
+}
+
+export function registerDockerStart(program: Command, context: CliContext): void {
+  program
+    .command("start")
+    .description("boot stopped sandboxes and run their command again; resume paused ones")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("--idle", "leave out the command of stopped ones, for example because it fails")
+    .action((ids: string[], { idle }: { idle?: boolean }, command: Command) =>
+      forEachSandbox(context, command, ids, async (client, id) => {
+        const { status, sandbox_id } = (await client.json(sandboxPath(id))) as SandboxInfo;
+        if (status === "PAUSED") await post(client, sandbox_id, "resume", {});
+        else if (status === "STOPPED") await post(client, sandbox_id, "start", { idle });
+      }),
+    );
+}
+
+/** With `force`, a sandbox that is gone already is no error. */
+export async function deleteSandbox(client: Client, id: string, force = false): Promise<void> {
+  await client.json(sandboxPath(id), { method: "DELETE" }).catch((error: unknown) => {
+    if (!force || !isAppError(error, "sandbox_not_found")) throw error;
+  });
+}
+
+export function registerDockerRemove(program: Command, context: CliContext): void {
+  program
+    .command("rm")
+    .description("delete stopped sandboxes with their disks; volumes stay")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("-f, --force", "also running and paused ones; a missing one is no error")
+    .action((ids: string[], { force = false }: { force?: boolean }, command: Command) =>
+      forEachSandbox(context, command, ids, async (client, id) => {
+        // Users of docker clean up with `rm $(ps -aq)`, and rely on this.
+        const one = force ? undefined : ((await client.json(sandboxPath(id))) as SandboxInfo);
+        if (one !== undefined && one.status !== "STOPPED") {
+          throw new AppError("wrong_status", `sandbox ${id} is ${one.status}: add -f to delete it`);
+        }
+        await deleteSandbox(client, id, force);
+      }),
+    );
+}
