@@ -18,6 +18,8 @@ export interface CliShell {
     stdin?: string,
     set?: {
       readonly env?: Readonly<Record<string, string>>;
+      /** Both outputs go to a terminal. */
+      readonly terminal?: boolean;
       /** `cubemastercli`, or the program's own name. */
       readonly calledAs?: string;
       /** Gets the program before it runs, to add the local commands. */
@@ -45,13 +47,18 @@ export async function openCliShell(
   return {
     fixture,
     url: server.url,
-    async run(line, stdin = "", { env = {}, calledAs = "templatecenter", extend } = {}) {
+    async run(
+      line,
+      stdin = "",
+      { env = {}, calledAs = "templatecenter", extend, terminal = false } = {},
+    ) {
       const ran = { code: -1, out: "", err: "" };
       const io: CliIo = {
         out: (text) => void (ran.out += text),
         err: (text) => void (ran.err += text),
         env: { TEMPLATECENTER_DATA_DIR: dir, ...env },
-        isTty: false,
+        isTty: terminal,
+        isOutputTty: terminal,
         columns: 0,
         readStdin: async () => stdin,
         async *stdin() {

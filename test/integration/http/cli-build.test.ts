@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Uploads } from "../../../src/daemon/control/builds/uploads.ts";
 import { AppError, type BuildTemplateRequest, type JobInfo } from "../../../src/domain/index.ts";
+import { screenLines } from "../../support/cli-process.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { writeFiles } from "../../support/dockerfiles.ts";
 import { aJob } from "../../support/fake-http-service.ts";
@@ -192,6 +193,32 @@ describe("tpl build", () => {
     writeFiles(dir, { "app/dockerfile": "FROM node\nRUN true\n" });
     expect((await shell.run(["tpl", "build", join(dir, "app")])).code).toBe(0);
     expect(sent()[0]?.stages[0]?.steps).toMatchObject([{ at: "dockerfile:2" }]);
+  });
+
+  it("leaves only the steps and a short result on a terminal", async () => {
+    writeFiles(dir, { "app/Dockerfile": "FROM node:22\nCOPY . /app\n" });
+    const { jobs } = shell.fixture.service.services;
+    const readLog = jobs.log.bind(jobs);
+    jobs.log = async (...args) => {
+      const line = { at: "2026-01-02T03:04:05.000Z", level: "info", sequence: 1 } as const;
+      const step = { stage: 0, index: 0, state: "started" } as const;
+      const items = [
+        { ...line, message: "copy", step },
+        { ...line, message: "phase PULLING" },
+      ];
+      return { ...(await readLog(...args)), items };
+    };
+    const args = ["build", join(dir, "app"), "--name", "web"];
+    const { code, out, err } = await shell.run(args, "", { terminal: true });
+    expect([code, out]).toEqual([
+      0,
+      expect.stringMatching(/^template web \(tpl-\w+\) is ready\n$/),
+    ]);
+    expect(err).toContain("% phase PULLING");
+    const lines = screenLines(err.replaceAll("\n", "\r\n")).filter(
+      (text) => !/^(sending|note)/.test(text),
+    );
+    expect(lines).toEqual(["[1/1] COPY . /app", "start it with: templatecenter run web"]);
   });
 
   it("returns at once with --detach", async () => {

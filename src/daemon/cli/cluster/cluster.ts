@@ -201,9 +201,10 @@ function registerNodes(group: Command, context: CliContext): void {
     );
   group
     .command("leave")
-    .description(
-      "hand over this node's work and leave the cluster; the node keeps its snapshots of " +
-        "sandboxes, or everything if it was the last member",
+    .description("hand over this node's work, and leave the cluster")
+    .addHelpText(
+      "after",
+      "\nThe node keeps its snapshots of sandboxes, or everything if it was the last member.",
     )
     .option(
       "--force",

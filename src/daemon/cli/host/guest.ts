@@ -38,9 +38,11 @@ export function registerGuest(program: Command, io: CliIo): void {
   };
   guest
     .command("install")
-    .description(
-      "build them from the small kernel of Debian or Ubuntu, which is not installed on this host, " +
-        "or else from the kernel that this host runs",
+    .description("build the guest's kernel and initramfs")
+    .addHelpText(
+      "after",
+      "\nThey come from the small kernel of Debian or Ubuntu, which is not installed on this host," +
+        "\nor else from the kernel that this host runs.",
     )
     .option("--dir <dir>", `where to put them (default ${SYSTEM_GUEST_DIR}, or in --data-dir)`)
     .option("--kernel <file>", "use this kernel image instead", path)

@@ -83,6 +83,7 @@ function toRequest({ templateId, image }: RunTarget, { request, flags }: Run): S
   return {
     ...request,
     template_id: templateId,
+    ...(image === undefined ? {} : { idle: true }),
     ...(others.length === 0 ? {} : { ports: [...chosen, ...others] }),
     ...(image?.has_size === true ? { cpus: undefined, memory: undefined } : {}),
   };

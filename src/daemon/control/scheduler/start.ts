@@ -108,6 +108,8 @@ const hasCode = (error: unknown, codes: ReadonlySet<ErrorCode>): error is AppErr
 function neededCapabilities(request: RunSandboxRequest, options: StartOptions): DriverCapability[] {
   return [
     ...(options.capabilities ?? []),
+    // A sandbox without its template's command is for commands that a client starts.
+    ...(request.idle === true ? (["guestAccess"] as const) : []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
     ...(choosesSize(request) ? (["resize"] as const) : []),
     ...((request.sleep_after_s ?? 0) > 0 ? (["sleep"] as const) : []),
