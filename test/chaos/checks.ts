@@ -72,6 +72,17 @@ const deleted: Check = function* (sight, { bases }) {
   }
 };
 
+/** An on-demand template has as many holders as it should have copies, and each has the image. */
+const unrepaired: Check = function* ({ node, templates, artifacts, files }) {
+  for (const { template_id: id, status, copies, desired_nodes = [], artifact_id } of templates) {
+    if (copies === undefined || !status.endsWith("READY")) continue;
+    if (desired_nodes.length !== copies) yield `${id} has the holders ${desired_nodes.join()}`;
+    const digest = artifacts.find((one) => one.artifact_id === artifact_id)?.digest ?? "";
+    const isWhole = files.includes(artifactPath(digest));
+    if (desired_nodes.includes(node) && !isWhole) yield `this holder of ${id} has no copy`;
+  }
+};
+
 const damaged: Check = function* (sight, { flipped }) {
   for (const hex of sight.damaged) {
     if (performance.now() > (flipped.get(`${sight.node} ${hex}`) ?? 0)) yield `artifact ${hex}`;
@@ -139,7 +150,7 @@ const leaked: Check = function* ({ templates, artifacts, sandboxes, files, pids,
 };
 
 export function violations(sights: readonly Sight[], ledger: Ledger): string[] {
-  const checks = Object.entries({ lost, deleted, damaged, stuck, unequal, leaked });
+  const checks = Object.entries({ lost, deleted, unrepaired, damaged, stuck, unequal, leaked });
   return checks.flatMap(([name, check]) =>
     sights.flatMap((sight) =>
       [...check(sight, ledger, sights)].map((what) => `${name}: ${sight.node}: ${what}`),

@@ -124,6 +124,7 @@ export async function startFleet(): Promise<Fleet> {
   }
   const flags = ["--driver", "exec", "--exec-driver", await referenceDriver(dir)];
   flags.push("--artifact-grace", "5s", "--orphan-grace", "10s", "--storage-thresholds", "70,85,95");
+  flags.push("--on-demand-repair-after", "5s");
   const cluster = await TestCluster.make(HOSTS, flags, (index) => {
     const { disk, clock } = hardware[index] as Hardware;
     // Reading the offset at every read of the clock would cost more than the daemon's work.

@@ -11,6 +11,9 @@ export interface SeenTemplate {
   readonly status: string;
   readonly labels?: Readonly<Record<string, string>>;
   readonly artifact_id?: string;
+  /** On-demand templates only. */
+  readonly copies?: number;
+  readonly desired_nodes?: readonly string[];
   readonly replicas: readonly { node_id: string; status: string; phase: string }[];
 }
 

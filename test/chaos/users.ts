@@ -178,6 +178,7 @@ export class Users {
       exposed_ports: [PORT],
       container_overrides: { probe: { port: PORT, path: "/" }, resources: { mem: "64Mi" } },
       distribution_scope: nodes.map(({ name }) => name),
+      ...(this.#dice.below(2) === 0 ? { on_demand: true, copies: 1 + this.#dice.below(2) } : {}),
     });
     if (outcome !== "done") return;
     this.#ledger.jobs.set(String(body["job_id"]), String(body["template_id"]));

@@ -27,6 +27,13 @@ describe("the simulation", () => {
     expect(totals["drains confirmed"]).toBeGreaterThan(0);
   });
 
+  longTest("repairs the copies of on-demand images, and keeps those that are read", async () => {
+    const { found, totals } = await runSeeds("ondemand", 1, 4);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    expect(totals["replicas on demand"]).toBeGreaterThan(0);
+    expect(totals["repairs heard"]).toBeGreaterThan(0);
+  });
+
   longTest(
     "loses no snapshot while folders move, are mounted late and cannot be read",
     async () => {

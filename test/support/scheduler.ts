@@ -15,7 +15,14 @@ import type {
 import { openCatalog } from "../../src/storage/index.ts";
 import { aNode } from "./fake-http-service.ts";
 import { realRandom } from "./http-app.ts";
-import { memoryDatabase, realClock, recordedLog, replicaEntry } from "./storage.ts";
+import {
+  memoryDatabase,
+  realClock,
+  recordedLog,
+  replicaEntry,
+  templateEntry,
+  templateValue,
+} from "./storage.ts";
 
 const GIB = 2 ** 30;
 
@@ -23,6 +30,8 @@ export interface SimulatedMember {
   readonly fact?: Partial<NodeFact>;
   readonly load?: Partial<NodeLoad>;
   readonly lacksReplica?: boolean;
+  /** The template is on demand, and this member has no replica. */
+  readonly isCold?: boolean;
   readonly isDown?: boolean;
   /** It counts as up, but never reports its load. */
   readonly hangs?: boolean;
@@ -39,10 +48,18 @@ export async function simulateScheduler(
   const catalog = await openCatalog({ dir: "unused", log, clock: realClock, openDatabase });
   const members = new Map(given.map((member, index) => [`n${index}`, member]));
   const nodeIds = [...members.keys()];
-  for (const [id, { fact, lacksReplica }] of members) {
-    const value = aNode({ node_id: id, driver_capabilities: ["runs_guests"], ...fact });
+  for (const [id, { fact, isCold, lacksReplica = isCold }] of members) {
+    const value = aNode({
+      node_id: id,
+      driver_capabilities: ["runs_guests", "on_demand"],
+      ...fact,
+    });
     await catalog.merge([{ owner: id, kind: "node", id, version: 1, value }]);
     if (lacksReplica !== true) await catalog.merge([replicaEntry("tpl-1", id, 1)]);
+  }
+  if (given.some(({ isCold }) => isCold === true)) {
+    const template = templateEntry("tpl-1", 1);
+    await catalog.merge([{ ...template, value: { ...templateValue("tpl-1"), on_demand: true } }]);
   }
   const candidates = new Candidates({
     catalog,

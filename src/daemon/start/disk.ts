@@ -1,6 +1,7 @@
 /** The part of the composition root that keeps the disk from filling up. */
 import { isDiskFull } from "../../domain/index.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
+import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
@@ -74,14 +75,12 @@ export function createDisk(
     preexisting,
     isInTouch,
   });
-  state.reclaimable.collect = async (sweep, removed) =>
-    removed !== undefined
-      ? { ...(await remove(removed)), evictions: [] }
-      : {
-          orphans: await (sweep ? orphans.sweep() : orphans.find()),
-          unusable: unusable(),
-          evictions: [...evictions.due()],
-        };
+  state.reclaimable.collect = async (sweep, removed) => {
+    if (removed !== undefined) return { ...(await remove(removed)), evictions: [] };
+    const found = await (sweep ? orphans.sweep() : orphans.find());
+    if (sweep) await dropSpareCopies({ ...state, nodeId: config.node_id, cleanup, log });
+    return { orphans: found, unusable: unusable(), evictions: [...evictions.due()] };
+  };
   metrics.watchOrphans(() => orphans.latest());
   return { orphans, evictions };
 }

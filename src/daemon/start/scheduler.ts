@@ -8,6 +8,7 @@ import {
   type VolumeService,
 } from "../../domain/index.ts";
 import { toOrder, type Moves } from "../control/migration/moves.ts";
+import { countHandovers } from "../control/replicas/only-copies.ts";
 import type { LocalSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import { traceSandboxes, type AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { Candidates } from "../control/scheduler/candidates.ts";
@@ -120,6 +121,7 @@ export function createScheduling(
   };
   const { listLocal } = local;
   const contents = createReadContents({
+    countHandovers: () => countHandovers(state, nodes),
     transport,
     members,
     nodes,

@@ -79,6 +79,8 @@ export const jobRecordSchema = z.looseObject({
   /** IMPORT and prepared requests only: the template, and the nodes that may hold it. */
   definition: z.record(z.string(), z.unknown()).optional(),
   import_scope: z.array(shortTextSchema).optional(),
+  /** IMPORT only: the template is on demand, with this many copies. */
+  import_copies: z.number().int().positive().optional(),
   cancel_requested: z.boolean().optional(),
   /** The caller that cancelled it. */
   cancelled_by: shortTextSchema.optional(),

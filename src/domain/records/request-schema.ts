@@ -8,6 +8,7 @@ import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 
 export const DEFAULT_COPIES = 2;
+export const MAX_COPIES = 1_000;
 const MAX_EXPIRY_S = 10 * 365 * 86_400;
 
 export const createFromImageSchema = z.strictObject({
@@ -35,7 +36,7 @@ export const createFromImageSchema = z.strictObject({
     .number()
     .int()
     .min(1)
-    .max(1_000)
+    .max(MAX_COPIES)
     .optional()
     .describe(`with on_demand: nodes that hold the image whole; default ${DEFAULT_COPIES}`),
   expire_after_s: z

@@ -22,7 +22,11 @@ export const nodeContentsSchema = z.object({
   node_id: z.string(),
   drained: z.boolean().describe("the node itself knows that it is drained, if it responds"),
   responds: z.boolean().describe("if not, the lists are what the cluster last heard"),
-  pending: z.number().int().nonnegative().describe("starts and other creations under way"),
+  pending: z
+    .number()
+    .int()
+    .nonnegative()
+    .describe("starts, other creations, and handovers of on-demand images under way"),
   evacuation: evacuationSchema
     .optional()
     .describe("progress of a drain with move; absent without one, and after a restart of the node"),

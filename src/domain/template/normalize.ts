@@ -53,10 +53,7 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
     ...labelProblems(request.labels),
   );
   const { on_demand, copies, ...others } = request;
-  if (copies !== undefined && on_demand !== true) {
-    problems.push({ pointer: "/copies", detail: "needs on_demand (--on-demand)" });
-  }
-  assertNoProblems(problems);
+  assertNoProblems([...problems, ...copiesProblems(request)]);
   const { registry_password, request_id, template_id, wait, enable_ivshmem, ...rest } = others;
   return {
     ...rest,
@@ -68,6 +65,14 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
     ...(on_demand === true ? { on_demand, copies: copies ?? DEFAULT_COPIES } : {}),
   };
 }
+
+export const copiesProblems = ({
+  on_demand,
+  copies,
+}: Pick<CreateFromImageRequest, "on_demand" | "copies">) =>
+  copies === undefined || on_demand === true
+    ? []
+    : [{ pointer: "/copies", detail: "needs on_demand (--on-demand)" }];
 
 function storedSizes({
   writable_layer_size,

@@ -299,6 +299,8 @@ export interface ImportRequest {
   readonly new_id?: boolean;
   readonly display_name?: string;
   readonly distribution_scope?: readonly string[];
+  readonly on_demand?: boolean;
+  readonly copies?: number;
   /** Peer ids of keys to accept besides those of the cluster's members. */
   readonly trust?: readonly string[];
 }

@@ -195,6 +195,8 @@ export function templateSentence(template: TemplateInfo, job: JobInfo | undefine
   const { ready, wanted } = replicaCounts(template);
   const nodes = `${ready} of ${count(wanted, "node")}`;
   if (job !== undefined && isActiveJob(job)) return jobSentence(job, now);
+  if (template.on_demand === true && ["READY", "PARTIALLY_READY"].includes(template.status))
+    return onDemandSentence(template);
   switch (template.status) {
     case "READY":
       return `Ready on ${nodes}: sandboxes start from its snapshot.${retentionText(template)}`;
@@ -207,6 +209,12 @@ export function templateSentence(template: TemplateInfo, job: JobInfo | undefine
     default:
       return "Accepted; the build has not started yet.";
   }
+}
+
+function onDemandSentence(template: TemplateInfo): string {
+  const { status, last_error, desired_nodes } = template;
+  const state = status === "READY" ? "Ready on demand" : `Partially ready: ${last_error}`;
+  return `${state}. Holders of the image: ${desired_nodes.join(", ")}; other nodes fetch what their sandboxes read.${retentionText(template)}`;
 }
 
 function retentionText({ retention }: TemplateInfo): string {
@@ -229,7 +237,10 @@ function firstFailure(template: TemplateInfo): string {
 }
 
 /** Template or snapshot with its replicas. */
-export interface Replicated extends Pick<TemplateInfo, "template_id" | "kind" | "desired_nodes"> {
+export interface Replicated extends Pick<
+  TemplateInfo,
+  "template_id" | "kind" | "desired_nodes" | "on_demand"
+> {
   readonly status: string;
   readonly replicas: readonly ReplicaStatus[];
 }
@@ -258,7 +269,7 @@ export function replicaViews(template: Replicated): readonly ReplicaView[] {
     const wanted = template.desired_nodes.includes(nodeId) && template.status !== "DELETING";
     return {
       nodeId,
-      goal: wanted ? "Ready" : "Absent",
+      goal: wanted ? "Ready" : template.on_demand === true ? "On demand" : "Absent",
       actual: status(replica?.phase ?? (wanted ? "PENDING" : "MISSING")),
       compat: replica?.compat_status === undefined ? undefined : status(replica.compat_status),
       versions: replica === undefined ? "" : boundVersions(replica),

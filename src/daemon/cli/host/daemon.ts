@@ -44,6 +44,10 @@ const FLAGS: readonly [flags: string, description: string][] = [
     "--artifact-grace <duration>",
     "delete artifacts that nothing has referred to for this long (default 1h)",
   ],
+  [
+    "--on-demand-repair-after <duration>",
+    "replace a holder that is down for this long (default 5m)",
+  ],
   ["--orphan-grace <duration>", "delete files without a record after this (default 1h)"],
   [
     "--retention-keep-last <count>",

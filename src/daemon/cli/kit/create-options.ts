@@ -76,9 +76,18 @@ function address(text: string, all: string[] | undefined): string[] {
   return collect(text, all);
 }
 
+export const withOnDemand = (command: Command): Command =>
+  command
+    .option("--on-demand", "store the image on a few nodes; the others fetch what sandboxes read")
+    .option(
+      "--copies <n>",
+      "with --on-demand: nodes that hold the image whole (default: 2)",
+      positive,
+    );
+
 /** Adds the flags to a command. */
 export function addCreateFlags(command: Command): Command {
-  return withEnvFile(withLabelFile(command))
+  return withOnDemand(withEnvFile(withLabelFile(command)))
     .requiredOption("--image <reference>", `as in docker pull, or ${LOCAL_IMAGE_FORMS}`)
     .option(
       "--writable-layer-size <size>",
@@ -95,12 +104,6 @@ export function addCreateFlags(command: Command): Command {
     .option("--instance-type <type>", "only cubebox, which is the default: a micro-VM")
     .option("--network-type <type>", "network type (default: tap)")
     .option("--node <id>", "node that gets a replica (repeat for more; default: all)", collect)
-    .option("--on-demand", "store the image on a few nodes; the others fetch what sandboxes read")
-    .option(
-      "--copies <n>",
-      "with --on-demand: nodes that hold the image whole (default: 2)",
-      positive,
-    )
     .option(
       "--expire-after <duration>",
       "delete the template after it has had no sandbox for this long, such as 12h or 7d",

@@ -9,6 +9,7 @@ import { AppError } from "../../../domain/core.ts";
 import type { Imported } from "../../../domain/index.ts";
 import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
+import { withOnDemand } from "../kit/create-options.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
 import { json, lines } from "../kit/table.ts";
 import { withWait } from "../kit/template-args.ts";
@@ -73,6 +74,8 @@ interface ImportFlags {
   newId?: true;
   name?: string;
   node?: string[];
+  onDemand?: true;
+  copies?: number;
   trust?: string[];
   wait?: true;
   detach?: true;
@@ -106,7 +109,7 @@ const importedText = (done: Imported): string =>
 export function registerImport(program: Command, context: CliContext): void {
   const command = program.command("import");
   registerCubeSandbox(command, context);
-  withWait(withJson(command))
+  withOnDemand(withWait(withJson(command)))
     .description("import an exported template or snapshot, after verifying all of it")
     .argument("<file>", "the bundle, or - for standard input")
     .option("--id <id>", "give it this id instead of its own")
@@ -125,6 +128,8 @@ export function registerImport(program: Command, context: CliContext): void {
             new_id: flags.newId,
             display_name: flags.name,
             distribution_scope: flags.node?.join(","),
+            on_demand: flags.onDemand,
+            copies: flags.copies,
             trust: flags.trust?.join(","),
           },
           stream,

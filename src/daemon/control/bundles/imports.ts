@@ -18,6 +18,10 @@ import {
   takeProvenance,
   timestampNow,
   visibleText,
+  DEFAULT_COPIES,
+  assertAllKnowStorageOptions,
+  assertNoProblems,
+  copiesProblems,
   type ArtifactRecord,
   type BundleManifest,
   type CallContext,
@@ -140,6 +144,9 @@ export function createImports(deps: ImportDeps) {
         meta: { errors: [{ pointer: "/template_id", detail: "is an id of the other kind" }] },
       });
     }
+    if (isSnapshot && request.on_demand === true) {
+      assertNoProblems([{ pointer: "/on_demand", detail: "is for templates, not for snapshots" }]);
+    }
     const named = renamedTemplate(manifest.template, id);
     const { display_name } = request;
     if (!isSnapshot && !createFromImageSchema.shape.display_name.safeParse(display_name).success) {
@@ -192,6 +199,7 @@ export function createImports(deps: ImportDeps) {
         instance_type: template.instance_type,
         definition: template,
         import_scope: [...(request.distribution_scope ?? [])],
+        ...(request.on_demand === true ? { import_copies: request.copies ?? DEFAULT_COPIES } : {}),
         phase: "DISTRIBUTING",
         artifact_status: "READY",
       },
@@ -313,6 +321,8 @@ export function createImports(deps: ImportDeps) {
       if (underWay >= CONCURRENT_IMPORTS) {
         throw new AppError("too_many_requests", `${underWay} imports are already running`);
       }
+      assertNoProblems(copiesProblems(request));
+      if (request.on_demand === true) assertAllKnowStorageOptions(nodes.all());
       underWay++;
       try {
         return await take(source, request, context);

@@ -1,5 +1,11 @@
 /** Lists what only one node has and nobody can make again, as far as this node knows. */
-import { CLUSTER, findOnlyCopies, type Catalog, type OnlyCopy } from "../../../domain/index.ts";
+import {
+  CLUSTER,
+  findOnlyCopies,
+  startsOnDemand,
+  type Catalog,
+  type OnlyCopy,
+} from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 
@@ -21,4 +27,21 @@ export function onlyCopies({ catalog, records, nodes }: CopyDeps, nodeId: string
       ),
     imported: new Set(imports.map((job) => job.template_id)),
   });
+}
+
+/** Counts the on-demand templates whose only copy another node is going to take from this node. */
+export function countHandovers(
+  { catalog, records }: Pick<CopyDeps, "catalog" | "records">,
+  nodes: Pick<Nodes, "all" | "self">,
+): number {
+  const others = nodes.all().filter((node) => node.healthy && !node.drained);
+  let count = 0;
+  for (const template of records.list("template")) {
+    if (template.on_demand !== true) continue;
+    const holds = (nodeId: string) =>
+      catalog.get(nodeId, "holding", template.artifact_id ?? "")?.value?.complete === true;
+    if (!holds(nodes.self) || others.some(({ node_id }) => holds(node_id))) continue;
+    if (others.some((node) => startsOnDemand(template, node))) count++;
+  }
+  return count;
 }

@@ -544,9 +544,12 @@ export class ReplicasWorker {
       if (template.kind === "snapshot" && template.frozen !== undefined) {
         await assertFits(this.#deps, template.frozen, signal);
       }
-      const artifact =
-        (await prepareArtifact(this.#deps, template, signal)) ??
-        (await this.#deliver(template, signal));
+      // A holder whose guest fails must get its copy all the same.
+      const isWholeFirst = this.#retries.has(templateId) && !this.#demand.has(templateId);
+      const prepared = isWholeFirst
+        ? undefined
+        : await prepareArtifact(this.#deps, template, signal);
+      const artifact = prepared ?? (await this.#deliver(template, signal));
       const generation = wantedGeneration(template, this.#deps.facts.nodeId);
       const dir = this.#made.folder(template.template_id, generation);
       const logBoot = (reason: string) =>
@@ -584,7 +587,9 @@ export class ReplicasWorker {
         error_code: toErrorCode(error),
         error_message: message,
       });
-      if (template.kind === "snapshot" || mayPass(error)) this.#retries.later(templateId);
+      // The copies of an on-demand image are repaired without an operator.
+      const isKeptUp = template.kind === "snapshot" || template.on_demand === true;
+      if (isKeptUp || mayPass(error)) this.#retries.later(templateId);
     }
   }
 

@@ -25,6 +25,8 @@ export interface ContentsDeps extends RpcDeps {
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];
   readonly starts: Pick<LocalStarts, "pending">;
+  /** Counts the images that other nodes still have to take over from this drained node. */
+  readonly countHandovers: () => number;
 }
 
 /** @throws AppError node_not_found */
@@ -53,7 +55,8 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
       throw new AppError("catalog_unavailable", `${members.self} has not found its sandboxes yet`);
     }
     const sandboxes = [...deps.listLocal()];
-    const work = { pending: starts.pending, evacuation: deps.evacuation() };
+    const handovers = members.isDrained(members.self) ? deps.countHandovers() : 0;
+    const work = { pending: starts.pending + handovers, evacuation: deps.evacuation() };
     return { ...lastKnown(members.self), responds: true, ...work, sandboxes };
   };
   serveRpc(deps.transport, contentsProtocol, { list: () => nodeContentsSchema.parse(own()) });

@@ -10,7 +10,7 @@ import {
   type ArtifactRecord,
   type JobRecord,
 } from "../../../domain/index.ts";
-import { targetNodes } from "../records/nodes.ts";
+import { firstNodes } from "../records/nodes.ts";
 import type { JobSteps } from "./job-replicas.ts";
 
 export const sourceIsGone = (job: JobRecord): AppError =>
@@ -36,7 +36,12 @@ export async function defineImported(
     throw new AppError("internal", `job ${job.job_id} has no template to create`);
   }
   const scope = job.import_scope ?? [];
-  const nodes = targetNodes(steps.nodes.all(), scope);
+  const { import_copies: copies } = job;
+  const placement = {
+    distribution_scope: scope,
+    ...(copies === undefined ? {} : { on_demand: true, copies }),
+  };
+  const nodes = firstNodes(steps.nodes.all(), placement, artifact);
   const at = steps.now();
   const { data: wanted } = parsed;
   await records.update("template", wanted.template_id, (current) => {
@@ -53,7 +58,7 @@ export async function defineImported(
         job_id: job.job_id,
         generation: 1,
         desired_nodes: nodes,
-        distribution_scope: scope,
+        ...placement,
         last_error: "",
         ...(job.operation === "IMPORT" ? { imported_at: job.created_at } : {}),
         updated_at: at,

@@ -1,6 +1,11 @@
 /** Routes that export templates and snapshots as one file, and import them. */
 import { z } from "@hono/zod-openapi";
-import { AppError, parseTemplateId, type ImportRequest } from "../../../domain/index.ts";
+import {
+  AppError,
+  parseTemplateId,
+  MAX_COPIES,
+  type ImportRequest,
+} from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import { mayChange } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
@@ -82,6 +87,14 @@ const importBundle = route(
       distribution_scope: listOfText
         .optional()
         .describe("nodes that may have it, separated by commas"),
+      on_demand: flag.optional().describe("only some nodes hold the template's image whole"),
+      copies: z.coerce
+        .number()
+        .int()
+        .min(1)
+        .max(MAX_COPIES)
+        .optional()
+        .describe("with on_demand: nodes that hold the image whole"),
       trust: listOfText
         .optional()
         .describe("peer ids of additional trusted keys, besides the members'"),

@@ -238,3 +238,10 @@ describe("the agent's version in the request for a template's sandboxes", () => 
     expect(withAgentVersion(unchanged, [reported("none")]).request).toBe(unchanged);
   });
 });
+
+test("gives an on-demand template two copies, and refuses copies for other templates", () => {
+  const request = { source_image_ref: "web", writable_layer_size: "1Gi" };
+  expect(normalizeFromImage({ ...request, on_demand: true })).toMatchObject({ copies: 2 });
+  expect(normalizeFromImage({ ...request, on_demand: false })).toEqual(normalizeFromImage(request));
+  expect(() => normalizeFromImage({ ...request, copies: 3 })).toThrow(/needs on_demand/);
+});

@@ -6,6 +6,7 @@ import {
   withCommonProbe,
   hideGuestVersions,
   showGuestVersions,
+  assertAllKnowStorageOptions,
   type NodeFact,
 } from "../../../../src/domain/index.ts";
 
@@ -35,4 +36,10 @@ it("publishes no guest versions that other nodes would take for a reason to redo
   expect(showGuestVersions(hidden)).toMatchObject(versions);
   // At its first start a node still has its own fact of the previous release.
   expect(hideGuestVersions(fact, [{ node_id: "a" }])).toBe(fact);
+});
+
+it("refuses templates that are on demand or expire beside a member of either earlier release", () => {
+  const nodes = [...mixed, { node_id: "c", record_level: 2 }];
+  expect(() => assertAllKnowStorageOptions(nodes)).toThrow(/not upgraded: b, c$/);
+  expect(() => assertAllKnowStorageOptions(upgraded)).not.toThrow();
 });

@@ -133,3 +133,25 @@ describe("a start", () => {
     expect(sent.size).toBe(0);
   });
 });
+
+describe("starts of an on-demand template", () => {
+  const cold = { isCold: true };
+
+  it("go to the node that has the chunks, among 40 that have none", async () => {
+    expect(await spread([...many(40, cold), {}], 10)).toEqual([...Array<number>(40).fill(0), 10]);
+  });
+
+  it("spill over to other nodes when that node is much busier, full or down", async () => {
+    const [warm = 0, other = 0] = await spread([{}, cold], 100);
+    expect(warm - other).toBeGreaterThan(10);
+    expect(other).toBeGreaterThan(35);
+    expect(await spread([full, cold], 3)).toEqual([0, 3]);
+    expect(await spread([{ isDown: true }, cold], 3)).toEqual([0, 3]);
+  });
+
+  it("go last to a node whose driver has to download the whole image", async () => {
+    const whole = { ...cold, fact: { driver_capabilities: ["runs_guests"] } };
+    expect(await spread([whole, cold], 30)).toEqual([0, 30]);
+    expect(await spread([whole, { isDown: true }], 1)).toEqual([1, 0]);
+  });
+});
