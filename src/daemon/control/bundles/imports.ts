@@ -229,6 +229,9 @@ export function createImports(deps: ImportDeps) {
     await deps.replicas.take(record, make, async () => {
       await records.update("template", id, (current) => {
         if (current === undefined) return record;
+        // The change may meet an earlier attempt of itself.
+        const isOwn = current.updated_at === at && current.distribution_scope?.[0] === nodes.self;
+        if (isOwn) return current;
         throw new AppError("template_already_exists", `snapshot ${id} was created meanwhile`);
       });
     });

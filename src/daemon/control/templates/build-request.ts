@@ -105,7 +105,11 @@ async function fill(deps: BuildRequestDeps, jobId: string, change: Partial<JobRe
   const deadline_at = new Date(clock.now() + jobDeadlineMs).toISOString();
   const job = await records.update("job", jobId, (current) => {
     if (current === undefined) throw new AppError("job_not_found", `job ${jobId} not found`);
-    if (!isActiveJob(current) || parseReservedBuild(current) === undefined) {
+    const isFilled = parseReservedBuild(current) === undefined;
+    // The change may meet an earlier attempt of itself.
+    const isOwn = current.submitted_to === deps.nodes.self && current.deadline_at === deadline_at;
+    if (isFilled && isOwn) return current;
+    if (!isActiveJob(current) || isFilled) {
       throw new AppError("job_not_active", `job ${jobId} has its steps already, or has ended`);
     }
     return { ...current, ...change, submitted_to: deps.nodes.self, updated_at: at, deadline_at };
