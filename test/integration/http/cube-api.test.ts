@@ -324,37 +324,34 @@ describe("a rebuild", () => {
 describe("a build", () => {
   const path = `/templates/${TPL}/builds/job-b`;
   it.each([
-    ["PENDING", "building", "waiting"],
-    ["RUNNING", "building", "building"],
-    ["READY", "ready", "ready"],
-    ["FAILED", "error", "error"],
-  ] as const)(
-    "that is %s has the status %s, and %s for E2B's clients",
-    async (status, own, e2b) => {
-      const message = status === "FAILED" ? "no space" : "";
-      fixture.service.jobs.push(
-        aJob({ job_id: "job-b", status, progress: 30.7, error_message: message }),
-      );
-      expect((await send(`GET ${path}/status`)).body).toMatchObject({
-        buildID: "job-b",
-        templateID: TPL,
-        status: own,
-        progress: 30,
-        message,
-      });
-      const polled = await send(`GET ${path}/status?logsOffset=0`, undefined, E2B);
-      expect(polled.body).toMatchObject({ status: e2b, logs: [], logEntries: [] });
-      const line = status === "FAILED" ? "[error] no space" : `[${own}] progress=30%`;
-      const logs = await send(`GET ${path}/logs?limit=5`);
-      expect(logs.body).toEqual({
-        buildID: "job-b",
-        status: own,
-        progress: 30,
-        lines: [line],
-        logs: [],
-      });
-    },
-  );
+    ["PENDING", "building"],
+    ["RUNNING", "building"],
+    ["READY", "ready"],
+    ["FAILED", "error"],
+  ] as const)("that is %s has the status %s, also for E2B's clients", async (status, own) => {
+    const message = status === "FAILED" ? "no space" : "";
+    fixture.service.jobs.push(
+      aJob({ job_id: "job-b", status, progress: 30.7, error_message: message }),
+    );
+    expect((await send(`GET ${path}/status`)).body).toMatchObject({
+      buildID: "job-b",
+      templateID: TPL,
+      status: own,
+      progress: 30,
+      message,
+    });
+    const polled = await send(`GET ${path}/status?logsOffset=0`, undefined, E2B);
+    expect(polled.body).toMatchObject({ status: own, logs: [], logEntries: [] });
+    const line = status === "FAILED" ? "[error] no space" : `[${own}] progress=30%`;
+    const logs = await send(`GET ${path}/logs?limit=5`);
+    expect(logs.body).toEqual({
+      buildID: "job-b",
+      status: own,
+      progress: 30,
+      lines: [line],
+      logs: [],
+    });
+  });
   it("has its whole log beside the line that sums it up", async () => {
     fixture.service.jobs.push(aJob({ job_id: "job-b" }));
     for (const text of ["one", "two", "three"]) fixture.service.addLog("job-b", text);

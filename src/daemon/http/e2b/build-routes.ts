@@ -23,7 +23,7 @@ import {
   withoutLoginShell,
 } from "./build-request.ts";
 import { createFromCube, isCubeCreate } from "./cube-create.ts";
-import { cubeBuild, cubeBuildStatus, redoOfBuild } from "./cube-routes.ts";
+import { cubeBuild, toBuildStatus, redoOfBuild } from "./cube-routes.ts";
 import { readCount } from "./query.ts";
 import type { E2bRoute } from "./route.ts";
 import {
@@ -170,13 +170,6 @@ function inheritedRunAs(services: Services, templateId: string | undefined) {
   return { user, folder: workingDir === "/" ? undefined : workingDir };
 }
 
-const STATUS: Readonly<Record<string, string>> = {
-  PENDING: "waiting",
-  RUNNING: "building",
-  READY: "ready",
-  FAILED: "error",
-};
-
 const BASE_PHASES = new Set(["PULLING", "UNPACKING"]);
 
 /** Clients show the line of the user's program that belongs to the step. */
@@ -217,13 +210,10 @@ const status: E2bRoute = {
     const offset = readCount(c, "logsOffset") ?? 0;
     const lines = await buildLogs.read(services, job.job_id, { offset, limit });
     const logEntries = lines.map(toLogEntry);
-    // E2B's clients ask for the log with the status, and know the status `waiting`.
-    const isE2b = c.req.query("logsOffset") !== undefined;
-    const view = isE2b ? STATUS[job.status] : cubeBuildStatus(job);
     return json({
       templateID: job.template_id,
       buildID: job.job_id,
-      status: view,
+      status: toBuildStatus(job),
       ...cubeBuild(job),
       logs: logEntries.map(({ message }) => message),
       logEntries,

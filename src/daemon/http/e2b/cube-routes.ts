@@ -117,8 +117,8 @@ export const cubeBuild = (job: JobInfo) => ({
   message: job.error_message,
 });
 
-/** These clients have no status for a waiting build. */
-export const cubeBuildStatus = (job: JobInfo): string => STATUS[job.status] ?? "building";
+/** A queued build is `building` too: E2B's `waiting` means that the client has not started it. */
+export const toBuildStatus = (job: JobInfo): string => STATUS[job.status] ?? "building";
 
 const logs: E2bRoute = {
   method: "get",
@@ -131,7 +131,7 @@ const logs: E2bRoute = {
     const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
     const offset = readCount(c, "offset") ?? readCount(c, "nextToken") ?? 0;
     const lines = await buildLogs.read(services, job.job_id, { offset, limit });
-    const status = cubeBuildStatus(job);
+    const status = toBuildStatus(job);
     const { progress, message } = cubeBuild(job);
     return json({
       buildID: job.job_id,
