@@ -1,6 +1,7 @@
 /** The part of the composition root that runs guests: driver, sandboxes, replicas, references. */
 import { networkInterfaces, totalmem } from "node:os";
 import {
+  allKnowBalloons,
   AppError,
   LIMITS,
   showGuestVersions,
@@ -107,6 +108,8 @@ export async function openRuntime(
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
   const made = await createDriver({
     nodeNetwork,
+    hasOlderMembers: () =>
+      !allKnowBalloons(state.nodes.all().filter(({ node_id }) => node_id !== config.node_id)),
     ...traces(state),
     requested: config.driver,
     execDriver: config.exec_driver,

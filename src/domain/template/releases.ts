@@ -49,6 +49,10 @@ export const assertAllReadCopyOptions = (nodes: readonly Node[]): void =>
 export const assertAllKnowStorageOptions = (nodes: readonly Node[]): void =>
   assertAllAt(nodes, 3, "templates that are on demand or expire");
 
+/** An earlier release refuses a snapshot of a machine that reports its free memory. */
+export const allKnowBalloons = (nodes: readonly Node[]): boolean =>
+  nodesBelow(nodes, 3).length === 0;
+
 /**
  * Gives a probe without a path the default path that nodes of level 1 insert when they read it, as
  * long as there are any. Nodes would otherwise hold different values under one version.

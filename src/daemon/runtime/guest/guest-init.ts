@@ -43,6 +43,10 @@ rm -f /modules/*.ko
 echo /${MODULE_LOADER} > /proc/sys/kernel/modprobe
 # Programs look for this one in /proc/filesystems, which loads nothing.
 /${MODULE_LOADER} binfmt_misc
+# Reports free memory to the host. By default only whole blocks of 2 MiB count, and a dropped
+# cache of files leaves few of those: 3 stands for 32 KiB. Loading the module sets the default.
+/${MODULE_LOADER} virtio_balloon &&
+  echo 3 > /sys/module/page_reporting/parameters/page_reporting_order
 hostname sandbox
 ip link set lo up
 # Container engines allow both to every user.

@@ -21,7 +21,7 @@ const prefixed = (prefix: string, names: string): string[] =>
 
 /** Every guest holds these in its memory, so the list has only what common programs use. */
 const OPTIONAL_MODULES: readonly string[] = [
-  ...["overlay", "fuse", "loop", "binfmt_misc", "autofs4"],
+  ...["overlay", "fuse", "loop", "binfmt_misc", "autofs4", "virtio_balloon"],
   ...["tun", "veth", "dummy", "bridge", "br_netfilter", "xfrm_user"],
   // Connection tracking asks for this checksum by name, not as a dependency.
   "crc32c_generic",

@@ -129,6 +129,12 @@ export const kernelCommandLine = (
 /** Block node of the guest's disk, or of the disk below a temporary layer. */
 export const DISK_NODE = "disk";
 
+/**
+ * Is never inflated: the guest only reports its free pages, and QEMU drops its copies of them. Such
+ * a page then reads as in the shared memory file, so the guest must not count on its contents.
+ */
+const BALLOON = "virtio-balloon-device,free-page-reporting=on,page-poison=off";
+
 function toBackingNode([top, ...below]: readonly DiskLayer[]): unknown {
   if (top === undefined) return null;
   return {
@@ -174,6 +180,7 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-chardev", `socket,id=agent,fd=${VM_FDS.agentListener},server=on,wait=off`],
     ...["-device", `virtserialport,chardev=agent,name=${AGENT_PORT}`],
     ...driveArguments(vm.machine.volumeDrives, vm.volumes ?? []),
+    ...(vm.machine.hasBalloon === true ? ["-device", BALLOON] : []),
     ...(vm.start !== "incoming"
       ? [
           ...["-kernel", vm.start.boot.kernel, "-initrd", vm.start.boot.initrd],

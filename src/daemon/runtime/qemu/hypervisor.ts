@@ -46,6 +46,8 @@ import { OwnQemuVm, QemuVm } from "./vm.ts";
 export interface QemuDeps extends HostDeps {
   readonly readManifest: ReadManifest;
   readonly nodeNetwork?: NodeNetworkSource;
+  /** Members of earlier releases could not restore snapshots of a machine with a balloon. */
+  readonly hasOlderMembers?: () => boolean;
   readonly cgroups: VmCgroups;
   readonly kernel: KernelSupport;
 }
@@ -105,7 +107,8 @@ export class QemuHypervisor implements Hypervisor {
     const { guest, assets } = config;
     const { clock, cpu } = this.#deps;
     const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
-    const machine = toMachineConfig(guest, cpu);
+    const balloon = this.#deps.hasOlderMembers?.() === true ? {} : { hasBalloon: true as const };
+    const machine = { ...toMachineConfig(guest, cpu), ...balloon };
     // Without hard limits, under which the boot could miss its deadlines.
     const resources = toResources(chosen.accelerator, machine, { cpuMillis: guest.cpuMillis });
     const options: MachineOptions = {

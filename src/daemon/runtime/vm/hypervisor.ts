@@ -31,6 +31,8 @@ export interface MachineConfig {
   readonly cpu: string;
   /** The guest's names for the drives of its volumes. Empty in machines of earlier releases. */
   readonly volumeDrives: readonly string[];
+  /** The guest reports its free memory to the host. Absent in machines of earlier releases. */
+  readonly hasBalloon?: true;
 }
 
 /** The CPU model of snapshots whose record names none. */

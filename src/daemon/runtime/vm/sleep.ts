@@ -3,6 +3,7 @@
  * keeps the connection to its agent and listens on its host ports, so that any use can wake it.
  */
 import { AppError, type DriverSleep, type GuestActivity, type Log } from "../../../domain/index.ts";
+import { dropGuestCaches } from "../agent/guest-caches.ts";
 import type { AgentConnections } from "./agent-connections.ts";
 import { HeldPorts } from "./held-ports.ts";
 import type { PortMap } from "./hypervisor.ts";
@@ -153,7 +154,14 @@ export class SleepingSandboxes implements DriverSleep {
     }
   }
 
-  dropCaches = (): Promise<boolean> => Promise.resolve(false);
+  async dropCaches(sandboxId: string): Promise<boolean> {
+    const { sandboxes, agents } = this.#deps;
+    const record = await readVmRecord(sandboxes.folder(sandboxId));
+    const connection = await agents.findReady(sandboxId);
+    if (record?.origin?.hasBalloon !== true || connection === undefined) return false;
+    await dropGuestCaches(connection);
+    return true;
+  }
 
   /** Frees the host ports of a sandbox that no longer sleeps. */
   forget(sandboxId: string): void {

@@ -21,6 +21,7 @@ const recordSchema = z.object({
   /** Size of the disk as the guest sees it. */
   disk_bytes: z.number(),
   volume_drives: z.array(z.string()).default([]),
+  balloon: z.literal(true).exactOptional(),
   rootfs_path: z.string(),
   rootfs_bytes: z.number(),
   /** File sizes, to detect a damaged snapshot. */
@@ -87,6 +88,7 @@ export async function completeSnapshot(
       cpu: machine.cpu,
       disk_bytes: diskBytes,
       volume_drives: [...machine.volumeDrives],
+      ...(machine.hasBalloon && { balloon: true }),
       rootfs_path: rootfsPath,
       rootfs_bytes: (await stat(rootfsPath)).size,
       sizes,
@@ -120,6 +122,7 @@ export async function readSnapshot(snapshot: DriverSnapshot): Promise<SnapshotRe
       cpus: record.cpus,
       cpu: record.cpu,
       volumeDrives: record.volume_drives,
+      ...(record.balloon && { hasBalloon: true }),
     },
     diskBytes: record.disk_bytes,
     rootfsPath: record.rootfs_path,

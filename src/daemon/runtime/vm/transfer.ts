@@ -45,6 +45,7 @@ const descriptionSchema = z.strictObject({
   cpus: z.int().positive(),
   disk_bytes: z.int().positive(),
   rootfs_bytes: z.int().positive(),
+  balloon: z.literal(1).optional(),
   ...Object.fromEntries(DRIVES.map((name) => [name, z.int().min(-1).optional()])),
 });
 
@@ -55,6 +56,7 @@ const describe = async ({ machine, diskBytes, rootfsPath }: SnapshotRecord) => (
   disk_bytes: diskBytes,
   rootfs_bytes: (await stat(rootfsPath)).size,
   ...describeDrives(machine.volumeDrives),
+  ...(machine.hasBalloon && { balloon: 1 }),
 });
 
 export interface ExportDeps {
@@ -164,6 +166,7 @@ export async function importFiles(
       // A description has only numbers.
       cpu: format.parseCpu(versions),
       volumeDrives: parseDrives(input.description),
+      ...(description.balloon && { hasBalloon: true as const }),
     };
     const record = { machine, diskBytes: description.disk_bytes, rootfsPath };
     await format.verifyImport(work, record);

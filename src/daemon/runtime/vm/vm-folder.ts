@@ -71,6 +71,7 @@ const recordSchema = z.object({
       cpus: z.number(),
       cpu: z.string().default(LEGACY_CPU),
       volumeDrives: z.array(z.string()).default([]),
+      hasBalloon: z.literal(true).exactOptional(),
       diskBytes: z.number(),
       rootfsPath: z.string(),
       versions: versionsSchema,
