@@ -14,6 +14,7 @@ const parts = {
   start: async () => (await import("./bench/start.mjs")).benchStart(),
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
+  sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
   guest: async () => (await import("./bench/guest.mjs")).benchGuest(),
   e2b: async () => (await import("./bench/e2b.mjs")).benchE2b(),

@@ -148,3 +148,19 @@ export async function makeDemoTemplate(daemon, reference) {
   await daemon.finish(job);
   return daemon.call("GET", `/v1/templates/${job.template_id}`);
 }
+
+/** Runs a command in a sandbox, and returns its output. */
+export async function run(daemon, { sandbox_id }, ...command) {
+  const response = await fetch(`${daemon.url}/v1/sandboxes/${sandbox_id}/processes`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ command }),
+  });
+  const text = await response.text();
+  const events = text
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line));
+  if (events.at(-1).exited?.code !== 0) throw new Error(`${command.join(" ")} failed: ${text}`);
+  return events.map(({ stdout = "" }) => Buffer.from(stdout, "base64").toString()).join("");
+}

@@ -69,6 +69,26 @@ async function operations() {
   assert.equal(await page(first, "/cgi-bin/note"), "one");
   done("live snapshot and rollback");
 
+  const nap = await start(id, "sb-nap", { sleep_after_s: 2 });
+  const shell = (script) =>
+    host.output(PROGRAM, "--data-dir", DATA, "sandbox", "exec", "sb-nap", "--", "sh", "-c", script);
+  const describe = () => callApi("GET", "/v1/sandboxes/sb-nap");
+  assert.equal(await page(nap, "/cgi-bin/note?kept"), "kept");
+  await host.waitFor("its sleep", async () => (await describe()).asleep_since);
+  assert.equal(await page(nap, "/cgi-bin/note"), "kept");
+  await end("sb-nap");
+  done("sleep, and a wake by a port");
+
+  const { pid } = await start(id, "sb-nap");
+  const ownKib = () =>
+    Number(/^Anonymous:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, "utf8"))[1]);
+  await shell("busybox dd if=/dev/zero of=/dev/shm/big bs=1M count=30");
+  const used = ownKib();
+  await shell("rm /dev/shm/big");
+  await host.waitFor("freed memory to return", () => ownKib() < used - 24 * 1_024);
+  await end("sb-nap");
+  done("free page reporting");
+
   await stopDaemon();
   await startDaemon();
   assert.equal(await page(first, "/cgi-bin/note?three"), "three");

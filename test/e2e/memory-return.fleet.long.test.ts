@@ -55,7 +55,9 @@ it("freed memory returns, also after a resume, and the template's memory stays a
     await sh("frees", "rm /dev/shm/big");
     await untilBelow("frees", used - 24);
     for (const step of ["pause", "resume"]) {
-      expect((await daemon.request("POST", `/v1/sandboxes/frees/${step}`, {})).status).toBe(200);
+      expect((await daemon.request("POST", `/v1/sandboxes/frees/${step}`, {})).status).toBeLessThan(
+        300,
+      );
     }
   }
   expect(await sh("frees", "cat /dev/shm/kept")).toBe("first\nsecond\n");

@@ -14,7 +14,7 @@ let daemon: TestDaemon;
 let template_id: string;
 
 beforeAll(async () => {
-  ({ daemon, templateId: template_id } = await startWebDaemon(["--sandbox-pool-size", "0"]));
+  ({ daemon, templateId: template_id } = await startWebDaemon());
 });
 afterEach(async () => {
   for (const { sandbox_id } of await daemon.items("/v1/sandboxes")) {
@@ -125,6 +125,28 @@ describe("a sandbox with sleep_after_s", () => {
     }
     expect(log).toContain("awake");
     leave.abort();
+  });
+
+  longTest("gets the setting of its template, or else of its project", async () => {
+    await cli("project", "create", "acme", "--sleep-after", "10m");
+    const created = await cli("token", "create", "--project", "acme", "--role", "use", "--json");
+    const { token } = JSON.parse(created) as { token: string };
+    const start = async (more: Row = {}) => {
+      const response = await fetch(`${daemon.url}/v1/sandboxes`, {
+        method: "POST",
+        headers: { authorization: `Bearer ${token}`, "content-type": "application/json" },
+        body: JSON.stringify({ template_id, ...more }),
+      });
+      return ((await response.json()) as Row)["sleep_after_s"];
+    };
+    try {
+      expect(await start()).toBe(600);
+      await cli("template", "sleep-after", "web", "never");
+      expect([await start(), await start({ sleep_after_s: 90 })]).toEqual([0, 90]);
+    } finally {
+      await cli("template", "sleep-after", "web", "none");
+      await cli("token", "reset");
+    }
   });
 
   longTest("can be forked, paused and deleted by its timeout while it sleeps", async () => {

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
 import { DRIVER_FILE, findDriver } from "../../../src/daemon/runtime/vm/sandbox-folders.ts";
 import {
+  assertCapability,
   toCapabilities,
   type DriverCapability,
   type DriverSandbox,
@@ -233,6 +234,28 @@ export function describeCapabilities(on: Subject, traits: Traits): void {
       expect(existsSync(on.sandboxDir(sandboxId))).toBe(false);
     },
     refused: [pause, resume],
+  });
+
+  capability("sleep", "puts a sandbox to sleep, and a handle or a port wakes it", {
+    async works(sandbox) {
+      const { sleep } = on.driver;
+      const guest = await on.driver.guest(sandboxId);
+      const { signal } = new AbortController();
+      let waking: Promise<unknown> | undefined;
+      sleep!.onDemand(async () => void (await (waking ??= resume())));
+      for (const use of [() => guest.stat("/"), () => expectNote(sandbox, "before")]) {
+        waking = undefined;
+        // It refuses while the guest works, or still has the connection of the note.
+        await expect
+          .poll(() => sleep!.begin(sandboxId, { signal }), { timeout: 60_000 })
+          .toBe(true);
+        expect([await on.driver.list(), ids(await on.driver.paused())]).toEqual([[], [sandboxId]]);
+        await use();
+        await waking;
+        expect(await on.driver.list()).toMatchObject([{ sandboxId, ports: sandbox.ports }]);
+      }
+    },
+    refused: [async () => on.driver.sleep ?? assertCapability(on.driver, "sleep")],
   });
 
   const fork = (...wanted: string[]) => {

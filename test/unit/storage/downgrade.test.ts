@@ -29,6 +29,8 @@ it("keeps the previous release out exactly while there are obstacles, across res
   expect(await schema()).toBe("1 with paused sandboxes: install the newer release again");
   await catalog.table("sandbox").put("a", { network: { deny_out: ["10.0.0.0/8"] } });
   expect(await schema()).toContain("1 with sandboxes with network rules:");
+  await catalog.table("sandbox").put("a", { status: "RUNNING", asleep_since: "2026-01-01" });
+  expect(await schema()).toContain("1 with sleeping sandboxes:");
   await catalog.table("sandbox").put("a", { status: "RUNNING" });
   expect(await schema()).toBe(1);
   const project = projectRecord({

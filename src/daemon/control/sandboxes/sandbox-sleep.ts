@@ -17,7 +17,7 @@ import {
   type RuntimeDriver,
   type SandboxInfo,
 } from "../../../domain/index.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import { saveBytes, type Space } from "../disk/space.ts";
 import { IdleWatch, MIN_IDLE_MS } from "./idle-watch.ts";
 import type { MemoryAdmission, Reclaimer } from "./memory-admission.ts";
 import { asleep, isAsleep, running } from "./observed-state.ts";
@@ -196,12 +196,13 @@ export class SandboxSleep implements Reclaimer {
   }
 
   async #fallAsleep(sandboxId: string, sleep: DriverSleep, signal: AbortSignal): Promise<boolean> {
-    const { rows, space, clock, log, beforeProcessEnds } = this.#deps;
+    const { rows, driver, space, clock, log, beforeProcessEnds } = this.#deps;
     const info = rows.find(sandboxId);
     const spec = rows.specs.get(sandboxId);
     if (info.status !== "RUNNING" || isAsleep(info) || spec === undefined) return false;
     signal.throwIfAborted();
-    const reservation = await space.reserve(snapshotBytes(toGuestSpec(spec)), "snapshot");
+    const bytes = await saveBytes(driver, sandboxId, toGuestSpec(spec));
+    const reservation = await space.reserve(bytes, "snapshot");
     try {
       await rows.announceSleep(sandboxId, timestampNow(clock));
       await beforeProcessEnds(sandboxId);

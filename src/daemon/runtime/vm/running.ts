@@ -172,11 +172,14 @@ export class RunningSandboxes {
   }
 
   async paused(): Promise<readonly DriverSandbox[]> {
-    return this.#withoutProcess(isPaused, (sandbox) => {
+    const found = await this.#withoutProcess(isPaused, (sandbox) => {
       const { sandboxId: id, hasLostRecord } = sandbox;
       const isSettled = !this.#lock.isBusy(id) && !this.#running.has(id);
       if (isSettled && hasLostRecord !== true) this.#paused.set(id, sandbox);
     });
+    const ids = new Set(found.map(({ sandboxId }) => sandboxId));
+    for (const id of this.#paused.keys()) if (!ids.has(id)) this.#paused.delete(id);
+    return found;
   }
 
   async #withoutProcess(

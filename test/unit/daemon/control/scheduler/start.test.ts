@@ -46,6 +46,12 @@ describe("starts on any node", () => {
     expect(await spread([...many(40, bad), {}], 5)).toEqual([...Array<number>(40).fill(0), 5]);
   });
 
+  it("go to a full node whose idle sandboxes can sleep, but rather to free memory", async () => {
+    const reclaims = { load: { free_bytes: 0, reclaimable_bytes: 4 * GIB } };
+    expect(await spread([full, reclaims], 20)).toEqual([0, 20]);
+    expect(await spread([reclaims, {}], 20)).toEqual([0, 20]);
+  });
+
   it("do not wait for a node that hangs", async () => {
     const hasty: Clock = { ...realClock, after: (_ms, callback) => realClock.after(0, callback) };
     const { run } = await simulateScheduler([{ hangs: true }, {}], hasty);

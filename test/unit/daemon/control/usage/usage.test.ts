@@ -73,7 +73,7 @@ async function makeHost(self = "a", members = new Map<string, Handler>()) {
         request: (to: string, _protocol: string, body: Uint8Array) => members.get(to)!(self, body),
       },
     } as unknown as UsageReportDeps);
-    const set = (status: SandboxInfo["status"], project = "acme") => {
+    const set = (status: SandboxInfo["status"], project = "acme", more = {}) => {
       const created_at = new Date(clock.now()).toISOString();
       const info = {
         sandbox_id: project,
@@ -83,6 +83,7 @@ async function makeHost(self = "a", members = new Map<string, Handler>()) {
         pid: 7,
         cpu_count: 2,
         memory_mib: 100,
+        ...more,
       };
       host.sandboxes = [info as SandboxInfo];
       hub.publish("sandbox", project, status === "DELETED" ? { deleted: true } : info);
@@ -119,6 +120,19 @@ test("running time is divided among periods, and stays after the deletion", asyn
   ]);
   expect(await items({ until: "2026-02-01" })).toMatchObject([{ sandbox_seconds: 1_800 }]);
   await expect(items({ until: "2025-01-01" })).rejects.toThrow("must be before until");
+});
+
+test("a sleeping sandbox counts with its time, but without processors and memory", async () => {
+  const { set, pass, items } = await makeHost();
+  set("RUNNING");
+  pass(10);
+  set("RUNNING", "acme", { asleep_since: "2026-01-31T23:30:10Z" });
+  pass(100);
+  set("RUNNING");
+  pass(5);
+  expect(await items()).toMatchObject([
+    { sandbox_seconds: 115, cpu_seconds: 30, memory_mib_seconds: 1_500 },
+  ]);
 });
 
 test("the next daemon counts time, disk and traffic since the checkpoint exactly once", async () => {

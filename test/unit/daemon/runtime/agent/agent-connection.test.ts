@@ -80,3 +80,34 @@ test.each([
   await connection.ready;
   expect(written.filter((bytes) => bytes.equals(MARK))).toHaveLength(marks);
 });
+
+test("a request to a sleeping guest wakes it and reaches its next VM, but a probe does not", async () => {
+  const written: Buffer[] = [];
+  const channel = () =>
+    new Duplex({
+      read: () => undefined,
+      write(bytes: Buffer, _encoding, done) {
+        written.push(bytes);
+        done();
+      },
+    });
+  const first = channel();
+  const link = new AgentConnection(first, { clock: realClock, random, onLog: () => undefined });
+  first.push(Buffer.concat(WELCOME));
+  await link.ready;
+  let uses = 0;
+  const file = link.open(REQUEST.open, "before");
+  expect([link.unusedMs, await link.holdForSleep(() => uses++)]).toEqual([0, false]);
+  file.drop();
+  const holding = link.holdForSleep(() => uses++);
+  first.push(frame(RESPONSE.time, file.id + 1, Buffer.alloc(16)));
+  expect(await holding).toBe(true);
+  first.destroy();
+  await link.park();
+  expect(() => link.probe(() => link.open(REQUEST.open, "probe"))).toThrow("is being paused");
+  expect(uses).toBe(0);
+  const waiting = link.open(REQUEST.open, "meanwhile");
+  expect([uses, Buffer.concat(written).includes("meanwhile")]).toEqual([1, false]);
+  link.resume(channel(), () => undefined, IDENTITY);
+  expect([waiting.isOver, Buffer.concat(written).includes("meanwhile")]).toEqual([false, true]);
+});
