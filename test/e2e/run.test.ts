@@ -99,6 +99,20 @@ longTest("a client whose sandbox is deleted exits with 137", async () => {
   expect(await run.ended).toMatchObject({ code: 137, stderr: expect.stringContaining("deleted") });
 });
 
+longTest("a detached command that has written sleeps, and still gets its stop", async () => {
+  const script = "trap 'exit 6' TERM; busybox seq 20000; sleep 1000 & wait";
+  await cli("run -d --name sleeper --sleep-after 1s web sh -c", script);
+  await waitFor(
+    "its sleep",
+    async () => (await daemon.get("/v1/sandboxes/sleeper"))["asleep_since"],
+  );
+  expect(await stdout("ps --format {{.Status}}")).toBe("ASLEEP\n");
+  await cli("stop sleeper");
+  expect(await stdout("inspect -f {{.ExitCode}} sleeper")).toBe("6\n");
+  expect(await stdout("logs --tail 1 sleeper")).toBe("20000\n");
+  await cli("rm sleeper");
+});
+
 longTest("much output arrives whole, also at a slow reader", async () => {
   const run = start("run --rm web busybox dd if=/dev/zero bs=100000 count=30");
   run.child.stdout.pause();

@@ -40,6 +40,8 @@ export class GuestStream {
   readonly #connection: Sender;
   readonly #queue: Output[] = [];
   #granted = 0;
+  /** Credit that is kept back after `forget`, because it would undo that. Undefined otherwise. */
+  #withheld: number | undefined;
   #untaken = 0;
   #end: StreamEnd | undefined;
   #failure: Error | undefined;
@@ -150,7 +152,8 @@ export class GuestStream {
     for (;;) {
       for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
         yield next;
-        if (!this.isOver) this.#grant(next.bytes.length);
+        if (this.#withheld !== undefined) this.#withheld += next.bytes.length;
+        else if (!this.isOver) this.#grant(next.bytes.length);
       }
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#end !== undefined) return this.#end;
@@ -232,18 +235,26 @@ export class GuestStream {
   /** Throws further output away. A process continues, everything else ends: use `drop` there. */
   forget(): void {
     this.#isAwaited = false;
+    this.#withheld ??= 0;
     if (!this.isOver) this.#connection.send(REQUEST.forget, this.id, Buffer.alloc(0));
   }
 
   control(type: number, ...numbers: readonly number[]): void {
-    // Any credit makes the agent send output again.
-    if (type === REQUEST.credit) this.#isAwaited = true;
     if (!this.isOver) this.#connection.send(type, this.id, encode(...numbers));
   }
 
+  /** Undoes `forget`. The agent still has the credit that it had. */
+  hearAgain(): void {
+    this.#grant(0);
+  }
+
+  /** Any credit makes the agent send output again. */
   #grant(bytes: number): void {
-    this.#granted += bytes;
-    this.control(REQUEST.credit, bytes);
+    const credit = bytes + (this.#withheld ?? 0);
+    this.#withheld = undefined;
+    this.#isAwaited = true;
+    this.#granted += credit;
+    this.control(REQUEST.credit, credit);
   }
 
   #notify(): void {

@@ -3,7 +3,6 @@
  * the output is thrown away.
  */
 import type { OutputReader, ProcessEnd, ProcessOutput } from "../../../domain/index.ts";
-import { REQUEST } from "./frames.ts";
 import type { GuestStream } from "./guest-stream.ts";
 
 /** Output that may wait for one reader. */
@@ -96,8 +95,7 @@ export class SharedOutput {
     this.#readers.add(reader);
     if (untilPause) this.#untilPause.add(reader);
     if (!this.#isReading) void this.#pass();
-    // The agent sends output again. It still has the credit that it had.
-    else if (this.#readers.size === 1) this.#stream.control(REQUEST.credit, 0);
+    else if (this.#readers.size === 1) this.#stream.hearAgain();
     return reader;
   }
 

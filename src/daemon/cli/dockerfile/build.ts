@@ -1,0 +1,324 @@
+/** Sends the build of a Dockerfile to the daemon, and follows it. */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { Readable } from "node:stream";
+import type { Command } from "commander";
+import {
+  AppError,
+  decodeText,
+  ERRORS,
+  errorText,
+  formatBytes,
+  type ErrorCode,
+} from "../../../domain/core.ts";
+import type { BuildTemplateRequest, ImageInspection, JobInfo } from "../../../domain/index.ts";
+import { readTextFile } from "../../host/text-file.ts";
+import { hostPlatform } from "../../images/source/platform.ts";
+import type { Client } from "../kit/client.ts";
+import { hintFor, Interrupted, type CliContext } from "../kit/context.ts";
+import { registryPassword } from "../kit/create-options.ts";
+import type { Upload } from "./archive.ts";
+import { inspectBaseImages, pinnedDigests, type BaseImageDeps } from "./base-images.ts";
+import type { BuildPlan } from "./plan.ts";
+import { prepareBuild, type PreparedBuild } from "./prepare.ts";
+import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./display.ts";
+import { BuildProgress } from "./progress.ts";
+import { translateDockerfile } from "./translate.ts";
+import type { CliIo } from "../kit/io.ts";
+import { printJobResult } from "../kit/job.ts";
+import { followLog } from "../kit/job-lines.ts";
+import { readLabels } from "../kit/pair-files.ts";
+import { json, plain } from "../kit/table.ts";
+import { newKey } from "../kit/template-args.ts";
+
+export interface BuildFlags {
+  readonly file?: string;
+  readonly name?: string;
+  readonly tag?: string[];
+  readonly buildArg?: string[];
+  readonly target?: string;
+  readonly cache: boolean;
+  readonly label?: string[];
+  readonly labelFile?: string[];
+  readonly cpu: number;
+  readonly memory: number;
+  readonly writableLayerSize?: string;
+  readonly expose?: number[];
+  readonly probe?: number | boolean;
+  readonly idle?: boolean;
+  readonly start?: string;
+  readonly ready?: string;
+  readonly node?: string[];
+  readonly registryUsername?: string;
+  readonly registryPasswordStdin?: boolean;
+  readonly registryPasswordFile?: string;
+  readonly check?: boolean;
+  readonly detach?: boolean;
+  readonly quiet?: boolean;
+  readonly progress?: string;
+  readonly json?: boolean;
+}
+
+export async function runBuild(
+  context: CliContext,
+  command: Command,
+  dir: string,
+  flags: BuildFlags,
+): Promise<void> {
+  const { io } = context;
+  const prepared = await readBuild(io, dir, flags, (body) =>
+    context.withClient(command, async (client) => {
+      const call = { method: "POST" as const, body, silenceMs: 0 };
+      return (await client.json("/v1/images/inspect", call)) as ImageInspection;
+    }),
+  );
+  const body = await buildRequest(io, flags, prepared);
+  const { checkRequest } = await import("./check-request.ts");
+  checkRequest(body);
+  if (flags.check === true) {
+    io.out(json({ ...body, registry_password: undefined }));
+    return;
+  }
+  await context.withClient(command, async (client) => {
+    const { files } = prepared;
+    await sendUploads(io, client, files.uploads, flags.quiet !== true && flags.json !== true);
+    const headers = { "idempotency-key": newKey() };
+    const call = { method: "POST" as const, body, headers };
+    const job = (await client.json("/v1/templates/build", call)) as JobInfo;
+    await showBuild(io, client, { job, files, flags });
+  });
+}
+
+interface ReadBuild {
+  readonly plan: BuildPlan;
+  readonly files: PreparedBuild;
+  readonly bases: ReadonlyMap<string, ImageInspection>;
+  readonly login: BaseImageDeps["login"];
+}
+
+/** Names of the Dockerfile that docker and buildah look for, in this order. */
+const FILE_NAMES = ["Dockerfile", "dockerfile", "Containerfile"] as const;
+
+async function readLogin(io: CliIo, flags: BuildFlags): Promise<BaseImageDeps["login"]> {
+  const registry_password = await registryPassword(io, flags);
+  const { registryUsername: registry_username } = flags;
+  return registry_username === undefined ? {} : { registry_username, registry_password };
+}
+
+/** @throws AppError invalid_request with everything that is wrong, by line; errors of images */
+async function readBuild(
+  io: CliIo,
+  dir: string,
+  flags: BuildFlags,
+  inspect: BaseImageDeps["inspect"],
+): Promise<ReadBuild> {
+  const isTyped = flags.file === "-";
+  if (dir === "-") {
+    const advice = "-f - reads the Dockerfile from standard input, and a folder has its files";
+    throw new AppError("invalid_request", `- is no folder: ${advice}`);
+  }
+  if (isTyped && flags.registryPasswordStdin === true) {
+    const advice = "give the password with --registry-password-file";
+    throw new AppError("invalid_request", `standard input has the Dockerfile: ${advice}`);
+  }
+  const found = FILE_NAMES.find((one) => existsSync(join(dir, one))) ?? FILE_NAMES[0];
+  const path = flags.file ?? join(dir, found);
+  const name = "the file";
+  const text = isTyped
+    ? decodeText(Buffer.from(await io.readStdin()), "standard input")
+    : await readTextFile(path, name);
+  const file = isTyped ? "Dockerfile" : (flags.file ?? found);
+  const options = {
+    file,
+    target: flags.target,
+    buildArgs: buildArguments(io, flags.buildArg),
+    architecture: hostPlatform(process.arch).architecture,
+  };
+  const login = await readLogin(io, flags);
+  // A check also works without a daemon, or before the base image is pushed.
+  const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
+  const onUnknown = flags.check === true ? warn : undefined;
+  const bases = await inspectBaseImages(text, options, { dir, login, inspect, onUnknown });
+  const plan = translateDockerfile(text, { ...options, bases });
+  const dockerfile = isTyped ? undefined : resolve(path);
+  const files = await prepareBuild(plan, { dir, dockerfile, file });
+  if (flags.quiet !== true) {
+    for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
+    for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
+  }
+  return { plan, files, bases, login };
+}
+
+function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {
+  return new Map(
+    given.flatMap((text): [string, string][] => {
+      const at = text.indexOf("=");
+      if (at === 0) throw new AppError("invalid_request", `--build-arg ${text} has no name`);
+      const value = at < 0 ? io.env[text] : text.slice(at + 1);
+      return value === undefined ? [] : [[at < 0 ? text : text.slice(0, at), value]];
+    }),
+  );
+}
+
+const MAX_PORTS = 64;
+
+async function buildRequest(
+  io: CliIo,
+  flags: BuildFlags,
+  { plan, files, bases, login }: ReadBuild,
+): Promise<BuildTemplateRequest> {
+  const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
+  const start = chooseStart(io, flags, plan);
+  const probe = chooseProbe(flags, plan, start);
+  if (probe !== undefined && probe === plan.probe && flags.quiet !== true) {
+    const what = `port ${probe.port}${probe.path ?? ""} must respond`;
+    const { probeAt: at = "" } = plan;
+    io.err(`note: ${at}: HEALTHCHECK is the readiness probe: ${what}; --no-probe leaves it out\n`);
+  }
+  return {
+    display_name: flags.name,
+    tags: flags.tag,
+    labels: await readLabels(flags),
+    stages: files.stages,
+    image_digests: pinnedDigests(
+      bases,
+      files.stages.map(({ image }) => image),
+    ),
+    image_changes: plan.image_changes,
+    start,
+    probe,
+    force: flags.cache ? undefined : true,
+    ...login,
+    writable_layer_size: flags.writableLayerSize,
+    cpu: `${flags.cpu}m`,
+    memory: `${flags.memory}Mi`,
+    exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
+    distribution_scope: flags.node,
+  };
+}
+
+/** Undefined where the image's own command is the main process. */
+function chooseStart(
+  io: CliIo,
+  { idle, start: command, ready, quiet }: BuildFlags,
+  plan: BuildPlan,
+): BuildTemplateRequest["start"] {
+  const isRequested = idle === true || command !== undefined || ready !== undefined;
+  if (!isRequested && !plan.idles) return undefined;
+  if (!isRequested && quiet !== true) {
+    const { entrypoint = [], cmd = [] } = plan.image_changes;
+    const isEmpty = entrypoint.length + cmd.length === 0;
+    const why = isEmpty ? "the image has no command" : "the image's command is a prompt";
+    io.err(`note: ${why}, so sandboxes idle\n`);
+  }
+  return { command, ready };
+}
+
+function chooseProbe(
+  { probe, expose = [] }: BuildFlags,
+  plan: BuildPlan,
+  start: BuildTemplateRequest["start"],
+): BuildPlan["probe"] {
+  if (probe === false) return undefined;
+  if (typeof probe === "number") return { port: probe };
+  // No server responds in a guest that only idles.
+  if (start !== undefined && start.command === undefined) return undefined;
+  const [first] = expose;
+  return plan.probe ?? (first === undefined ? undefined : { port: first });
+}
+
+/** Sends the uploads that no node has yet. */
+async function sendUploads(
+  io: CliIo,
+  client: Client,
+  uploads: ReadonlyMap<string, Upload>,
+  isVerbose: boolean,
+): Promise<void> {
+  for (const { hash, sizeBytes, open } of uploads.values()) {
+    const path = `/v1/uploads/${hash}`;
+    const isKnown = await client.json(path).then(
+      () => true,
+      () => false,
+    );
+    if (isKnown) continue;
+    if (isVerbose) io.err(`sending ${formatBytes(sizeBytes)}\n`);
+    const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
+    await client.json(path, {
+      method: "PUT",
+      headers,
+      silenceMs: 0,
+      stream: Readable.from(open(), { objectMode: false }),
+    });
+  }
+}
+
+interface RunningBuild {
+  readonly job: JobInfo;
+  readonly files: PreparedBuild;
+  readonly flags: BuildFlags;
+}
+
+async function showBuild(io: CliIo, client: Client, running: RunningBuild): Promise<void> {
+  const { job, files, flags } = running;
+  const isSilent = flags.quiet === true || flags.json === true;
+  const print = (one: JobInfo): void => {
+    if (flags.quiet === true) io.out(`${one.template_id}\n`);
+    else if (flags.json === true) io.out(json(one));
+    else printJobResult(io, one, flags.name ?? flags.tag?.[0]);
+  };
+  if (flags.detach === true) {
+    print(job);
+    if (!isSilent) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
+    return;
+  }
+  const progress = new BuildProgress(files.stages, files.labels);
+  const visible =
+    io.isTty && flags.progress !== "plain"
+      ? terminalDisplay(io, progress, job)
+      : plainDisplay(io, progress);
+  const display = isSilent ? SILENT_DISPLAY : visible;
+  const ended = await followLog(
+    io,
+    client,
+    {
+      jobId: job.job_id,
+      print: (line) => display.onLine(line),
+      onJob: (now) => display.onJob(now),
+    },
+    (error) => {
+      display.clear();
+      io.err(`warning: ${errorText(error)}; still trying\n`);
+    },
+  )
+    .finally(() => display.clear())
+    .catch(async (error: unknown) => {
+      if (!io.interrupted.aborted) throw error;
+      throw new Interrupted(await cancel(client, job.job_id));
+    });
+  if (ended.status !== "FAILED" || flags.json === true) print(ended);
+  if (ended.status === "FAILED") throw failure(io, ended, !display.keepsOutput);
+}
+
+const CANCEL_MS = 10_000;
+
+/** Ctrl-C cancels the build, as it would a local one. Returns the message to print. */
+async function cancel(client: Client, jobId: string): Promise<string> {
+  const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
+  return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
+    () => "the build is being cancelled",
+    () => `the build may continue; cancel it with: templatecenter job cancel ${jobId}`,
+  );
+}
+
+/**
+ * Names the line of the Dockerfile. The end of the output is printed unless it was already shown.
+ */
+function failure(io: CliIo, job: JobInfo, printsOutput: boolean): AppError {
+  const [first = "", ...output] = (job.error_message ?? "").split("\n");
+  if (printsOutput) for (const line of output) io.err(`${plain(line)}\n`);
+  const code = job.error_code ?? "";
+  const known = code in ERRORS ? (code as ErrorCode) : "internal";
+  const hasEnded = first.includes("command ended") && first.includes("before it was ready");
+  const hint = hasEnded ? "if its sandboxes are for other commands, add --idle" : hintFor(job);
+  return new AppError(known, first.replace(/:$/, ""), { meta: { hint } });
+}
