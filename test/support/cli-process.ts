@@ -9,6 +9,8 @@ export interface CliProcess {
   readonly ended: Promise<{ code: number | null; stdout: string; stderr: string }>;
 }
 
+const SIZE = { columns: 120, rows: 30 };
+
 const quote = (word: string): string => `'${word.replaceAll("'", `'\\''`)}'`;
 
 export function startCli(
@@ -19,7 +21,11 @@ export function startCli(
   const line = [process.execPath, main, ...args].map(quote).join(" ");
   const options = { env: { ...process.env, NO_COLOR: "1", SHELL: "/bin/sh", ...env } };
   const child = terminal
-    ? spawn("script", ["-qec", `stty cols 120 rows 30; exec ${line}`, "/dev/null"], options)
+    ? spawn(
+        "script",
+        ["-qec", `stty cols ${SIZE.columns} rows ${SIZE.rows}; exec ${line}`, "/dev/null"],
+        options,
+      )
     : spawn(process.execPath, [main, ...args], options);
   const output = { stdout: "", stderr: "" };
   child.stdout.setEncoding("utf8").on("data", (text: string) => (output.stdout += text));
