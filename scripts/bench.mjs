@@ -13,6 +13,7 @@ const parts = {
   phases: async () => (await import("./bench/phases.mjs")).benchPhases(),
   start: async () => (await import("./bench/start.mjs")).benchStart(),
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
+  base: async () => (await import("./bench/base-snapshot.mjs")).benchBaseSnapshot(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),

@@ -148,3 +148,30 @@ describe("the end of a sandbox", () => {
     await following;
   });
 });
+
+describe("a sandbox with a size of its own", () => {
+  it("is larger than its template, and grows while it runs", async () => {
+    const look = "busybox nproc; busybox grep MemTotal /proc/meminfo";
+    const inside = async () => {
+      const [cpus, kib = 0] =
+        (await cli("exec", "big", "--", "sh", "-c", look)).match(/\d+/g) ?? [];
+      return [Number(cpus), Math.ceil(Number(kib) / 131_072) * 128];
+    };
+    const shown = await cli("run", template_id, "--id", "big", "--cpus", "2", "--memory", "256");
+    expect(shown).toContain("size: 2 CPU, 256 MiB\nmax_size: 4 CPU, 4 GiB\n");
+    expect(await inside()).toEqual([2, 256]);
+    await fetchSandbox(await get("big"), "/health");
+    expect(await cli("resize", "big", "--memory", "512m")).toBe("big has 2 CPU, 512 MiB\n");
+    expect(await inside()).toEqual([2, 512]);
+
+    const resize = (body: Row) => daemon.request("POST", "/v1/sandboxes/big/resize", body);
+    for (const body of [{ memory: "256Mi" }, { memory: "5Gi" }, { cpus: 5 }]) {
+      expect(await resize(body)).toMatchObject({ status: 409, body: { code: "size_unavailable" } });
+    }
+    for (const body of [{}, { memory: "512" }, { cpus: 0 }, { cpus: "many" }]) {
+      expect(await resize(body)).toMatchObject({ status: 400 });
+    }
+    expect(await get("big")).toMatchObject({ cpu_count: 2, memory_mib: 512 });
+    await cli("delete", "big");
+  });
+});

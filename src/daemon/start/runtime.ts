@@ -92,7 +92,7 @@ function createMemoryAdmission(
   const { node_id: nodeId, memory_reserve: wanted } = config;
   const ofHost = Math.min(LIMITS.memoryReserveBytes, totalmem() * LIMITS.memoryReserveShare);
   const reserveBytes = wanted === "auto" ? ofHost : wanted * 1024 ** 2;
-  return new MemoryAdmission({ nodeId, available, reserveBytes, clock });
+  return new MemoryAdmission({ nodeId, available, reserveBytes, totalBytes: totalmem(), clock });
 }
 
 export async function openRuntime(

@@ -18,3 +18,7 @@ export function formatBytes(
   for (; amount >= base && at < units.length - 1; at++) amount /= base;
   return `${at === 0 ? Math.round(amount) : round(amount)} ${units[at] ?? ""}`;
 }
+
+/** Formats a size that somebody has chosen. It is exact, because 2000 MiB must not read as 2 GiB. */
+export const formatMebibytes = (mib: number): string =>
+  mib % 1_024 === 0 ? `${mib / 1_024} GiB` : `${mib} MiB`;

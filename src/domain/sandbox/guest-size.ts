@@ -1,6 +1,6 @@
 /** The processors and memory of one sandbox: as requests choose them, and as its guest has them. */
 import { z } from "zod";
-import { formatBytes } from "../base/bytes.ts";
+import { formatMebibytes } from "../base/bytes.ts";
 import { assertNoProblems } from "../base/request-rules.ts";
 import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
@@ -73,7 +73,7 @@ export const fitsSize = (size: GuestSize, limit: GuestSize): boolean =>
   size.cpus <= limit.cpus && size.memoryMib <= limit.memoryMib;
 
 export const formatGuestSize = ({ cpus, memoryMib }: GuestSize): string =>
-  `${cpus} processor${cpus === 1 ? "" : "s"} and ${formatBytes(memoryMib * 1_048_576)}`;
+  `${cpus} processor${cpus === 1 ? "" : "s"} and ${formatMebibytes(memoryMib)}`;
 
 /** Sets processors and memory. What is not given stays as the request has it. */
 export function withSize(request: SandboxRequest, { cpus, memory }: SizeRequest): SandboxRequest {

@@ -8,22 +8,12 @@ import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { createVolumeImages } from "../../../src/daemon/images/volume-image.ts";
 import type { DriverSandbox } from "../../../src/domain/index.ts";
 import { fetchState, webGuest } from "../../support/guest.ts";
-import { shareGuests } from "./guests.ts";
+import { shareGuests, shell } from "./guests.ts";
 
 const on = shareGuests();
 const { guest } = on;
 
-/** Runs a line of shell in the sandbox, and returns what it prints. */
-async function sh(sandboxId: string, line: string): Promise<string> {
-  const argv = ["/bin/busybox", "sh", "-c", `exec 2>&1; ${line}`];
-  const access = await on.driver.guest(sandboxId);
-  const output = (await access.start({ argv, env: [], user: "", workingDir: "/" })).output();
-  for (let text = ""; ;) {
-    const next = await output.next();
-    if (next.done === true) return text;
-    text += Buffer.from(next.value.bytes).toString();
-  }
-}
+const sh = (sandboxId: string, line: string) => shell(on.driver, sandboxId, line);
 
 /** Ends the VM while no driver watches, as a reboot of the host does. */
 async function lose({ sandboxId, pid }: DriverSandbox): Promise<void> {

@@ -1,6 +1,6 @@
 /** Flags for a sandbox's processors and memory, and `sandbox resize`. */
 import { InvalidArgumentError, type Command } from "commander";
-import { AppError, formatBytes } from "../../../domain/core.ts";
+import { AppError, formatMebibytes } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { mebibytes } from "../kit/quantities.ts";
@@ -47,9 +47,7 @@ export const toSizeFields = ({ cpus, memory, maxCpus, maxMemory }: SizeFlags) =>
 });
 
 const formatSize = (cpus: number | undefined, mib: number | undefined): string | undefined =>
-  cpus === undefined || mib === undefined
-    ? undefined
-    : `${cpus} CPU, ${formatBytes(mib * 1_048_576)}`;
+  cpus === undefined || mib === undefined ? undefined : `${cpus} CPU, ${formatMebibytes(mib)}`;
 
 /** Rows of `sandbox info`. */
 export function sizeRows(one: SandboxInfo) {

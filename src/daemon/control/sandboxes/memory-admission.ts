@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  formatBytes,
   LIMITS,
   type Clock,
   type DriverUse,
@@ -16,6 +17,8 @@ export interface MemoryDeps {
   readonly available: () => Promise<number>;
   /** Bytes that stay free in any case. */
   readonly reserveBytes: number;
+  /** All memory of the host. Absent if that sets no limit. */
+  readonly totalBytes?: number;
   readonly clock: Pick<Clock, "after">;
 }
 
@@ -112,6 +115,17 @@ export class MemoryAdmission {
     return available - this.#deps.reserveBytes - held;
   }
 
+  /**
+   * Sizes may add up to more than the host has, but one sandbox alone must be able to use its size.
+   * @throws AppError size_unavailable
+   */
+  assertHolds(sizeBytes: number): void {
+    const { nodeId, totalBytes = Infinity } = this.#deps;
+    if (sizeBytes <= totalBytes) return;
+    const what = `node ${nodeId} has ${formatBytes(totalBytes)} of memory, and the sandbox is to have ${formatBytes(sizeBytes)}`;
+    throw new AppError("size_unavailable", what);
+  }
+
   expectedBytes(base: string): number {
     return this.#learned.get(base) ?? LIMITS.sandboxMemoryBytes;
   }
@@ -178,10 +192,10 @@ const LEARNING_MS = 10_000;
 
 /**
  * Measures a sandbox when it has settled, to size the reservations of later sandboxes.
- * @param base the template or snapshot that it runs on
+ * @param bases the keys under which reservations look for the result
  */
 export function learnUse(
-  base: string,
+  bases: readonly string[],
   sandboxId: string,
   deps: {
     readonly clock: Clock;
@@ -192,7 +206,7 @@ export function learnUse(
   deps.clock.after(LEARNING_MS, () => {
     const measured = deps.driver.measure?.(sandboxId) ?? Promise.reject(new Error());
     const learn = ({ ownMemoryBytes = 0 }: DriverUse) => {
-      if (ownMemoryBytes > 0) deps.memory.learn(base, ownMemoryBytes);
+      if (ownMemoryBytes > 0) for (const base of bases) deps.memory.learn(base, ownMemoryBytes);
     };
     measured.then(learn).catch(() => undefined);
   });

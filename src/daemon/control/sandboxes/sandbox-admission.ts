@@ -10,9 +10,15 @@ import { baseSnapshotId } from "./sandbox-rows.ts";
 export interface AdmissionDeps {
   /** Absent where there are no projects. */
   readonly quotas?: Pick<Quotas, "claim" | "limits">;
-  readonly memory: Pick<MemoryAdmission, "reserve">;
+  readonly memory: Pick<MemoryAdmission, "reserve" | "assertHolds">;
   readonly disks: Pick<SandboxDisks, "measure">;
 }
+
+const MIB = 1_048_576;
+
+/** Sandboxes of one snapshot use more of the host's memory when they are larger. */
+export const sizedBase = (info: SandboxInfo): string =>
+  `${baseSnapshotId(info)} ${info.memory_mib ?? 0}`;
 
 export class SandboxAdmission {
   readonly #deps: AdmissionDeps;
@@ -40,7 +46,7 @@ export class SandboxAdmission {
     const demand = { holdings: [...all.map(runningHolding), ...disk], starts: all.length };
     const claim = (await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
     const reservation = await memory
-      .reserve(baseSnapshotId(info), all.length)
+      .reserve(sizedBase(info), all.length)
       .catch((error: unknown) => {
         claim.cancel();
         throw error;
@@ -59,10 +65,10 @@ export class SandboxAdmission {
 
   /**
    * Call this before a running sandbox gets another size.
-   * @throws AppError quota_exceeded, no_capacity
+   * @throws AppError quota_exceeded, size_unavailable, no_capacity
    */
   async reserveGrowth(before: SandboxInfo, resized: SandboxInfo): Promise<Claim> {
-    const { quotas } = this.#deps;
+    const { quotas, memory } = this.#deps;
     const { key, amounts: now } = runningHolding(before);
     const { amounts: wanted } = runningHolding(resized);
     // A project that is above one limit may still shrink, or grow in the other resource.
@@ -70,6 +76,11 @@ export class SandboxAdmission {
       (name) => (wanted[name] ?? 0) > (now[name] ?? 0),
     );
     const amounts = Object.fromEntries(grown.map((name) => [name, wanted[name]]));
+    if (grown.includes("memory_mib")) {
+      memory.assertHolds((resized.memory_mib ?? 0) * MIB);
+      // A node that could start no such sandbox has no memory for its growth either.
+      (await memory.reserve(sizedBase(resized))).release();
+    }
     return (await quotas?.claim(before.project, { holdings: [{ key, amounts }] })) ?? NO_CLAIM;
   }
 

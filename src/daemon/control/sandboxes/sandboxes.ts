@@ -10,6 +10,7 @@ import {
   assertCapability,
   assertSandboxSizes,
   assertTimeoutAllowed,
+  chosenMemoryBytes,
   errorText,
   toGuestSpec,
   inSpan,
@@ -38,7 +39,7 @@ import {
   type Tracer,
 } from "../../../domain/index.ts";
 import { sandboxHolding, type Holding } from "../quotas/holdings.ts";
-import { SandboxAdmission, type AdmissionDeps } from "./sandbox-admission.ts";
+import { SandboxAdmission, sizedBase, type AdmissionDeps } from "./sandbox-admission.ts";
 import { SandboxDisks } from "./sandbox-disks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
 import { RequestGate } from "./request-gate.ts";
@@ -263,6 +264,7 @@ export class Sandboxes {
     const { request, effective, snapshot, signal } = input;
     assertSandboxSizes(request, effective);
     const options = toStartOptions(input, driver);
+    this.#deps.memory.assertHolds(chosenMemoryBytes(request));
     if (request.on_timeout === "pause" && !driver.capabilities.pause) {
       const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
       throw new AppError("driver_unsupported", what);
@@ -329,7 +331,8 @@ export class Sandboxes {
   async #begin(info: SandboxInfo): Promise<SandboxInfo> {
     const stored = await this.#rows.store(this.#lifecycle.begun(info));
     this.#lifecycle.follow(info.sandbox_id);
-    learnUse(baseSnapshotId(stored), info.sandbox_id, this.#deps);
+    // The scheduler of another node asks by the template alone.
+    learnUse([baseSnapshotId(stored), sizedBase(stored)], info.sandbox_id, this.#deps);
     return stored;
   }
 

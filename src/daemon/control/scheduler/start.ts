@@ -62,6 +62,7 @@ export interface StartPlan {
 /** Errors of a node that has started nothing, after which another node may succeed. */
 const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "no_capacity",
+  "size_unavailable",
   "template_has_no_ready_replica",
   "template_stale_needs_redo",
   "driver_unavailable",
@@ -179,7 +180,8 @@ export class Scheduler {
           if (!isAppError(error) || !(isFailure || REFUSALS.has(error.code))) throw error;
           log.info("a node did not start a sandbox", { node_id: node.nodeId, code: error.code });
           refusals.set(node.nodeId, error);
-          candidates.avoid(node.nodeId);
+          // A node that is too small for this sandbox is as good as ever for others.
+          if (error.code !== "size_unavailable") candidates.avoid(node.nodeId);
           return undefined;
         }),
       );

@@ -178,6 +178,12 @@ export class AgentConnection implements Sender {
     }
   }
 
+  /** Adds a command that was started after the handshake to the processes of `ready`. */
+  setMain({ stream, pid }: Pick<Found, "stream" | "pid">): void {
+    this.#main = stream;
+    this.#found.push({ stream, pid, flags: IS_MAIN, note: Buffer.alloc(0) });
+  }
+
   /** Makes the agent send something, unless it still owes the response to the handshake. */
   ping(): void {
     if (this.#isReady) this.send(REQUEST.clock, 0, Buffer.alloc(0));

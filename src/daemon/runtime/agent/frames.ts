@@ -30,6 +30,7 @@ export const REQUEST = {
   adjust: 15,
   logTaken: 16,
   accept: 17,
+  enterRoot: 18,
 } as const;
 
 export const RESPONSE = {

@@ -1,7 +1,13 @@
-/** Starts the command of a booted guest, which becomes a template's snapshot. */
-import { isPrompt, type Clock, type GuestSpec, type Random } from "../../../domain/index.ts";
+/** Starts an image's command: in a guest that boots, or in the guest of a base snapshot. */
+import {
+  isAppError,
+  isPrompt,
+  type Clock,
+  type GuestSpec,
+  type Random,
+} from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
-import { makeFolder, startCommand, workOn } from "./guest-commands.ts";
+import { makeFolder, startCommand, workOn, type Started } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { createIdentity } from "./identity.ts";
 
@@ -30,7 +36,50 @@ async function isProgram(connection: AgentConnection, path: string): Promise<boo
 }
 
 /**
- * Resolves when the command runs.
+ * Starts the sandbox's command, and the image's envd beside it.
+ * @param onMain called as soon as the command runs
+ * @throws AppError when the command cannot be started
+ */
+export async function startMain(
+  connection: AgentConnection,
+  guest: GuestSpec,
+  onMain: (main: Started) => void = () => undefined,
+): Promise<Started> {
+  const workingDir = guest.workingDir.startsWith("/") ? guest.workingDir : `/${guest.workingDir}`;
+  const [hasEnvd] = await Promise.all([
+    isProgram(connection, ENVD),
+    workingDir === "/" || makeFolder(connection, workingDir),
+  ]);
+  const isIdle = idles(guest);
+  const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
+  const user = guest.user ?? "";
+  const hostName = "HOSTNAME=sandbox";
+  const command = { argv, env: [hostName, ...guest.env], user, workingDir };
+  const main = await startCommand(connection, command, { main: true, tool: isIdle });
+  onMain(main);
+  if (!hasEnvd) return main;
+  const envd = { argv: [ENVD], env: [], user: "", workingDir: "/" };
+  try {
+    (await startCommand(connection, envd, { service: true })).stream.forget();
+  } catch (error) {
+    // No process can start once the command has ended, and the caller reports that end.
+    if (!isAppError(error, "sandbox_unavailable")) throw error;
+  }
+  return main;
+}
+
+/** Resolves when a guest that has just booted has its agent, its time and its names. */
+export async function awaitAgent(
+  connection: AgentConnection,
+  deps: { readonly clock: Clock; readonly random: Random },
+): Promise<void> {
+  await connection.ready;
+  connection.renew(createIdentity(undefined, deps));
+  await connection.renewed;
+}
+
+/**
+ * Resolves when the command of a guest that boots runs.
  * @returns a promise of its end: "with code 7", "by signal 9"
  * @throws AppError when the command cannot be started
  */
@@ -39,21 +88,8 @@ export async function startGuest(
   guest: GuestSpec,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<{ ended: Promise<string> }> {
-  await connection.ready;
-  connection.renew(createIdentity(undefined, deps));
-  await connection.renewed;
-  const workingDir = guest.workingDir.startsWith("/") ? guest.workingDir : `/${guest.workingDir}`;
-  await makeFolder(connection, workingDir);
-  const isIdle = idles(guest);
-  const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
-  const user = guest.user ?? "";
-  const hostName = "HOSTNAME=sandbox";
-  const command = { argv, env: [hostName, ...guest.env], user, workingDir };
-  const { stream } = await startCommand(connection, command, { main: true, tool: isIdle });
-  if (await isProgram(connection, ENVD)) {
-    const envd = { argv: [ENVD], env: [], user: "", workingDir: "/" };
-    (await startCommand(connection, envd, { service: true })).stream.forget();
-  }
+  await awaitAgent(connection, deps);
+  const { stream } = await startMain(connection, guest);
   const ended = stream.collect().then(({ end }) => {
     return end.signal === 0 ? `with code ${end.code}` : `by signal ${end.signal}`;
   });

@@ -1,14 +1,18 @@
 /**
  * The script with which a guest begins: process 1 of the initial root, for busybox. It prepares
- * disk, network and the files that are the sandbox's own, and then becomes the agent, which starts
- * the command in the image's root. The image's files are not changed, except that missing mount
- * points are created.
+ * devices, network and the files that are the sandbox's own, and then becomes the agent, which
+ * mounts the image and starts the command there.
  */
 import { AGENT_PORT } from "./guest-agent.ts";
 import { MODULE_LOADER } from "./guest-modules.ts";
 
 /** Process 1 writes this when a trial boot has reached it. */
 export const TRIAL_MARK = "templatecenter: trial guest runs";
+
+/** On the kernel's command line: the guest leaves its disk alone, to be saved as a base snapshot. */
+export const BASE_PARAMETER = "templatecenter.base";
+/** On the kernel's command line of a guest with offline memory: the MiB of its whole machine. */
+export const MAX_MEMORY_PARAMETER = "templatecenter.max_mib";
 
 /** The modules of every boot, in load order: each needs the ones before it. */
 export const GUEST_MODULES = [
@@ -23,7 +27,7 @@ export const GUEST_MODULES = [
   "virtio_console",
 ] as const;
 
-/** Files of the image over which the sandbox's own ones are mounted, as container engines do. */
+/** Files of the image over which agent/root.c mounts the sandbox's own, as container engines do. */
 export const IDENTITY_FILES = ["hostname", "hosts", "resolv.conf", "machine-id"] as const;
 
 export const INIT_SCRIPT = `#!/bin/busybox sh
@@ -64,19 +68,30 @@ echo 0 > /proc/sys/vm/compaction_proactiveness
 echo 3600 > /proc/sys/vm/stat_interval
 n=0
 until [ -e /dev/vda ] || [ $n -ge 500 ]; do n=$((n + 1)); usleep 10000; done
-mount -t ext4 -o rw,noatime,discard /dev/vda /image || {
-  echo "templatecenter: the root filesystem does not mount"
-  poweroff -f
-}
-for dir in proc sys dev etc; do [ -d /image/$dir ] || mkdir -p /image/$dir; done
-[ -e /image/tmp ] || mkdir -m 1777 /image/tmp
-mount -t sysfs sys /image/sys
-mount -t cgroup2 -o nosuid,nodev,noexec cgroup2 /image/sys/fs/cgroup
-mount -o bind /dev /image/dev
+drive=
+for word in $(cat /proc/cmdline); do
+  case $word in
+  ${BASE_PARAMETER})
+    drive=$(basename $(readlink /sys/block/vda/device))
+    echo $drive > /sys/bus/virtio/drivers/virtio_blk/unbind ;;
+  ${MAX_MEMORY_PARAMETER}=*)
+    # The kernel has derived these limits from the memory that it has booted with.
+    mib=\${word#*=}
+    echo $((mib * 8)) > /proc/sys/kernel/threads-max
+    ulimit -i $((mib * 4))
+    for file in /proc/sys/user/max_*_namespaces; do echo $((mib * 4)) > $file; done
+    echo $((mib * 220)) > /proc/sys/fs/epoll/max_user_watches
+    echo $((mib * 12)) $((mib * 16)) $((mib * 24)) > /proc/sys/net/ipv4/tcp_mem
+    echo $((mib * 24)) $((mib * 32)) $((mib * 48)) > /proc/sys/net/ipv4/udp_mem
+    echo 4096 131072 6291456 > /proc/sys/net/ipv4/tcp_rmem
+    echo 4096 16384 4194304 > /proc/sys/net/ipv4/tcp_wmem ;;
+  esac
+done
+mount -t cgroup2 -o nosuid,nodev,noexec cgroup2 /sys/fs/cgroup
 mkdir -p /dev/pts /dev/shm /dev/mqueue /dev/net
-mount -t devpts -o gid=5,mode=620,ptmxmode=666 devpts /image/dev/pts
-mount -t tmpfs -o mode=1777 shm /image/dev/shm
-mount -t mqueue -o nosuid,nodev,noexec mqueue /image/dev/mqueue
+mount -t devpts -o gid=5,mode=620,ptmxmode=666 devpts /dev/pts
+mount -t tmpfs -o mode=1777 shm /dev/shm
+mount -t mqueue -o nosuid,nodev,noexec mqueue /dev/mqueue
 # Opening one of these loads its module. A driver that is built in has made its own node.
 for node in fuse:229 net/tun:200 loop-control:237 autofs:235; do
   [ -e /dev/\${node%:*} ] || mknod -m 600 /dev/\${node%:*} c 10 \${node#*:}
@@ -86,14 +101,7 @@ for link in fd:/proc/self/fd stdin:fd/0 stdout:fd/1 stderr:fd/2; do
   ln -sf \${link#*:} /dev/\${link%%:*}
 done
 mkdir /identity
-for name in ${IDENTITY_FILES.join(" ")}; do
-  file=/image/etc/$name
-  : > /identity/$name
-  # A link may lead to a file that exists only on the image's former host.
-  [ ! -L $file ] || rm $file
-  [ -f $file ] || : > $file
-  mount -o bind /identity/$name $file
-done
+for name in ${IDENTITY_FILES.join(" ")}; do : > /identity/$name; done
 n=0
 until [ -e /sys/class/net/eth0 ] || [ $n -ge 100 ]; do n=$((n + 1)); usleep 10000; done
 ip link set eth0 up && ip addr add 10.0.2.15/24 dev eth0 && ip route add default via 10.0.2.2
@@ -108,5 +116,5 @@ until [ -n "$agent" ] || [ $n -ge 200 ]; do
 done
 ulimit -n 1048576
 ulimit -u unlimited
-exec /agent $agent /image
+exec /agent $agent /image $drive
 `;

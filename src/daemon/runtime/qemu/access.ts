@@ -2,6 +2,7 @@
 import type { GuestSpec } from "../../../domain/index.ts";
 import type { VmResources } from "../vm/cgroup-settings.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
+import { onlineSize } from "../vm/machine-size.ts";
 import { CODE_CACHE_MIB, VM_FILES, type Accelerator, type VmOptions } from "./command.ts";
 import type { Access } from "./launcher.ts";
 
@@ -31,13 +32,17 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
   };
 }
 
-export const toResources = (
+export function toResources(
   accelerator: Accelerator,
-  { memoryMib, cpus }: MachineConfig,
+  machine: MachineConfig,
   guest: Pick<GuestSpec, "cpuMillis" | "limits">,
-): VmResources => ({
-  cpuMillis: guest.cpuMillis,
-  ...(guest.limits === undefined ? {} : { limits: guest.limits }),
-  memoryMib: memoryMib + (accelerator === "tcg" ? CODE_CACHE_MIB : 0),
-  cpus,
-});
+): VmResources {
+  const { cpus, memoryMib } = onlineSize(machine);
+  return {
+    cpuMillis: guest.cpuMillis,
+    ...(guest.limits === undefined ? {} : { limits: guest.limits }),
+    memoryMib: memoryMib + (accelerator === "tcg" ? CODE_CACHE_MIB : 0),
+    cpus: machine.cpus,
+    ...(cpus < machine.cpus ? { onlineCpus: cpus } : {}),
+  };
+}

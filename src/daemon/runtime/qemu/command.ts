@@ -3,7 +3,7 @@
  * saved state does not fit. They differ only in the paths of memory, disk and state. Paths are
  * passed as JSON where QEMU accepts it, so that a comma in a folder's name cannot add an option.
  */
-import type { DriverVolume, GuestSpec } from "../../../domain/index.ts";
+import { MIN_GUEST_MEMORY_MIB, type DriverVolume, type GuestSpec } from "../../../domain/index.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
@@ -27,6 +27,8 @@ export const VM_FILES = {
   layerLink: "scratch/layer.qcow2",
   devices: "scratch/devices",
   state: "state",
+  /** The initial root of a guest that boots with offline memory. */
+  initrd: "initrd",
   log: "qemu.log",
   qmp: "qmp.sock",
   agent: "agent.sock",
@@ -44,12 +46,9 @@ export const BACKING_FILES = {
 /** File descriptors that QEMU inherits, after the three standard ones. */
 export const VM_FDS = { state: 3, qmp: 4, console: 5, qmpListener: 7, agentListener: 8 } as const;
 
-/** Minimum for a kernel to unpack itself and its initial root. */
-const MIN_MEMORY_MIB = 128;
-
 export const toMachineConfig = (guest: GuestSpec, cpu: string): MachineConfig => ({
   cpu,
-  memoryMib: Math.max(MIN_MEMORY_MIB, Math.ceil(guest.memoryMib / 2) * 2),
+  memoryMib: Math.max(MIN_GUEST_MEMORY_MIB, Math.ceil(guest.memoryMib / 2) * 2),
   cpus: Math.max(1, Math.ceil(guest.cpuMillis / 1_000)),
   volumeDrives: NEW_DRIVES,
 });
@@ -79,7 +78,14 @@ export interface VmOptions extends VmNetwork {
   /** At most as many as the machine has drives for them. */
   readonly volumes?: readonly DriverVolume[];
   readonly start:
-    | { readonly boot: { kernel: string; initrd: string; tscKhz: number | undefined } }
+    | {
+        readonly boot: {
+          kernel: string;
+          initrd: string;
+          tscKhz: number | undefined;
+          parameters?: readonly string[];
+        };
+      }
     /** Waits until it is told to read its state. */
     | "incoming";
 }
@@ -154,6 +160,8 @@ export function vmArguments(vm: VmOptions): string[] {
     size: vm.machine.memoryMib * 1_048_576,
     "mem-path": vm.memory.path,
     share: vm.memory.share,
+    // Linux refuses to reserve more than the host has, although most of it stays offline.
+    ...(vm.machine.online === undefined ? {} : { reserve: false }),
   };
   const disk = {
     driver: "qcow2",
@@ -184,7 +192,15 @@ export function vmArguments(vm: VmOptions): string[] {
     ...(vm.start !== "incoming"
       ? [
           ...["-kernel", vm.start.boot.kernel, "-initrd", vm.start.boot.initrd],
-          ...["-append", kernelCommandLine(vm.accelerator, vm.start.boot.tscKhz, "quiet")],
+          ...[
+            "-append",
+            kernelCommandLine(
+              vm.accelerator,
+              vm.start.boot.tscKhz,
+              "quiet",
+              ...(vm.start.boot.parameters ?? []),
+            ),
+          ],
           ...["-chardev", `socket,id=console,fd=${VM_FDS.console}`],
         ]
       : [

@@ -2,7 +2,7 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { assertOverlay } from "../disk/qcow2-merge.ts";
-import { EMPTY_OVERLAY_BYTES } from "../disk/qcow2.ts";
+import { EMPTY_OVERLAY_BYTES, writeOverlay } from "../disk/qcow2.ts";
 import { LEGACY_CPU, type VmFormat } from "../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 
@@ -20,6 +20,8 @@ export const QEMU_FORMAT: VmFormat = {
     { name: BACKING_FILES.disk, isOptional: false },
   ],
   logFile: VM_FILES.log,
+
+  createDisk: (path, diskBytes) => writeOverlay(path, diskBytes, ROOTFS_BACKING),
 
   async hasWritten(dir) {
     for (const name of [VM_FILES.disk, VM_FILES.layer]) {

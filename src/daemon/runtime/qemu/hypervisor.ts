@@ -14,20 +14,24 @@ import { writeOverlay } from "../disk/qcow2.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
+import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import { NodeRules } from "../network/node-rules.ts";
+import { toMemoryLimitMib } from "../vm/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups.ts";
 import type {
   BootConfig,
   FoundVm,
   Hypervisor,
+  MachineConfig,
   RestoreConfig,
   Vm,
   VmLauncher,
   VmProcess,
 } from "../vm/hypervisor.ts";
+import { hasOfflineMemory, withRoomFor } from "../vm/machine-size.ts";
 import { toResources } from "./access.ts";
 import { createBootDisk } from "./boot-disk.ts";
-import { VM_FILES, toMachineConfig } from "./command.ts";
+import { VM_FILES, toMachineConfig, type Accelerator } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
@@ -36,6 +40,7 @@ import type { KernelSupport } from "./launcher.ts";
 import { assertLayerMapped, writePlan } from "./layer-plan.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
 import { toVmNetwork } from "./network.ts";
+import { offlineParameters, writeInitrd } from "./offline-memory.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
 import { measureSave } from "./save-size.ts";
@@ -108,7 +113,13 @@ export class QemuHypervisor implements Hypervisor {
     const { clock, cpu } = this.#deps;
     const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
     const balloon = this.#deps.hasOlderMembers?.() === true ? {} : { hasBalloon: true as const };
-    const machine = { ...toMachineConfig(guest, cpu), ...balloon };
+    const machine = withRoomFor({ ...toMachineConfig(guest, cpu), ...balloon }, config.maxSize);
+    const initrd = hasOfflineMemory(machine) ? join(dir, VM_FILES.initrd) : assets.initramfs;
+    if (hasOfflineMemory(machine)) await writeInitrd(machine, assets.initramfs, initrd);
+    const parameters = [
+      ...offlineParameters(machine),
+      ...(config.isBase === true ? [BASE_PARAMETER] : []),
+    ];
     // Without hard limits, under which the boot could miss its deadlines.
     const resources = toResources(chosen.accelerator, machine, { cpuMillis: guest.cpuMillis });
     const options: MachineOptions = {
@@ -121,7 +132,7 @@ export class QemuHypervisor implements Hypervisor {
       diskPath: VM_FILES.disk,
       below,
       guestPorts: config.guestPorts,
-      start: { boot: { kernel: assets.kernel, initrd: assets.initramfs, tscKhz: chosen.tscKhz } },
+      start: { boot: { kernel: assets.kernel, initrd, tscKhz: chosen.tscKhz, parameters } },
     };
     const started = await startMachine(program, options, dir, undefined, clock, signal);
     this.#own(started.process);
@@ -179,6 +190,19 @@ export class QemuHypervisor implements Hypervisor {
   #own({ id, exited }: VmProcess): void {
     this.#ownPids.add(id.pid);
     void exited.then(() => this.#ownPids.delete(id.pid));
+  }
+
+  async memoryLimitMib(machine: MachineConfig): Promise<number> {
+    return toMemoryLimitMib(toResources(await this.#accelerator(), machine, { cpuMillis: 0 }));
+  }
+
+  setResources: Hypervisor["setResources"] = async (pid, machine, guest) => {
+    await this.#deps.cgroups.change(pid, toResources(await this.#accelerator(), machine, guest));
+  };
+
+  /** VMs run on while QEMU is missing. Emulation needs more memory, so its limits suit both. */
+  async #accelerator(): Promise<Accelerator> {
+    return (await this.#host.probe()).accelerator ?? "tcg";
   }
 
   ownPids = (): readonly number[] => [...this.#ownPids];

@@ -173,7 +173,13 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   async removeRuntimeFiles(): Promise<void> {
-    for (const name of [VM_FILES.qmp, VM_FILES.agent, VM_FILES.incoming, CONTROL_SOCKET]) {
+    for (const name of [
+      VM_FILES.qmp,
+      VM_FILES.agent,
+      VM_FILES.incoming,
+      VM_FILES.initrd,
+      CONTROL_SOCKET,
+    ]) {
       await rm(join(this.dir, name), { force: true });
     }
   }

@@ -1,6 +1,7 @@
 /**
  * The weights and limits of a VM's cgroup. The cgroup's name has all of them, because the kernel
- * forgets them when the controllers are switched off between two daemons.
+ * forgets them when the controllers are switched off between two daemons. A cgroup cannot be
+ * renamed, so after a resize they are in the name of an empty cgroup below it.
  */
 import type { GuestSpec } from "../../../domain/index.ts";
 
@@ -8,6 +9,8 @@ export interface VmResources extends Pick<GuestSpec, "cpuMillis" | "limits"> {
   /** The guest's memory, and whatever else the hypervisor may keep for it, such as a code cache. */
   readonly memoryMib: number;
   readonly cpus: number;
+  /** The processors that the guest may use, if its machine has more. */
+  readonly onlineCpus?: number;
 }
 
 interface Shares {
@@ -31,11 +34,24 @@ const OVERHEAD_TASKS = 128;
 /** Short, so that a guest at its limit never stands still for long. */
 const CPU_PERIOD_US = 20_000;
 
+/** The hypervisor's own threads, which do the guest's input and output. */
+const OVERHEAD_CPU_MILLIS = 250;
+
+export const toMemoryLimitMib = ({ memoryMib }: Pick<VmResources, "memoryMib">): number =>
+  Math.ceil(memoryMib * (1 + OVERHEAD_SHARE)) + OVERHEAD_MIB;
+
+/** 0 where the machine's processors are the only limit. */
+function toCpuLimit({ limits, onlineCpus }: VmResources): number {
+  const bySize = onlineCpus === undefined ? Infinity : onlineCpus * 1_000 + OVERHEAD_CPU_MILLIS;
+  const limit = Math.min(bySize, limits?.cpu_millis ?? Infinity);
+  return limit === Infinity ? 0 : limit;
+}
+
 export function toCgroupName(id: string, resources: VmResources): string {
-  const { cpuMillis, memoryMib, cpus, limits } = resources;
+  const { cpuMillis, cpus } = resources;
   const weight = Math.min(MAX_WEIGHT, Math.max(1, Math.round(cpuMillis / MILLIS_PER_WEIGHT)));
-  const memory = Math.ceil(memoryMib * (1 + OVERHEAD_SHARE)) + OVERHEAD_MIB;
-  return `vm-${id}-w${weight}-m${memory}-t${cpus + OVERHEAD_TASKS}-c${limits?.cpu_millis ?? 0}`;
+  const memory = toMemoryLimitMib(resources);
+  return `vm-${id}-w${weight}-m${memory}-t${cpus + OVERHEAD_TASKS}-c${toCpuLimit(resources)}`;
 }
 
 function parseShares(name: string): Shares | undefined {

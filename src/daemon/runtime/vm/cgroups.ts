@@ -1,6 +1,6 @@
 /** The cgroups of VMs. The launcher creates each; this side names, restores and removes them. */
-import { rmdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { mkdir, readFile, rmdir, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
 import type { Clock, HostIsolation, Log, Random } from "../../../domain/index.ts";
 import { toCgroupName, toCgroupSettings, type VmResources } from "./cgroup-settings.ts";
 import { openCgroupTree, type CgroupMode, type CgroupTree } from "./cgroup-tree.ts";
@@ -23,6 +23,36 @@ interface CgroupDeps {
 /** A VM's network filter ends shortly after the VM. */
 const SWEEP_DELAY_MS = 1_000;
 const ID_BYTES = 6;
+
+/** The kernel lacks the files of controllers that are not delegated. */
+const writeSetting = (dir: string, file: string, value: string): Promise<void> =>
+  writeFile(join(dir, file), value, { flag: "r+" }).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+  });
+
+/** Gives a VM's cgroup the settings that `name` has, and keeps them in a cgroup of that name. */
+async function changeSettings(dir: string, name: string): Promise<void> {
+  const earlier = (await foldersIn(dir)).filter((one) => one !== name);
+  await mkdir(join(dir, name), { recursive: true });
+  for (const one of earlier) await rmdir(join(dir, one));
+  for (const [file, value] of Object.entries(toCgroupSettings(name) ?? {})) {
+    await writeSetting(dir, file, value);
+  }
+}
+
+/** A crash during a resize leaves two names. The guest then fits into the larger memory. */
+async function currentSettings(dir: string, name: string): Promise<Record<string, string>> {
+  const resized = (await foldersIn(dir)).map((one) => toCgroupSettings(one) ?? {});
+  const memory = (settings: Record<string, string>) => parseInt(settings["memory.max"] ?? "0");
+  return resized.sort((a, b) => memory(b) - memory(a))[0] ?? toCgroupSettings(name) ?? {};
+}
+
+async function removeIfEmpty(dir: string): Promise<void> {
+  const resized = await foldersIn(dir);
+  if (resized.length > 0 && (await readFile(join(dir, "cgroup.procs"), "utf8")) !== "") return;
+  for (const name of resized) await rmdir(join(dir, name));
+  await rmdir(dir);
+}
 
 export class VmCgroups {
   readonly #tree: CgroupTree;
@@ -64,6 +94,16 @@ export class VmCgroups {
     return { dir: join(this.#tree.vmsDir, name), settings: toCgroupSettings(name) ?? {}, release };
   }
 
+  /** Changes the settings of a running VM. Does nothing for a VM without a cgroup. */
+  async change(pid: number, resources: VmResources): Promise<void> {
+    if ("problem" in this.#tree) return;
+    const own = basename(
+      /^0::(.*)$/m.exec(await readFile(`/proc/${pid}/cgroup`, "utf8"))?.[1] ?? "",
+    );
+    if (toCgroupSettings(own) === undefined) return;
+    await changeSettings(join(this.#tree.vmsDir, own), toCgroupName("resized", resources));
+  }
+
   /** Call this when a VM may have exited. */
   sweepSoon(): void {
     if ("problem" in this.#tree || this.#isClosed) return;
@@ -91,7 +131,7 @@ export class VmCgroups {
   async #removeEmpty(): Promise<void> {
     for (const { name, dir } of await this.#list()) {
       // The kernel refuses to remove a cgroup that has processes.
-      if (!this.#inUse.has(name)) await rmdir(dir).catch(() => undefined);
+      if (!this.#inUse.has(name)) await removeIfEmpty(dir).catch(() => undefined);
     }
   }
 
@@ -99,14 +139,13 @@ export class VmCgroups {
   async #restoreSettings(): Promise<void> {
     const restore = async (dir: string, file: string, value: string) => {
       try {
-        await writeFile(join(dir, file), value, { flag: "r+" });
+        await writeSetting(dir, file, value);
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
         this.#deps.log.warn("a VM's limit could not be restored", { dir, file, err: error });
       }
     };
     for (const { name, dir } of await this.#list()) {
-      const settings = Object.entries(toCgroupSettings(name) ?? {});
+      const settings = Object.entries(await currentSettings(dir, name).catch(() => ({})));
       await Promise.all(settings.map(([file, value]) => restore(dir, file, value)));
     }
   }

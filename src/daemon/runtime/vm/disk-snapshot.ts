@@ -3,6 +3,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, type DriverSnapshot, type GuestSpec } from "../../../domain/index.ts";
 import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
+import { roomToGrow } from "./machine-size.ts";
 import type { RestoreDeps } from "./restore.ts";
 import { readSnapshot } from "./snapshot.ts";
 import { bootTemplate } from "./template-boot.ts";
@@ -36,6 +37,7 @@ export async function snapshotDisk(
       rootfsPath: (await readSnapshot(taken)).rootfsPath,
       overlays: { paths: [join(takenDir, hypervisor.format.diskFile)], mode: "copy" },
       guest,
+      maxSize: live.record.origin && roomToGrow(live.record.origin),
       dir,
       assets,
       versions: hypervisor.snapshotVersions({ ...assets.versions, extra: {} }),

@@ -7,6 +7,9 @@ import { join } from "node:path";
 import {
   AppError,
   assertCapability,
+  fitsSize,
+  isAppError,
+  toGuestSize,
   type Clock,
   type DriverCapabilities,
   type DriverMoves,
@@ -18,10 +21,13 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
 import { readCommandLog } from "../agent/command-log.ts";
+import { enterImage } from "../agent/guest-machine.ts";
 import { mountVolumes } from "../agent/guest-volumes.ts";
 import { writeKernelLog } from "../agent/kernel-log.ts";
 import { AgentConnections } from "./agent-connections.ts";
+import { BaseSnapshots, findTemplateClass } from "./base-snapshots.ts";
 import { volumesFrom } from "./data-paths.ts";
 import { DiskReaders } from "./disk-readers.ts";
 import { snapshotDisk } from "./disk-snapshot.ts";
@@ -30,18 +36,23 @@ import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
 import { bindHostPorts } from "./host-ports.ts";
 import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord, Vm } from "./hypervisor.ts";
+import { startImageCommand } from "./image-start.ts";
 import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
 import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
 import { createVmMoves } from "./moves.ts";
+import { maxSize } from "./machine-size.ts";
+import { MemoryWatch } from "./memory-watch.ts";
 import { pauseDisk, pauseGuest, resumeGuest } from "./pause.ts";
 import { endProcess } from "./process-id.ts";
+import { keepSize, resizeGuest } from "./resize.ts";
 import { restartGuest } from "./restart.ts";
 import { startSandbox, startWarmVm, type RestoreDeps, type RestoreInput } from "./restore.ts";
 import { rollBack } from "./rollback.ts";
 import { RunningSandboxes, type Control } from "./running.ts";
 import { alreadyExists, beingStopped, findSandboxFolder } from "./sandbox-folders.ts";
 import { SleepingSandboxes } from "./sleep.ts";
+import { restoreSized } from "./sized-restore.ts";
 import { roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
 import { readSnapshot, verifySnapshot } from "./snapshot.ts";
 import { findStoppedDisk } from "./stopped-disk.ts";
@@ -50,7 +61,8 @@ import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
 import { measureMemory, measureUsage } from "./usage.ts";
 import { endVm, hasSavedMemory, tidyPaused, writeVmRecord } from "./vm-folder.ts";
 import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
-import { WarmPool } from "./warm-pool.ts";
+import { WarmPool, type WarmVm } from "./warm-pool.ts";
+import { untilAborted } from "./within.ts";
 
 export interface VmDriverDeps {
   readonly sandboxesDir: string;
@@ -67,6 +79,8 @@ export interface VmDriverDeps {
 
 /** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 const POOL_FOLDER = ".waiting";
+/** There too, because sandboxes link its files. Earlier releases remove it as a leftover. */
+const BASES_FOLDER = ".bases";
 
 type Restart = NonNullable<RuntimeDriver["restart"]>;
 
@@ -87,6 +101,8 @@ export class VmDriver implements RuntimeDriver {
   readonly #exits: SandboxExits;
   readonly #clocks: GuestClocks;
   readonly #readers: DiskReaders;
+  readonly #bases: BaseSnapshots;
+  readonly #memory: MemoryWatch;
   /** Folders of work in progress, which `reap` leaves alone. */
   readonly #ownDirs = new Set<string>();
 
@@ -105,6 +121,7 @@ export class VmDriver implements RuntimeDriver {
       onAdopted: (id, process, vm) => {
         this.#exits.adopt(id, process, vm);
         this.#logRefusals(id, vm);
+        this.#memory.follow(id);
         // This connects to the agent, which reports the command's exit status.
         this.#clocks.soon(id);
       },
@@ -144,6 +161,17 @@ export class VmDriver implements RuntimeDriver {
           return snapshotLive(this.#live(control), wanted).finally(() => this.#clocks.soon(id));
         }),
     });
+    const closing = this.#closing.signal;
+    this.#bases = new BaseSnapshots({
+      ...deps,
+      hypervisor,
+      closing,
+      dir: join(sandboxesDir, BASES_FOLDER),
+    });
+    this.#memory = new MemoryWatch({
+      ...{ hypervisor, clock, log, folder: this.#sandboxes.folder },
+      onExceeded: (id, exit) => this.#exits.announce(id, exit),
+    });
   }
 
   probe: RuntimeDriver["probe"] = () => this.#hypervisor.probe();
@@ -161,8 +189,15 @@ export class VmDriver implements RuntimeDriver {
     signal.throwIfAborted();
     const versions = hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
     const deps = { hypervisor, launcher, assets, versions, clock, random };
+    const boot = () => bootTemplate({ ...input, ...deps, signal, onLog, onStep });
+    const sizeClass = input.usesBase === true ? findTemplateClass(input.guest) : undefined;
+    if (sizeClass === undefined) return this.#writeSnapshot(input.dir, boot);
     return this.#writeSnapshot(input.dir, () =>
-      bootTemplate({ ...input, ...deps, signal, onLog, onStep }),
+      this.#bases.link({ ...input, sizeClass }, { signal, onStep }).catch((error: unknown) => {
+        if (!isAppError(error, "size_unavailable")) throw error;
+        onStep(`this node has no base snapshot, so the image is booted: ${error.message}`);
+        return boot();
+      }),
     );
   };
 
@@ -230,8 +265,31 @@ export class VmDriver implements RuntimeDriver {
     return { hypervisor, launcher: await hypervisor.launcher(), clock, random, log };
   }
 
-  /** Memory and processors are those of the snapshot; the exposed ports are those of `guest`. */
-  restore: RuntimeDriver["restore"] = async (input, { signal, onRefusal } = {}) => {
+  restore: RuntimeDriver["restore"] = async (input, options = {}) => {
+    const { snapshot, sizing } = input;
+    // The restore itself reports a record that cannot be read.
+    const record = sizing && (await this.#record(snapshot).catch(ignore));
+    if (sizing === undefined || record === undefined) return this.#restore(input, options);
+    const scratchDir = join(this.#deps.sandboxesDir, `.sized-${this.#deps.random.uuid()}`);
+    const signal = this.#until(options.signal);
+    const restore = (chosen: DriverSnapshot) =>
+      this.#restore({ ...input, snapshot: chosen }, options);
+    return this.#withFolders([scratchDir, workFolder(scratchDir)], () =>
+      restoreSized({
+        snapshot,
+        record,
+        size: toGuestSize(input.guest),
+        sizing,
+        bases: this.#bases,
+        scratchDir,
+        signal,
+        restore,
+      }),
+    ).finally(() => this.#records.delete(scratchDir));
+  };
+
+  /** Without `sizing`, a guest that has its image keeps the size of its snapshot. */
+  #restore: RuntimeDriver["restore"] = async (input, { signal, onRefusal } = {}) => {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     signal?.throwIfAborted();
     const began = this.#deps.clock.monotonic();
@@ -259,11 +317,13 @@ export class VmDriver implements RuntimeDriver {
         await rm(dir, { recursive: true, force: true });
         throw signal.reason;
       }
-      await writeVmRecord(dir, { process: id, sandbox, origin: backing });
+      const record = { process: id, sandbox, origin: backing };
+      await writeVmRecord(dir, record);
       this.#register(sandboxId, started);
       if (onRefusal !== undefined) vm.onRefusal(onRefusal);
-      if (volumes.length > 0) await this.#mount(sandbox, drives, guest);
-      return sandbox;
+      const control = { record, vm, agent: undefined, signal: this.#until(signal) };
+      const timings = await this.#complete(input, started, drives, control);
+      return { ...sandbox, timings: { ...sandbox.timings, ...timings }, maxSize: maxSize(backing) };
     } finally {
       this.#ownDirs.delete(dir);
       this.#pool.replenish(snapshot, guest);
@@ -282,17 +342,55 @@ export class VmDriver implements RuntimeDriver {
     return volumeDrives;
   }
 
-  async #mount(
-    { sandboxId, volumes = [] }: DriverSandbox,
+  /**
+   * Gives a restored guest what its snapshot lacks: size, image, volumes and command, in that order.
+   * Stops the sandbox on failure.
+   * @returns the durations of the steps
+   */
+  async #complete(
+    { sandboxId, guest, sizing, volumes = [], isIdle = false }: RestoreInput,
+    { ports, awaitsImage }: WarmVm,
     drives: readonly string[],
-    { user = "" }: GuestSpec,
-  ): Promise<void> {
+    control: Control,
+  ): Promise<Record<string, number>> {
+    const { clock } = this.#deps;
+    const { signal } = control;
+    const timings: Record<string, number> = {};
+    const step = async (name: string, work: (connection: AgentConnection) => Promise<void>) => {
+      const began = clock.monotonic();
+      await untilAborted(this.#connect(sandboxId).then(work), signal);
+      timings[`${name}_ms`] = roundTiming(clock.monotonic() - began);
+    };
     try {
-      await mountVolumes(await this.#connect(sandboxId), volumes, drives, user);
+      if (awaitsImage || sizing !== undefined) {
+        await step("size", () => this.#resize(control, guest, { isNew: true }));
+      }
+      if (awaitsImage) await step("mount", enterImage);
+      if (volumes.length > 0) {
+        await mountVolumes(await this.#connect(sandboxId), volumes, drives, guest.user ?? "");
+      }
+      if (awaitsImage) {
+        const agent = await this.#agents.get(sandboxId);
+        const onMain = () => this.#exits.listenTo(sandboxId, agent);
+        await step("command", (connection) =>
+          startImageCommand({ connection, guest, isIdle, ports, clock, signal, onMain }),
+        );
+      }
+      return timings;
     } catch (error) {
       await this.stop(sandboxId);
       throw error;
     }
+  }
+
+  resize = (sandboxId: string, guest: GuestSpec): Promise<void> =>
+    this.#sandboxes.withLock(sandboxId, this.#closing.signal, (control) =>
+      this.#resize(control, guest, { isNew: false }),
+    );
+
+  #resize(control: Control, guest: GuestSpec, options: { isNew: boolean }): Promise<void> {
+    const follow = () => this.#memory.follow(control.record.sandbox.sandboxId);
+    return resizeGuest(this.#live(control), guest, options).finally(follow);
   }
 
   /** Makes a VM that has just begun to run the sandbox's VM. */
@@ -302,6 +400,7 @@ export class VmDriver implements RuntimeDriver {
     this.#exits.watch(sandboxId, vm.process.id.pid, vm.process.exited, vm);
     this.#agents.set(sandboxId, agent);
     this.#logRefusals(sandboxId, vm);
+    this.#memory.follow(sandboxId);
     this.#clocks.soon(sandboxId);
     warnUnlessInitialized(sandboxId, vm, confirmed, this.#deps);
   }
@@ -355,7 +454,11 @@ export class VmDriver implements RuntimeDriver {
         const replacement = await rollBack({ ...control, deps, config, dirs, onStep, onSwitch });
         running.get(sandboxId)?.own?.close();
         this.#register(sandboxId, replacement);
-        return replacement.sandbox;
+        const live = { ...this.#live(control), vm: replacement.vm };
+        return {
+          ...replacement.sandbox,
+          maxSize: await keepSize(live, config.record.machine, guest),
+        };
       });
     });
   };
@@ -583,13 +686,17 @@ export class VmDriver implements RuntimeDriver {
   ended: RuntimeDriver["ended"] = () => this.#sandboxes.ended();
 
   async reap(known: ReadonlySet<string> = new Set()): Promise<readonly number[]> {
+    await this.#bases.collect();
     return endLeftovers({
       ...this.#deps,
       hypervisor: this.#hypervisor,
       scratchDir: join(this.#deps.stateDir, "work"),
       sandboxes: new Set([...known, ...(await this.#sandboxes.ids())]),
       isOwnFolder: (dir) =>
-        this.#ownDirs.has(dir) || this.#pool.owns(dir) || this.#readers.owns(dir),
+        this.#ownDirs.has(dir) ||
+        this.#pool.owns(dir) ||
+        this.#bases.owns(dir) ||
+        this.#readers.owns(dir),
     });
   }
 
@@ -610,6 +717,8 @@ export class VmDriver implements RuntimeDriver {
     if (size === 0) return this.#pool.empty(snapshot, guest);
     const deps = await this.#restoreDeps();
     const config = await this.#restoreConfig({ snapshot, guest });
+    // Such a sandbox starts in a larger machine.
+    if (!fitsSize(toGuestSize(guest), maxSize(config.record.machine))) return;
     await this.#pool.fill(snapshot, guest, size, (dir) => startWarmVm(deps, config, dir));
   }
 
@@ -618,6 +727,8 @@ export class VmDriver implements RuntimeDriver {
     this.#closing.abort(reason);
     await this.#hypervisor.close(reason);
     await this.#pool.close();
+    await this.#bases.close();
+    this.#memory.close();
     await this.#readers.closeAll();
     this.#clocks.close();
     this.sleep.close();

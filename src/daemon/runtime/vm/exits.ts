@@ -56,6 +56,8 @@ export function toExitStatus({ main, isGuestShutdown, log }: ExitEvidence): Driv
 interface Watched {
   readonly pid: number;
   isGuestShutdown: boolean;
+  /** Why this daemon has ended the VM. */
+  verdict?: DriverExit;
   over: Promise<DriverExit>;
 }
 
@@ -117,6 +119,12 @@ export class SandboxExits {
     this.#listening.set(sandboxId, { agent, main: awaitMainExit(agent.connection) });
   }
 
+  /** Gives the reason for an end that this daemon is about to cause. */
+  announce(sandboxId: string, exit: DriverExit): void {
+    const watched = this.#watched.get(sandboxId);
+    if (watched !== undefined) watched.verdict = exit;
+  }
+
   forget(sandboxId: string): void {
     this.#watched.delete(sandboxId);
     this.#listening.delete(sandboxId);
@@ -131,7 +139,7 @@ export class SandboxExits {
     return { reason: isLost ? "node_lost" : "unknown" };
   }
 
-  async #conclude(sandboxId: string, { isGuestShutdown }: Watched): Promise<DriverExit> {
+  async #conclude(sandboxId: string, { isGuestShutdown, verdict }: Watched): Promise<DriverExit> {
     const listening = this.#listening.get(sandboxId);
     let main: StreamEnd | undefined;
     if (listening !== undefined) {
@@ -141,6 +149,6 @@ export class SandboxExits {
     }
     const { bytes } = await readCommandLog(this.#folder(sandboxId));
     const log = Buffer.from(bytes).subarray(-LOG_BYTES).toString();
-    return toExitStatus({ main, isGuestShutdown, log });
+    return verdict ?? toExitStatus({ main, isGuestShutdown, log });
   }
 }

@@ -10,6 +10,7 @@ import type {
   DriverProbe,
   DriverSnapshot,
   DriverVolume,
+  GuestSize,
   GuestSpec,
   GuestTraffic,
   HostIsolation,
@@ -33,6 +34,8 @@ export interface MachineConfig {
   readonly volumeDrives: readonly string[];
   /** The guest reports its free memory to the host. Absent in machines of earlier releases. */
   readonly hasBalloon?: true;
+  /** The part of the machine that the guest uses. Absent if that is all of it. */
+  readonly online?: GuestSize;
 }
 
 /** The CPU model of snapshots whose record names none. */
@@ -42,6 +45,8 @@ export interface SnapshotRecord {
   readonly machine: MachineConfig;
   readonly diskBytes: number;
   readonly rootfsPath: string;
+  /** The guest is that of a base snapshot: each restore mounts the disk, and starts the command. */
+  readonly awaitsImage?: true;
 }
 
 /** The hypervisor's files in the folders of snapshots and VMs. Needs no installed hypervisor. */
@@ -55,6 +60,8 @@ export interface VmFormat {
   readonly diskLayers: readonly { readonly name: string; readonly isOptional: boolean }[];
   /** The hypervisor's own output. */
   readonly logFile: string;
+  /** Creates a `diskFile` that has no changes to the root filesystem. */
+  createDisk(path: string, diskBytes: number): Promise<void>;
   /** False only if it is certain that no guest has written to the disk of the VM in `dir`. */
   hasWritten(dir: string): Promise<boolean>;
   /** @throws Error when the files from another host in `dir` do not match their description */
@@ -98,6 +105,14 @@ export interface Hypervisor {
    * @throws Error when the search fails; there may be VMs nevertheless
    */
   find(folders: readonly string[]): Promise<readonly FoundVm[]>;
+  /** Most memory that the process of a VM may take from the host. */
+  memoryLimitMib(machine: MachineConfig): Promise<number>;
+  /** Adapts the cgroup of a running VM to the online part of its machine, if it has a cgroup. */
+  setResources(
+    pid: number,
+    machine: MachineConfig,
+    guest: RestoreConfig["resources"],
+  ): Promise<void>;
   /** Pids of the living VMs that this instance has launched. */
   ownPids(): readonly number[];
   /**
@@ -136,6 +151,10 @@ export interface BootConfig {
   readonly overlays?: { readonly paths: readonly string[]; readonly mode: "copy" | "read" };
   readonly diskBytes: number;
   readonly guestPorts: readonly number[];
+  /** Size to which the guest can grow. By default it cannot. */
+  readonly maxSize?: GuestSize | undefined;
+  /** The guest does not mount its disk. */
+  readonly isBase?: boolean | undefined;
 }
 
 export interface RestoreConfig {

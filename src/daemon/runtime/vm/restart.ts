@@ -6,6 +6,7 @@
 import { rm } from "node:fs/promises";
 import { AppError, errorText, isAppError, type GuestSpec } from "../../../domain/index.ts";
 import { continueCommandLog } from "../agent/command-log.ts";
+import { onlineSize, roomToGrow } from "./machine-size.ts";
 import { resumeFrom, type Resume } from "./pause.ts";
 import type { Replacement } from "./rollback.ts";
 import { readSnapshot } from "./snapshot.ts";
@@ -64,7 +65,7 @@ async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal }: Restart)
   const { hypervisor } = deps;
   const { sandbox, origin } = disk.record;
   const assets = await hypervisor.assets();
-  const sized: GuestSpec = { ...guest, memoryMib: origin.memoryMib };
+  const sized: GuestSpec = { ...guest, memoryMib: onlineSize(origin).memoryMib };
   try {
     return await bootTemplate({
       ...deps,
@@ -72,6 +73,7 @@ async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal }: Restart)
       rootfsPath: origin.rootfsPath,
       overlays: { paths: disk.overlays, mode: "copy" },
       guest: isIdle ? toIdleGuest(sized) : sized,
+      maxSize: roomToGrow(origin),
       dir: bootDir,
       assets,
       versions: hypervisor.snapshotVersions({ ...assets.versions, extra: {} }),

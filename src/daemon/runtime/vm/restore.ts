@@ -56,7 +56,8 @@ export async function startWarmVm(
   try {
     const backing = await fillFolder(deps, config, dir);
     vm = await deps.launcher.prepare(config, dir);
-    return { vm, backing, ports: await vm.forwardedPorts(config.guestPorts) };
+    const { awaitsImage = false } = config.record;
+    return { vm, backing, awaitsImage, ports: await vm.forwardedPorts(config.guestPorts) };
   } catch (error) {
     await vm?.kill();
     await rm(dir, { recursive: true, force: true });
@@ -112,7 +113,8 @@ async function restoreNew(
     const ports = vm.forwardedPorts(config.guestPorts);
     await Promise.all([ports, loadAndResume(vm)]);
     const runningMs = deps.clock.monotonic() - began;
-    return { vm, ports: await ports, backing, ...initialization, runningMs };
+    const { awaitsImage = false } = config.record;
+    return { vm, ports: await ports, backing, awaitsImage, ...initialization, runningMs };
   } catch (error) {
     await vm.kill();
     throw error;

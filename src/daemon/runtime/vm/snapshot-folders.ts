@@ -14,6 +14,8 @@ export const versionsSchema = z.object({
 
 export const SNAPSHOT_RECORD = "snapshot.json";
 
+export const guestSizeSchema = z.object({ cpus: z.number(), memoryMib: z.number() });
+
 /** Temporary folder for a snapshot in progress. */
 export const workFolder = (dir: string): string => `${dir}.new`;
 export const isWorkFolder = (dir: string): boolean => dir.endsWith(".new");

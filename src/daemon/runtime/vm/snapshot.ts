@@ -8,7 +8,13 @@ import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../memory/saved-memory.ts";
 import { readJson, rootfsFrom, verifyFiles } from "./data-paths.ts";
 import { LEGACY_CPU, type SnapshotRecord, type VmFormat } from "./hypervisor.ts";
-import { completeFolder, flush, publishFolder, SNAPSHOT_RECORD } from "./snapshot-folders.ts";
+import {
+  completeFolder,
+  flush,
+  guestSizeSchema,
+  publishFolder,
+  SNAPSHOT_RECORD,
+} from "./snapshot-folders.ts";
 
 const recordSchema = z.object({
   /** 2 with a memory layer, so that the releases without layers refuse the data folder. */
@@ -22,6 +28,8 @@ const recordSchema = z.object({
   disk_bytes: z.number(),
   volume_drives: z.array(z.string()).default([]),
   balloon: z.literal(true).exactOptional(),
+  online: guestSizeSchema.exactOptional(),
+  awaits_image: z.literal(true).exactOptional(),
   rootfs_path: z.string(),
   rootfs_bytes: z.number(),
   /** File sizes, to detect a damaged snapshot. */
@@ -68,7 +76,7 @@ export async function expandMemory(dir: string, digests: MemoryDigests, signal?:
 export async function completeSnapshot(
   format: VmFormat,
   dir: string,
-  { machine, diskBytes, rootfsPath }: SnapshotRecord,
+  { machine, diskBytes, rootfsPath, awaitsImage }: SnapshotRecord,
 ): Promise<number> {
   const { names, memory } = await listSnapshotFiles(format, dir);
   const { layer } = memory;
@@ -89,6 +97,8 @@ export async function completeSnapshot(
       disk_bytes: diskBytes,
       volume_drives: [...machine.volumeDrives],
       ...(machine.hasBalloon && { balloon: true }),
+      ...(machine.online && { online: machine.online }),
+      ...(awaitsImage && { awaits_image: awaitsImage }),
       rootfs_path: rootfsPath,
       rootfs_bytes: (await stat(rootfsPath)).size,
       sizes,
@@ -123,9 +133,11 @@ export async function readSnapshot(snapshot: DriverSnapshot): Promise<SnapshotRe
       cpu: record.cpu,
       volumeDrives: record.volume_drives,
       ...(record.balloon && { hasBalloon: true }),
+      ...(record.online && { online: record.online }),
     },
     diskBytes: record.disk_bytes,
     rootfsPath: record.rootfs_path,
+    ...(record.awaits_image && { awaitsImage: record.awaits_image }),
   };
 }
 

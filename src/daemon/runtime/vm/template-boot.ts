@@ -17,7 +17,8 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { probeGuestPort } from "../agent/probe-port.ts";
 import { AgentConnection } from "../agent/agent-connection.ts";
 import { startBeside } from "../agent/guest-background.ts";
-import { idles, startGuest } from "../agent/guest-start.ts";
+import { awaitAgent, idles, startGuest } from "../agent/guest-start.ts";
+import { assertOfflineMemory } from "../agent/guest-machine.ts";
 import { parkDrives } from "../agent/guest-volumes.ts";
 import { probeHttp, awaitReady, describeProbe } from "../agent/readiness.ts";
 import { readConsole } from "./console.ts";
@@ -29,7 +30,7 @@ import { publishSnapshot } from "./snapshot.ts";
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
 
-export interface TemplateBoot extends Pick<BootConfig, "overlays"> {
+export interface TemplateBoot extends Pick<BootConfig, "overlays" | "maxSize" | "isBase"> {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
@@ -72,7 +73,17 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
     const began = boot.clock.monotonic();
     boot.onStep(`booting with ${boot.launcher.accelerator}`);
     const guestPorts = probePorts(guest);
-    const config = { templateId, guest, assets, rootfsPath, diskBytes, guestPorts };
+    const { maxSize, isBase } = boot;
+    const config = {
+      templateId,
+      guest,
+      assets,
+      rootfsPath,
+      diskBytes,
+      guestPorts,
+      maxSize,
+      isBase,
+    };
     const overlays = boot.overlays === undefined ? {} : { overlays: boot.overlays };
     vm = await boot.launcher.boot({ ...config, ...overlays }, dir, boot.signal);
     const following = follow(boot, vm, (tail) => (console_tail = tail));
@@ -130,11 +141,18 @@ async function parkAll(
   }
 }
 
-async function readDiskSize(rootfsPath: string): Promise<number> {
+export async function readDiskSize(rootfsPath: string): Promise<number> {
   const { size } = await stat(rootfsPath).catch((cause: unknown) => {
     throw new AppError("guest_boot_failed", "the root filesystem is missing", { cause });
   });
   return size;
+}
+
+/** The guest of a base snapshot has no command that could end. */
+async function startBase(connection: AgentConnection, boot: TemplateBoot) {
+  await awaitAgent(connection, boot);
+  await assertOfflineMemory(connection);
+  return { ended: new Promise<string>(() => undefined) };
 }
 
 const probePorts = ({ probe }: GuestSpec): number[] => (probe === undefined ? [] : [probe.port]);
@@ -171,7 +189,9 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
       timer.cancel();
       reject(signal.reason as Error);
     });
-    startGuest(connection, boot.guest, boot).then(({ ended }) => {
+    const starting =
+      boot.isBase === true ? startBase(connection, boot) : startGuest(connection, boot.guest, boot);
+    starting.then(({ ended }) => {
       timer.cancel();
       const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
       const how = isPrompt ? "idling, because the command would wait for input" : "command started";
@@ -189,7 +209,8 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
    * The connection also fails when the guest has ended, which is reported below with more detail.
    */
   function onRefused(error: unknown) {
-    if (!isAppError(error, "sandbox_unavailable")) failed.abort(bootFailed(error));
+    if (isAppError(error, "size_unavailable")) failed.abort(error);
+    else if (!isAppError(error, "sandbox_unavailable")) failed.abort(bootFailed(error));
   }
   commandStarted.catch(() => undefined);
   void vm.process.exited.then(async () => {
@@ -211,8 +232,8 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
 }
 
 /** Resolves when the guest has responded to its probe, or at once if it has none. */
-async function awaitProbe(
-  { guest, clock, onStep }: TemplateBoot,
+export async function awaitProbe(
+  { guest, clock, onStep }: Pick<TemplateBoot, "guest" | "clock" | "onStep">,
   { connection, signal }: Pick<ReturnType<typeof follow>, "connection" | "signal">,
   ports: PortMap,
 ): Promise<void> {

@@ -46,10 +46,22 @@ const descriptionSchema = z.strictObject({
   disk_bytes: z.int().positive(),
   rootfs_bytes: z.int().positive(),
   balloon: z.literal(1).optional(),
+  online_cpus: z.int().positive().optional(),
+  online_memory_mib: z.int().positive().optional(),
+  awaits_image: z.literal(1).optional(),
   ...Object.fromEntries(DRIVES.map((name) => [name, z.int().min(-1).optional()])),
 });
 
-const describe = async ({ machine, diskBytes, rootfsPath }: SnapshotRecord) => ({
+/** @throws Error when the online part is not within the machine */
+function parseOnline(description: z.infer<typeof descriptionSchema>) {
+  const { online_cpus: cpus, online_memory_mib: memoryMib } = description;
+  if (cpus === undefined || memoryMib === undefined) return {};
+  if (cpus <= description.cpus && memoryMib <= description.memory_mib)
+    return { online: { cpus, memoryMib } };
+  throw new Error("the guest is described as larger than its machine");
+}
+
+const describe = async ({ machine, diskBytes, rootfsPath, awaitsImage }: SnapshotRecord) => ({
   format: 1,
   memory_mib: machine.memoryMib,
   cpus: machine.cpus,
@@ -57,6 +69,11 @@ const describe = async ({ machine, diskBytes, rootfsPath }: SnapshotRecord) => (
   rootfs_bytes: (await stat(rootfsPath)).size,
   ...describeDrives(machine.volumeDrives),
   ...(machine.hasBalloon && { balloon: 1 }),
+  ...(machine.online && {
+    online_cpus: machine.online.cpus,
+    online_memory_mib: machine.online.memoryMib,
+  }),
+  ...(awaitsImage && { awaits_image: 1 }),
 });
 
 export interface ExportDeps {
@@ -167,8 +184,10 @@ export async function importFiles(
       cpu: format.parseCpu(versions),
       volumeDrives: parseDrives(input.description),
       ...(description.balloon && { hasBalloon: true as const }),
+      ...parseOnline(description),
     };
-    const record = { machine, diskBytes: description.disk_bytes, rootfsPath };
+    const stage = description.awaits_image === undefined ? {} : { awaitsImage: true as const };
+    const record = { machine, diskBytes: description.disk_bytes, rootfsPath, ...stage };
     await format.verifyImport(work, record);
     const bytes = await publishSnapshot(format, work, dir, record);
     return { ...snapshotIds(input), driver: format.driver, dir, versions, bytes, timings: {} };

@@ -18,7 +18,7 @@ import {
 } from "./hypervisor.ts";
 import { bootMark, endProcess, isAlive, type ProcessId } from "./process-id.ts";
 import { DRIVER_FILE, namesIn } from "./sandbox-folders.ts";
-import { SNAPSHOT_RECORD, versionsSchema } from "./snapshot-folders.ts";
+import { guestSizeSchema, SNAPSHOT_RECORD, versionsSchema } from "./snapshot-folders.ts";
 
 export const VM_RECORD = "vm.json";
 /**
@@ -72,6 +72,7 @@ const recordSchema = z.object({
       cpu: z.string().default(LEGACY_CPU),
       volumeDrives: z.array(z.string()).default([]),
       hasBalloon: z.literal(true).exactOptional(),
+      online: guestSizeSchema.exactOptional(),
       diskBytes: z.number(),
       rootfsPath: z.string(),
       versions: versionsSchema,

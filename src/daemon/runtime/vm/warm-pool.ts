@@ -14,6 +14,8 @@ export interface WarmVm {
   readonly vm: PreparedVm;
   readonly ports: PortMap;
   readonly backing: BackingSnapshot;
+  /** See `SnapshotRecord`. */
+  readonly awaitsImage: boolean;
 }
 
 interface Group {

@@ -17,7 +17,7 @@ enum { MARK_BYTES = 16, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 /* A frame: bytes of payload, type, stream, each 4 bytes, little-endian. */
 enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
-  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT
+  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT
 };
 enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG
@@ -107,6 +107,14 @@ void open_file(uint32_t id, struct reader);
 void dial(uint32_t id, struct reader);
 void file_work(uint32_t id, struct reader);
 void watch(uint32_t id, struct reader);
+
+/* root.c */
+void prepare_root(const char *folder, const char *drive);
+int enter_root(void);
+
+/* size.c */
+int write_text(const char *path, const char *text);
+int set_size(struct reader);
 
 /* reseed.c */
 void renew(struct reader);

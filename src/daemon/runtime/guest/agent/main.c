@@ -1,24 +1,24 @@
 /*
  * The guest's agent. The init script of the initial root becomes this program, with two words: the
- * port to the host, and the image's root. Without words it serves
- * descriptor 3 as an ordinary program and ends with its host.
+ * port to the host, and the folder for the image. In a base snapshot a third word names the drive
+ * on which the image will arrive. Without words it serves descriptor 3 as an ordinary program and
+ * ends with its host.
  */
 #define _GNU_SOURCE
 #include "agent.h"
 #include <fcntl.h>
 #include <poll.h>
-#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/io.h>
 #include <sys/ioctl.h>
-#include <sys/mount.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <termios.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -97,6 +97,7 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case CLOCK: tell_time(id); return;
   case ADJUST: adjust_clock(from); return;
   case LOG_TAKEN: log_taken(read_u64(&from)); return;
+  case ENTER_ROOT: send_number(DONE, id, enter_root()); return;
   case WATCH: watch(id, from); return;
   }
   if (!one) {
@@ -218,22 +219,13 @@ static void stop_unused_timer(void) {
   ioperm(0x40, 4, 0);
 }
 
-/*
- * Keeps descriptors of what lies outside of the image's root, then makes that the root of a new
- * mount namespace. After a mere chroot, the kernel would refuse user namespaces, and entering the
- * mount namespace would lead to the initial root. The kernel's own helpers stay in the initial
- * root, where the modules are.
- */
-static void enter_root(const char *root) {
-  if (unshare(CLONE_NEWNS)) perror("unshare"), _exit(1);
-  proc_fd = open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  tools_fd = open("/bin/busybox", O_RDONLY | O_CLOEXEC);
-  identity_fd = open("/identity", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  kernel_fd = open("/dev/kmsg", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-  if (kernel_fd >= 0) lseek(kernel_fd, 0, SEEK_END);
-  if (chdir(root) || mount(".", "/", 0, MS_MOVE, 0) || chroot(".")) perror(root), _exit(1);
-  /* As on a host with systemd. Container engines need it to pass mounts on. */
-  mount(0, "/", 0, MS_REC | MS_SHARED, 0);
+static void boot_image(void) {
+  int error = enter_root();
+  if (!error) return;
+  printf("templatecenter: the root filesystem does not mount: %s\n", strerror(error));
+  fflush(stdout);
+  tcdrain(1);
+  power_off();
 }
 
 int main(int count, char **words) {
@@ -246,8 +238,9 @@ int main(int count, char **words) {
   int signal_fd = open_signals();
   fcntl(link_fd, F_SETOWN, getpid());
   if (is_init) stop_unused_timer();
-  if (count > 2) enter_root(words[2]), prepare_reapers(count, words);
   umask(022);
+  if (count > 2) prepare_root(words[2], words[3]), prepare_reapers(count, words);
+  if (count == 3) boot_image();
   if (is_in_guest) host_left(), link_read();
   for (;;) {
     int link_events = POLLIN | (link_is_idle() ? 0 : POLLOUT);

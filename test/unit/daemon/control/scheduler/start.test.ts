@@ -71,6 +71,7 @@ describe("starts on any node", () => {
     ["wire_invalid", 1],
     ["sandbox_already_exists", 1],
     ["disk_space_low", 6],
+    ["size_unavailable", 6],
   ] as const)("end with %s after %i of 6 nodes", async (code, tries) => {
     const { run, sent } = await simulateScheduler(many(6, { error: new AppError(code) }));
     await expect(run()).rejects.toMatchObject({ code });

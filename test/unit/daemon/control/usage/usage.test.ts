@@ -99,6 +99,16 @@ async function makeHost(self = "a", members = new Map<string, Handler>()) {
   return { host, clock, catalog, boot, pass, ...(await boot()) };
 }
 
+test("the time before a resize counts with the earlier size", async () => {
+  const { set, pass, items } = await makeHost();
+  set("RUNNING");
+  pass(10);
+  set("RUNNING", "acme", { memory_mib: 300 });
+  pass(1);
+  set("DELETED");
+  expect(await items()).toMatchObject([{ sandbox_seconds: 11, memory_mib_seconds: 1_300 }]);
+});
+
 test("running time is divided among periods, and stays after the deletion", async () => {
   const { set, pass, items } = await makeHost();
   set("RUNNING");
