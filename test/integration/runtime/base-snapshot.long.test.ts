@@ -75,10 +75,12 @@ test("a command that ends at once leaves its exit code and log, unless the start
   const snapshot = await link("short");
   const guest = { ...plain, command: ["sh", "-c", "echo done; exit 7"], args: [] };
   await on.restore("short", snapshot, guest);
+  await on.restore("silent", snapshot, { ...guest, command: ["/bin/busybox", "false"] });
   await expect.poll(() => on.driver.list(), { timeout: 60_000 }).toEqual([]);
   expect(await on.driver.exitStatus!("short")).toEqual({ reason: "exited", exitCode: 7 });
   expect(Buffer.from((await on.driver.commandLog("short")).bytes).toString()).toContain("done\n");
-  await on.driver.stop("short");
+  expect(await on.driver.exitStatus!("silent")).toEqual({ reason: "exited", exitCode: 1 });
+  for (const id of ["short", "silent"]) await on.driver.stop(id);
 
   const missing = { ...plain, command: ["/nothing"], args: [] };
   await expect(on.restore("missing", snapshot, missing)).rejects.toMatchObject({

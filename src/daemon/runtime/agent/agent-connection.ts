@@ -429,6 +429,8 @@ export class AgentConnection implements Sender {
       // Ends the wait of a reader who expects more from this stream.
       if (isTime) stream.fail(unfit());
       if (isLast || isTime) this.#streams.delete(id);
+      // The guest of a base snapshot waits for this before it powers off.
+      if (isLast && stream === this.#main) this.send(REQUEST.forget, id, Buffer.alloc(0));
     }
   }
 

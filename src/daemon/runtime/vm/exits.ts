@@ -58,6 +58,7 @@ interface Watched {
   isGuestShutdown: boolean;
   /** Why this daemon has ended the VM. */
   verdict?: DriverExit;
+  main?: StreamEnd;
   over: Promise<DriverExit>;
 }
 
@@ -116,7 +117,13 @@ export class SandboxExits {
 
   /** Listens to the guest's agent for the end of the sandbox's command. */
   listenTo(sandboxId: string, agent: ConnectedAgent): void {
-    this.#listening.set(sandboxId, { agent, main: awaitMainExit(agent.connection) });
+    const watched = this.#watched.get(sandboxId);
+    const main = awaitMainExit(agent.connection);
+    this.#listening.set(sandboxId, { agent, main });
+    // A connection that is opened while the VM shuts down replaces this one, and learns nothing.
+    void main.then((end) => {
+      if (watched !== undefined && end !== undefined) watched.main = end;
+    });
   }
 
   /** Gives the reason for an end that this daemon is about to cause. */
@@ -139,7 +146,8 @@ export class SandboxExits {
     return { reason: isLost ? "node_lost" : "unknown" };
   }
 
-  async #conclude(sandboxId: string, { isGuestShutdown, verdict }: Watched): Promise<DriverExit> {
+  async #conclude(sandboxId: string, watched: Watched): Promise<DriverExit> {
+    const { isGuestShutdown, verdict } = watched;
     const listening = this.#listening.get(sandboxId);
     let main: StreamEnd | undefined;
     if (listening !== undefined) {
@@ -149,6 +157,6 @@ export class SandboxExits {
     }
     const { bytes } = await readCommandLog(this.#folder(sandboxId));
     const log = Buffer.from(bytes).subarray(-LOG_BYTES).toString();
-    return verdict ?? toExitStatus({ main, isGuestShutdown, log });
+    return verdict ?? toExitStatus({ main: main ?? watched.main, isGuestShutdown, log });
   }
 }

@@ -26,6 +26,9 @@
 enum { PROTOCOL = 1, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 
 int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1, proc_fd = -1;
+/* The host answers the end of the command with FORGET. A command may end while the host still sends
+ * the requests of its start, and a host that writes to an ended VM loses what it has not read. */
+static int host_confirms_end;
 static struct pollfd polled[4 + 3 * MAX_STREAMS];
 
 uint32_t read_u32(struct reader *from) {
@@ -97,7 +100,7 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case CLOCK: tell_time(id); return;
   case ADJUST: adjust_clock(from); return;
   case LOG_TAKEN: log_taken(read_u64(&from)); return;
-  case ENTER_ROOT: send_number(DONE, id, enter_root()); return;
+  case ENTER_ROOT: host_confirms_end = 1; send_number(DONE, id, enter_root()); return;
   case WATCH: watch(id, from); return;
   }
   if (!one) {
@@ -188,6 +191,7 @@ static void end_with_main(void) {
     is_told = 1;
   }
   int is_heard = is_told && link_is_idle() && log_is_told();
+  if (host_confirms_end && !(main_process->flags & IS_UNHEARD)) is_heard = 0;
   if (!is_heard && host_is_there && now_ms() - since < LAST_WORDS_MS) return;
   if (!is_init) exit(0);
   power_off();
