@@ -9,11 +9,12 @@ import { rolldown } from "rolldown";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const source = `${root}src/`;
 
-/** The executable, and the worker threads, which are started by path. */
+/** The executable, the disk server and the worker threads, which are started by path. */
 export const ENTRIES = [
   "daemon/main.ts",
   "daemon/host/bulk/bulk-thread.ts",
   "daemon/images/rootfs-thread.ts",
+  "daemon/runtime/nbd/main.ts",
   "daemon/start/refs-thread.ts",
   "gossip/channels/thread.ts",
 ];

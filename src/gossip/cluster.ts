@@ -25,7 +25,7 @@ import { createRegisters } from "./registers/registers.ts";
 import { recoveryNeeds } from "./registers/restored.ts";
 import { createReplication } from "./sync/index.ts";
 import type { DataChannels } from "./channels/data-channels.ts";
-import { createSwarm, type Compressor, type SwarmStore } from "./swarm/swarm.ts";
+import { createSwarm, type Compressor, type SwarmDeps, type SwarmStore } from "./swarm/swarm.ts";
 import { createTransportSwitch, type TransportSwitch } from "./switch.ts";
 import { createWarnings, type Warnings } from "./members/warnings.ts";
 import { createWelcome, type IdentityCheck } from "./members/welcome.ts";
@@ -38,6 +38,7 @@ export interface ClusterOptions {
   readonly log: Log;
   readonly sessionTermMs: number;
   readonly store: SwarmStore;
+  readonly chunks?: SwarmDeps["chunks"];
   /** If absent, chunks are sent uncompressed. */
   readonly compress?: Compressor;
   /** If absent, chunks are sent over the transport. */
@@ -115,6 +116,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     ...deps,
     liveness,
     store: options.store,
+    ...(options.chunks === undefined ? {} : { chunks: options.chunks }),
     ...(options.compress === undefined ? {} : { compress: options.compress }),
     ...(options.dataChannels === undefined ? {} : { dataChannels: options.dataChannels }),
     uploadLimitBps: options.uploadLimitBps,

@@ -7,6 +7,8 @@ export {
   type CatalogStats,
   type OpenedCatalog,
 } from "./catalog.ts";
+export { ChunkFiles } from "./chunks/cache.ts";
+export { ChunkImages } from "./chunks/images.ts";
 export { storedVersion, tooNew } from "./codec.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
 export { sidecarCodec } from "./inventory.ts";

@@ -72,7 +72,7 @@ printf 'Content-Type: text/plain\\r\\n\\r\\nwritten'
 };
 
 /** Creates an ext4 image whose only program is a static busybox; /srv is served on port 80. */
-export function makeGuestRootfs(workDir: string): string {
+export function makeGuestRootfs(workDir: string, size = "32M"): string {
   const tree = join(workDir, "tree");
   for (const folder of ["bin", "srv/cgi-bin", "tmp", "usr/local/bin"]) {
     mkdirSync(join(tree, folder), { recursive: true });
@@ -88,7 +88,7 @@ export function makeGuestRootfs(workDir: string): string {
   for (const path of ["srv/cgi-bin/state", "usr/local/bin/envd"])
     chmodSync(join(tree, path), 0o755);
   const path = join(workDir, "rootfs.ext4");
-  execFileSync("mke2fs", ["-q", "-t", "ext4", "-d", tree, path, "32M"]);
+  execFileSync("mke2fs", ["-q", "-t", "ext4", "-d", tree, path, size]);
   return path;
 }
 
@@ -127,6 +127,7 @@ export async function openDriver(
     cpu?: string;
     hasSnapshotsBy?: DriverOptions["hasSnapshotsBy"];
     nodeNetwork?: DriverOptions["nodeNetwork"];
+    disks?: DriverOptions["disks"];
   } = {},
 ) {
   const sandboxesDir = join(dataDir, "sandboxes");
@@ -146,6 +147,7 @@ export async function openDriver(
     log: options.log ?? quiet,
     readManifest,
     ...(options.nodeNetwork === undefined ? {} : { nodeNetwork: options.nodeNetwork }),
+    ...(options.disks === undefined ? {} : { disks: options.disks }),
     ...(options.kvmDevice === undefined ? {} : { kvmDevice: options.kvmDevice }),
     ...(options.hasSnapshotsBy === undefined ? {} : { hasSnapshotsBy: options.hasSnapshotsBy }),
   });

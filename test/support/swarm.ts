@@ -52,7 +52,10 @@ export class SwarmNet {
   async open(
     id: string,
     options: Partial<
-      Pick<SwarmDeps, "uploadLimitBps" | "downloadLimitBps" | "compress" | "dataChannels">
+      Pick<
+        SwarmDeps,
+        "uploadLimitBps" | "downloadLimitBps" | "compress" | "dataChannels" | "chunks"
+      >
     > = {},
   ): Promise<SwarmNode> {
     const log = recordedLog();

@@ -21,6 +21,7 @@ import {
   parseKeyRule,
   parseNodeLabel,
   parseSizeBytes,
+  MIN_CHUNK_CACHE_BYTES,
   type StorageThresholds,
 } from "../../domain/index.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
@@ -292,6 +293,14 @@ export const configSchema = z.strictObject({
     )
     .default("20Gi")
     .describe("disk space for the results of build steps, which later builds continue from"),
+  chunk_cache_size: z
+    .string()
+    .refine(
+      (text) => (parseSizeBytes(text) ?? 0) >= MIN_CHUNK_CACHE_BYTES,
+      "must be a size of at least 16Mi, such as 20Gi",
+    )
+    .default("20Gi")
+    .describe("disk space for chunks of on-demand images; the least recently used go first"),
   sandbox_pool_size: z
     .union([z.literal("auto"), count(0, 64)], "must be auto or a whole number from 0 to 64")
     .default(LIMITS.sandboxPoolSize)
@@ -347,6 +356,7 @@ const parseThresholds = (text: string): StorageThresholds => {
 export type Config = z.output<typeof configSchema> & {
   readonly storage_limits: StorageThresholds;
   readonly build_cache_bytes: number;
+  readonly chunk_cache_bytes: number;
   readonly job_deadline_ms: number;
   readonly kvm_trial_timeout_ms: number;
   readonly artifact_grace_ms: number;
@@ -488,6 +498,7 @@ export function loadConfig(input: {
       retention_grace_ms,
       storage_limits,
       build_cache_bytes,
+      chunk_cache_bytes: parseSizeBytes(parsed.data.chunk_cache_size) ?? 0,
     },
     sources,
   };

@@ -14,6 +14,7 @@ import {
   type JobRecord,
   type Services,
 } from "../../domain/index.ts";
+import { countChunks, type ChunkMetrics } from "./chunk-metrics.ts";
 import { watchCluster, type ClusterMeters } from "./cluster-metrics.ts";
 import { countWebhooks, type WebhookMetrics } from "./webhook-metrics.ts";
 
@@ -29,6 +30,7 @@ const SECONDS = {
 export interface Metrics {
   readonly registry: Registry;
   readonly webhooks: WebhookMetrics;
+  readonly chunks: ChunkMetrics;
   resolveStage(stage: string, milliseconds: number): void;
   sandboxStarted(milliseconds: number): void;
   sandboxWoken(milliseconds: number): void;
@@ -151,6 +153,7 @@ export function createMetrics(version: string, node: string): Metrics {
     registry,
     ...countReclaimable(registry),
     webhooks: countWebhooks(registry, PREFIX),
+    chunks: countChunks(registry, PREFIX),
     watchLog: (lost) => void (lostLines = lost),
     writeRefused: (what) => refused.inc({ what }),
     provenanceRefused: () => forged.inc(),

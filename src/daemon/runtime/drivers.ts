@@ -21,6 +21,7 @@ import {
 } from "../../domain/index.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
+import type { DiskServer } from "./nbd/disk-server.ts";
 import { findQemu } from "./qemu/host.ts";
 import { QemuHypervisor } from "./qemu/hypervisor.ts";
 import { probeKernel } from "./qemu/launcher.ts";
@@ -61,6 +62,8 @@ export interface DriverOptions {
   readonly log: Log;
   /** Used for a snapshot's files, which are as large as the guests' memory. */
   readonly readManifest: ReadManifest;
+  /** Serves root file systems that are not here as files. */
+  readonly disks?: DiskServer;
   /** The driver and the versions that this node last reported. */
   readonly last?: { readonly driver: string; readonly versions: ComponentVersions };
   /** Whether templates or sandboxes on this node have snapshots made with that driver. */

@@ -140,6 +140,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     every(deps, 30_000, () => disk.evictions.relieve()),
     every(deps, SWEEP_MS, () => disk.orphans.sweep()),
     every(deps, SWEEP_MS, () => work.uploads?.sweep()),
+    every(deps, SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
     every(deps, USAGE_MS, () => core.usage.round()),
     every(deps, HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
     every(deps, MOUNTS_MS, () => state.mounts.changed()),

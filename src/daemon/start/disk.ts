@@ -59,7 +59,7 @@ export function createDisk(
       const freed = (await stepCache?.reclaim(bytes)) ?? 0;
       // The root filesystems below the cached results can now be removed too.
       if (freed > 0) await pins.refresh();
-      return freed;
+      return freed + (await state.chunks.reclaim(bytes - freed));
     },
     log: log.child({ module: "eviction" }),
     isInTouch,

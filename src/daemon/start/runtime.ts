@@ -125,6 +125,7 @@ export async function openRuntime(
     random,
     log: log.child({ module: "runtime" }),
     readManifest: bulk.readManifest,
+    ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });

@@ -59,6 +59,7 @@ import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
+import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
 import { markNewDataFolder } from "./guest-network.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -133,6 +134,8 @@ export interface ClusterState {
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
   /** Artifacts that guests here read on demand. */
   readonly chunks: ChunkStore;
+  /** What serves them. Absent on a host without chunk files. */
+  readonly chunkServices?: Chunks;
   readonly provenances: Provenances;
   readonly packageLists: PackageLists;
   readonly membership: Membership;
@@ -197,7 +200,9 @@ export interface HostDeps {
   readonly meter: DiskMeter;
   /** Absent where no sandbox can have a volume. */
   readonly volumes?: Volumes;
+  /** Used where there are no `chunkFiles`. */
   readonly chunks?: ChunkStore;
+  readonly chunkFiles?: OpenedChunkFiles;
   readonly pins?: Pins;
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
@@ -245,6 +250,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
   const holders: HolderSource = {};
   const meter = createDiskMeter({
     holders: async () => holders.measure?.(),
+    chunkStore: () => state.chunkServices?.status(),
     dir: dirs.work,
     clock,
     thresholds: config.storage_limits,
@@ -267,8 +273,13 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     log: log.child({ module: "lanes" }),
   });
   const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, holders };
-  const own = { dirs, catalog, membership, ...disk };
-  const state = createState(deps, { ...own, compress: zlibCompressor, dataChannels }, opened);
+  const chunkFiles = await openChunkFiles(deps, dirs.artifacts);
+  const own = { dirs, catalog, membership, chunkFiles, ...disk };
+  const state: State = createState(
+    deps,
+    { ...own, compress: zlibCompressor, dataChannels },
+    opened,
+  );
   return { ...state, takeReadRefs: readAhead.take };
 }
 
@@ -299,6 +310,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     log: log.child({ module: "cluster" }),
     sessionTermMs: config.session_term * 1_000,
     store: swarmStore(store, space),
+    ...(host.chunkFiles && { chunks: host.chunkFiles }),
     ...(compress === undefined ? {} : { compress }),
     ...(dataChannels === undefined ? {} : { dataChannels }),
     presharedKey: () => membership.presharedKey(),
@@ -335,6 +347,21 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   });
   const storage = createStorageView({ nodes, diskRpc, clock });
   const provenanceServices = createProvenanceServices(deps, { ...host, cluster, diskRpc });
+  const chunkServices =
+    host.chunkFiles &&
+    createChunks(
+      deps,
+      {
+        ...host.chunkFiles,
+        ...provenanceServices,
+        swarm: cluster.swarm,
+        store,
+        records,
+        pins,
+        space,
+      },
+      opened,
+    );
   const projects = createProjects({ catalog, records, nodes, clock });
   const accessTokens = createAccessTokens({ catalog, records, projects, clock, random, log });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
@@ -372,7 +399,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     diskRpc,
     storage,
     ...provenanceServices,
-    chunks: host.chunks ?? noChunkStore,
+    chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
+    ...(chunkServices && { chunkServices }),
     accessTokens,
     projects,
     ...createQuotas({ catalog, cluster, nodes, projects, inventory }, clock),

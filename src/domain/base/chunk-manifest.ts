@@ -9,7 +9,7 @@
  */
 export const CHUNK_SIZE_BYTES = 65_536;
 export const CHUNK_HASH_BYTES = 32;
-const HEADER_BYTES = 24;
+export const MANIFEST_HEADER_BYTES = 24;
 const MAGIC = "TCCHUNK1";
 
 export interface ChunkManifest {
@@ -29,13 +29,25 @@ export const isHole = (manifest: ChunkManifest, index: number): boolean =>
   chunkHash(manifest, index).every((byte) => byte === 0);
 
 export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
-  const bytes = new Uint8Array(HEADER_BYTES + manifest.hashes.length);
+  const bytes = new Uint8Array(MANIFEST_HEADER_BYTES + manifest.hashes.length);
   const view = new DataView(bytes.buffer);
   for (let i = 0; i < MAGIC.length; i++) bytes[i] = MAGIC.charCodeAt(i);
   view.setUint32(8, manifest.chunkSizeBytes, true);
   view.setBigUint64(16, BigInt(manifest.sizeBytes), true);
-  bytes.set(manifest.hashes, HEADER_BYTES);
+  bytes.set(manifest.hashes, MANIFEST_HEADER_BYTES);
   return bytes;
+}
+
+/**
+ * Reads the file's size from the beginning of an encoded manifest.
+ * @throws RangeError when the bytes are not an encoded manifest
+ */
+export function readManifestSize(bytes: Uint8Array): number {
+  const magic = String.fromCharCode(...bytes.subarray(0, MAGIC.length));
+  if (bytes.length < MANIFEST_HEADER_BYTES || magic !== MAGIC) {
+    throw new RangeError("not a chunk manifest");
+  }
+  return Number(new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(16, true));
 }
 
 /**
@@ -43,15 +55,15 @@ export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
  * @throws RangeError when the bytes are not an encoded manifest.
  */
 export function decodeChunkManifest(bytes: Uint8Array): ChunkManifest {
-  const magic = String.fromCharCode(...bytes.subarray(0, MAGIC.length));
-  if (bytes.length < HEADER_BYTES || magic !== MAGIC) {
-    throw new RangeError("not a chunk manifest");
-  }
+  const sizeBytes = readManifestSize(bytes);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const chunkSizeBytes = view.getUint32(8, true);
-  const sizeBytes = Number(view.getBigUint64(16, true));
   const { buffer, byteOffset, length } = bytes;
-  const hashes = new Uint8Array(buffer, byteOffset + HEADER_BYTES, length - HEADER_BYTES);
+  const hashes = new Uint8Array(
+    buffer,
+    byteOffset + MANIFEST_HEADER_BYTES,
+    length - MANIFEST_HEADER_BYTES,
+  );
   const manifest = { sizeBytes, chunkSizeBytes, hashes };
   const expected = chunkSizeBytes > 0 ? chunkCount(manifest) * CHUNK_HASH_BYTES : -1;
   if (manifest.hashes.length !== expected) {

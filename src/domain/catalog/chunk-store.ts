@@ -2,6 +2,7 @@
  * The port of the chunk store: artifacts that a node uses without having their files. It keeps
  * their manifests, and a cache of chunks by hash that the swarm fills as guests read.
  */
+import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import { AppError } from "../base/errors.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { StoredArtifact } from "./artifact-store.ts";
@@ -51,3 +52,95 @@ export const noChunkStore: ChunkStore = {
   usage: () => ({ bytes: 0, limitBytes: 0, images: 0 }),
   reclaim: () => Promise.resolve(0),
 };
+
+/** What a driver needs to serve prepared artifacts to guests. */
+export interface ChunkSource {
+  /** The chunk store's folder; see `chunk-layout.ts`. */
+  readonly dir: string;
+  /**
+   * Brings chunks that a guest waits for into the cache, ahead of other transfers. Tries until the
+   * signal aborts.
+   * @param options.damaged those of the chunks whose cached bytes are wrong
+   */
+  supply(
+    digest: string,
+    indexes: readonly number[],
+    options: { signal: AbortSignal; damaged?: readonly number[] },
+  ): Promise<void>;
+  /** Why chunks of the artifact do not arrive, if that is known. */
+  problem(digest: string): string | undefined;
+  /**
+   * Reads all chunks that are no holes, in order and verified.
+   * @throws AppError fetch_failed when none has arrived for a minute
+   */
+  readAll(digest: string, signal: AbortSignal): AsyncIterable<{ at: number; bytes: Uint8Array }>;
+  /** Reports that a new guest has begun to read the artifact. */
+  onGuest(digest: string): void;
+  /** Reports the chunks that a new guest has read at its start, in that order. */
+  onStarted(digest: string, indexes: readonly number[]): void;
+}
+
+/** Space in the cache for chunks that are about to arrive. Chunks are named by `chunkName`. */
+export interface ChunkReservation {
+  /** @param bytes a verified chunk */
+  write(name: string, bytes: Uint8Array): Promise<void>;
+  /** Counts a verified chunk that another thread has written. */
+  wrote(name: string): void;
+  release(): void;
+}
+
+/** Chunks by their hash, within a size limit. */
+export interface ChunkCache {
+  readonly dir: string;
+  readonly bytes: number;
+  readonly limitBytes: number;
+  /** Since the start. */
+  readonly evictedBytes: number;
+  has(name: string): Promise<boolean>;
+  /** The bytes are not verified. Undefined when the chunk is not cached. */
+  read(name: string): Promise<Uint8Array | undefined>;
+  /** Does nothing if the chunk is gone. */
+  remove(name: string): Promise<void>;
+  /** Evicts other chunks as needed. */
+  reserve(names: readonly string[]): Promise<ChunkReservation>;
+  /** Evicts the least recently used chunks. @returns the bytes freed */
+  reclaim(bytes: number): Promise<number>;
+}
+
+/** An artifact whose manifest is on this node. */
+export interface PreparedImage {
+  readonly artifactId: string;
+  readonly digest: string;
+  readonly manifest: ChunkManifest;
+}
+
+/** What the chunk store keeps about artifacts. A start list has the chunks of the first start. */
+export interface ChunkImageStore {
+  /** Lists the artifacts that have a manifest or a start list here. */
+  list(): Promise<{ digest: string; isPrepared: boolean }[]>;
+  /** Undefined when the manifest is missing or damaged. */
+  read(digest: string): Promise<PreparedImage | undefined>;
+  /** Resolves when the manifest is durable. */
+  write(image: PreparedImage): Promise<void>;
+  readStartList(digest: string): Promise<readonly number[] | undefined>;
+  /** Does nothing if the artifact has a list. */
+  keepStartList(digest: string, indexes: readonly number[]): Promise<void>;
+  remove(digest: string): Promise<void>;
+}
+
+/** Fetches chunks of one artifact from its holders into the cache. */
+export interface ChunkFetcher {
+  /**
+   * Resolves when each of the chunks was in the cache. Tries until the fetcher is closed.
+   * @param options.isUrgent a guest waits, or soon will: goes ahead of other transfers
+   * @returns the number of chunks that this call has requested
+   */
+  fetch(indexes: readonly number[], options: { isUrgent: boolean }): Promise<number>;
+  /** Why the latest attempt has failed. Undefined after a success. */
+  problem(): string | undefined;
+  /** Undefined when no reachable holder has the list. */
+  fetchStartList(): Promise<readonly number[] | undefined>;
+  /** Gives the list to the reachable holders. */
+  publishStartList(indexes: readonly number[]): Promise<void>;
+  close(): void;
+}

@@ -3,7 +3,8 @@ import { isAppError, type AppError } from "../base/errors.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { StorageList } from "../node/storage-status.ts";
+import { chunkStoreText } from "../node/chunk-store-text.ts";
+import type { ChunkStoreStatus, StorageList } from "../node/storage-status.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
@@ -79,7 +80,17 @@ function hostFindings(node: NodeFact, { items }: StorageList): Finding[] {
       detail: `${mode}: ${storageDetail(storage)}`,
       ...(disk === "ok" || mode === "unknown" ? {} : { fix: storageAdvice(storage) }),
     },
+    ...(storage.chunk_store === undefined ? [] : [chunkStoreFinding(storage.chunk_store)]),
   ];
+}
+
+function chunkStoreFinding(status: ChunkStoreStatus): Finding {
+  const finding = { check: "chunk store", detail: chunkStoreText(status) };
+  if (status.waiting_guests === 0 && status.problem === undefined)
+    return { ...finding, result: "ok" };
+  const fix =
+    "bring back a node that holds the image, or repair the cause; the guests then continue";
+  return { ...finding, result: "warn", fix };
 }
 
 const DAY_MS = 24 * 3_600_000;

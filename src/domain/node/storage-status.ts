@@ -28,6 +28,15 @@ const holderSchema = z.object({
   bytes: z.number().nonnegative(),
 });
 
+const chunkStoreSchema = z.object({
+  bytes: z.number().nonnegative().describe("space that the cached chunks take"),
+  limit_bytes: z.number().nonnegative(),
+  images: z.number().int().nonnegative().describe("images that the node can start on demand"),
+  waiting_guests: z.number().int().nonnegative().describe("guests whose chunks do not arrive"),
+  problem: z.string().optional().describe("why guests wait, if that is known"),
+});
+export type ChunkStoreStatus = z.infer<typeof chunkStoreSchema>;
+
 /** The disk's state in the node's fact. */
 export const storageSchema = z.object({
   /** Used share of the bytes, 0 to 100. */
@@ -48,6 +57,7 @@ export const storageSchema = z.object({
   snapshot_count: z.number().int().nonnegative().optional(),
   /** Space that the results of build steps take. They go first when space is short. */
   build_cache_bytes: z.number().nonnegative().optional(),
+  chunk_store: chunkStoreSchema.optional().describe("absent while it is empty"),
   held_by: z
     .object({
       paused_sandboxes: holderSchema,

@@ -22,6 +22,7 @@ import type {
   FromThread,
   Invitation,
   Outcome,
+  SinkTarget,
   ThreadError,
   ThreadOptions,
   ToThread,
@@ -80,7 +81,7 @@ export interface DataChannels {
   invite(peer: PeerId): Promise<Omit<Invitation, "hosts"> | undefined>;
   /** @throws AppError peer_unreachable */
   connect(peer: PeerId, invitation: Invitation): Promise<DataChannel>;
-  open(path: string, manifest: ChunkManifest): Promise<ChunkSink>;
+  open(path: string, manifest: ChunkManifest, target?: SinkTarget): Promise<ChunkSink>;
   /** Sets the handler for peers' requests, which returns the head of a swarm message. */
   serve(handler: Serve): void;
   /** Closes the data channels of a peer that is no longer a member. */
@@ -186,11 +187,15 @@ class ThreadDataChannels implements DataChannels {
     };
   }
 
-  async open(path: string, manifest: ChunkManifest): Promise<ChunkSink> {
+  async open(
+    path: string,
+    manifest: ChunkManifest,
+    target: SinkTarget = "file",
+  ): Promise<ChunkSink> {
     const sink = this.#next++;
     this.#sinks.add(sink);
     try {
-      await this.#call({ kind: "open", sink, path, manifest });
+      await this.#call({ kind: "open", sink, path, manifest, target });
     } catch (error) {
       this.#sinks.delete(sink);
       throw error;

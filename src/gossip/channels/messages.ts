@@ -27,6 +27,9 @@ export type ChunkTable = [index: number, length: number, deflated: boolean][];
 /** The result for each chunk that was to be written. */
 export type Outcome = "written" | "wrong" | "unrequested";
 
+/** What a sink's path names: an artifact's file, or the chunk store's folder. */
+export type SinkTarget = "file" | "cache";
+
 export interface ThreadOptions {
   readonly host: string;
   /** Tried in this order. */
@@ -50,6 +53,7 @@ export type Call =
       readonly sink: number;
       readonly path: string;
       readonly manifest: ChunkManifest;
+      readonly target: SinkTarget;
     }
   | { readonly kind: "close"; readonly sink: number }
   | {

@@ -63,7 +63,7 @@ async function perform(call: Call): Promise<unknown> {
       return channel.fetch(call.body, getSink(call.sink), call.requested);
     }
     case "open":
-      return void sinks.set(call.sink, await Sink.open(call.path, call.manifest));
+      return void sinks.set(call.sink, await Sink.open(call.path, call.manifest, call.target));
     case "close": {
       const sink = sinks.get(call.sink);
       sinks.delete(call.sink);

@@ -6,6 +6,9 @@ import type { Duplex } from "node:stream";
 import type {
   ArtifactRecord,
   Catalog,
+  ChunkFetcher,
+  ChunkManifest,
+  PreparedImage,
   ClusterConfig,
   Clock,
   Divergence,
@@ -371,6 +374,10 @@ export interface Swarm {
     artifact: ArtifactRecord,
     options: { signal: AbortSignal; onProgress?: (done: number, total: number) => void },
   ): Promise<void>;
+  /** @throws AppError artifact_not_ready, fetch_failed; the signal's reason */
+  fetchManifest(artifact: ArtifactRecord, signal: AbortSignal): Promise<ChunkManifest>;
+  /** Lets the caller fetch single chunks into the chunk cache, until it closes the result. */
+  openFetcher(image: PreparedImage): ChunkFetcher;
   /**
    * Calls the listener with a digest whose bytes on this disk are damaged, after a peer got a wrong
    * chunk from here.

@@ -30,6 +30,8 @@ interface ChunkRequest {
   readonly signal: AbortSignal;
   /** Indexes wanted. Absent: the peer chooses up to `limit` chunks that are not excluded. */
   readonly indexes?: readonly number[];
+  /** Asks the peer to send the indexes ahead of other transfers. */
+  readonly isUrgent?: boolean;
   readonly limit?: number;
   readonly exclude?: Uint8Array;
 }
@@ -55,11 +57,20 @@ export function fetchChunks(ways: Ways, request: ChunkRequest): Promise<Arrival>
     : overChannel(channel, sink, request);
 }
 
-function toSwarmRequest({ neighbour, digest, indexes, limit = 1 }: ChunkRequest): SwarmRequest {
+function toSwarmRequest(request: ChunkRequest): SwarmRequest {
+  const { neighbour, digest, indexes, limit = 1, isUrgent = false } = request;
   const { log, cursor } = neighbour;
   return indexes === undefined
     ? { v: 1, kind: "fresh", digest, limit }
-    : { v: 1, kind: "chunks", digest, indexes: [...indexes], log, cursor };
+    : {
+        v: 1,
+        kind: "chunks",
+        digest,
+        indexes: [...indexes],
+        log,
+        cursor,
+        ...(isUrgent && { urgent: true }),
+      };
 }
 
 async function overChannel(

@@ -8,7 +8,6 @@
 import {
   AppError,
   Bitfield,
-  chunkRetryPauseMs,
   chunkLength,
   errorText,
   findHoles,
@@ -16,6 +15,7 @@ import {
   LackingChunks,
   pickRarest,
   type ArtifactRecord,
+  type ChunkCache,
   type ChunkManifest,
   type PartialArtifact,
 } from "../../domain/index.ts";
@@ -26,8 +26,8 @@ import { fetchChunks, type Arrival } from "./arrival.ts";
 import type { Compressor } from "../channels/compression.ts";
 import type { Limiter } from "./limiter.ts";
 import { Holders } from "./holders.ts";
-import { fetchManifest, type Requester } from "./manifest.ts";
-import { decodeMessage, encodeMessage, haveResponseSchema, type SwarmRequest } from "./messages.ts";
+import { createRequester, findManifest, type Requester } from "./manifest.ts";
+import { decodeMessage, haveResponseSchema } from "./messages.ts";
 import { excludeSharesOfOthers, type Neighbour } from "./neighbour.ts";
 import { Neighbours } from "./neighbours.ts";
 import { hashKey, lackingByHash, reuseChunks, type Chunk } from "./reuse.ts";
@@ -45,6 +45,7 @@ const RESCUE_MS = 2_000;
 
 export interface FetchDeps extends Deps {
   readonly store: SwarmStore;
+  readonly cache: ChunkCache | undefined;
   readonly liveness: Pick<Liveness, "isUp">;
   readonly compress: Compressor | undefined;
   /** Absent: chunks travel over the transport. */
@@ -64,10 +65,11 @@ interface InFlight {
   readonly from: Neighbour[];
 }
 
-export class FetchTask implements Requester {
+export class FetchTask {
   readonly artifact: ArtifactRecord;
   readonly #deps: FetchDeps;
   readonly #holders: Holders;
+  readonly #requester: Requester;
   readonly #inFlight = new Map<number, InFlight>();
   readonly #abort = new AbortController();
   #lacking = new Map<string, number[]>();
@@ -92,6 +94,7 @@ export class FetchTask implements Requester {
   constructor(artifact: ArtifactRecord, deps: FetchDeps) {
     this.artifact = artifact;
     this.#deps = deps;
+    this.#requester = createRequester(deps.transport, this.signal);
     this.#holders = new Holders(artifact, deps, deps.rng);
     this.#neighbours = new Neighbours(this.#holders, deps.clock, 0);
     this.logId = Buffer.from(deps.random.bytes(6)).toString("hex");
@@ -129,7 +132,8 @@ export class FetchTask implements Requester {
   async run(): Promise<void> {
     const { store } = this.#deps;
     const known = await store.partialManifest(this.artifact.digest);
-    const manifest = known ?? (await this.#fetchManifest());
+    const manifest =
+      known ?? (await findManifest(this.#deps, this.#holders, this.artifact, this.signal));
     this.signal.throwIfAborted();
     this.manifest = manifest;
     const partial = await store.openPartial(this.artifact, manifest);
@@ -164,7 +168,16 @@ export class FetchTask implements Requester {
     const put = (index: number, chunk: Chunk) => this.#put(index, chunk);
     const { signal } = this;
     const lacking = this.#lacking;
-    await reuseChunks({ store, partial, lacking, put, sink: this.#sink, signal, log });
+    await reuseChunks({
+      store,
+      cache: this.#deps.cache,
+      partial,
+      lacking,
+      put,
+      sink: this.#sink,
+      signal,
+      log,
+    });
     const reused = before - this.#chunksLeft;
     if (reused > 0) this.#deps.onReused(this.artifact.digest, reused);
   }
@@ -194,36 +207,6 @@ export class FetchTask implements Requester {
   }
 
   /* ---- requests ------------------------------------------------------------------------------ */
-
-  async request(
-    neighbour: { readonly peerId: string },
-    request: SwarmRequest,
-    options: { timeoutMs: number; body?: Uint8Array },
-  ): Promise<Uint8Array> {
-    const body = encodeMessage(request, options.body === undefined ? [] : [options.body]);
-    const { timeoutMs } = options;
-    const { transport } = this.#deps;
-    return transport.request(neighbour.peerId, "swarm", body, { timeoutMs, signal: this.signal });
-  }
-
-  async #fetchManifest(): Promise<ChunkManifest> {
-    const { clock, rng, log } = this.#deps;
-    for (let round = 1; ; round++) {
-      this.#holders.assertAny(() => []);
-      for (const { nodeId, peerId } of this.#holders.candidates()) {
-        try {
-          const manifest = await fetchManifest(this, { peerId }, this.artifact);
-          this.#holders.saw();
-          return manifest;
-        } catch (error) {
-          this.signal.throwIfAborted();
-          if (isAppError(error, "artifact_corrupt")) this.#ban(nodeId);
-          log.debug("no manifest from a peer", { node_id: nodeId, reason: errorText(error) });
-        }
-      }
-      await clock.sleep(Math.min(5_000, chunkRetryPauseMs(round, rng)), { signal: this.signal });
-    }
-  }
 
   async #exchange(): Promise<void> {
     const { clock } = this.#deps;
@@ -350,7 +333,7 @@ export class FetchTask implements Requester {
     let bytes = 0;
     try {
       const arrival = await fetchChunks(
-        { ...this.#deps, requester: this, sink: this.#sink, manifest: partial.manifest },
+        { ...this.#deps, requester: this.#requester, sink: this.#sink, manifest: partial.manifest },
         {
           neighbour,
           digest,
@@ -485,7 +468,9 @@ export class FetchTask implements Requester {
     const before = neighbour.have?.count ?? 0;
     try {
       const request = { v: 1, kind: "have", digest, log, cursor } as const;
-      const response = await this.request(neighbour, request, { timeoutMs: HAVE_TIMEOUT_MS });
+      const response = await this.#requester.request(neighbour, request, {
+        timeoutMs: HAVE_TIMEOUT_MS,
+      });
       const { head, body } = decodeMessage(haveResponseSchema, response);
       const whole = head.haves === undefined ? body : undefined;
       if (this.#holders.isBanned(neighbour.nodeId)) return;

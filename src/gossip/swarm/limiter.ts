@@ -1,6 +1,7 @@
 /**
  * A token bucket that is fair between peers: the peer that has got the least comes next. One grant
- * may take the bucket into debt, so that a large request never starves.
+ * may take the bucket into debt, so that a large request never starves. Urgent requests come before
+ * all others.
  */
 import type { Clock } from "../../domain/index.ts";
 
@@ -24,8 +25,12 @@ interface Waiter {
 interface Queue {
   /** Bytes granted, as a virtual time. A queue that was idle starts at the common time. */
   served: number;
+  readonly isUrgent: boolean;
   readonly waiting: Waiter[];
 }
+
+const comesBefore = (one: Queue, other: Queue): boolean =>
+  one.isUrgent === other.isUrgent ? one.served < other.served : one.isUrgent;
 
 export class Limiter {
   readonly #clock: Clock;
@@ -34,6 +39,7 @@ export class Limiter {
   #tokens: number;
   #filledAt: number;
   #virtual = 0;
+  #urgentVirtual = 0;
   #timer: { cancel(): void } | undefined;
 
   /** @param rateBps bytes per second; Infinity: no limit */
@@ -54,15 +60,18 @@ export class Limiter {
     return this.#queues.get(queue)?.waiting.length ?? 0;
   }
 
-  /** Resolves when `bytes` may be sent to `queue`. */
-  take(queue: string, bytes: number): Promise<void> {
+  /**
+   * Resolves when `bytes` may be sent to `queue`.
+   * @param isUrgent must be the same for all requests of a queue
+   */
+  take(queue: string, bytes: number, isUrgent = false): Promise<void> {
     if (this.#rateBps === Infinity) return Promise.resolve();
     return new Promise((resolve) => {
       // Time that passed before anybody waited counts as a pause.
       this.#fill();
       let known = this.#queues.get(queue);
       if (known === undefined) {
-        known = { served: this.#virtual, waiting: [] };
+        known = { served: isUrgent ? this.#urgentVirtual : this.#virtual, isUrgent, waiting: [] };
         this.#queues.set(queue, known);
       }
       known.waiting.push({ bytes, grant: resolve });
@@ -105,7 +114,7 @@ export class Limiter {
   #next(): [string, Queue] | undefined {
     let best: [string, Queue] | undefined;
     for (const entry of this.#queues) {
-      if (best === undefined || entry[1].served < best[1].served) best = entry;
+      if (best === undefined || comesBefore(entry[1], best[1])) best = entry;
     }
     return best;
   }
@@ -125,7 +134,8 @@ export class Limiter {
       const [name, queue] = next;
       const waiter = queue.waiting.shift();
       if (waiter !== undefined) {
-        this.#virtual = queue.served;
+        if (queue.isUrgent) this.#urgentVirtual = queue.served;
+        else this.#virtual = queue.served;
         queue.served += waiter.bytes;
         this.#tokens -= waiter.bytes;
         waiter.grant();

@@ -3,11 +3,21 @@ import { createHash } from "node:crypto";
 import {
   AppError,
   CHUNK_SIZE_BYTES,
+  chunkRetryPauseMs,
   decodeChunkManifest,
+  errorText,
+  isAppError,
   type ArtifactRecord,
   type ChunkManifest,
 } from "../../domain/index.ts";
-import { decodeMessage, manifestResponseSchema, type SwarmRequest } from "./messages.ts";
+import type { Deps, Transport } from "../ports/ports.ts";
+import type { Holders } from "./holders.ts";
+import {
+  decodeMessage,
+  encodeMessage,
+  manifestResponseSchema,
+  type SwarmRequest,
+} from "./messages.ts";
 
 const TIMEOUT_MS = 10_000;
 /** 64 MiB describe an artifact of 128 GiB. */
@@ -19,6 +29,41 @@ export interface Requester {
     request: SwarmRequest,
     options: { timeoutMs: number; body?: Uint8Array },
   ): Promise<Uint8Array>;
+}
+
+export const createRequester = (transport: Transport, signal: AbortSignal): Requester => ({
+  request({ peerId }, request, { timeoutMs, body }) {
+    const message = encodeMessage(request, body === undefined ? [] : [body]);
+    return transport.request(peerId, "swarm", message, { timeoutMs, signal });
+  },
+});
+
+/**
+ * Asks the holders in turn until one has sent the manifest. Bans those that send a wrong one.
+ * @throws AppError fetch_failed; the signal's reason
+ */
+export async function findManifest(
+  { transport, clock, log, rng }: Pick<Deps, "transport" | "clock" | "log"> & { rng: () => number },
+  holders: Holders,
+  artifact: ArtifactRecord,
+  signal: AbortSignal,
+): Promise<ChunkManifest> {
+  const requester = createRequester(transport, signal);
+  for (let round = 1; ; round++) {
+    holders.assertAny(() => []);
+    for (const { nodeId, peerId } of holders.candidates()) {
+      try {
+        const manifest = await fetchManifest(requester, { peerId }, artifact);
+        holders.saw();
+        return manifest;
+      } catch (error) {
+        signal.throwIfAborted();
+        if (isAppError(error, "artifact_corrupt")) holders.ban(nodeId);
+        log.debug("no manifest from a peer", { node_id: nodeId, reason: errorText(error) });
+      }
+    }
+    await clock.sleep(Math.min(5_000, chunkRetryPauseMs(round, rng)), { signal });
+  }
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert";
 import { z } from "zod";
-import { AppError, REQUEST_CHUNKS_MAX } from "../../domain/index.ts";
+import { AppError, MAX_START_CHUNKS, REQUEST_CHUNKS_MAX } from "../../domain/index.ts";
 
 /** The number of chunks of a 1 TiB artifact. */
 const INDEX_MAX = 2 ** 24;
@@ -19,6 +19,7 @@ const version = z.literal(1);
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 const index = z.number().int().nonnegative().max(INDEX_MAX);
 const cursor = z.number().int().nonnegative();
+const startList = z.array(index).min(1).max(MAX_START_CHUNKS);
 const log = z.string().max(32);
 /** How much the requester knows of the log of chunks that the peer has received since it began. */
 const position = { log: log.optional(), cursor: cursor.optional() };
@@ -31,6 +32,8 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
     kind: z.literal("chunks"),
     digest,
     indexes: z.array(index).min(1).max(REQUEST_CHUNKS_MAX),
+    /** A guest waits for these chunks. Releases without this field ignore it. */
+    urgent: z.boolean().optional(),
     ...position,
   }),
   /** Requests any chunks that the peer has given to nobody yet; the bitfield excludes some. */
@@ -42,10 +45,14 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
   }),
   /** Reports that this chunk came from the peer and does not match its hash. */
   z.object({ v: version, kind: z.literal("mismatch"), digest, index }),
+  /** Requests the list of the chunks of the artifact's first start, and may offer one. */
+  z.object({ v: version, kind: z.literal("start_list"), digest, indexes: startList.optional() }),
 ]);
 export type SwarmRequest = z.infer<typeof swarmRequestSchema>;
 
 export const manifestResponseSchema = z.object({ v: version, total: cursor });
+
+export const startListResponseSchema = z.object({ v: version, indexes: startList.optional() });
 
 const haves = {
   complete: z.boolean(),

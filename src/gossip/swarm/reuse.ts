@@ -1,12 +1,16 @@
 /**
- * Reuses chunks that this node already has, in other artifacts or in a damaged copy of this one.
+ * Reuses chunks that this node already has, in other artifacts, in a damaged copy of this one, or in
+ * the chunk cache.
  */
 import { hash } from "node:crypto";
 import {
   chunkCount,
   chunkHash,
   chunkLength,
+  chunkName,
   errorText,
+  slices,
+  type ChunkCache,
   type ChunkManifest,
   type Log,
   type PartialArtifact,
@@ -41,6 +45,7 @@ export function lackingByHash(partial: PartialArtifact): Map<string, number[]> {
 
 interface ReuseOptions {
   readonly store: SwarmStore;
+  readonly cache?: ChunkCache | undefined;
   readonly partial: PartialArtifact;
   readonly lacking: Map<string, number[]>;
   readonly put: (index: number, chunk: Chunk) => Promise<void>;
@@ -72,6 +77,21 @@ export async function reuseChunks(options: ReuseOptions): Promise<void> {
     } catch (error) {
       signal.throwIfAborted();
       log.debug("an artifact cannot be used for its chunks", { digest, reason: errorText(error) });
+    }
+  }
+  await copyCached(options);
+}
+
+async function copyCached({ cache, partial, lacking, put, signal }: ReuseOptions): Promise<void> {
+  if (cache === undefined || cache.bytes === 0) return;
+  const { manifest } = partial;
+  const wanted = [...lacking.values()].flatMap((same) => same.slice(0, 1));
+  for (const some of slices(wanted, BATCH_CHUNKS)) {
+    signal.throwIfAborted();
+    const chunks = await Promise.all(some.map((index) => cache.read(chunkName(manifest, index))));
+    for (const [n, index] of some.entries()) {
+      const chunk = chunks[n];
+      if (chunk !== undefined && matchesHash(manifest, index, chunk)) await put(index, chunk);
     }
   }
 }

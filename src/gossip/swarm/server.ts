@@ -10,6 +10,7 @@ import {
   encodeChunkManifest,
   findHoles,
   isHole,
+  type ChunkImageStore,
   type ChunkManifest,
 } from "../../domain/index.ts";
 import type { Clock } from "../../domain/index.ts";
@@ -55,6 +56,7 @@ interface Served {
 
 interface ServerDeps {
   readonly store: SwarmStore;
+  readonly startLists?: Pick<ChunkImageStore, "readStartList" | "keepStartList"> | undefined;
   readonly members: Members;
   readonly clock: Clock;
   readonly limiter: Limiter;
@@ -71,6 +73,7 @@ interface ServerDeps {
 interface Taker {
   readonly nodeId: string;
   readonly pack: Pack | undefined;
+  readonly isUrgent?: boolean;
 }
 
 interface Sent {
@@ -110,11 +113,13 @@ export class SwarmServer {
       case "have":
         return this.#have(served, head, nodeId);
       case "chunks":
-        return this.#chunks(served, head, { nodeId, pack });
+        return this.#chunks(served, head, { nodeId, pack, isUrgent: head.urgent === true });
       case "fresh":
         return this.#fresh(served, head, { nodeId, pack }, body);
       case "mismatch":
         return this.#recheck(served, head, nodeId);
+      case "start_list":
+        return this.#startList(head);
     }
   }
 
@@ -271,6 +276,17 @@ export class SwarmServer {
     );
   }
 
+  /** Keeps the first list that it is offered, for as long as this node holds the artifact. */
+  async #startList({
+    digest,
+    indexes: offered,
+  }: Extract<SwarmRequest, { kind: "start_list" }>): Promise<Uint8Array> {
+    const { startLists } = this.#deps;
+    this.#source(digest);
+    if (offered !== undefined) await startLists?.keepStartList(digest, offered);
+    return encodeMessage({ v: 1, indexes: await startLists?.readStartList(digest) });
+  }
+
   /** Reads the reported chunk again, and no more than that, whichever node reports it. */
   async #recheck(
     served: Served,
@@ -294,18 +310,19 @@ export class SwarmServer {
   async #send(
     served: Served,
     digest: string,
-    { nodeId, pack }: Taker,
+    { nodeId, pack, isUrgent = false }: Taker,
     choose: () => readonly number[],
     limit: number,
   ): Promise<Sent> {
     const { limiter, onSent } = this.#deps;
     if (limit === 0) return { chunks: [], bytes: [] };
-    if (limiter.countWaiting(nodeId) >= MAX_WAITING_PER_PEER) {
+    const queue = isUrgent ? `${nodeId} urgent` : nodeId;
+    if (limiter.countWaiting(queue) >= MAX_WAITING_PER_PEER) {
       throw new AppError("too_many_requests", `${nodeId} has too many requests waiting`);
     }
     const manifest = await this.#manifest(served, digest);
     const taken = limit * manifest.chunkSizeBytes;
-    await limiter.take(nodeId, taken);
+    await limiter.take(queue, taken, isUrgent);
     let total = 0;
     try {
       const indexes = choose();

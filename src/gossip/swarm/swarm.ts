@@ -19,15 +19,24 @@ import {
   timestampNow,
   untilTick,
   type ArtifactRecord,
+  type ChunkCache,
+  type ChunkFetcher,
+  type ChunkImageStore,
+  type ChunkManifest,
   type Holding,
+  type PreparedImage,
   type SwarmView,
 } from "../../domain/index.ts";
 import { ConnectionPool } from "../channels/connection-pool.ts";
 import type { DataChannels, Pack } from "../channels/data-channels.ts";
 import type { Liveness, Deps, PeerId, Swarm } from "../ports/ports.ts";
 import type { Compressor } from "../channels/compression.ts";
+import { DemandHolders } from "./demand-holders.ts";
+import { DemandFetcher, type DemandDeps } from "./demand.ts";
 import { FetchTask } from "./fetcher.ts";
+import { Holders } from "./holders.ts";
 import { Limiter } from "./limiter.ts";
+import { findManifest } from "./manifest.ts";
 import { encodeMessage } from "./messages.ts";
 import { SwarmServer } from "./server.ts";
 import { Tallies } from "./tally.ts";
@@ -45,6 +54,8 @@ const ACCUSE_TIMEOUT_MS = 10_000;
 export interface SwarmDeps extends Deps {
   readonly liveness: Liveness;
   readonly store: SwarmStore;
+  /** Absent: no chunks are fetched on demand. */
+  readonly chunks?: { readonly cache: ChunkCache; readonly images: ChunkImageStore };
   /** Bytes per second; 0: no limit. */
   readonly uploadLimitBps: number;
   readonly downloadLimitBps?: number;
@@ -98,6 +109,8 @@ class NodeSwarm implements RunningSwarm {
   readonly #damaged = new Set<(digest: string) => void>();
   #sweep: { cancel(): void } | undefined;
   readonly #pool: ConnectionPool | undefined;
+  readonly #demandPools: DemandDeps["pools"];
+  readonly #demandHolders: DemandHolders;
   #stopped = false;
 
   constructor(deps: SwarmDeps) {
@@ -110,8 +123,12 @@ class NodeSwarm implements RunningSwarm {
     this.#download = new Limiter(clock, toRateLimit(deps.downloadLimitBps));
     this.#tallies = new Tallies(clock);
     this.#pool = deps.dataChannels && new ConnectionPool(deps, deps.dataChannels);
+    this.#demandPools = deps.dataChannels &&
+      this.#pool && { urgent: new ConnectionPool(deps, deps.dataChannels), background: this.#pool };
+    this.#demandHolders = new DemandHolders(deps, random);
     this.#server = new SwarmServer({
       store,
+      startLists: deps.chunks?.images,
       members,
       clock,
       random,
@@ -233,6 +250,30 @@ class NodeSwarm implements RunningSwarm {
     }
   }
 
+  async fetchManifest(artifact: ArtifactRecord, signal: AbortSignal): Promise<ChunkManifest> {
+    assertFetchable(artifact);
+    const holders = new Holders(artifact, this.#deps, this.#rng);
+    return findManifest({ ...this.#deps, rng: this.#rng }, holders, artifact, signal);
+  }
+
+  openFetcher(image: PreparedImage): ChunkFetcher {
+    const { chunks, compress } = this.#deps;
+    if (chunks === undefined) throw new AppError("internal", "the swarm has no chunk cache");
+    const { digest } = image;
+    return new DemandFetcher(image, {
+      ...this.#deps,
+      cache: chunks.cache,
+      holders: this.#demandHolders,
+      compress,
+      ...(this.#demandPools && { pools: this.#demandPools }),
+      onReceived: (nodeId, bytes) => this.#tallies.received(digest, nodeId, bytes),
+      onMismatch: (nodeId, index) => {
+        this.#tallies.mismatch();
+        this.#accuse(digest, nodeId, index);
+      },
+    });
+  }
+
   async #wait(
     running: Running,
     options: { signal: AbortSignal; onProgress?: (done: number, total: number) => void },
@@ -273,6 +314,7 @@ class NodeSwarm implements RunningSwarm {
     const task = new FetchTask(artifact, {
       ...this.#deps,
       compress: this.#deps.compress,
+      cache: this.#deps.chunks?.cache,
       pool: this.#pool,
       rng: this.#rng,
       download: this.#download,

@@ -9,6 +9,7 @@ import { agent, drivers } from "./guests.ts";
 import { connect, headers, multipart, tokens } from "./http.ts";
 import { certificates, manifests } from "./images.ts";
 import { frames, rows, wire } from "./members.ts";
+import { nbd } from "./nbd.ts";
 import { packages } from "./packages.ts";
 import { packets } from "./packets.ts";
 import { page } from "./page.ts";
@@ -34,6 +35,7 @@ export const TARGETS: Readonly<Record<string, Target>> = {
   rows,
   agent,
   drivers,
+  nbd,
   packets,
   api,
   page,

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect } from "vitest";
+import type { DiskServer } from "../../../src/daemon/runtime/nbd/disk-server.ts";
 import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
 import { findVms } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import type { DriverSnapshot, GuestSpec, RuntimeDriver } from "../../../src/domain/index.ts";
@@ -24,6 +25,8 @@ export class Guests {
   readonly guest: GuestSpec;
   driver!: RuntimeDriver;
   rootfsPath = "";
+  /** For the next `openAgain`. */
+  disks: DiskServer | undefined;
   template!: DriverSnapshot;
   /** Snapshots to remove after the test, by id. */
   readonly taken = new Map<string, DriverSnapshot>();
@@ -73,7 +76,10 @@ export class Guests {
 
   /** Opens the driver again, as the next daemon would. */
   async openAgain(): Promise<void> {
-    ({ driver: this.driver } = await openDriver(this.dataDir, { log: this.log }));
+    ({ driver: this.driver } = await openDriver(this.dataDir, {
+      log: this.log,
+      disks: this.disks,
+    }));
   }
 
   /** Arguments of `makeSnapshot` for a template. */

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { formatBytes, holdersText } from "../../../domain/core.ts";
+import { chunkStoreText, formatBytes, holdersText } from "../../../domain/core.ts";
 import type { StorageList } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
@@ -37,9 +37,12 @@ function storageText({ items, error }: StorageList): string {
   const caches = items.flatMap(({ node_id, build_cache_bytes: bytes = 0 }) =>
     bytes === 0 ? [] : [`${node_id} keeps ${formatBytes(bytes)} of results for later builds\n`],
   );
+  const chunks = items.flatMap(({ node_id, chunk_store }) =>
+    chunk_store === undefined ? [] : [`${node_id} keeps ${chunkStoreText(chunk_store)}\n`],
+  );
   const held = items.flatMap(({ node_id, held_by }) =>
     holdersText(held_by) === "" ? [] : [`${node_id} keeps ${holdersText(held_by)}\n`],
   );
   const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
-  return `${rows}${held.join("")}${caches.join("")}${missing}`;
+  return `${rows}${held.join("")}${caches.join("")}${chunks.join("")}${missing}`;
 }

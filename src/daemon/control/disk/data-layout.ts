@@ -2,6 +2,7 @@
 import { readdir } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
+  CHUNK_STORE_FOLDER,
   isActiveJob,
   isBuildGuest,
   type ArtifactStore,
@@ -87,7 +88,7 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     return template?.desired_nodes.includes(facts.nodeId) === true;
   };
   const hex = (name: string): string => `sha256:${name}`;
-  const FOLDERS = new Set(["sha256", "staging", "partial", "damaged"]);
+  const FOLDERS = new Set(["sha256", "staging", "partial", "damaged", CHUNK_STORE_FOLDER]);
 
   return {
     async prepare(withReasons = true) {

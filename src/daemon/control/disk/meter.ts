@@ -10,6 +10,7 @@ import {
   storageFrom,
   unknownStorage,
   usagePercent,
+  type ChunkStoreStatus,
   type Clock,
   type DiskHolders,
   type NodeStorage,
@@ -37,6 +38,7 @@ export interface MeterDeps {
   };
   /** Resolves with undefined until the node has found its sandboxes. */
   readonly holders?: () => Promise<DiskHolders | undefined>;
+  readonly chunkStore?: () => ChunkStoreStatus | undefined;
 }
 
 /** One filesystem block, because some filesystems store smaller files inside the inode. */
@@ -57,7 +59,8 @@ async function tryWrite(path: string): Promise<{ code: string; text: string } | 
   }
 }
 
-export function createDiskMeter({ dir, clock, thresholds, counts, holders }: MeterDeps): DiskMeter {
+export function createDiskMeter(deps: MeterDeps): DiskMeter {
+  const { dir, clock, thresholds, counts, holders, chunkStore } = deps;
   let last: NodeStorage | undefined;
   let trials = 0;
   return {
@@ -79,7 +82,12 @@ export function createDiskMeter({ dir, clock, thresholds, counts, holders }: Met
           ...(files === 0 ? {} : { inode_usage_pct: usagePercent(files - ffree, files) }),
         };
         const held_by = await holders?.();
-        const measured = { ...storageFrom(metrics, now, thresholds), ...(held_by && { held_by }) };
+        const chunk_store = chunkStore?.();
+        const measured = {
+          ...storageFrom(metrics, now, thresholds),
+          ...(held_by && { held_by }),
+          ...(chunk_store && { chunk_store }),
+        };
         const writeError = await tryWrite(join(dir, `.trial-${trials++}`));
         last =
           writeError === undefined

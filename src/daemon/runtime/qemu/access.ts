@@ -1,10 +1,12 @@
 /** What the QEMU of one VM needs from its host, and so all that it gets. */
 import type { GuestSpec } from "../../../domain/index.ts";
+import { DISK_SOCKET } from "../nbd/messages.ts";
 import type { VmResources } from "../vm/cgroup-settings.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { onlineSize } from "../vm/machine-size.ts";
 import { CODE_CACHE_MIB, VM_FILES, type Accelerator, type VmOptions } from "./command.ts";
 import type { Access } from "./launcher.ts";
+import { findOnDemand } from "./on-demand.ts";
 
 /**
  * The VM's folder as a whole is not included: it has links to files that other sandboxes share, and
@@ -17,7 +19,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     volumes.filter((volume) => volume.readOnly === readOnly).map(({ path }) => path);
   return {
     read: [
-      ...vm.below.map(({ path }) => path),
+      ...vm.below.filter((layer) => layer.onDemand === undefined).map(({ path }) => path),
       ...volumePaths(true),
       ...(start === "incoming" ? [] : [start.boot.kernel, start.boot.initrd]),
       ...(statePath === undefined ? [] : [statePath]),
@@ -27,6 +29,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
     ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),
     listen: [VM_FILES.qmp, VM_FILES.agent],
+    ...(findOnDemand(vm) === undefined ? {} : { disk: DISK_SOCKET }),
     usesKvm: vm.accelerator === "kvm",
     isOnline: !vm.isolated,
   };

@@ -9,6 +9,7 @@ import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/vm-folder.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
+import { ON_DEMAND_NODE, errorPolicy, onDemandArguments } from "./on-demand.ts";
 import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";
 
 export type Accelerator = "kvm" | "tcg";
@@ -59,6 +60,8 @@ export const MACHINE = "microvm";
 export interface DiskLayer {
   readonly path: string;
   readonly format: "raw" | "qcow2";
+  /** The artifact's digest, if the file is not there and the disk server gives its content. */
+  readonly onDemand?: string;
 }
 
 export interface VmOptions extends VmNetwork {
@@ -143,6 +146,7 @@ const BALLOON = "virtio-balloon-device,free-page-reporting=on,page-poison=off";
 
 function toBackingNode([top, ...below]: readonly DiskLayer[]): unknown {
   if (top === undefined) return null;
+  if (top.onDemand !== undefined) return ON_DEMAND_NODE;
   return {
     driver: top.format,
     "read-only": true,
@@ -177,12 +181,13 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-name", `guest=templatecenter-${vm.name}`],
     ...machineArguments(vm.accelerator, vm.machine.cpu, ",memory-backend=ram"),
     ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
+    ...onDemandArguments(vm),
     ...["-object", JSON.stringify(memory), "-blockdev", JSON.stringify(disk)],
     // The first control channel ends with the daemon. The second one is for the next daemon.
     ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
     ...["-chardev", `socket,id=next,fd=${VM_FDS.qmpListener},server=on,wait=off`],
     ...["-qmp", "chardev:next"],
-    ...["-device", `virtio-blk-device,drive=${DISK_NODE}`],
+    ...["-device", `virtio-blk-device,drive=${DISK_NODE}${errorPolicy(vm)}`],
     ...networkArguments(vm),
     ...["-device", "virtio-rng-device", "-device", "virtio-serial-device"],
     ...["-chardev", `socket,id=agent,fd=${VM_FDS.agentListener},server=on,wait=off`],

@@ -8,13 +8,14 @@ import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
+  type ChunkSource,
   type DriverSnapshot,
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { copySparse } from "../../host/effects/file-copy.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
+import { copyRootfs } from "../disk/rootfs-file.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { completeSnapshot, expandMemory, readCompleteSnapshot } from "../vm/snapshot.ts";
 import { VM_FILES } from "./command.ts";
@@ -29,6 +30,7 @@ export async function flattenDisk(
     readonly readManifest: ReadManifest;
     readonly digests: MemoryDigests;
     readonly keep: boolean;
+    readonly chunks?: ChunkSource | undefined;
   },
   signal: AbortSignal,
 ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
@@ -37,7 +39,7 @@ export async function flattenDisk(
   const disk = join(snapshot.dir, VM_FILES.disk);
   const dir = join(snapshot.dir, "replay");
   try {
-    await copySparse(rootfsPath, to, signal);
+    await copyRootfs(rootfsPath, to, deps.chunks, signal);
     await applyOverlay(disk, to, diskBytes, { signal });
     await rm(`${disk}.new`, { force: true });
     if (await isClean(to)) {

@@ -15,6 +15,7 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import { BASE_PARAMETER } from "../guest/guest-init.ts";
+import type { DiskServer } from "../nbd/disk-server.ts";
 import { NodeRules } from "../network/node-rules.ts";
 import { toMemoryLimitMib } from "../vm/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups.ts";
@@ -30,7 +31,7 @@ import type {
 } from "../vm/hypervisor.ts";
 import { hasOfflineMemory, withRoomFor } from "../vm/machine-size.ts";
 import { toResources } from "./access.ts";
-import { createBootDisk } from "./boot-disk.ts";
+import { createBootDisk, toRootfsLayer } from "./boot-disk.ts";
 import { VM_FILES, toMachineConfig, type Accelerator } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
@@ -55,6 +56,7 @@ export interface QemuDeps extends HostDeps {
   readonly hasOlderMembers?: () => boolean;
   readonly cgroups: VmCgroups;
   readonly kernel: KernelSupport;
+  readonly disks?: DiskServer;
 }
 
 interface Program {
@@ -91,6 +93,7 @@ export class QemuHypervisor implements Hypervisor {
   probe = (): Promise<DriverProbe> => this.#host.probe();
   versions = (): Promise<ComponentVersions> => this.#host.versions();
   assets = (): Promise<GuestAssets> => this.#host.assets();
+  diskNote = (pid: number): string | undefined => this.#deps.disks?.note(pid);
   isolation = (): HostIsolation => ({ ...this.#deps.kernel, ...this.#deps.cgroups.status() });
 
   snapshotVersions(booted: ComponentVersions): ComponentVersions {
@@ -131,6 +134,7 @@ export class QemuHypervisor implements Hypervisor {
       memory: { path: VM_FILES.memory, share: true },
       diskPath: VM_FILES.disk,
       below,
+      disks: this.#deps.disks,
       guestPorts: config.guestPorts,
       start: { boot: { kernel: assets.kernel, initrd, tscKhz: chosen.tscKhz, parameters } },
     };
@@ -158,7 +162,8 @@ export class QemuHypervisor implements Hypervisor {
       memory: { path: memory.basePath, share: false },
       packs: memory.packPaths,
       diskPath: VM_FILES.disk,
-      below: [backing, { path: record.rootfsPath, format: "raw" }],
+      below: [backing, await toRootfsLayer(record.rootfsPath)],
+      disks: this.#deps.disks,
       guestPorts: config.guestPorts,
       volumes: config.volumes,
       start: "incoming",
@@ -224,7 +229,7 @@ export class QemuHypervisor implements Hypervisor {
   flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {
     const { readManifest } = this.#deps;
     const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests, keep };
-    return flattenDisk(snapshot, to, deps, signal);
+    return flattenDisk(snapshot, to, { ...deps, chunks: this.#deps.disks?.source }, signal);
   };
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {

@@ -31,6 +31,8 @@ export interface Access {
   readonly scratch?: string;
   /** At most two Unix sockets, which it inherits as listeners. */
   readonly listen?: readonly string[];
+  /** A Unix socket at which it accepts the disk server's connection. */
+  readonly disk?: string;
   readonly usesKvm?: boolean;
   /** Whether it may connect and send datagrams. It may always accept TCP connections. */
   readonly isOnline?: boolean;
@@ -82,6 +84,7 @@ export async function withConfinement([program, args]: Command, access: Access):
     ...option("layer", ...(access.layer ?? [])),
     ...option("scratch", access.scratch),
     ...option("listen", ...listen),
+    ...option("disk", access.disk),
     ...(access.isOnline === true ? [] : ["offline"]),
   ];
   return [LAUNCHER, ["confine", ...options, "--", program, ...args]];

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Clock, type SandboxLimits } from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
+import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroup } from "../vm/cgroups.ts";
 import type { PortMap, VmProcess } from "../vm/hypervisor.ts";
 import { endProcess } from "../vm/process-id.ts";
@@ -14,6 +15,7 @@ import { toAccess } from "./access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./disk-limits.ts";
 import { withFilter } from "./network.ts";
+import { findOnDemand } from "./on-demand.ts";
 import { Qmp } from "./qmp.ts";
 import { assertReadOnly } from "./shared-files.ts";
 import { spawnVm, type Spawned } from "./vm-process.ts";
@@ -30,6 +32,8 @@ export interface Machine {
 export interface MachineOptions extends VmOptions {
   readonly cgroup: VmCgroup | undefined;
   readonly limits?: SandboxLimits | undefined;
+  /** Serves a layer that is `onDemand`. */
+  readonly disks?: Pick<DiskServer, "attach"> | undefined;
 }
 
 /** The end of QEMU's own error output, without warnings about its options. */
@@ -84,6 +88,8 @@ export async function startMachine(
       stateFd: state?.fd,
     });
     const qmp = new Qmp(started.qmp, clock);
+    const digest = findOnDemand(vm);
+    if (digest !== undefined) await vm.disks?.attach(started.id, digest);
     await Promise.all([
       qmp.execute("qmp_capabilities", {}, signal === undefined ? {} : { signal }),
       // Memory shared with its file is then not part of the state.

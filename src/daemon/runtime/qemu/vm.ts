@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Clock, GuestTraffic } from "../../../domain/index.ts";
 import { mergeOverlays } from "../disk/qcow2-merge.ts";
+import { DISK_SOCKET } from "../nbd/messages.ts";
 import type {
   BootedVm,
   FoundVm,
@@ -179,6 +180,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
       VM_FILES.incoming,
       VM_FILES.initrd,
       CONTROL_SOCKET,
+      DISK_SOCKET,
     ]) {
       await rm(join(this.dir, name), { force: true });
     }

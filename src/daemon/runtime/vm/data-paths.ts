@@ -6,6 +6,7 @@ import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { errorText, type DriverVolume } from "../../../domain/index.ts";
+import { findRootfs } from "../disk/rootfs-file.ts";
 
 const ROOTFS = /\/(artifacts\/sha256\/[0-9a-f]{64}\/rootfs\.ext4)$/;
 
@@ -46,6 +47,8 @@ export interface ExpectedFile {
   readonly name: string;
   readonly path: string;
   readonly bytes: number | undefined;
+  /** May be read on demand, and then has no file. */
+  readonly isRootfs?: boolean;
 }
 
 /**
@@ -55,9 +58,11 @@ export async function verifyFiles(
   files: readonly ExpectedFile[],
   mayBlock = false,
 ): Promise<string | undefined> {
-  for (const { name, path, bytes } of files) {
+  for (const { name, path, bytes, isRootfs = false } of files) {
     try {
-      const { size } = mayBlock ? statSync(path) : await stat(path);
+      const size = isRootfs
+        ? (await findRootfs(path, mayBlock)).sizeBytes
+        : (mayBlock ? statSync(path) : await stat(path)).size;
       if (size !== bytes) return `${name} has ${size} bytes, expected ${bytes ?? "none"}`;
     } catch (error) {
       return `${name} cannot be read: ${errorText(error)}`;

@@ -86,6 +86,8 @@ export interface Hypervisor {
   probe(): Promise<DriverProbe>;
   versions(): Promise<ComponentVersions>;
   isolation(): HostIsolation;
+  /** Describes what the VM waits for, if its root file system is read on demand. */
+  diskNote?(pid: number): string | undefined;
   /** Adds what a new snapshot depends on here to the versions that its guest was booted with. */
   snapshotVersions(booted: ComponentVersions): ComponentVersions;
   /** @throws AppError guest_assets_missing */

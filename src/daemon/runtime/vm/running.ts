@@ -155,8 +155,9 @@ export class RunningSandboxes {
       this.#running.set(sandboxId, { ...this.#running.get(sandboxId), pid: process.pid });
     }
     await this.#checkAll(living);
-    const found = living.map(({ sandbox }) => {
-      const note = sandbox.note ?? this.#note(sandbox.sandboxId);
+    const found = living.map(({ sandbox, process }) => {
+      const note =
+        sandbox.note ?? this.#hypervisor.diskNote?.(process.pid) ?? this.#note(sandbox.sandboxId);
       return note === undefined ? sandbox : { ...sandbox, note };
     });
     return [...found, ...this.#switching.values()];
@@ -413,6 +414,9 @@ export class RunningSandboxes {
     }
     const { record, sandbox } = found;
     if (record === undefined) throw unavailable(sandboxId, sandbox.note);
+    // The hypervisor could not suspend the guest before its reads are answered.
+    const waits = this.#hypervisor.diskNote?.(record.process.pid);
+    if (waits !== undefined) throw unavailable(sandboxId, waits);
     const agent = this.#running.get(sandboxId)?.own?.process.agent;
     let hasResponded = false;
     try {

@@ -3,6 +3,7 @@ import { rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError, errorText, type DriverSnapshot } from "../../../domain/index.ts";
+import { findRootfs } from "../disk/rootfs-file.ts";
 import { writeFullMemory } from "../memory/full-memory.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../memory/saved-memory.ts";
@@ -100,7 +101,7 @@ export async function completeSnapshot(
       ...(machine.online && { online: machine.online }),
       ...(awaitsImage && { awaits_image: awaitsImage }),
       rootfs_path: rootfsPath,
-      rootfs_bytes: (await stat(rootfsPath)).size,
+      rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
       sizes,
     } satisfies z.infer<typeof recordSchema>;
   });
@@ -172,7 +173,7 @@ export async function verifySnapshot(
     return await verifyFiles(
       [
         ...names.map((name) => ({ name, path: join(dir, name), bytes: sizes[name] })),
-        { name: "its root filesystem", path, bytes },
+        { name: "its root filesystem", path, bytes, isRootfs: true },
       ],
       mayBlock,
     );

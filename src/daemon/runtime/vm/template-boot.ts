@@ -1,5 +1,5 @@
 /** Boots a template once, and takes a snapshot of the ready guest. */
-import { rm, stat } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { PassThrough } from "node:stream";
 import {
@@ -13,6 +13,7 @@ import {
   type GuestSpec,
   type Random,
 } from "../../../domain/index.ts";
+import { findRootfs } from "../disk/rootfs-file.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { probeGuestPort } from "../agent/probe-port.ts";
 import { AgentConnection } from "../agent/agent-connection.ts";
@@ -142,10 +143,10 @@ async function parkAll(
 }
 
 export async function readDiskSize(rootfsPath: string): Promise<number> {
-  const { size } = await stat(rootfsPath).catch((cause: unknown) => {
+  const { sizeBytes } = await findRootfs(rootfsPath).catch((cause: unknown) => {
     throw new AppError("guest_boot_failed", "the root filesystem is missing", { cause });
   });
-  return size;
+  return sizeBytes;
 }
 
 /** The guest of a base snapshot has no command that could end. */

@@ -2,7 +2,7 @@
  * Transfers a snapshot between hosts: lists its files for sending, and links received files into
  * place.
  */
-import { rm, stat } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
@@ -12,6 +12,7 @@ import {
   type RuntimeDriver,
   type SnapshotExport,
 } from "../../../domain/index.ts";
+import { findRootfs } from "../disk/rootfs-file.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import { writeFullMemory } from "../memory/full-memory.ts";
 import { MEMORY_FILES, readSavedMemory } from "../memory/saved-memory.ts";
@@ -66,7 +67,7 @@ const describe = async ({ machine, diskBytes, rootfsPath, awaitsImage }: Snapsho
   memory_mib: machine.memoryMib,
   cpus: machine.cpus,
   disk_bytes: diskBytes,
-  rootfs_bytes: (await stat(rootfsPath)).size,
+  rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
   ...describeDrives(machine.volumeDrives),
   ...(machine.hasBalloon && { balloon: 1 }),
   ...(machine.online && {
@@ -167,7 +168,7 @@ export async function importFiles(
   await resetFolder(work);
   try {
     const description = descriptionSchema.parse(input.description);
-    if ((await stat(rootfsPath)).size !== description.rootfs_bytes) {
+    if ((await findRootfs(rootfsPath)).sizeBytes !== description.rootfs_bytes) {
       throw new Error("the root filesystem is not the one that the snapshot is based on");
     }
     for (const part of format.snapshotFiles) {

@@ -37,6 +37,17 @@ function steppedClock() {
 }
 
 describe("the rate limiter", () => {
+  it("grants urgent requests before those that have waited longer", async () => {
+    const { clock, advance } = steppedClock();
+    const limiter = new Limiter(clock, 1_000_000);
+    const order: string[] = [];
+    for (const queue of ["a", "a", "b", "c urgent", "c urgent"]) {
+      void limiter.take(queue, 100_000, queue.endsWith("urgent")).then(() => order.push(queue));
+    }
+    await advance(1_000);
+    expect(order).toEqual(["a", "c urgent", "c urgent", "a", "b"]);
+  });
+
   it("keeps to its rate and shares it equally between queues", async () => {
     const { clock, advance } = steppedClock();
     const limiter = new Limiter(clock, 1_000_000);

@@ -13,6 +13,7 @@
  *   write=FILE     may read and write
  *   scratch=DIR    creates the folder; may create, read and write regular files in it
  *   listen=SOCKET  passes a listener, as descriptor 7; the second as 8
+ *   disk=SOCKET    passes a listener for the disk server, which the shim hands to QEMU
  *   shim=FILE      preloads the library of guest/open-shim
  *   private=FILE   may read, and the shim turns requests to write into requests to read
  *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
@@ -117,6 +118,9 @@ static void confine(char **options, int count) {
       allow_path(value, SCRATCH);
     } else if ((value = value_of(option, "listen")) && listeners < LISTENERS) {
       inherit(listen_at(value), FIRST_LISTENER + listeners++);
+    } else if ((value = value_of(option, "disk"))) {
+      inherit(listen_at(value), DISK_FD);
+      setenv(DISK_VARIABLE, "1", 1);
     } else if (!strcmp(option, "offline")) is_offline = 1;
     else errno = EINVAL, fail(option);
   }

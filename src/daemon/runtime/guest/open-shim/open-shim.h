@@ -7,3 +7,8 @@
 #define LAYER_VARIABLE "TEMPLATECENTER_LAYER"
 #define PLAN_FD 14
 #define MAX_PACKS 8
+
+/* Set when DISK_FD is a listener for the disk server. QEMU connects to DISK_ADDRESS to get that. */
+#define DISK_VARIABLE "TEMPLATECENTER_DISK"
+#define DISK_FD (PLAN_FD + 1 + MAX_PACKS)
+#define DISK_ADDRESS "/dev/null/disk"

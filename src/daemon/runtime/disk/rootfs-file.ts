@@ -1,0 +1,72 @@
+/** A root file system is a file or, where that is missing, a manifest in the chunk store. */
+import { closeSync, openSync, readSync, statSync } from "node:fs";
+import { open, stat } from "node:fs/promises";
+import {
+  MANIFEST_HEADER_BYTES,
+  isNoFile,
+  manifestPath,
+  parseWholeFilePath,
+  readManifestSize,
+  type ChunkSource,
+} from "../../../domain/index.ts";
+import { copySparse } from "../../host/effects/file-copy.ts";
+
+export interface Rootfs {
+  readonly sizeBytes: number;
+  /** The artifact's digest, if it must be read on demand. */
+  readonly onDemand?: string;
+}
+
+/**
+ * @param mayBlock see `RuntimeDriver.verifySnapshot`
+ * @throws the error of the file when there is no manifest either
+ */
+export async function findRootfs(path: string, mayBlock = false): Promise<Rootfs> {
+  try {
+    return { sizeBytes: (mayBlock ? statSync(path) : await stat(path)).size };
+  } catch (error) {
+    const artifact = isNoFile(error) ? parseWholeFilePath(path) : undefined;
+    const sizeBytes = artifact && readSize(manifestPath(artifact.dir, artifact.digest));
+    if (artifact === undefined || sizeBytes === undefined) throw error;
+    return { sizeBytes, onDemand: artifact.digest };
+  }
+}
+
+function readSize(manifest: string): number | undefined {
+  const header = Buffer.alloc(MANIFEST_HEADER_BYTES);
+  try {
+    const fd = openSync(manifest, "r");
+    try {
+      return readManifestSize(header.subarray(0, readSync(fd, header)));
+    } finally {
+      closeSync(fd);
+    }
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Writes a root file system to a new sparse file, and fetches its missing chunks for that.
+ * @throws AppError fetch_failed; errors of the disk; the signal's reason
+ */
+export async function copyRootfs(
+  path: string,
+  to: string,
+  source: ChunkSource | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  const { sizeBytes, onDemand } = await findRootfs(path);
+  if (onDemand === undefined || source === undefined) return copySparse(path, to, signal);
+  const file = await open(to, "w", 0o640);
+  try {
+    await file.truncate(sizeBytes);
+    for await (const { at, bytes } of source.readAll(onDemand, signal)) {
+      for (let done = 0; done < bytes.length;) {
+        done += (await file.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
+      }
+    }
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,297 @@
+/**
+ * The daemon's side of the disk server (server.ts): starts it when a VM needs it, adopts the one
+ * that an earlier daemon has left, replaces it when it dies or hangs, and fetches what it lacks.
+ */
+import { spawn } from "node:child_process";
+import { once, setMaxListeners } from "node:events";
+import { mkdir, open, readFile, readdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { fileURLToPath } from "node:url";
+import {
+  AppError,
+  CHUNK_FOLDERS,
+  backoffMs,
+  errorText,
+  noneIfMissing,
+  type ChunkSource,
+  type Clock,
+  type Log,
+} from "../../../domain/index.ts";
+import { connectUnix } from "../agent/unix-socket.ts";
+import { endProcess, findProcesses, type ProcessId } from "../vm/process-id.ts";
+import {
+  SERVER_FILES,
+  formatGuest,
+  openChannel,
+  type FromServer,
+  type ToServer,
+} from "./messages.ts";
+
+/** The server's name in the list of processes. */
+export const SERVER_NAME = "templatecenter-disks";
+const ENTRY = fileURLToPath(new URL("./main.js", import.meta.url));
+/** Its buffers die young, and a small heap is collected quickly. */
+const NODE_OPTIONS = ["--max-semi-space-size=2"];
+
+const PING_MS = 5_000;
+/** Counted in periods, not in time, so that a stall of the daemon itself does not count. */
+const MAX_UNANSWERED_PINGS = 4;
+const START_MS = 30_000;
+const RESTART = { firstMs: 20, maxMs: 5_000 };
+/** A server that has lived this long is restarted without a pause. */
+const STABLE_MS = 250;
+
+export interface DiskServerDeps {
+  readonly source: ChunkSource;
+  /** Of the program. A server of another version is replaced. */
+  readonly version: string;
+  /** The compiled main.ts, for callers that run this file as TypeScript. */
+  readonly entry?: string;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+interface Connection {
+  readonly socket: Duplex;
+  readonly send: (message: ToServer) => void;
+}
+
+export class DiskServer {
+  readonly source: ChunkSource;
+  readonly #deps: DiskServerDeps;
+  readonly #dir: string;
+  readonly #identity: string;
+  readonly #closing = new AbortController();
+  /** By digest: aborts the fetching for the guests of an artifact. */
+  readonly #needs = new Map<string, AbortController>();
+  /** The digest that each waiting VM reads, by pid. */
+  #waiting = new Map<number, string>();
+  #connection: Promise<Connection> | undefined;
+  #unansweredPings = 0;
+  #failures = 0;
+  #restarts = 0;
+  /** Why the server is not running although guests need it. */
+  #failure: string | undefined;
+
+  constructor(deps: DiskServerDeps) {
+    this.#deps = deps;
+    this.source = deps.source;
+    this.#dir = join(deps.source.dir, CHUNK_FOLDERS.server);
+    this.#identity = `${deps.version} ${deps.source.dir}`;
+  }
+
+  status() {
+    const [digest] = this.#waiting.values();
+    const problem = this.#failure ?? (digest && this.source.problem(digest));
+    return { waitingGuests: this.#waiting.size, restarts: this.#restarts, problem };
+  }
+
+  /** Takes over the VMs of an earlier daemon, if there are any. */
+  start(): void {
+    void this.#restartIfNeeded();
+  }
+
+  /** Starts the server ahead of a VM. It ends by itself if none comes. */
+  warm(): void {
+    this.#connect().catch(() => undefined);
+  }
+
+  /**
+   * Serves the artifact to a QEMU that has just been started, until that process ends.
+   * @throws AppError driver_unavailable
+   */
+  async attach({ pid, startTicks }: ProcessId, digest: string): Promise<void> {
+    const guest = formatGuest({ pid, startTicks, digest });
+    await mkdir(join(this.#dir, SERVER_FILES.guests), { recursive: true, mode: 0o750 });
+    await writeFile(join(this.#dir, SERVER_FILES.guests, guest), "", { mode: 0o640 });
+    // The first server may be killed while it starts.
+    const { send } = await this.#connect().catch(() => this.#connect());
+    send({ kind: "attach", guest });
+  }
+
+  /** Describes what the VM waits for. Undefined while its reads are answered. */
+  note(pid: number): string | undefined {
+    const digest = this.#waiting.get(pid);
+    if (digest === undefined) return undefined;
+    const problem = this.source.problem(digest);
+    return `its guest waits for parts of its image${problem === undefined ? "" : `: ${problem}`}`;
+  }
+
+  /** Leaves the server running while it has guests. */
+  async close(): Promise<void> {
+    this.#closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
+    const connection = await this.#connection?.catch(() => undefined);
+    connection?.socket.destroy();
+  }
+
+  #connect(): Promise<Connection> {
+    if (this.#connection !== undefined) return this.#connection;
+    const connection = this.#adopt()
+      .catch(() => this.#replace())
+      .catch((cause: unknown) => {
+        this.#connection = undefined;
+        const text = `the disk server cannot be started: ${errorText(cause)}`;
+        throw new AppError("driver_unavailable", text);
+      });
+    return (this.#connection = connection);
+  }
+
+  /** @throws Error unless a server of this version responds */
+  async #adopt(): Promise<Connection> {
+    const { clock } = this.#deps;
+    this.#closing.signal.throwIfAborted();
+    const socket = await connectUnix(join(this.#dir, SERVER_FILES.socket));
+    return new Promise((resolve, reject) => {
+      let connectedAt: number | undefined;
+      const send = openChannel<FromServer, ToServer>(socket, (message) => {
+        this.#unansweredPings = 0;
+        if (connectedAt !== undefined) return this.#hear(message, send);
+        if (message.kind !== "hello" || message.identity !== this.#identity) {
+          return void socket.destroy();
+        }
+        connectedAt = clock.monotonic();
+        this.#failure = undefined;
+        resolve({ socket, send });
+      });
+      let timer: { cancel(): void } | undefined;
+      const ping = () => {
+        if (++this.#unansweredPings > MAX_UNANSWERED_PINGS) {
+          return void this.#endServers().finally(() => socket.destroy());
+        }
+        timer = clock.after(PING_MS, ping);
+        send({ kind: "ping" });
+      };
+      const onClose = () => {
+        timer?.cancel();
+        if (connectedAt === undefined) reject(new Error("it has not greeted"));
+        else this.#onLost(clock.monotonic() - connectedAt);
+      };
+      this.#unansweredPings = 0;
+      if (socket.destroyed) return onClose();
+      socket.once("close", onClose);
+      ping();
+    });
+  }
+
+  async #endServers(): Promise<void> {
+    const found = await findProcesses([this.source.dir], `${SERVER_NAME}\0`).catch(() => []);
+    for (const { id } of found) await endProcess(id, this.#deps.clock);
+  }
+
+  async #replace(): Promise<Connection> {
+    this.#closing.signal.throwIfAborted();
+    await mkdir(join(this.#dir, SERVER_FILES.guests), { recursive: true, mode: 0o750 });
+    // Two servers would share the guests, and only one would have the daemon.
+    await this.#endServers();
+    await this.#spawn();
+    return this.#adopt();
+  }
+
+  async #spawn(): Promise<void> {
+    const logPath = join(this.#dir, SERVER_FILES.log);
+    const readOutput = async () =>
+      (await readFile(logPath, "utf8").catch(() => "")).trim().slice(-2_000);
+    const output = await readOutput();
+    if (output !== "") this.#deps.log.warn("the last disk server has written an error", { output });
+    const errors = await open(logPath, "w", 0o640);
+    const args = [...NODE_OPTIONS, this.#deps.entry ?? ENTRY, this.source.dir, this.#identity];
+    try {
+      const child = spawn(process.execPath, args, {
+        argv0: SERVER_NAME,
+        cwd: this.#dir,
+        detached: true,
+        env: {},
+        stdio: ["ignore", "pipe", errors.fd],
+      });
+      child.unref();
+      const timer = this.#deps.clock.after(START_MS, () => child.kill("SIGKILL"));
+      const exited = once(child, "exit").then(async () => {
+        throw new Error((await readOutput()) || "it has exited");
+      });
+      exited.catch(() => undefined);
+      await Promise.race([exited, child.stdout && once(child.stdout, "data")]).finally(() => {
+        timer.cancel();
+        child.stdout?.destroy();
+      });
+    } finally {
+      await errors.close();
+    }
+  }
+
+  #onLost(livedMs: number): void {
+    this.#connection = undefined;
+    this.#failures = livedMs < STABLE_MS ? this.#failures + 1 : 0;
+    for (const digest of [...this.#needs.keys()]) this.#dropNeeds(digest);
+    this.#waiting.clear();
+    void this.#restartIfNeeded(true);
+  }
+
+  async #restartIfNeeded(wasLost = false): Promise<void> {
+    const { clock, log } = this.#deps;
+    const { signal } = this.#closing;
+    for (; !signal.aborted; this.#failures++) {
+      try {
+        if (this.#failures > 0) await clock.sleep(backoffMs(RESTART, this.#failures), { signal });
+        const guests = await readdir(join(this.#dir, SERVER_FILES.guests)).catch(noneIfMissing);
+        if (guests.length > 0) await this.#connect();
+        this.#failure = undefined;
+        if (guests.length === 0 || !wasLost) return;
+        this.#restarts++;
+        return log.warn("the disk server had ended, and was started again");
+      } catch (error) {
+        if (this.#failure === undefined && !this.#closing.signal.aborted) {
+          log.error("guests wait for the disk server", { err: error });
+        }
+        this.#failure = errorText(error);
+      }
+    }
+  }
+
+  #hear(message: FromServer, send: Connection["send"]): void {
+    switch (message.kind) {
+      case "need":
+        return void this.#supply(message, send);
+      case "unused":
+        return this.#dropNeeds(message.digest);
+      case "reading":
+        return this.source.onGuest(message.digest);
+      case "started":
+        return this.source.onStarted(message.digest, message.indexes);
+      case "waiting":
+        this.#waiting = new Map(message.guests.map(({ pid, digest }) => [pid, digest]));
+        return;
+      case "problem":
+        return this.#deps.log.warn("a VM's disk is not served", {
+          pid: message.pid,
+          reason: message.text,
+        });
+      case "hello":
+      case "pong":
+        return;
+    }
+  }
+
+  async #supply(need: Extract<FromServer, { kind: "need" }>, send: Connection["send"]) {
+    const { digest, indexes, damaged } = need;
+    const { clock, log } = this.#deps;
+    const wanted = this.#needs.get(digest) ?? new AbortController();
+    this.#needs.set(digest, wanted);
+    const { signal } = wanted;
+    setMaxListeners(0, signal);
+    try {
+      await this.source.supply(digest, indexes, { signal, damaged });
+    } catch (error) {
+      if (signal.aborted) return;
+      log.warn("chunks could not be supplied", { digest, reason: errorText(error) });
+      // The server asks again at once.
+      await clock.sleep(RESTART.maxMs, { signal }).catch(() => undefined);
+    }
+    send({ kind: "supplied", digest, indexes });
+  }
+
+  #dropNeeds(digest: string): void {
+    this.#needs.get(digest)?.abort(new AppError("job_cancelled", "no guest waits any more"));
+    this.#needs.delete(digest);
+  }
+}

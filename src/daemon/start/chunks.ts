@@ -1,0 +1,77 @@
+/** The part of the composition root for disks on demand: the chunk store and the disk server. */
+import { join } from "node:path";
+import {
+  CHUNK_STORE_FOLDER,
+  type ChunkCache,
+  type ChunkImageStore,
+  type ChunkStoreStatus,
+} from "../../domain/index.ts";
+import { ChunkFiles, ChunkImages } from "../../storage/index.ts";
+import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-store.ts";
+import { DiskServer } from "../runtime/nbd/disk-server.ts";
+import type { DaemonDeps } from "./deps.ts";
+
+export interface OpenedChunkFiles {
+  readonly cache: ChunkCache;
+  readonly images: ChunkImageStore;
+  /** The digests that earlier runs have prepared. */
+  readonly prepared: readonly string[];
+}
+
+export interface Chunks {
+  readonly chunks: NodeChunkStore;
+  readonly disks: DiskServer;
+  /** Undefined while the node has never used the store. */
+  readonly status: () => ChunkStoreStatus | undefined;
+}
+
+/** Creates no folder: that waits for the first chunk. */
+export async function openChunkFiles(
+  { config, log }: DaemonDeps,
+  artifactsDir: string,
+): Promise<OpenedChunkFiles> {
+  const dir = join(artifactsDir, CHUNK_STORE_FOLDER);
+  const cache = new ChunkFiles(dir, config.chunk_cache_bytes);
+  // The start does not wait for this; writes to the cache do.
+  cache.load().catch((err: unknown) => log.error("the chunk cache cannot be read", { err }));
+  const images = new ChunkImages(dir);
+  const found = await images.list().catch((err: unknown) => {
+    log.error("the manifests of the chunk store cannot be read", { err });
+    return [];
+  });
+  const prepared = found.filter(({ isPrepared }) => isPrepared).map(({ digest }) => digest);
+  return { cache, images, prepared };
+}
+
+export function createChunks(
+  { clock, log: parent, metrics, version }: DaemonDeps,
+  parts: Omit<ChunkStoreDeps, "clock" | "log" | "onFetched" | "onPrepare">,
+  opened: (() => Promise<void>)[],
+): Chunks {
+  const log = parent.child({ module: "chunks" });
+  const chunks: NodeChunkStore = new NodeChunkStore({
+    ...parts,
+    clock,
+    log,
+    onFetched: (reason, bytes) => metrics.chunks.fetched(reason, bytes),
+    onPrepare: () => disks.warm(),
+  });
+  const disks = new DiskServer({ source: chunks, version, clock, log });
+  disks.start();
+  opened.push(async () => {
+    await disks.close();
+    chunks.close();
+  });
+  metrics.chunks.watch(() => ({
+    ...chunks.usage(),
+    ...disks.status(),
+    evictedBytes: parts.cache.evictedBytes,
+  }));
+  const status = () => {
+    const { bytes, limitBytes: limit_bytes, images } = chunks.usage();
+    const { waitingGuests: waiting_guests, problem } = disks.status();
+    if (bytes + images === 0) return undefined;
+    return { bytes, limit_bytes, images, waiting_guests, ...(problem && { problem }) };
+  };
+  return { chunks, disks, status };
+}

@@ -1,0 +1,277 @@
+/**
+ * Fetches chosen chunks of one artifact into the chunk cache. Somebody waits for them, so they are
+ * requested at once from a complete holder, without have-maps; from the next holder as well if that
+ * is slow; and again until they arrive.
+ */
+import { setMaxListeners } from "node:events";
+import {
+  AppError,
+  REQUEST_CHUNKS_MAX,
+  backoffMs,
+  chunkCount,
+  chunkName,
+  errorText,
+  isAppError,
+  isHole,
+  slices,
+  type ChunkCache,
+  type ChunkFetcher,
+  type ChunkReservation,
+  type PreparedImage,
+} from "../../domain/index.ts";
+import type { Compressor } from "../channels/compression.ts";
+import type { ConnectionPool } from "../channels/connection-pool.ts";
+import { DiskFault, type ChunkSink, type DataChannels } from "../channels/data-channels.ts";
+import type { Deps } from "../ports/ports.ts";
+import { fetchChunks } from "./arrival.ts";
+import type { DemandHolders, Holder } from "./demand-holders.ts";
+import { createRequester, type Requester } from "./manifest.ts";
+import { decodeMessage, startListResponseSchema } from "./messages.ts";
+
+const REQUEST_TIMEOUT_MS = 20_000;
+const START_LIST_TIMEOUT_MS = 2_000;
+/** Short, because a guest waits. */
+const RETRY = { firstMs: 50, maxMs: 1_000 };
+/** Requests of one call that are sent together: 32 MiB, and within what a holder queues. */
+const MAX_PARALLEL_REQUESTS = 32;
+/** A holder that is asked for background work gets this many times longer before the next one. */
+const BACKGROUND_PATIENCE = 10;
+/** When the disk refuses a chunk, older chunks of this size make room. */
+const FREED_BYTES = 16 * 1024 * 1024;
+
+export interface DemandDeps extends Pick<Deps, "transport" | "clock" | "log"> {
+  readonly cache: ChunkCache;
+  readonly holders: DemandHolders;
+  readonly compress: Compressor | undefined;
+  readonly dataChannels?: Pick<DataChannels, "open">;
+  /** Urgent chunks have data channels of their own, so that they queue behind no others. */
+  readonly pools?: { readonly urgent: ConnectionPool; readonly background: ConnectionPool };
+  readonly onReceived: (nodeId: string, bytes: number) => void;
+  readonly onMismatch: (nodeId: string, index: number) => void;
+}
+
+/** The chunks of one request. */
+interface Batch {
+  /** The names of those that have not arrived, by index. */
+  readonly missing: Map<number, string>;
+  readonly isUrgent: boolean;
+}
+
+export class DemandFetcher implements ChunkFetcher {
+  readonly #image: PreparedImage;
+  readonly #deps: DemandDeps;
+  readonly #closed = new AbortController();
+  readonly #requester: Requester;
+  /** By chunk name. */
+  readonly #pending = new Map<string, { isUrgent: boolean; done: Promise<void> }>();
+  /** Nodes that have sent a wrong chunk of this artifact. They are asked last. */
+  readonly #distrusted = new Set<string>();
+  #sink: ChunkSink | undefined;
+  #isOpeningSink = false;
+  #problem: string | undefined;
+
+  constructor(image: PreparedImage, deps: DemandDeps) {
+    this.#image = image;
+    this.#deps = deps;
+    setMaxListeners(0, this.#closed.signal);
+    this.#requester = createRequester(deps.transport, this.#closed.signal);
+    this.#openSink();
+  }
+
+  problem = (): string | undefined => this.#problem;
+
+  close(): void {
+    this.#closed.abort(new AppError("job_cancelled", "the chunks are no longer needed"));
+    this.#sink?.close().catch(() => undefined);
+  }
+
+  async fetch(indexes: readonly number[], { isUrgent }: { isUrgent: boolean }): Promise<number> {
+    let requested = 0;
+    for (const some of slices(indexes, MAX_PARALLEL_REQUESTS * REQUEST_CHUNKS_MAX)) {
+      const missing = await this.#findMissing(some);
+      this.#closed.signal.throwIfAborted();
+      const unrequested = missing.filter(([, name]) => {
+        const pending = this.#pending.get(name);
+        return pending === undefined || (isUrgent && !pending.isUrgent);
+      });
+      for (const batch of slices(unrequested, REQUEST_CHUNKS_MAX)) this.#begin(batch, isUrgent);
+      requested += unrequested.length;
+      await Promise.all(missing.flatMap(([, name]) => this.#pending.get(name)?.done ?? []));
+    }
+    return requested;
+  }
+
+  /** Lists one index for each distinct chunk that is not cached. */
+  async #findMissing(indexes: readonly number[]): Promise<[index: number, name: string][]> {
+    const { manifest } = this.#image;
+    const valid = indexes.filter((one) => one < chunkCount(manifest) && !isHole(manifest, one));
+    const byName = new Map(valid.map((index) => [chunkName(manifest, index), index]));
+    const checks = [...byName].map(async ([name, index]): Promise<[number, string][]> =>
+      (await this.#deps.cache.has(name)) ? [] : [[index, name]],
+    );
+    return (await Promise.all(checks)).flat();
+  }
+
+  #begin(chunks: readonly [number, string][], isUrgent: boolean): void {
+    const done = this.#run({ missing: new Map(chunks), isUrgent }).finally(() => {
+      for (const [, name] of chunks) {
+        if (this.#pending.get(name) === pending) this.#pending.delete(name);
+      }
+    });
+    done.catch(() => undefined);
+    const pending = { isUrgent, done };
+    for (const [, name] of chunks) this.#pending.set(name, pending);
+  }
+
+  async #run(batch: Batch): Promise<void> {
+    const { cache, clock, holders } = this.#deps;
+    for (let round = 1; ; round++) {
+      const found = holders.find(this.#image);
+      if (found.length === 0) this.#problem = holders.explainAbsence(this.#image);
+      else {
+        try {
+          const reservation = await cache.reserve([...batch.missing.values()]);
+          await this.#askInTurn(batch, found, reservation).finally(() => reservation.release());
+        } catch (error) {
+          this.#problem = `the chunk store cannot be used: ${errorText(error)}`;
+        }
+      }
+      if (batch.missing.size === 0) return;
+      await clock.sleep(backoffMs(RETRY, round), { signal: this.#closed.signal });
+    }
+  }
+
+  /** Asks the next holder when the last one has failed or is slow, and takes the first response. */
+  async #askInTurn(batch: Batch, found: readonly Holder[], reservation: ChunkReservation) {
+    const rank = ({ nodeId }: Holder) => Number(this.#distrusted.has(nodeId));
+    let onComplete: () => void = () => undefined;
+    const complete = new Promise<void>((resolve) => (onComplete = resolve));
+    const attempts: Promise<void>[] = [];
+    const patience = batch.isUrgent ? 1 : BACKGROUND_PATIENCE;
+    for (const holder of [...found].sort((a, b) => rank(a) - rank(b))) {
+      if (batch.missing.size === 0 || this.#closed.signal.aborted) return;
+      const request = this.#deps.holders.track(holder, patience);
+      const attempt = this.#ask(holder, batch, reservation).then((hasDelivered) => {
+        request.end(hasDelivered);
+        if (batch.missing.size === 0) onComplete();
+      });
+      attempts.push(attempt);
+      await Promise.race([attempt, complete, request.slow]);
+    }
+    await Promise.race([Promise.all(attempts), complete]);
+  }
+
+  /** @returns false when the holder has failed */
+  async #ask(holder: Holder, batch: Batch, reservation: ChunkReservation): Promise<boolean> {
+    const { compress, pools, onReceived } = this.#deps;
+    const { digest, manifest } = this.#image;
+    const { isUrgent } = batch;
+    const names = new Map(batch.missing);
+    const pool = isUrgent ? pools?.urgent : pools?.background;
+    this.#openSink();
+    try {
+      const { head, chunk } = await fetchChunks(
+        { requester: this.#requester, manifest, compress, sink: this.#sink, ...(pool && { pool }) },
+        {
+          neighbour: { peerId: holder.peerId, log: "", cursor: 0 },
+          digest,
+          indexes: [...names.keys()],
+          isUrgent,
+          timeoutMs: REQUEST_TIMEOUT_MS,
+          signal: this.#closed.signal,
+        },
+      );
+      let wrong: number | undefined;
+      for (const [n, [index, length]] of head.chunks.entries()) {
+        onReceived(holder.nodeId, length);
+        const name = names.get(index);
+        if (name === undefined) throw new Error("it sent a chunk that was not requested");
+        names.delete(index);
+        if (!batch.missing.has(index)) continue;
+        const bytes = await chunk(n);
+        if (bytes === undefined) wrong = index;
+        else if (bytes === "written") reservation.wrote(name);
+        else await reservation.write(name, bytes).catch(toDiskFault);
+        if (bytes !== undefined) batch.missing.delete(index);
+      }
+      if (wrong !== undefined) this.#refuseWrong(holder, wrong);
+      if (names.size > 0) throw new Error("it does not have all chunks");
+      this.#problem = undefined;
+      return true;
+    } catch (error) {
+      await this.#failed(holder, error);
+      return error instanceof DiskFault;
+    }
+  }
+
+  #refuseWrong({ nodeId }: Holder, index: number): never {
+    if (!this.#distrusted.has(nodeId)) {
+      this.#distrusted.add(nodeId);
+      this.#deps.onMismatch(nodeId, index);
+      const fields = { node_id: nodeId, digest: this.#image.digest, chunk: index };
+      this.#deps.log.warn("a peer sent a wrong chunk and is asked last from now on", fields);
+    }
+    throw new AppError("chunk_mismatch", `chunk ${index} does not match its hash`);
+  }
+
+  async #failed({ nodeId }: Holder, error: unknown): Promise<void> {
+    if (this.#closed.signal.aborted) return;
+    const reason = errorText(error);
+    if (error instanceof DiskFault) {
+      this.#problem = `the host's disk does not take chunks: ${reason}`;
+      if (error.code !== "ENOSPC" && error.code !== "EDQUOT") return;
+      await this.#deps.cache.reclaim(FREED_BYTES).catch(() => undefined);
+      return;
+    }
+    const isAway = isAppError(error, "peer_unreachable");
+    this.#problem = `node ${nodeId} ${isAway ? "cannot be reached" : `did not deliver: ${reason}`}`;
+    this.#deps.log.debug("a peer did not deliver", { node_id: nodeId, reason });
+  }
+
+  /** Until the sink is open, chunks pass through this thread. */
+  #openSink(): void {
+    const { dataChannels, cache } = this.#deps;
+    if (dataChannels === undefined || this.#isOpeningSink || this.#sink?.isOpen === true) return;
+    this.#isOpeningSink = true;
+    void dataChannels
+      .open(cache.dir, this.#image.manifest, "cache")
+      .then(async (sink) => {
+        this.#sink = sink;
+        if (this.#closed.signal.aborted) await sink.close();
+      })
+      .catch(() => undefined)
+      .finally(() => (this.#isOpeningSink = false));
+  }
+
+  async fetchStartList(): Promise<readonly number[] | undefined> {
+    const { holders, pools } = this.#deps;
+    const lists = holders.find(this.#image).map(async (holder) => {
+      // The chunks are requested next.
+      pools?.urgent.to(holder.peerId);
+      const { indexes } = await this.#exchangeStartList(holder);
+      if (indexes === undefined) throw new Error("the holder has no list");
+      return indexes;
+    });
+    return Promise.any(lists).catch(() => undefined);
+  }
+
+  async publishStartList(indexes: readonly number[]): Promise<void> {
+    const found = this.#deps.holders.find(this.#image);
+    await Promise.allSettled(found.map((holder) => this.#exchangeStartList(holder, indexes)));
+  }
+
+  async #exchangeStartList(holder: Holder, indexes?: readonly number[]) {
+    const { digest } = this.#image;
+    const response = await this.#requester.request(
+      holder,
+      { v: 1, kind: "start_list", digest, ...(indexes && { indexes: [...indexes] }) },
+      { timeoutMs: START_LIST_TIMEOUT_MS },
+    );
+    return decodeMessage(startListResponseSchema, response).head;
+  }
+}
+
+function toDiskFault(error: unknown): never {
+  const code = error instanceof Error && "code" in error ? { code: String(error.code) } : {};
+  throw new DiskFault({ reason: "disk", message: errorText(error), ...code });
+}

@@ -1,0 +1,97 @@
+/**
+ * What the chunk store keeps about artifacts. Unlike chunks, manifests are flushed: snapshots and
+ * paused sandboxes depend on them.
+ */
+import { mkdir, readFile, readdir, rm } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { z } from "zod";
+import {
+  CHUNK_FOLDERS,
+  KeyedLock,
+  MAX_START_CHUNKS,
+  decodeChunkManifest,
+  digestToHex,
+  encodeChunkManifest,
+  imageFolder,
+  manifestPath,
+  noneIfMissing,
+  type ChunkImageStore,
+  type PreparedImage,
+} from "../../domain/index.ts";
+import { DIGEST, digestHex } from "../digest.ts";
+import { replaceFile, syncFolder, type ReplaceOptions } from "../durable.ts";
+
+const ARTIFACT_ID = "artifact-id";
+const START_LIST = "start.json";
+const MODE = 0o640;
+
+const startListSchema = z.array(z.int().nonnegative()).max(MAX_START_CHUNKS);
+
+export class ChunkImages implements ChunkImageStore {
+  readonly #dir: string;
+  readonly #lock = new KeyedLock();
+
+  constructor(dir: string) {
+    this.#dir = dir;
+  }
+
+  async list(): Promise<{ digest: string; isPrepared: boolean }[]> {
+    const names = await readdir(join(this.#dir, CHUNK_FOLDERS.images)).catch(noneIfMissing);
+    const found = [];
+    for (const digest of names.map((hex) => `sha256:${hex}`)) {
+      if (!DIGEST.test(digest)) continue;
+      const files = await readdir(imageFolder(this.#dir, digest)).catch((): string[] => []);
+      found.push({ digest, isPrepared: files.includes(ARTIFACT_ID) });
+    }
+    return found;
+  }
+
+  async read(digest: string): Promise<PreparedImage | undefined> {
+    const bytes = await readFile(manifestPath(this.#dir, digest)).catch(() => undefined);
+    if (bytes === undefined || (await digestHex(bytes)) !== digestToHex(digest)) return undefined;
+    // Without the id, holders are searched by the digest.
+    const artifactId = await readFile(this.#path(digest, ARTIFACT_ID), "utf8").catch(() => "");
+    return { artifactId, digest, manifest: decodeChunkManifest(bytes) };
+  }
+
+  write({ artifactId, digest, manifest }: PreparedImage): Promise<void> {
+    return this.#lock.run(digest, async () => {
+      await this.#replace(manifestPath(this.#dir, digest), encodeChunkManifest(manifest), "file");
+      await this.#replace(this.#path(digest, ARTIFACT_ID), artifactId, "file-and-folder");
+      const images = join(this.#dir, CHUNK_FOLDERS.images);
+      await Promise.all([images, this.#dir, dirname(this.#dir)].map(syncFolder));
+    });
+  }
+
+  async readStartList(digest: string): Promise<readonly number[] | undefined> {
+    try {
+      const text = await readFile(this.#path(digest, START_LIST), "utf8");
+      return startListSchema.parse(JSON.parse(text));
+    } catch {
+      // The next start records another list.
+      return undefined;
+    }
+  }
+
+  keepStartList(digest: string, indexes: readonly number[]): Promise<void> {
+    return this.#lock.run(digest, async () => {
+      if ((await this.readStartList(digest)) !== undefined) return;
+      await this.#replace(this.#path(digest, START_LIST), JSON.stringify(indexes), "none");
+    });
+  }
+
+  remove(digest: string): Promise<void> {
+    return this.#lock.run(digest, async () => {
+      // First, so that a crash leaves no artifact that counts as prepared without its manifest.
+      await rm(this.#path(digest, ARTIFACT_ID), { force: true });
+      await rm(imageFolder(this.#dir, digest), { recursive: true, force: true });
+    });
+  }
+
+  #path = (digest: string, name: string): string => join(imageFolder(this.#dir, digest), name);
+
+  async #replace(path: string, bytes: Uint8Array | string, flush: ReplaceOptions["flush"]) {
+    await mkdir(dirname(path), { recursive: true, mode: 0o750 });
+    await replaceFile(path, bytes, { mode: MODE, flush });
+  }
+}

@@ -1,0 +1,214 @@
+/** The chunk store over the swarm, with real files. */
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import {
+  CHUNK_SIZE_BYTES,
+  chunkName,
+  chunkPath,
+  type ArtifactRecord,
+} from "../../../src/domain/index.ts";
+import { MIB, openChunkNode, randomChunks, range, type ChunkNode } from "../../support/chunks.ts";
+import { createManifest } from "../../support/storage.ts";
+import { SwarmNet } from "../../support/swarm.ts";
+
+let net: SwarmNet;
+const { signal } = new AbortController();
+const POLL = { timeout: 20_000, interval: 10 };
+
+beforeEach(() => {
+  net = new SwarmNet(mkdtempSync(join(tmpdir(), "tc-chunks-")));
+});
+afterEach(async () => {
+  await net.close();
+  rmSync(net.root, { recursive: true, force: true, maxRetries: 5 });
+});
+
+/** Gives the bytes to the holders, which it opens if need be. */
+async function hold(bytes: Buffer, holders = ["a"], id = "art-1"): Promise<ArtifactRecord> {
+  let artifact: ArtifactRecord | undefined;
+  for (const nodeId of holders) {
+    const node = net.nodes.get(nodeId) ?? (await openChunkNode(net, nodeId));
+    artifact = await net.seed(node, id, bytes);
+  }
+  return artifact!;
+}
+
+async function readAll({ chunks }: ChunkNode, artifact: ArtifactRecord): Promise<Buffer> {
+  const all = Buffer.alloc(artifact.ext4_size_bytes);
+  for await (const { at, bytes } of chunks.readAll(artifact.digest, signal)) all.set(bytes, at);
+  return all;
+}
+
+async function prepared(artifact: ArtifactRecord, id = "n", limitBytes?: number) {
+  const node = await openChunkNode(net, id, limitBytes === undefined ? {} : { limitBytes });
+  await node.chunks.prepare(artifact, { signal });
+  return node;
+}
+
+test("equal chunks are fetched and kept once, within an image and across images", async () => {
+  const shared = randomChunks(8);
+  const one = Buffer.concat([shared, Buffer.alloc(CHUNK_SIZE_BYTES), shared, Buffer.from("end")]);
+  const two = Buffer.concat([randomChunks(2), shared]);
+  const [first, second] = [await hold(one), await hold(two, ["a"], "art-2")];
+  const node = await prepared(first);
+  await node.chunks.prepare(second, { signal });
+  expect((await readAll(node, first)).equals(one)).toBe(true);
+  expect(await node.chunks.cachedShare(second.digest)).toBe(0.8);
+  expect((await readAll(node, second)).equals(two)).toBe(true);
+  expect(node.fetched.background).toBe(11);
+  expect(node.files()).toHaveLength(11);
+  expect(node.chunks.usage()).toMatchObject({ bytes: 11 * CHUNK_SIZE_BYTES, images: 2 });
+  expect(net.holdings.get("art-1")?.has("n")).toBe(false);
+});
+
+test("a full cache evicts the least recently used chunks, and stays within its limit", async () => {
+  const bytes = randomChunks(48);
+  const manifest = createManifest(bytes);
+  const artifact = await hold(bytes);
+  const node = await prepared(artifact, "n", 2 * MIB);
+  await node.chunks.supply(artifact.digest, range(0, 16), { signal });
+  const path = (index: number) => chunkPath(node.cache.dir, chunkName(manifest, index));
+  // As the disk server marks chunks that it reads.
+  for (const index of range(0, 16)) utimesSync(path(index), 1, index < 4 ? 4e9 : 1_000 + index);
+  for (const index of range(16, 48).reverse()) {
+    await node.chunks.supply(artifact.digest, [index], { signal });
+    expect(node.files().length).toBeLessThanOrEqual(32);
+  }
+  expect(range(0, 16).filter((index) => existsSync(path(index)))).toEqual([0, 1, 2, 3]);
+  expect(node.cache.bytes).toBe(node.files().length * CHUNK_SIZE_BYTES);
+  expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+});
+
+test("after a crash the store has its images and chunks, and repairs what is half written", async () => {
+  const bytes = randomChunks(20);
+  const artifact = await hold(bytes);
+  const before = await prepared(artifact);
+  await readAll(before, artifact);
+  await before.kill();
+  const { dir } = before.cache;
+  mkdirSync(join(dir, "incoming"), { recursive: true });
+  writeFileSync(join(dir, "incoming/main-3"), "half");
+  writeFileSync(chunkPath(dir, before.files()[0]!), "");
+
+  const node = await openChunkNode(net, "n");
+  expect(node.chunks.isPrepared(artifact.digest)).toBe(true);
+  expect(node.cache.bytes).toBe(20 * CHUNK_SIZE_BYTES);
+  expect(existsSync(join(dir, "incoming/main-3"))).toBe(false);
+  expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+  expect(node.fetched.background).toBe(1);
+
+  await node.kill();
+  const lowered = await openChunkNode(net, "n", { limitBytes: 10 * CHUNK_SIZE_BYTES });
+  expect(lowered.files()).toHaveLength(10);
+});
+
+test("wrong chunks of a peer never reach the cache, and the peer is told", async () => {
+  const bytes = randomChunks(4);
+  const artifact = await hold(bytes);
+  const node = await prepared(artifact);
+  net.tamper = (from, _to, response) => {
+    if (from === "a" && response.length > CHUNK_SIZE_BYTES) response[response.length - 1]! ^= 1;
+    return response;
+  };
+  const supplied = node.chunks.supply(artifact.digest, [2], { signal });
+  await expect
+    .poll(() => node.chunks.problem(artifact.digest), POLL)
+    .toContain("does not match its hash");
+  expect(node.cache.bytes).toBe(0);
+  await expect
+    .poll(() => JSON.stringify(net.nodes.get("a")?.log), POLL)
+    .toContain("got a wrong chunk");
+
+  await hold(bytes, ["b"]);
+  await supplied;
+  expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+  expect(node.swarm.counters()["chunk_mismatch"]).toBe(1);
+});
+
+test("a second holder is asked while the first does not respond", async () => {
+  const artifact = await hold(randomChunks(4), ["a", "b"]);
+  const node = await prepared(artifact);
+  net.timeouts = false;
+  let silent: string | undefined;
+  net.tamper = (from, _to, response) => {
+    if (response.length < CHUNK_SIZE_BYTES) return response;
+    return (silent ??= from) === from ? undefined : response;
+  };
+  await node.chunks.supply(artifact.digest, [0], { signal });
+  const sent = () => net.nodes.get(silent ?? "")?.swarm.counters()["sent_bytes"];
+  expect(sent()).toBe(CHUNK_SIZE_BYTES);
+  await node.chunks.supply(artifact.digest, [3], { signal });
+  expect(sent()).toBe(CHUNK_SIZE_BYTES);
+});
+
+test("a holder is found by the digest when the artifact's own id has none", async () => {
+  const bytes = randomChunks(2);
+  const artifact = await hold(bytes);
+  const node = await prepared(artifact);
+  await net.nodes.get("a")?.kill();
+  await hold(bytes, ["b"], "art-rebuilt");
+  expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+});
+
+test("the chunks of the first start are prefetched by other nodes, all requests at once", async () => {
+  const artifact = await hold(randomChunks(200), ["a", "b"]);
+  const first = await prepared(artifact);
+  const list = range(0, 40).map((n) => n * 5);
+  first.chunks.onStarted(artifact.digest, list);
+  const kept = join(net.root, "a/artifacts/chunks/images", artifact.digest.slice(7), "start.json");
+  await expect.poll(() => existsSync(kept), POLL).toBe(true);
+  first.chunks.onStarted(artifact.digest, [1]);
+
+  // No response with chunks arrives, so no request can depend on one.
+  let chunks = 0;
+  net.tamper = (_from, _to, response) => {
+    chunks += Math.floor(response.length / CHUNK_SIZE_BYTES);
+    return response.length < CHUNK_SIZE_BYTES ? response : undefined;
+  };
+  await prepared(artifact, "blocked");
+  await expect.poll(() => chunks, POLL).toBeGreaterThanOrEqual(40);
+  await net.nodes.get("blocked")?.kill();
+
+  net.tamper = (_from, _to, response) => response;
+  const second = await prepared(artifact, "second");
+  await expect.poll(() => second.fetched.prefetch, POLL).toBe(40);
+  await second.chunks.supply(artifact.digest, list, { signal });
+  expect(second.fetched.demand).toBe(0);
+  expect(JSON.parse(readFileSync(kept, "utf8"))).toEqual(list);
+});
+
+test("an image in demand is completed in the background, and a whole fetch reuses it", async () => {
+  const artifact = await hold(randomChunks(100));
+  const node = await prepared(artifact);
+  for (const _ of range(0, 4)) node.chunks.onGuest(artifact.digest);
+  await expect.poll(() => node.fetched.background, POLL).toBe(100);
+  expect(await node.chunks.cachedShare(artifact.digest)).toBe(1);
+  const received = node.swarm.counters()["received_bytes"];
+  await node.swarm.fetch(artifact, { signal });
+  await node.store.verify(artifact.digest);
+  expect(node.swarm.counters()["received_bytes"]).toBe(received);
+});
+
+test("a manifest stays while something is based on it", async () => {
+  const artifact = await hold(randomChunks(1));
+  const node = await prepared(artifact);
+  // The prefetch uses the image for a moment.
+  const release = () => node.chunks.release(artifact.digest).then(() => node.chunks.usage().images);
+  node.pinned.add(artifact.digest);
+  expect(await release()).toBe(1);
+  node.pinned.clear();
+  await node.chunks.sweep();
+  expect(node.chunks.isPrepared(artifact.digest)).toBe(true);
+  await expect.poll(release, POLL).toBe(0);
+  expect(existsSync(join(node.cache.dir, "images", artifact.digest.slice(7)))).toBe(false);
+});
