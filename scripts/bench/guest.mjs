@@ -56,7 +56,8 @@ async function measureSeconds(pid, at, work) {
 const readMib = (text, name) =>
   Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(text)[1]) / 1_024;
 
-async function run(daemon, { sandbox_id }, ...command) {
+/** Runs a command in a sandbox, and returns its output. */
+export async function runCommand(daemon, { sandbox_id }, ...command) {
   const response = await fetch(`${daemon.url}/v1/sandboxes/${sandbox_id}/processes`, {
     method: "POST",
     headers: { "content-type": "application/json" },
@@ -88,7 +89,7 @@ async function measureBoot(daemon, image) {
     template_id = await createTemplate(daemon, image);
   });
   const sandbox = await daemon.call("POST", "/v1/sandboxes", { template_id });
-  const meminfo = await run(daemon, sandbox, "cat", "/proc/meminfo");
+  const meminfo = await runCommand(daemon, sandbox, "cat", "/proc/meminfo");
   const guestMemory = readMib(meminfo, "MemTotal") - readMib(meminfo, "MemAvailable");
   const hostMemory = readMib(readFileSync(`/proc/${sandbox.pid}/status`, "utf8"), "VmRSS");
   await daemon.deleteSandboxes();
@@ -104,9 +105,9 @@ async function measureCommands(daemon, template_id) {
   };
   const loop = `n=0; while [ $n -lt ${COMMANDS} ]; do ls / > /dev/null; n=$((n + 1)); done`;
   return {
-    script: await inNewSandbox((sandbox) => run(daemon, sandbox, "sh", "-c", loop)),
+    script: await inNewSandbox((sandbox) => runCommand(daemon, sandbox, "sh", "-c", loop)),
     requests: await inNewSandbox(async (sandbox) => {
-      for (let count = 0; count < COMMANDS; count++) await run(daemon, sandbox, "ls", "/");
+      for (let count = 0; count < COMMANDS; count++) await runCommand(daemon, sandbox, "ls", "/");
     }),
   };
 }
