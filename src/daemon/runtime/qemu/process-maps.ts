@@ -1,4 +1,5 @@
 /** Reads which files a process has mapped. */
+import { readFileSync } from "node:fs";
 
 export interface FileMapping {
   readonly address: number;
@@ -35,3 +36,10 @@ export function parseMaps(maps: string): FileMapping[] {
   }
   return found.sort((a, b) => a.address - b.address);
 }
+
+/**
+ * Synchronous, because the kernel gives 4 KiB for each read. With the mappings of a memory layer,
+ * asynchronous reads would wait for the thread pool a hundred times.
+ */
+export const readMaps = (pid: number): FileMapping[] =>
+  parseMaps(readFileSync(`/proc/${pid}/maps`, "utf8"));

@@ -3,11 +3,11 @@
  * where the kernel has it. Elsewhere only the preloaded library keeps QEMU from opening its memory
  * file for writing, and the loader merely warns about a library that it cannot load.
  */
-import { constants, lstatSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { constants, lstatSync, readdirSync, statSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { basename, resolve } from "node:path";
 import type { Access } from "./launcher.ts";
-import { parseMaps } from "./process-maps.ts";
+import { readMaps } from "./process-maps.ts";
 
 /**
  * Call this when QEMU has opened its files, and before its guest runs.
@@ -22,7 +22,7 @@ export async function assertReadOnly(pid: number, cwd: string, access: Access): 
     paths.map(async (path) => ({ path, file: await stat(path, { bigint: true }) })),
   );
   const writable = listWritableFiles(pid);
-  const mappings = parseMaps(readFileSync(`/proc/${pid}/maps`, "utf8"));
+  const mappings = readMaps(pid);
   for (const { path, file } of shared) {
     const isOpen = writable.some(({ dev, ino }) => dev === file.dev && ino === file.ino);
     // By name instead of by device, which some filesystems report differently in a mapping.

@@ -4,7 +4,7 @@
  * which they are: they no longer belong to a file (Linux Documentation/admin-guide/mm/pagemap.rst).
  * QEMU's own record of written pages, used for migration, is unsuitable: under TCG it misses some.
  */
-import { open, readFile, stat, type FileHandle } from "node:fs/promises";
+import { open, stat, type FileHandle } from "node:fs/promises";
 import { basename } from "node:path";
 import {
   MEMORY_FILES,
@@ -12,7 +12,7 @@ import {
   type PageRun,
   type SavedMemory,
 } from "../memory/saved-memory.ts";
-import { parseMaps } from "./process-maps.ts";
+import { readMaps, type FileMapping } from "./process-maps.ts";
 
 /** Flags in the upper half of a page's entry: in memory, on swap, in a file or shared. */
 const ENTRY = { present: 0x8000_0000, swapped: 0x4000_0000, file: 0x2000_0000 } as const;
@@ -71,26 +71,22 @@ const isWritten = (entry: number): boolean =>
 
 /** @throws Error when the process does not map that memory as a whole */
 export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {
-  const [maps, base, packs] = await Promise.all([
-    readFile(`/proc/${pid}/maps`, "utf8"),
+  const [base, packs] = await Promise.all([
     stat(memory.basePath, { bigint: true }),
     Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
   ]);
   const packInodes = packs.map(({ ino }) => ino);
-  return parseGuestMemory(maps, base.ino, packInodes, Number(base.size));
+  return locateMemory(readMaps(pid), base.ino, packInodes, Number(base.size));
 }
 
-/**
- * @param maps the text of `/proc/PID/maps`
- * @throws Error unless private mappings of these inodes fill one range of `bytes`
- */
-export function parseGuestMemory(
-  maps: string,
+/** @throws Error unless private mappings of these inodes fill one range of `bytes` */
+export function locateMemory(
+  all: readonly FileMapping[],
   base: bigint,
   packs: readonly bigint[],
   bytes: number,
 ): GuestMemory {
-  const mappings = parseMaps(maps).filter(
+  const mappings = all.filter(
     ({ inode, path, isShared }) =>
       // A library on another filesystem may have the same inode.
       !isShared && [base, ...packs].includes(inode) && basename(path).startsWith(MEMORY_FILES.full),

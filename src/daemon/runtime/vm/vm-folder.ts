@@ -137,10 +137,10 @@ export const isPaused = async (vmDir: string): Promise<boolean> =>
 export async function tidyPaused({ logFile, diskFile }: VmFormat, vmDir: string): Promise<void> {
   if (!(await hasSavedMemory(vmDir))) return;
   const kept = [PAUSED, VM_RECORD, DRIVER_FILE, logFile];
-  for (const name of await readdir(vmDir)) {
-    if (kept.includes(name) || isCommandLog(name)) continue;
-    await rm(join(vmDir, name), { recursive: true, force: true });
-  }
+  const spent = (await readdir(vmDir)).filter(
+    (name) => !kept.includes(name) && !isCommandLog(name),
+  );
+  await Promise.all(spent.map((name) => rm(join(vmDir, name), { recursive: true, force: true })));
   // Releases without pauses keep the folder of a sandbox that has a disk.
   await link(join(vmDir, PAUSED, diskFile), join(vmDir, diskFile));
   // Releases without memory layers would resume the guest on empty memory. They look only here for

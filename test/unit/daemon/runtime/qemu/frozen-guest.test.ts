@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { joinStates } from "../../../../../src/daemon/runtime/qemu/device-state.ts";
 import { groupRuns } from "../../../../../src/daemon/runtime/qemu/monitor-memory.ts";
-import { parseGuestMemory } from "../../../../../src/daemon/runtime/qemu/written-pages.ts";
+import { parseMaps } from "../../../../../src/daemon/runtime/qemu/process-maps.ts";
+import { locateMemory } from "../../../../../src/daemon/runtime/qemu/written-pages.ts";
 
 const number = (value: number, bytes: 1 | 4 | 8): Buffer => {
   const out = Buffer.alloc(bytes);
@@ -60,10 +61,10 @@ describe("the mappings of a guest's memory", () => {
     "7f0001000000-7f0001200000 rw-s 00000000 fe:00 1234 /data/with blanks/memory.base",
     "7f0002000000-7f0002001000 rw-p 00000000 00:00 0 ",
   ];
-  const maps = lines.join("\n");
+  const maps = parseMaps(lines.join("\n"));
 
   test("are the private mappings of the base and the packs", () => {
-    expect(parseGuestMemory(maps, 1234n, [99n], 0x40_0000)).toEqual({
+    expect(locateMemory(maps, 1234n, [99n], 0x40_0000)).toEqual({
       address: 0x7f00_0000_0000,
       bytes: 0x40_0000,
       layerBytes: 0x1000,
@@ -71,10 +72,10 @@ describe("the mappings of a guest's memory", () => {
   });
 
   test("are refused with another base, an unknown pack or a shifted part", () => {
-    const shifted = maps.replace("rw-p 00201000", "rw-p 00202000");
-    expect(() => parseGuestMemory(maps, 5n, [99n], 0x40_0000)).toThrow("not mapped");
-    expect(() => parseGuestMemory(maps, 1234n, [], 0x40_0000)).toThrow("not mapped");
-    expect(() => parseGuestMemory(shifted, 1234n, [99n], 0x40_0000)).toThrow("not mapped");
+    const shifted = parseMaps(lines.join("\n").replace("rw-p 00201000", "rw-p 00202000"));
+    expect(() => locateMemory(maps, 5n, [99n], 0x40_0000)).toThrow("not mapped");
+    expect(() => locateMemory(maps, 1234n, [], 0x40_0000)).toThrow("not mapped");
+    expect(() => locateMemory(shifted, 1234n, [99n], 0x40_0000)).toThrow("not mapped");
   });
 });
 
