@@ -5,6 +5,7 @@
 import { link, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { copySparse } from "../../host/effects/file-copy.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
 import { BATCH_PAGES, inBatches, withPages, type ReadPages } from "./page-reader.ts";
 import { IN_BASE, toLocation, toPageTable, toRuns, type PageTable } from "./page-table.ts";
@@ -33,7 +34,7 @@ export interface WrittenMemory {
 }
 
 interface Target {
-  /** Existing folder without saved memory, on the filesystem of the other files. */
+  /** Existing folder without saved memory. */
   readonly to: string;
   readonly digests: MemoryDigests;
   readonly signal?: AbortSignal | undefined;
@@ -153,10 +154,10 @@ async function compose(input: Composition): Promise<MemoryLayer> {
   const used = [...new Set(runs.map(({ pack }) => names.indexOf(names[pack] ?? "")))];
   for (const position of used) {
     const [source, target] = [reused.packPaths[position], join(to, names[position] ?? "")];
-    await (source === undefined ? rename(path, target) : link(source, target));
+    await (source === undefined ? rename(path, target) : share(source, target));
   }
   await rm(path, { force: true });
-  await link(from.basePath, join(to, MEMORY_FILES.base));
+  await share(from.basePath, join(to, MEMORY_FILES.base));
   const positions = names.map((name) => used.indexOf(names.indexOf(name)));
   const layer: MemoryLayer = {
     ...base,
@@ -168,6 +169,14 @@ async function compose(input: Composition): Promise<MemoryLayer> {
   await writeIndex(to, layer);
   return layer;
 }
+
+/** Links a file, or copies it to another filesystem or when it has as many links as it can have. */
+const share = (from: string, to: string): Promise<void> =>
+  link(from, to).catch((error: unknown) => {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code !== "EXDEV" && code !== "EMLINK") throw error;
+    return copySparse(from, to);
+  });
 
 /**
  * Writes the candidates that differ from the pages beneath them, and enters all into `table`.

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
-import { afterAll, describe, expect, test } from "vitest";
+import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { readManifest } from "../../../../../src/daemon/host/bulk/file-manifest.ts";
 import { writeFullMemory } from "../../../../../src/daemon/runtime/memory/full-memory.ts";
 import {
@@ -148,6 +148,15 @@ describe("a memory layer", () => {
     const saved = await guest.write(run(100, 400)).save();
     expect(packPages(saved)).toEqual([605]);
     expect(await guest.isSavedIn(saved)).toBe(true);
+  });
+
+  test("copies its base to another filesystem", async () => {
+    const guest = new Guest(64);
+    const from = await guest.write(run(3, 2)).save();
+    const to = fs.mkdtempSync("/dev/shm/tc-layers-");
+    onTestFinished(() => fs.rmSync(to, { recursive: true }));
+    await writeLayerAfter({ from, earlier: from, to, digests: guest.digests });
+    expect(await guest.isSavedIn(await readSavedMemory(to))).toBe(true);
   });
 
   test("forgets the pages that the balloon has dropped, unless they were written again", async () => {
