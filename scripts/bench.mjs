@@ -31,6 +31,7 @@ const parts = {
   thousand: async () => (await import("./bench/thousand.mjs")).benchThousand(),
   idle: async () => (await import("./bench/idle.mjs")).benchIdle(),
   snapshot: async () => (await import("./bench/snapshot.mjs")).benchSnapshot(),
+  layers: async () => (await import("./bench/layers.mjs")).benchLayers(),
   scale: async () => (await import("./bench/scale.mjs")).benchScale(),
   lists: async () => (await import("./bench/lists.mjs")).benchLists(),
   inventory: async () => (await import("./bench/lists.mjs")).benchSandboxList(),
