@@ -2,8 +2,10 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { parseMaps } from "../../../src/daemon/runtime/qemu/process-maps.ts";
+import { readMaps } from "../../../src/daemon/runtime/qemu/process-maps.ts";
 import { errorText } from "../../../src/domain/index.ts";
+import { buildExecutable } from "../../support/build.ts";
+import { runCli } from "../../support/daemon.ts";
 import { fetchState } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
 import { fillMemory, fork, MIB, pause, readDigests, resume, sumMemory } from "./saved-guests.ts";
@@ -34,7 +36,7 @@ test("a pause writes what has changed, and forks of forks share it", async () =>
   await fork(on, "one", "child");
   const [grandchild] = await fork(on, "child", "grandchild");
   expect(await sumMemory(on, "grandchild")).toBe(sum);
-  const mapped = parseMaps(fs.readFileSync(`/proc/${grandchild!.pid}/maps`, "utf8"))
+  const mapped = readMaps(grandchild!.pid!)
     .filter(({ inode }) => inode === BigInt(large!.ino))
     .reduce((total, { bytes }) => total + bytes, 0);
   expect(mapped).toBeGreaterThan(16 * MIB);
@@ -63,6 +65,24 @@ test("a damaged layer or another base is refused, and the sandbox stays paused",
     fs.renameSync(join(on.short, "intact"), path);
   }
   expect((await fetchState(await resume(on, "two"))).note).toBe("kept");
+});
+
+test("`guest expand-memory` leaves nothing that a release without layers refuses", async () => {
+  await fetchState(await on.restore("back"), "expanded");
+  const snapshot = await on.take("back", "snap-back");
+  await pause(on, "back");
+  fs.mkdirSync(join(on.dataDir, "catalog"));
+  const main = await buildExecutable();
+  const expand = () => runCli(main, ["guest", "expand-memory", "--data-dir", on.dataDir]);
+  const stdout = `${snapshot.dir}\n${on.sandboxDir("back")}\n`;
+  expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
+  expect(fs.readdirSync(on.sandboxDir("back"))).not.toContain("snapshot.json");
+  for (const dir of [snapshot.dir, join(on.sandboxDir("back"), "paused")]) {
+    expect(fs.readdirSync(dir).sort()).toEqual(["disk.qcow2", "memory", "snapshot.json", "state"]);
+    expect(fs.readFileSync(join(dir, "snapshot.json"), "utf8")).toContain('"format":1');
+  }
+  expect(await on.driver.verifySnapshot(snapshot)).toBeUndefined();
+  expect((await fetchState(await resume(on, "back"))).note).toBe("expanded");
 });
 
 test("a layer outlives its template, and is exported as one file that leaves nothing behind", async () => {

@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { buildReleased } from "../../../scripts/lib/released.mjs";
+import { buildExecutable } from "../../support/build.ts";
 import { runCli, type TestDaemon } from "../../support/daemon.ts";
 import { Fleet, finished, must } from "../fleet.ts";
 
@@ -55,12 +56,27 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   const build = { stages: [{ template: template_id, steps }], distribution_scope: ["n0"] };
   const built = await finished(old, await must(old, "POST", "/v1/templates/build", build));
   await must(node, "POST", "/v1/sandboxes/running/pause", {});
+  await must(node, "POST", "/v1/sandboxes", { sandbox_id: "plain", template_id });
+  await shell(node, "plain", "echo layered > /tmp/id");
+  const { snapshot_id } = await must(node, "POST", "/v1/sandboxes/plain/snapshots", {});
+  await must(node, "DELETE", "/v1/sandboxes/plain");
 
+  // The release cannot run memory layers, and refuses the data folder until they are expanded.
+  const present = await buildExecutable();
+  const expand = () => runCli(present, ["guest", "expand-memory", "--data-dir", node.dataDir]);
+  expect((await expand()).stderr).toContain("stop the daemon first");
+  await expect(fleet.restart(node, "released")).rejects.toThrow();
+  expect(node.output).toContain("snapshot.json was stored in version 2");
+  const folders = [`templates/${String(snapshot_id)}`, "sandboxes/running"];
+  const stdout = folders.map((folder) => `${join(node.dataDir, folder)}\n`).join("");
+  expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
   await fleet.restart(node, "released");
   await fleet.agree();
   await must(node, "POST", "/v1/sandboxes/running/resume", {});
   await expectFiles("running", "paused", "later");
   await must(node, "POST", "/v1/sandboxes", { sandbox_id: "built", template_id: built });
   expect(await shell(node, "built", "cat /www/step.txt")).toBe("built");
+  await must(node, "POST", "/v1/sandboxes", { sandbox_id: "back", template_id: snapshot_id });
+  expect(await shell(node, "back", "cat /tmp/id")).toBe("layered");
   expect(fleet.complaints()).toEqual([]);
 });

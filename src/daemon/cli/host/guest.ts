@@ -1,4 +1,4 @@
-/** `templatecenter guest install|info`: the kernel and initramfs that guests boot. */
+/** `templatecenter guest`: the kernel and initramfs that guests boot, and their saved memory. */
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
@@ -6,6 +6,7 @@ import type { Log } from "../../../domain/index.ts";
 import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../host/guest-folder.ts";
 import type { CliIo } from "../kit/io.ts";
+import { DEFAULT_DATA_DIR } from "../kit/start-hint.ts";
 
 interface InstallFlags {
   kernel?: string;
@@ -60,6 +61,20 @@ export function registerGuest(program: Command, io: CliIo): void {
         image === undefined || modules === undefined ? {} : { kernel: { image, modules } };
       const deps = { dir, log: talk(io), signal: io.interrupted, refresh, ...own };
       show(dir, await installGuestAssets(deps), options.json);
+    });
+  guest
+    .command("expand-memory")
+    .description("turn memory layers into full files, before going back to an earlier release")
+    .addHelpText(
+      "after",
+      "\nStop the daemon first. Prints the folder of each snapshot and paused sandbox that it has" +
+        "\nchanged. Each of them then takes as much disk as its guest has used memory.",
+    )
+    .action(async (_: object, command: Command) => {
+      const { dataDir = io.env["TEMPLATECENTER_DATA_DIR"] ?? DEFAULT_DATA_DIR } =
+        command.optsWithGlobals<{ dataDir?: string }>();
+      const { expandAll } = await import("./expand-memory.ts");
+      await expandAll(resolve(dataDir), io);
     });
   guest
     .command("info")

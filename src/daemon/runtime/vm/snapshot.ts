@@ -1,17 +1,14 @@
 /** Snapshots of VMs on disk: the hypervisor's files, and the record that completes them. */
-import { rename, rm, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError, errorText, type DriverSnapshot } from "../../../domain/index.ts";
 import { findRootfs } from "../disk/rootfs-file.ts";
-import { writeFullMemory } from "../memory/full-memory.ts";
-import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../memory/saved-memory.ts";
 import { readJson, rootfsFrom, verifyFiles } from "./data-paths.ts";
 import { LEGACY_CPU, type SnapshotRecord, type VmFormat } from "./hypervisor.ts";
 import {
   completeFolder,
-  flush,
   guestSizeSchema,
   publishFolder,
   SNAPSHOT_RECORD,
@@ -47,27 +44,6 @@ export async function listSnapshotFiles({ snapshotFiles }: VmFormat, dir: string
     name === MEMORY_FILES.full ? memoryFiles(memory) : name,
   );
   return { names, memory };
-}
-
-/**
- * Replaces the base and layer in `dir` by one full file, which is flushed before they go. Afterwards
- * the snapshot needs a new record.
- */
-export async function expandMemory(dir: string, digests: MemoryDigests, signal?: AbortSignal) {
-  const memory = await readSavedMemory(dir);
-  if (memory.layer === undefined) return;
-  const path = join(dir, MEMORY_FILES.full);
-  try {
-    await writeFullMemory(memory, `${path}.new`, digests, signal);
-    await flush(`${path}.new`);
-    await rename(`${path}.new`, path);
-  } finally {
-    await rm(`${path}.new`, { force: true });
-  }
-  await flush(dir);
-  // The index goes first, because it decides which files count.
-  for (const name of new Set([MEMORY_FILES.index, ...memoryFiles(memory)]))
-    await rm(join(dir, name));
 }
 
 /**
