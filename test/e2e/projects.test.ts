@@ -283,6 +283,10 @@ describe("a project", () => {
       [`/ui/snapshots/${ids.snapshot}/delete`]: `${MARK}-snapshot`,
       [`/ui/jobs/${ids.job}`]: ids.job,
       "/ui/tags": ids.tag,
+      "/ui/volumes": MARK,
+      "/ui/webhooks": MARK,
+      "/ui/graphs": `Use of ${PROJECT}`,
+      [`/ui/projects/${PROJECT}`]: "Running sandboxes",
     };
     for (const [path, expected] of Object.entries(pages)) {
       const { status, text } = await owner.send("GET", path, undefined, { accept: "text/html" });

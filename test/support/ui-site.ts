@@ -42,6 +42,7 @@ import {
   type SandboxSockets,
 } from "../../src/daemon/http/page/sandbox-sockets.ts";
 import { fakeGuests } from "./fake-guests.ts";
+import { fakeWebhooks } from "./fake-webhooks.ts";
 import { httpFixture } from "./http-app.ts";
 import { compatReads } from "./compat-input.ts";
 import { aSnapshot, fakeSnapshotReads } from "./fake-snapshots.ts";
@@ -488,6 +489,7 @@ export function createUiApp(
   const ui = createUi({
     ...deps,
     services: withOverview(service, kind, swarms),
+    webhooksOf: () => fakeWebhooks,
     signIns: createPageSessions({ auth, clock: realClock, random: realRandom }),
     version: "0.1.0",
     clock: realClock,

@@ -173,9 +173,9 @@ test("without script, a visitor can cancel jobs, run sandboxes and create templa
   await page.getByRole("link", { name: "Run sandbox" }).click();
   await page.getByRole("button", { name: "Run sandbox" }).click();
   await page.getByText("The sandbox was started.").waitFor();
-  await page.getByRole("link", { name: "Stop" }).first().click();
-  await page.getByRole("button", { name: "Stop sandbox" }).click();
-  await page.getByText("The sandbox was stopped.").waitFor();
+  await page.getByRole("link", { name: "Delete", exact: true }).first().click();
+  await page.getByRole("button", { name: "Delete sandbox" }).click();
+  await page.getByText("The sandbox was deleted.").waitFor();
 
   await page.goto(`${site.url}/ui/templates/new`);
   await page.getByLabel("Image").fill("docker.io/library/busybox:1.36");
@@ -187,7 +187,7 @@ test("without script, a visitor can cancel jobs, run sandboxes and create templa
 longTest(
   "without script, a visitor can take, find, roll back to and delete snapshots",
   async () => {
-    const page = await open("/ui/nodes/node-a", { javaScriptEnabled: false });
+    const page = await open("/ui/sandboxes/sb-4c1f", { javaScriptEnabled: false });
     await page.getByRole("link", { name: "Snapshot", exact: true }).click();
     await page.getByLabel("Name, if you like").fill("from-a-form");
     await page.getByRole("button", { name: "Take snapshot" }).click();

@@ -3,6 +3,7 @@ import { chromium, type Browser, type Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { COLOUR_RULES, violations } from "../support/axe.ts";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
+import { layoutFaults } from "../support/layout-faults.ts";
 import {
   BUILDING_JOB,
   FAILED_JOB,
@@ -86,6 +87,18 @@ const PAGES: readonly (readonly [string, SiteKind | "closed", string])[] = [
   ["remove", "full", "/ui/cluster/members/node-2/remove"],
   ["remove-blocked", "two", "/ui/cluster/members/node-2/remove"],
   ["drain", "full", "/ui/nodes/node-a/drain"],
+  ["run", "full", "/ui/run"],
+  ["sandbox-resize", "full", "/ui/sandboxes/sb-4c1f/resize"],
+  ["selected", "full", "/ui/selected/sandboxes/delete?id=sb-4c1f"],
+  ["volumes", "full", "/ui/volumes"],
+  ["webhooks", "full", "/ui/webhooks"],
+  ["webhook", "full", "/ui/webhooks/release-robot"],
+  ["projects", "full", "/ui/projects"],
+  ["project", "full", "/ui/projects/acme"],
+  ["project-new", "full", "/ui/new-project"],
+  ["usage", "full", "/ui/usage"],
+  ["doctor", "full", "/ui/doctor"],
+  ["graphs-day", "full", "/ui/graphs?range=day"],
   ["sign-in", "closed", "/ui/sign-in"],
   ["delete-closed", "closed", `/ui/templates/${tplId("c")}/delete`],
   ["help", "full", "/ui/help"],
@@ -140,6 +153,7 @@ test.each(PAGES)("%s (%s) is accessible, fits and violates no policy", async (na
   // Parts that load after the page must be there too.
   await page.locator('main [hx-trigger="load"]').first().waitFor({ state: "detached" });
   await shoot(`${name}-light`);
+  expect.soft(await layoutFaults(page)).toEqual([]);
   expect(await violations(page)).toEqual([]);
   expect(await overflow()).toBeLessThanOrEqual(0);
 
@@ -151,6 +165,7 @@ test.each(PAGES)("%s (%s) is accessible, fits and violates no policy", async (na
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize({ width: 390, height: 900 });
   await shoot(`${name}-narrow`);
+  expect.soft(await layoutFaults(page)).toEqual([]);
   expect(await violations(page)).toEqual([]);
   expect(await overflow()).toBeLessThanOrEqual(0);
   expect(problems.filter((text) => !text.includes("404"))).toEqual([]);

@@ -194,15 +194,15 @@ test("the node's page shows a running sandbox, which protects its template", asy
   const id = String(body["sandbox_id"]);
   const node = await daemon.request("GET", "/v1/nodes/self");
   await page.goto(`${daemon.url}/ui/nodes/${String(node.body["node_id"])}`);
-  await page.getByText(id).first().waitFor();
+  await page.getByRole("link", { name: id }).click();
   const refused = await daemon.request("DELETE", "/v1/templates/from-the-page");
   expect(refused).toMatchObject({ status: 409, body: { code: "template_in_use" } });
   await page.getByRole("link", { name: "Snapshot", exact: true }).click();
-  await page.getByLabel("Name, if you like").fill("from-its-row");
+  await page.getByLabel("Name, if you like").fill("from-its-page");
   await page.getByRole("button", { name: "Take snapshot" }).click();
   await page.waitForURL(/\/ui\/snapshots/);
   await page.goto(`${daemon.url}/ui/snapshots?sandbox_id=${id}`);
-  await page.getByRole("link", { name: "from-its-row" }).click();
+  await page.getByRole("link", { name: "from-its-page" }).click();
   const main = page.locator("main");
   await main.getByText(/^Memory and disk of sandbox /).waitFor();
   await main.getByText("No sandbox uses it.", { exact: true }).waitFor();
@@ -220,7 +220,7 @@ test("a node that is configured to run no sandboxes does not report that as a pr
   try {
     await builder.start();
     await page.goto(`${builder.url}/ui/`);
-    await page.getByRole("link", { name: "driver rootfs" }).waitFor();
+    await page.getByText("Nothing needs your attention.").first().waitFor();
     expect(await page.locator("main").innerText()).not.toContain("Needs you");
   } finally {
     // The open page would report a problem when the daemon goes away.

@@ -11,9 +11,10 @@ import { chromium, type Browser, type Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { violations } from "../support/axe.ts";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
-import type { TestDaemon } from "../support/daemon.ts";
+import type { Row, TestDaemon } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
 import { longCases, longTest } from "../support/long.ts";
+import { confirmAction, fillForm, followLink, pressButton } from "../support/page-forms.ts";
 
 let dir: string;
 let browser: Browser;
@@ -152,8 +153,8 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     expect(await overflow(page)).toBeLessThanOrEqual(0);
     expect(await violations(page)).toEqual([]);
     await page.goto(`${node().url}/ui/sandboxes`);
-    const stop = page.getByRole("row", { name: "one" }).getByRole("link", { name: "Stop" });
-    const box = await stop.boundingBox();
+    const remove = page.getByRole("row", { name: "one" }).getByRole("link", { name: "Delete" });
+    const box = await remove.boundingBox();
     expect(box?.height).toBeGreaterThanOrEqual(44);
     expect((box?.x ?? 0) + (box?.width ?? 999)).toBeLessThanOrEqual(PHONE.width);
     expect(await overflow(page)).toBeLessThanOrEqual(0);
@@ -189,10 +190,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
   });
 
   longTest("pauses, resumes and copies the sandbox, and gives it more time", async () => {
-    const press = async (link: string, button: string) => {
-      await page.getByRole("link", { name: link, exact: true }).click();
-      await page.getByRole("dialog").getByRole("button", { name: button }).click();
-    };
+    const press = (link: string, button: string) => confirmAction(page, link, button);
     await press("Pause", "Pause");
     await page.getByText("The sandbox is paused.").waitFor();
     await press("Resume", "Resume");
@@ -202,8 +200,8 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     await press("Fork", "Start copies");
     await page.getByText("The sandbox was started.").waitFor();
     const copy = new URL(page.url()).pathname;
-    await press("Stop", "Stop sandbox");
-    await page.getByText("The sandbox was stopped.").waitFor();
+    await press("Delete", "Delete sandbox");
+    await page.getByText("The sandbox was deleted.").waitFor();
     await page.goto(node().url + copy);
     await page.getByText(/^It was killed/).waitFor();
     expect(problems).toEqual([]);
@@ -270,9 +268,7 @@ longTest(
     const page = await browser.newPage({ viewport: WIDE });
     await page.goto(`${b.url}/ui/sandboxes`);
     const row = page.getByRole("row", { name: "one" });
-    const address = await row
-      .getByRole("link", { name: /sandbox\.localhost/ })
-      .getAttribute("href");
+    const address = await row.getByRole("link", { name: "8080" }).getAttribute("href");
     await page.goto(address ?? "");
     await page.getByText("hello from a sandbox").waitFor();
     await page.goto(`${b.url}/ui/sandboxes`);
@@ -293,3 +289,143 @@ longTest(
     await page.close();
   },
 );
+
+const shell = async (node: TestDaemon, name: string, script: string): Promise<string> =>
+  (await node.cli(["sandbox", "exec", name, "--", "sh", "-c", script])).stdout;
+
+async function openPage(): Promise<Page> {
+  const page = await browser.newPage({ viewport: WIDE });
+  watchPage(page);
+  return page;
+}
+
+test("another node shows what a sandbox uses: in the list, in graphs, and for its node", async () => {
+  const page = await openPage();
+  await page.goto(`${b.url}/ui/sandboxes`);
+  await page
+    .getByRole("row", { name: "one" })
+    .getByText(/% of 1 CPU/)
+    .waitFor();
+  await followLink(page, "one");
+  await page
+    .locator("figure", { hasText: "Memory" })
+    .getByText(/MiB of \d+ MiB/)
+    .waitFor();
+  const nodes = await b.items("/v1/history/latest");
+  expect(nodes.map(({ sandboxes }) => Number(sandboxes) > 0)).toEqual([true, false]);
+  const memory = async (query: string) =>
+    ((await b.get(`/v1/history${query}`))["points"] as Row[]).at(-1)?.["memory_total_bytes"];
+  expect(await memory("")).toBe(2 * Number(await memory("?node=a")));
+  await page.close();
+});
+
+longTest(
+  "a volume of another node is created, given to a new sandbox, moved and deleted",
+  async () => {
+    const page = await openPage();
+    await page.goto(`${b.url}/ui/new-volume`);
+    await fillForm(page, { Name: "work-data", Size: "64Mi" });
+    await page.getByLabel("Node").selectOption("a");
+    await pressButton(page, "Create volume");
+    await page.getByRole("row", { name: "work-data" }).getByText("of 64 MiB").waitFor();
+
+    await page.goto(`${b.url}/ui/run`);
+    await fillForm(page, {
+      Template: "web",
+      Name: "with-options",
+      Timeout: "1h",
+      Environment: "GREETING=a=b",
+      Labels: "team=page",
+      Volumes: "none:/data",
+    });
+    await page.getByLabel("No internet").check();
+    await pressButton(page, "Run sandbox");
+    await page
+      .getByRole("alert")
+      .getByText(/volume.*not found/)
+      .waitFor();
+    await fillForm(page, { Volumes: "work-data:/data" });
+    await pressButton(page, "Run sandbox");
+    await page.getByText("The sandbox was started.").waitFor();
+    expect(await a.get("/v1/sandboxes/with-options")).toMatchObject({
+      node_id: "a",
+      timeout_s: 3_600,
+      labels: { team: "page" },
+      network: { allow_internet_access: false },
+      volumes: [{ name: "work-data", path: "/data" }],
+    });
+    expect(await shell(a, "with-options", "echo $GREETING")).toBe("a=b\n");
+
+    await page.goto(`${b.url}/ui/volumes/work-data/delete`);
+    await page.getByText("In use by 1 sandbox").waitFor();
+    await a.request("DELETE", "/v1/sandboxes/with-options");
+    await page.goto(`${b.url}/ui/volumes`);
+    await confirmAction(page, "Move", "Move");
+    await page.getByText("The volume was moved.").waitFor();
+    expect(await b.get("/v1/volumes/work-data")).toMatchObject({ node_id: "b" });
+    await page.goto(`${a.url}/ui/volumes`);
+    await confirmAction(page, "Delete", "Delete volume");
+    await page.getByText("No volumes yet").waitFor();
+    await page.close();
+  },
+);
+
+longTest("Stop keeps the files of a sandbox, and Start boots it with them", async () => {
+  await run("kept");
+  await shell(a, "kept", "echo saved > /note");
+  const page = await openPage();
+  await page.goto(`${a.url}/ui/sandboxes/kept`);
+  await confirmAction(page, "Stop", "Stop sandbox");
+  await page.getByText("Its disk is kept.").first().waitFor();
+  await followLink(page, "Start");
+  await page.getByLabel("Its own command").selectOption("skip");
+  await pressButton(page, "Start");
+  await page.getByText("The sandbox was booted from its disk").waitFor();
+  expect(await shell(a, "kept", "cat /note")).toBe("saved\n");
+  await a.request("DELETE", "/v1/sandboxes/kept");
+  await page.close();
+});
+
+longTest("selected sandboxes are paused, resumed and deleted from another node", async () => {
+  const labels = { group: "several" };
+  for (const name of ["first", "second"]) {
+    await a.request("POST", "/v1/sandboxes", { template_id: template, name, labels });
+  }
+  const page = await openPage();
+  for (const [verb, status] of [
+    ["Pause", "PAUSED"],
+    ["Resume", "RUNNING"],
+    ["Delete", "DELETED"],
+  ]) {
+    await page.goto(`${b.url}/ui/sandboxes?label=group`);
+    await page.getByLabel("Select all").check();
+    await pressButton(page, `${verb} selected`);
+    await pressButton(page, `${verb} 2 sandboxes`);
+    await page.getByText("Done for all that were selected.").waitFor();
+    const found = await a.items("/v1/sandboxes?all=true&label=group");
+    expect(found.map((one) => one["status"])).toEqual([status, status]);
+  }
+  expect(await a.get("/v1/sandboxes/one")).toMatchObject({ status: "RUNNING" });
+  await page.close();
+});
+
+longTest("a sandbox is moved, and comes back when its new node is emptied", async () => {
+  await run("travels");
+  await shell(a, "travels", "echo packed > /note");
+  const page = await openPage();
+  await page.goto(`${a.url}/ui/sandboxes/travels`);
+  await followLink(page, "Move");
+  await page.getByLabel("To node").selectOption("b");
+  await pressButton(page, "Move");
+  await page.getByText("The sandbox was moved.").waitFor();
+  await page.getByText("Runs on b.").waitFor();
+
+  await page.goto(`${a.url}/ui/nodes/b`);
+  await followLink(page, "Drain");
+  await page.getByLabel("Move its sandboxes and volumes away").check();
+  await pressButton(page, "Drain node");
+  await page.getByText(/The moves have ended: 1 moved.*no sandboxes and no volumes/).waitFor();
+  expect(await a.get("/v1/sandboxes/travels")).toMatchObject({ node_id: "a", moved_from: "b" });
+  expect(await shell(a, "travels", "cat /note")).toBe("packed\n");
+  await page.close();
+});

@@ -35,6 +35,7 @@ import { createPageSessions } from "../http/page/page-sessions.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
 import { every } from "./core.ts";
+import { projectWebhooks } from "../http/scope/project-webhooks.ts";
 import { createServicesFor } from "../http/scope/views.ts";
 import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
@@ -107,6 +108,8 @@ export async function openListeners(
     sandboxSockets: sockets,
     services,
     servicesFor: createServicesFor(services, auth),
+    webhooksOf: (project) =>
+      project === undefined ? core.webhooks : projectWebhooks(core.webhooks, project),
     signIns: createPageSessions({ auth, clock, random }),
     version,
     clock,

@@ -74,9 +74,53 @@
     }
   };
 
+  // Browsers break lines at dashes, and no style prevents only that. So names and ids get a box.
+  const TEXTS = "h1, .lead, .hint, .err, .confirm li, .attention p, th, td, dd, .cmd, .foot code";
+  const keepNamesWhole = () => {
+    const walker = document.createTreeWalker(body, NodeFilter.SHOW_TEXT);
+    const found = [];
+    while (walker.nextNode()) {
+      const { data, parentElement: parent } = walker.currentNode;
+      if (!/\S-\S/.test(data) || !parent.closest(TEXTS)) continue;
+      if (!parent.closest(".nb, .clip, .name, a, th .sub, td > code"))
+        found.push(walker.currentNode);
+    }
+    for (const node of found) {
+      const whole = document.createElement("span");
+      for (const [at, textContent] of node.data.split(/(\S*-\S+)/).entries()) {
+        const box = () =>
+          Object.assign(document.createElement("span"), { className: "nb", textContent });
+        whole.append(at % 2 === 1 ? box() : textContent);
+      }
+      node.replaceWith(whole);
+    }
+  };
+
+  // The selection is kept by id, because live updates replace and reorder the rows.
+  const selected = new Set();
+  const showSelection = () => {
+    if (!$("#selection")) return;
+    const boxes = $$(".select");
+    for (const box of boxes) box.checked = selected.has(box.value);
+    const count = boxes.filter((box) => box.checked).length;
+    $("#select-all").checked = count > 0 && count === boxes.length;
+    for (const button of $$("#selection button")) button.disabled = count === 0;
+    put($("#selected"), count === 0 ? "" : `${count} selected`);
+  };
+  document.addEventListener("change", ({ target }) => {
+    if (!target.matches(".select, #select-all")) return;
+    for (const { value } of target.id === "select-all" ? $$(".select") : [target]) {
+      selected[target.checked ? "add" : "delete"](value);
+    }
+    showSelection();
+  });
+
   const refresh = () => {
     nameCells();
-    for (const e of $$("button[data-copy][hidden], .follow[hidden]")) e.hidden = false;
+    keepNamesWhole();
+    showSelection();
+    for (const e of $$("button[data-copy][hidden], .follow[hidden], #selection [hidden]"))
+      e.hidden = false;
     const state = $("#main [data-title]") ?? $("#main");
     if (state?.dataset.title) document.title = `${state.dataset.title} · templatecenter`;
     if (state?.dataset.tone) {

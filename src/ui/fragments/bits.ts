@@ -105,3 +105,55 @@ export const warningText = ({ warning = "" }: { readonly warning?: string | unde
 /** Names the project in a row of a list, where names of several projects may be equal. */
 export const projectNote = ({ project }: { readonly project?: string | undefined }): Html =>
   project === undefined ? nothing : html`<span class="sub">project ${project}</span>`;
+
+export interface Crumb {
+  readonly href: string;
+  readonly text: string;
+}
+
+/** The top of a page: its title, a sentence, and its actions. */
+export const pageHead = (head: {
+  readonly title: Html | string;
+  readonly lead: Html | string;
+  readonly crumb?: Crumb;
+  readonly actions?: Html;
+}): Html =>
+  html`<div class="head">
+    <div>
+      ${head.crumb && html`<p class="crumb"><a href="${head.crumb.href}">${head.crumb.text}</a></p>`}
+      <h1>${head.title}</h1>
+      <p class="lead">${head.lead}</p>
+    </div>
+    ${head.actions && html`<div class="acts">${head.actions}</div>`}
+  </div>`;
+
+/** Shows how much of something is used. */
+export const useMeter = (label: string, used: number, total: number): Html =>
+  html`<meter
+    min="0"
+    max="100"
+    high="85"
+    value="${total > 0 ? Math.min(100, Math.round((100 * used) / total)) : 100}"
+    aria-label="${label}"
+  ></meter>`;
+
+/** Names the nodes that a list lacks. */
+export const missingNodes = (
+  unanswered: readonly { readonly node_id: string; readonly reason: string }[] = [],
+): Html =>
+  join(
+    unanswered.map(
+      ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}.</p>`,
+    ),
+  );
+
+/** Selects a row for the actions of `selectionBar`. Hidden on pages without one. */
+export const selectBox = (id: string, name: string): Html =>
+  html`<input
+    type="checkbox"
+    class="select"
+    form="selection"
+    name="id"
+    value="${id}"
+    aria-label="Select ${name}"
+  />`;

@@ -3,7 +3,7 @@ import { html, type Html } from "../frame/html.ts";
 import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { nodeSentence, storageText } from "../models/templates.ts";
-import { copyable, facts, statusMark, timeAgo, unusualType } from "./bits.ts";
+import { confirmLink, copyable, facts, statusMark, timeAgo, unusualType } from "./bits.ts";
 
 const disk = (node: NodeFact): Html =>
   html`<meter
@@ -23,6 +23,9 @@ export const nodeFacts = (node: NodeFact, now: number): Html =>
         <p class="crumb"><a href="/ui/nodes">Nodes</a></p>
         <h1>${node.node_id} ${statusMark(nodeStatus(node))}</h1>
         <p class="lead">${nodeSentence(node)}</p>
+      </div>
+      <div class="acts">
+        ${confirmLink(`/ui/nodes/${node.node_id}/${node.drained ? "undrain" : "drain"}`, node.drained ? "End drain" : "Drain")}
       </div>
     </div>
     <div class="card">

@@ -1,11 +1,10 @@
 import type { Attention, JobInfo, Overview, TemplateInfo } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
-import { countsText, sentence, storageText, sum } from "../models/templates.ts";
+import { countsText, sentence, sum } from "../models/templates.ts";
 import { count } from "../frame/format.ts";
-import { nodeStatus } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, emptyState, prose, statusMark, tile, timeAgo } from "./bits.ts";
+import { commandBox, emptyState, prose, tile, timeAgo } from "./bits.ts";
 import type { JobNameLookup } from "./job-row.ts";
 import { jobTable, templateTable } from "./tables.ts";
 
@@ -15,38 +14,32 @@ function endedText({ READY = 0, FAILED = 0 }: Overview["jobs"]): string {
   return text === "" ? "none has ended yet" : `ended: ${text}`;
 }
 
+function failedText({ templates, jobs }: Overview): string {
+  if (!templates["FAILED"] && !jobs["FAILED"]) return "no template or job has failed";
+  const failed = [count(templates["FAILED"] ?? 0, "template"), count(jobs["FAILED"] ?? 0, "job")];
+  return `${failed.join(" and ")} failed`;
+}
+
 /** Four numbers of the overview, each with a link to its list. Id: `tiles`. */
 export function tiles(overview: Overview): Html {
-  const { node } = overview;
-  const running = overview.active_jobs.length;
-  const total = sum(overview.templates);
+  const { attention, templates } = overview;
+  const problems =
+    attention.length === 0 ? "0" : html`<span class="bad">${attention.length}</span>`;
   return html`<div class="tiles" id="tiles">
     ${join([
+      tile("/ui/sandboxes", "Sandboxes", String(overview.sandboxes), "on all nodes"),
+      tile("#attention", "Problems", problems, failedText(overview)),
       tile(
         "/ui/templates",
         "Templates",
-        String(total),
-        countsText(overview.templates) || "none yet",
-      ),
-      tile("/ui/jobs", "Running jobs", String(running), endedText(overview.jobs)),
-      tile(
-        "/ui/sandboxes",
-        "Sandboxes",
-        String(overview.sandboxes),
-        `on all nodes; driver ${node.driver} here`,
+        String(sum(templates)),
+        countsText(templates) || "none yet",
       ),
       tile(
-        `/ui/nodes/${node.node_id}`,
-        "Node",
-        statusMark(nodeStatus(node)),
-        html`<meter
-            min="0"
-            max="100"
-            high="85"
-            value="${Math.round(node.storage.usage_pct)}"
-            aria-label="Disk used"
-          ></meter
-          >${storageText(node)}`,
+        "/ui/jobs",
+        "Running jobs",
+        String(overview.active_jobs.length),
+        endedText(overview.jobs),
       ),
     ])}
   </div>`;

@@ -6,7 +6,6 @@ import { sandboxStatus } from "../frame/status.ts";
 import {
   cpuText,
   endsIn,
-  hasEnded,
   listedStatus,
   memoryText,
   portLinks,
@@ -14,18 +13,20 @@ import {
   sandboxPath,
   type Visit,
 } from "../models/sandboxes.ts";
-import { confirmLink, projectNote, statusMark, timeAgo } from "./bits.ts";
+import { confirmLink, projectNote, selectBox, statusMark, timeAgo } from "./bits.ts";
+import { selectionBar } from "./selection-bar.ts";
 import { actionsHead, table } from "./tables.ts";
 
-export const portList = (box: SandboxInfo, visit: Visit): Html =>
+/** @param isShort for lists, where the addresses would be too wide */
+export const portList = (box: SandboxInfo, visit: Visit, isShort = false): Html =>
   join(
-    portLinks(box, visit).map(
-      ({ port, text, href }) =>
-        html`<span class="port">
-          ${port}
-          ${href === undefined ? html`<code>${text}</code>` : html`<a href="${href}" rel="noreferrer">${text}</a>`}
-        </span>`,
-    ),
+    portLinks(box, visit).map(({ port, text, href }) => {
+      const shown = isShort ? port : text;
+      return html`<span class="port">
+        ${isShort ? nothing : port}
+        ${href === undefined ? html`<span title="${text}">${shown}</span>` : html`<a href="${href}" title="${text}" rel="noreferrer">${shown}</a>`}
+      </span>`;
+    }),
   );
 
 /** The time until the sandbox ends, which the page's script counts down. */
@@ -47,7 +48,7 @@ export const silentNodes = ({ unanswered = [] }: SandboxPage): Html =>
 export interface SandboxRows {
   readonly boxes: readonly SandboxInfo[];
   readonly getName: (templateId: string) => string;
-  /** Measurements of this node's sandboxes by id; empty at first. */
+  /** Measurements by id; empty at first. */
   readonly use: ReadonlyMap<string, SandboxStats>;
   readonly visit: Visit;
   readonly now: number;
@@ -56,12 +57,10 @@ export interface SandboxRows {
 const HEADS = [
   "Status",
   "Sandbox",
-  "Template",
-  "Node",
+  "Template and node",
   "Ports",
   "Uses",
-  "Age",
-  "Ends",
+  "Started and ends",
   actionsHead,
 ];
 
@@ -85,21 +84,42 @@ const sandboxNote = ({ end, note, warning }: SandboxInfo): Html => {
   }`;
 };
 
+/** The action that ends or continues the sandbox without a loss, by its status. */
+const SWITCHES: Readonly<Partial<Record<SandboxInfo["status"], readonly [string, string]>>> = {
+  RUNNING: ["/pause", "Pause"],
+  PAUSED: ["/resume", "Resume"],
+  STOPPED: ["/start", "Start"],
+};
+
+function rowActions({ sandbox_id: id, status }: SandboxInfo): Html {
+  const found = SWITCHES[status];
+  return html`${found && confirmLink(sandboxPath(id, found[0]), found[1], "small")}
+  ${confirmLink(sandboxPath(id, "/delete"), "Delete", "danger small")}`;
+}
+
 /** Id: `sandbox-SANDBOX`. */
 function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html {
   const id = box.sandbox_id;
   const used = use.get(id);
   const template = getName(box.template_id) || box.template_id;
+  const isPresent = box.status !== "DELETED" && box.unreachable !== true;
   return html`<tr id="sandbox-${id}">
     <td class="why">${statusMark(sandboxStatus(listedStatus(box)))}${sandboxNote(box)}</td>
     <th scope="row">
-      <a class="row" href="${sandboxPath(id)}">${sandboxName(box)}</a>
+      ${isPresent ? selectBox(id, sandboxName(box)) : nothing}<a
+        class="row"
+        href="${sandboxPath(id)}"
+        title="${sandboxName(box)}"
+        >${sandboxName(box)}</a
+      >
       ${box.name === undefined ? nothing : html`<span class="sub">${id}</span>`}${projectNote(box)}${sandboxLabels(box)}
     </th>
-    <td><a href="/ui/templates/${box.template_id}">${template}</a></td>
-    <td><a href="/ui/nodes/${box.node_id}">${box.node_id}</a></td>
-    <td>${portList(box, visit)}</td>
-    <td class="sub">
+    <td>
+      <div><a href="/ui/templates/${box.template_id}" title="${template}">${template}</a></div>
+      <a class="sub" href="/ui/nodes/${box.node_id}">${box.node_id}</a>
+    </td>
+    <td>${portList(box, visit, true)}</td>
+    <td class="sub num">
       ${
         used === undefined
           ? nothing
@@ -107,23 +127,31 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
               <div>${memoryText(used)}</div>`
       }
     </td>
-    <td class="num">${timeAgo(box.created_at, now)}</td>
-    <td class="num">${timeLeft(box, now)}</td>
-    <td class="act">
-      ${
-        box.status === "DELETED" || box.unreachable === true
-          ? nothing
-          : confirmLink(sandboxPath(id, "/stop"), hasEnded(box) ? "Delete" : "Stop", "danger small")
-      }
+    <td class="num">
+      ${timeAgo(box.created_at, now)}
+      <div class="sub">${timeLeft(box, now)}</div>
     </td>
+    <td class="act">${isPresent ? rowActions(box) : nothing}</td>
   </tr>`;
 }
 
 export const sandboxRows = (rows: SandboxRows): Html =>
   html`<div class="boxes">
+    ${selectionBar("sandboxes")}
     ${table(
       "Sandboxes",
       HEADS,
       rows.boxes.map((box) => row(box, rows)),
     )}
   </div>`;
+
+/** Loads the element with that id again, from an address that has the measurements. */
+export const loadMeasured = (id: string, path: string): Html =>
+  html`<span
+    hidden
+    hx-get="${path}"
+    hx-trigger="load"
+    hx-select="#${id}"
+    hx-target="#${id}"
+    hx-swap="outerMorph"
+  ></span>`;

@@ -76,7 +76,7 @@ export function templateTags(
 export const tagTable = (tags: readonly TagRecord[], find: FindTemplate, now: number): Html =>
   table(
     "Tags",
-    ["Tag", "Points to", "Status", "Before that", "Moved", "By", "Action"],
+    ["Tag", "Points to", "Status", "Before that", "Moved"],
     tags.map((tag) => {
       const before = previousTemplateId(tag);
       const template = find(tag.template_id);
@@ -86,10 +86,12 @@ export const tagTable = (tags: readonly TagRecord[], find: FindTemplate, now: nu
         <td>${template === undefined ? nothing : statusMark(status(template.status))}</td>
         <td>
           ${before === undefined ? html`<span class="dim">–</span>` : templateLink(before, find)}
+          <div>${rollbackLink(tag)}</div>
         </td>
-        <td class="num">${timeAgo(tag.updated_at, now)}</td>
-        <td>${actorLink(tag.history.at(-1)?.actor ?? "")}</td>
-        <td>${rollbackLink(tag)}</td>
+        <td class="num actor">
+          ${timeAgo(tag.updated_at, now)}
+          <div>${actorLink(tag.history.at(-1)?.actor ?? "")}</div>
+        </td>
       </tr>`;
     }),
   );

@@ -1,10 +1,10 @@
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
-import { isActiveJob } from "../../domain/index.ts";
+import { DEFAULT_COPIES, durationText, isActiveJob, isShared } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
 import type { LeaderView } from "../models/cluster.ts";
-import { templateName, templateSentence } from "../models/templates.ts";
+import { sleepText, templateName, templateSentence } from "../models/templates.ts";
 import {
   confirmLink,
   copyable,
@@ -112,10 +112,14 @@ const leaderText = (leader: LeaderView, now: number): Html =>
   html`<a href="/ui/nodes/${leader.node_id}">${leader.node_id}</a>, epoch ${leader.epoch}, since
     ${timeAgo(leader.since, now)}`;
 
-/** Id: `template-facts-TEMPLATE`. */
-const sharingText = ({ shared }: TemplateInfo): string | undefined =>
-  shared === undefined ? undefined : shared ? "with all projects" : "no";
+function sharing(template: TemplateInfo): Html {
+  const base = `/ui/templates/${template.template_id}`;
+  return isShared(template)
+    ? editable("with all projects", `${base}/unshare`, "Stop sharing")
+    : editable("no", `${base}/share`, "Share");
+}
 
+/** Id: `template-facts-TEMPLATE`. */
 export const templateFacts = (
   template: TemplateInfo,
   leader: LeaderView | undefined,
@@ -126,7 +130,26 @@ export const templateFacts = (
       ["Template", copyable(template.template_id)],
       ...editFacts(template.template_id, template),
       ["Project", template.project],
-      ["Shared", sharingText(template)],
+      ["Shared", sharing(template)],
+      [
+        "Sandboxes sleep",
+        html`<span class="edit"
+          >${sleepText(template)}
+          <a class="btn small" href="/ui/templates/${template.template_id}/sleep">Change</a></span
+        >`,
+      ],
+      [
+        "On demand",
+        template.on_demand === true
+          ? `${count(template.copies ?? DEFAULT_COPIES, "node holds", "nodes hold")} the whole image`
+          : undefined,
+      ],
+      [
+        "Expires",
+        template.expire_after_s === undefined
+          ? undefined
+          : `after ${durationText(template.expire_after_s)} without a sandbox`,
+      ],
       ["Image", template.image_info === "" ? undefined : copyable(template.image_info)],
       [
         "Root filesystem",

@@ -5,7 +5,7 @@ import { icon } from "../frame/icons.ts";
 import { formatSize } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
 import { replicaCounts, replicaViews, templateName } from "../models/templates.ts";
-import { projectNote, statusMark, timeAgo } from "./bits.ts";
+import { projectNote, selectBox, statusMark, timeAgo } from "./bits.ts";
 import { labelLinks } from "./labels.ts";
 import { progressBar } from "./job-progress.ts";
 
@@ -26,7 +26,12 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
   html`<tr id="template-row-${template.template_id}">
     <td>${statusMark(status(template.status))}</td>
     <th scope="row">
-      <a class="row" href="/ui/templates/${template.template_id}">${templateName(template)}</a>
+      ${selectBox(template.template_id, templateName(template))}<a
+        class="row"
+        href="/ui/templates/${template.template_id}"
+        title="${templateName(template)}"
+        >${templateName(template)}</a
+      >
       ${template.display_name === "" ? nothing : html`<span class="sub">${template.template_id}</span>`}
       ${projectNote(template)}
       ${Object.keys(template.labels).length === 0 ? nothing : labelLinks(template.labels, 3)}
@@ -38,7 +43,9 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
           : html`<span class="clip" title="${template.image_info}">${template.image_info}</span>`
       }
     </td>
-    <td>${replicaStrip(template)}</td>
+    <td class="num">
+      ${replicaStrip(template)}${template.on_demand === true ? html`<div class="sub">on demand</div>` : nothing}
+    </td>
     <td class="num">
       ${template.artifact_size_bytes > 0 ? formatSize(template.artifact_size_bytes) : "–"}
       ${

@@ -17,11 +17,21 @@ export interface Asset {
 }
 
 /** One sheet by area; later ones win, and what depends on screen or paper wins over all. */
-const SHEETS = ["shell.css", "parts.css", "work.css", "forms.css", "sandboxes.css", "screens.css"];
+const SHEETS = [
+  "shell.css",
+  "parts.css",
+  "work.css",
+  "forms.css",
+  "sandboxes.css",
+  "graphs.css",
+  "screens.css",
+];
 
 const require = createRequire(import.meta.url);
 const own = (name: string): string =>
   readFileSync(new URL(`../assets/${name}`, import.meta.url), "utf8");
+
+const withoutComments = (sheet: string): string => sheet.replaceAll(/\/\*[^]*?\*\/|^ +/gm, "");
 
 function asset(stem: string, extension: string, type: string, body: string): Asset {
   const hash = createHash("sha256").update(body).digest("hex").slice(0, 16);
@@ -46,6 +56,8 @@ export interface Assets {
   readonly style: Asset;
   /** For pages about one sandbox. */
   readonly sandboxScript: Asset;
+  /** For pages with graphs. */
+  readonly graphScript: Asset;
   /** For pages with a terminal. */
   readonly terminalScript: Asset;
   readonly terminalStyle: Asset;
@@ -65,8 +77,9 @@ export function loadAssets(roleSheet: string): Assets {
       library("htmx.org/dist/ext/hx-sse.min.js"),
       own("app.js"),
     ]),
-    style: styleAsset("app", [...SHEETS.map(own), roleSheet]),
+    style: styleAsset("app", [...SHEETS.map(own).map(withoutComments), roleSheet]),
     sandboxScript: scriptAsset("sandbox", [own("sandbox.js")]),
+    graphScript: scriptAsset("graphs", [library("chartist/dist/index.umd.js"), own("graphs.js")]),
     terminalScript: scriptAsset("terminal", [
       library("@xterm/xterm/lib/xterm.js"),
       library("@xterm/addon-fit/lib/addon-fit.js"),

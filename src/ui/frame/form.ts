@@ -16,6 +16,8 @@ export const FIELDS = [
   "cpu",
   "mem",
   "labels",
+  "on_demand",
+  "copies",
 ] as const;
 export type Field = (typeof FIELDS)[number];
 export type FormValues = Readonly<Partial<Record<Field, string>>>;
@@ -72,6 +74,8 @@ function draft(values: FormValues): Record<string, unknown> {
     registry_password: values.registry_password === "" ? undefined : values.registry_password,
     exposed_ports: ports.length === 0 ? undefined : ports,
     labels: labels.length === 0 ? undefined : Object.fromEntries(labels),
+    on_demand: optional(values.on_demand) && true,
+    copies: optional(values.copies) && Number(values.copies),
     container_overrides: overrides(values),
   };
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));

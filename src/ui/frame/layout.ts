@@ -1,7 +1,8 @@
 import { html, join, nothing, type Html } from "./html.ts";
 import { icon, sprite } from "./icons.ts";
 import type { Settings } from "./session.ts";
-import { isOfProject, signInUrl, type Access } from "./access.ts";
+import { navigation, type Section } from "./navigation.ts";
+import { signInUrl, type Access } from "./access.ts";
 import type { Assets } from "./assets.ts";
 import type { Tone } from "./status.ts";
 
@@ -26,7 +27,7 @@ export interface PageContext {
 export interface PageView {
   readonly title: string;
   readonly tone: Tone;
-  readonly section: (typeof SECTIONS)[number][0] | "snapshots" | "help";
+  readonly section: Section | "help";
   /** Address of the page with its query. */
   readonly path: string;
   /** Address of the same resource in the API. */
@@ -40,33 +41,6 @@ export interface PageView {
   readonly extras?: readonly (keyof Assets)[];
   readonly body: Html;
 }
-
-const SECTIONS = [
-  ["overview", "/ui/", "Overview", "o"],
-  ["templates", "/ui/templates", "Templates", "t"],
-  ["sandboxes", "/ui/sandboxes", "Sandboxes", "b"],
-  ["snapshots", "/ui/snapshots", "Snapshots", "p"],
-  ["jobs", "/ui/jobs", "Jobs", "j"],
-  ["nodes", "/ui/nodes", "Nodes", "n"],
-  ["cluster", "/ui/cluster", "Cluster", "c"],
-  ["compat", "/ui/compat", "Compat", "m"],
-  ["storage", "/ui/storage", "Storage", "s"],
-  ["usage", "/ui/usage", "Usage", "u"],
-] as const;
-
-const PROJECT_SECTIONS: readonly string[] = [
-  "templates",
-  "sandboxes",
-  "snapshots",
-  "jobs",
-  "usage",
-];
-
-const listSections = (access: Access) =>
-  // Operators reach the usage from the storage page.
-  SECTIONS.filter(([name]) =>
-    isOfProject(access) ? PROJECT_SECTIONS.includes(name) : name !== "usage",
-  );
 
 /** Empty if the daemon needs no token. */
 function visitor({ access, here }: PageContext): Html {
@@ -103,17 +77,9 @@ const header = (view: PageView, page: PageContext): Html =>
   html`<header class="top">
     <div class="in">
       <a class="brand" href="/ui/">${icon("mark")}<b>templatecenter</b></a>
-      <nav aria-label="Main">
-        ${join(
-          listSections(page.access).map(([name, href, word, key]) =>
-            view.section === name
-              ? html`<a href="${href}" data-key="${key}" aria-current="page">${word}</a>`
-              : html`<a href="${href}" data-key="${key}">${word}</a>`,
-          ),
-        )}
-      </nav>
+      <button type="button" class="btn small menu" popovertarget="menu">Menu</button>
       <a
-        class="me"
+        class="me host"
         href="/ui/nodes/${page.nodeId}"
         title="This page is served by node ${page.nodeId}"
         >${page.nodeId}</a
@@ -190,7 +156,7 @@ export const layout = (view: PageView, page: PageContext): Html =>
         ${stream(view)}
       >
         ${sprite}<a class="skip" href="#main">Skip to content</a>
-        ${header(view, page)}${main(view, page)}${footer(view, page)}
+        ${header(view, page)}${navigation(view.section, page.access)}${main(view, page)}${footer(view, page)}
         <dialog id="dialog" aria-labelledby="confirm-title"></dialog>
         <p class="vh" id="announce" role="status"></p>
         <p class="offline" id="offline" role="status" hidden></p>

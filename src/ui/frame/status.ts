@@ -39,6 +39,7 @@ const SHAPES: Readonly<Record<string, Shape>> = {
   DISTRIBUTED: "building",
   PENDING: "waiting",
   PAUSED: "waiting",
+  ASLEEP: "waiting",
   CREATING: "building",
   RUNNING: "building",
   STARTING: "building",
@@ -90,7 +91,7 @@ export function nodeStatus(node: { healthy: boolean; drained: boolean }): Status
 export const LEGEND: readonly { shape: Shape; tone: Tone; text: string }[] = [
   { shape: "ready", tone: "ok", text: "ready, healthy, OK: nothing to do" },
   { shape: "building", tone: "busy", text: "running, building, warming: in progress" },
-  { shape: "waiting", tone: "idle", text: "pending, paused: waiting" },
+  { shape: "waiting", tone: "idle", text: "pending, paused, asleep: waiting" },
   { shape: "stale", tone: "warn", text: "partially ready, stale, drained: usable, but check it" },
   {
     shape: "failed",

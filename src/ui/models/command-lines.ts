@@ -8,6 +8,7 @@ const line = (...argv: readonly string[]): string =>
   ["templatecenter", ...argv.map(shellWord)].join(" ");
 
 export const commandLines = {
+  of: line,
   create: (image = "", size = "1Gi"): string =>
     image === ""
       ? `templatecenter tpl create-from-image --image IMAGE --writable-layer-size ${shellWord(size)}`

@@ -8,9 +8,9 @@ export const sandboxName = ({ name, sandbox_id }: SandboxInfo): string => name ?
 export const sandboxPath = (idOrName: string, more = ""): string =>
   `/ui/sandboxes/${encodeURIComponent(idOrName)}${more}`;
 
-/** The status for a list, where the last known one of an unreachable sandbox would mislead. */
-export const listedStatus = ({ status, unreachable }: SandboxInfo): string =>
-  unreachable === true ? "UNREACHABLE" : status;
+/** The status for people. The last known one of an unreachable sandbox would mislead. */
+export const listedStatus = ({ status, unreachable, asleep_since }: SandboxInfo): string =>
+  unreachable === true ? "UNREACHABLE" : asleep_since === undefined ? status : "ASLEEP";
 
 export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
   status === "STOPPED" || status === "DELETED";
@@ -65,25 +65,46 @@ const LOOPBACK = /^(?:localhost|.+\.localhost|127(?:\.\d+){3}|\[?::1\]?)$/;
 /** Other ids can't be part of a host name. */
 const HOST_LABEL = /^[a-z0-9-]{1,56}$/;
 
+const IP_ADDRESS = /^(?:[\d.]+|\[.*\])$/;
+
 /**
- * Addresses of the ports. They lead through this node where the visitor came by a loopback name,
- * whose subdomains lead there as well.
+ * Addresses of the ports. A link never leads to a loopback address, which would be the visitor's own
+ * computer. It leads through this node's gateway, by a subdomain of the name that the visitor came
+ * by; beyond `localhost` that needs a wildcard in DNS.
  */
 export function portLinks(box: SandboxInfo, { url, needsToken, nodeId }: Visit): PortLink[] {
   const { protocol, hostname, port: own } = new URL(url);
   const isLocal = LOOPBACK.test(hostname);
-  const label = [sandboxName(box), box.sandbox_id].find((name) => HOST_LABEL.test(name));
+  // No certificate covers the subdomains of localhost.
+  const local = protocol === "http:" ? "sandbox.localhost" : undefined;
+  const domain = isLocal ? local : IP_ADDRESS.test(hostname) ? undefined : hostname;
+  // Names are unique only within a project.
+  const names = box.project === undefined ? [sandboxName(box), box.sandbox_id] : [box.sandbox_id];
+  const label = names.find((name) => HOST_LABEL.test(name));
+  // Browsers send no token.
+  const isOpen = !needsToken || box.public_ports === true;
   return Object.entries(box.ports).map(([port, address]) => {
-    if (isLocal && !needsToken && protocol === "http:" && label !== undefined) {
-      const text = `${port}-${label}.sandbox.localhost${own === "" ? "" : `:${own}`}`;
-      return { port, text, href: `http://${text}/` };
-    }
     const isAny = ["0.0.0.0", "::"].includes(address.host);
     const host = isAny && box.node_id === nodeId ? hostname : address.host;
-    const text = `${host}:${address.port}`;
-    const isReachable = !LOOPBACK.test(host) || (isLocal && box.node_id === nodeId);
-    return isReachable ? { port, text, href: `http://${text}/` } : { port, text };
+    const direct = `${host}:${address.port}`;
+    if (!LOOPBACK.test(host) && (!isAny || box.node_id === nodeId)) {
+      return { port, text: direct, href: `http://${direct}/` };
+    }
+    if (!isOpen || domain === undefined || label === undefined) {
+      return { port, text: `${direct}, only on ${box.node_id}` };
+    }
+    const text = `${port}-${label}.${domain}${own === "" ? "" : `:${own}`}`;
+    return { port, text, href: `${protocol}//${text}/` };
   });
+}
+
+/** A request that reaches the sandbox's first port through this node, from wherever the page does. */
+export function portCommand(box: SandboxInfo, { url, needsToken }: Visit): string | undefined {
+  const [port] = Object.keys(box.ports);
+  if (port === undefined) return undefined;
+  const token = needsToken && box.public_ports !== true ? ` -H "X-Sandbox-Token: $TOKEN"` : "";
+  const target = `-H 'X-Sandbox-Id: ${box.sandbox_id}' -H 'X-Sandbox-Port: ${port}'`;
+  return `curl ${target}${token} ${new URL(url).origin}/`;
 }
 
 /** `3 % of 2 CPUs`. */
@@ -100,6 +121,7 @@ export interface SandboxQuery {
   readonly label: string;
   readonly template: string;
   readonly node: string;
+  readonly project: string;
   readonly all: boolean;
   readonly filter: SandboxFilter;
   readonly isFiltered: boolean;
@@ -117,7 +139,7 @@ export function readSandboxQuery(
 ): SandboxQuery {
   const word = (name: string): string => (query(name) ?? "").trim().slice(0, 4_400);
   const [label, template, next] = [word("label"), word("template"), word("next_token")];
-  const node = word("node");
+  const [node, project] = [word("node"), word("project")];
   const status = SANDBOX_STATUSES.find((one) => one === word("status").toUpperCase()) ?? "";
   const all = word("all") !== "" || status === "DELETED";
   return {
@@ -125,8 +147,9 @@ export function readSandboxQuery(
     label,
     template,
     node,
+    project,
     all,
-    isFiltered: status !== "" || label !== "" || template !== "" || node !== "" || all,
+    isFiltered: [status, label, template, node, project].some((text) => text !== "") || all,
     filter: {
       cluster: true,
       all,
@@ -135,6 +158,7 @@ export function readSandboxQuery(
       ...(label === "" ? {} : { labels: [label] }),
       ...(template === "" ? {} : { template: findTemplateId(template) }),
       ...(node === "" ? {} : { node }),
+      ...(project === "" ? {} : { project }),
       ...(next === "" ? {} : { next_token: next }),
     },
   };

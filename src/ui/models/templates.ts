@@ -5,6 +5,7 @@
 import {
   IMAGE_JOB_PHASES,
   LOCAL_IMAGE_FORMS,
+  durationText,
   isActiveJob,
   nodeCapabilities,
   outcomeText,
@@ -13,6 +14,7 @@ import {
   replicaState,
 } from "../../domain/index.ts";
 import type {
+  SleepSetting,
   JobInfo,
   NodeFact,
   ReplicaStatus,
@@ -217,6 +219,12 @@ function onDemandSentence(template: TemplateInfo): string {
   return `${state}. Holders of the image: ${desired_nodes.join(", ")}; other nodes fetch what their sandboxes read.${retentionText(template)}`;
 }
 
+/** The default of a template or project for its sandboxes. */
+export function sleepText({ sleep_after_s: seconds }: SleepSetting): string {
+  if (typeof seconds !== "number") return "no default";
+  return seconds === 0 ? "never" : `after ${durationText(seconds)} without use`;
+}
+
 function retentionText({ retention }: TemplateInfo): string {
   const at = parseTime(retention?.due_at ?? "");
   if (at === undefined) return "";
@@ -404,9 +412,11 @@ const NOTICES = {
   "template-deleted": "The template is being deleted.",
   "job-cancelled": "The job is being cancelled.",
   "sandbox-started": "The sandbox was started.",
+  "sandbox-deleted": "The sandbox was deleted.",
   "files-uploaded": "The upload is complete.",
   "file-removed": "It was removed.",
   "node-drained": "The node is drained.",
+  "node-evacuating": "The node is drained, and moves its sandboxes and volumes away.",
   "garbage-collected": "Everything due was removed. The rest is shown below.",
   "node-undrained": "The node is no longer drained.",
   "node-removed": "The node was removed from the cluster.",
@@ -428,6 +438,20 @@ const NOTICES = {
   "labels-saved": "The labels were saved.",
   "template-protected": "The protection is on.",
   "template-unprotected": "The protection is off.",
+  "template-shared": "All projects may now run the template.",
+  "template-unshared": "The template is no longer shared.",
+  "sleep-saved": "Saved. It applies to sandboxes that start from now on.",
+  "volume-created": "The volume was created.",
+  "volume-moved": "The volume was moved.",
+  "volume-deleted": "The volume was deleted.",
+  "webhook-saved": "The webhook was saved.",
+  "webhook-tested": "The test event was delivered.",
+  "webhook-retried": "The waiting events are being sent.",
+  "webhook-deleted": "The webhook was deleted.",
+  "project-created": "The project was created. Make a token for its users.",
+  "project-saved": "The project was saved.",
+  "project-deleted": "The project was deleted.",
+  "selection-done": "Done for all that were selected.",
   "signed-out": "You are signed out. You can still read everything but secret values.",
   "settings-saved": "Your settings were saved in this browser.",
 } as const;

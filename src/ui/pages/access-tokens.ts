@@ -14,8 +14,9 @@ import {
   statusMark,
   timeAgo,
 } from "../fragments/bits.ts";
+import { selectOptions } from "../fragments/inputs.ts";
 import { table } from "../fragments/tables.ts";
-import { html, join, nothing, type Html } from "../frame/html.ts";
+import { html, nothing, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 import { accessLines, accessTokenStatus } from "../models/access.ts";
 
@@ -32,7 +33,6 @@ const LIFETIMES: readonly (readonly [string, string])[] = [
 const head = (title: string, lead: string, acts: Html = nothing): Html =>
   html`<div class="head">
     <div>
-      <p class="crumb"><a href="/ui/cluster">Cluster</a></p>
       <h1>${title}</h1>
       <p class="lead">${lead}</p>
     </div>
@@ -87,15 +87,6 @@ export interface AccessTokenForm {
   readonly e2b: string;
 }
 
-const options = (all: readonly (readonly [string, string])[], chosen: string): Html =>
-  join(
-    all.map(([value, text]) =>
-      value === chosen
-        ? html`<option value="${value}" selected>${text}</option>`
-        : html`<option value="${value}">${text}</option>`,
-    ),
-  );
-
 const roleText = (role: Role): [string, string] => [role, `${role}: ${ROLE_DESCRIPTIONS[role]}`];
 
 export const newAccessTokenPage = (
@@ -116,7 +107,7 @@ export const newAccessTokenPage = (
       <div class="field">
         <label for="a-role">Role</label>
         <select id="a-role" name="role">
-          ${options(ROLES.map(roleText), values.role)}
+          ${selectOptions(ROLES.map(roleText), values.role)}
         </select>
         <span class="hint">Each role includes those above it.</span>
       </div>
@@ -136,13 +127,13 @@ export const newAccessTokenPage = (
       <div class="field">
         <label for="a-ttl">Good for</label>
         <select id="a-ttl" name="ttl_seconds">
-          ${options(LIFETIMES, values.ttl_seconds)}
+          ${selectOptions(LIFETIMES, values.ttl_seconds)}
         </select>
       </div>
       <div class="field">
         <label for="a-form">Form</label>
         <select id="a-form" name="e2b">
-          ${options(
+          ${selectOptions(
             [
               ["", "Usual"],
               ["on", "For E2B's SDKs"],

@@ -38,7 +38,6 @@ export const auditPage = (
   for (const [name] of FIELDS) if (request[name] !== undefined) older.set(name, request[name]);
   return html`<div class="head">
       <div>
-        <p class="crumb"><a href="/ui/cluster">Cluster</a></p>
         <h1>Audit trail</h1>
         <p class="lead">Changes, refused requests, sign-ins and sandbox access, on all nodes.</p>
       </div>

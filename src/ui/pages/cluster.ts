@@ -23,8 +23,7 @@ export const clusterPage = (view: ClusterView, swarms: readonly SwarmView[], now
           view.clustered
             ? html`<a class="btn" href="/ui/cluster/tokens/new">Make a join token</a>`
             : nothing
-        }<a class="btn" href="/ui/tokens">Access tokens</a
-        ><a class="btn" href="/ui/audit">Audit trail</a>
+        }
       </div>
     </div>
     ${view.clustered ? clusterSections(view, swarms, now) : memberTable(view, now)}`;

@@ -79,7 +79,7 @@ function previewResult(preview: CompatPreview, form: UpgradeForm): Html {
 
 const table = ({ templates }: CompatPreview): Html =>
   html`<div class="tbl" role="region" aria-label="Replicas that would become stale" tabindex="0">
-      <table>
+      <table class="rows">
         <caption class="vh">
           Templates with replicas that would become stale
         </caption>

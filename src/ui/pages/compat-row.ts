@@ -41,7 +41,7 @@ const none = (): Html =>
 /** Id: `compat-row`. Its rows are `node-NODE`. */
 const table = (row: TemplateCompatRow): Html =>
   html`<div id="compat-row" class="tbl" role="region" aria-label="Nodes" tabindex="0">
-    <table>
+    <table class="rows">
       <caption class="vh">
         Compat of the template on each node
       </caption>

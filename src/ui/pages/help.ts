@@ -1,13 +1,14 @@
 import { html, join, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { formFields, type PageContext } from "../frame/layout.ts";
+import { SHORTCUTS } from "../frame/navigation.ts";
 import { LEGEND } from "../frame/status.ts";
 
 const KEYS: readonly (readonly [string, string])[] = [
   ["/", "go to the filter"],
   [
-    "g then o, t, b, p, j, n, c, m, s, h",
-    "overview, templates, sandboxes, snapshots, jobs, nodes, cluster, compat, storage, help",
+    "g, then a key",
+    `open a page: ${SHORTCUTS.map(({ key, text }) => `${key} ${text}`).join(", ")}, h this page`,
   ],
   ["j and k", "next and previous row"],
   ["Enter", "open the row"],

@@ -10,6 +10,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
 import { noTemplates } from "../fragments/overview-parts.ts";
+import { selectionBar } from "../fragments/selection-bar.ts";
 import { jobTable, templateTable } from "../fragments/tables.ts";
 
 export interface ListFilter {
@@ -110,7 +111,11 @@ export function templatesPage(
   const filtered = filter.text !== "" || filter.status !== "" || filter.label !== "";
   const content =
     page.items.length > 0
-      ? join([templateTable(page.items, findTemplateJob, now), pager(filter.path, page.next_token)])
+      ? join([
+          selectionBar("templates"),
+          templateTable(page.items, findTemplateJob, now),
+          pager(filter.path, page.next_token),
+        ])
       : filtered
         ? noMatch("/ui/templates")
         : noTemplates();

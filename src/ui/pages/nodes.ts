@@ -1,9 +1,17 @@
-import type { NodeFact, SandboxPage } from "../../domain/index.ts";
+import type { NodeContents, NodeFact, SandboxPage } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count } from "../frame/format.ts";
 import { nodeCard, nodeFacts } from "../fragments/node-facts.ts";
-import { silentNodes } from "../fragments/sandbox-list.ts";
-import { sandboxTable } from "../fragments/sandbox-table.ts";
+import { commandBox, emptyState } from "../fragments/bits.ts";
+import { graphsPlaceholder } from "../fragments/graphs.ts";
+import {
+  loadMeasured,
+  sandboxRows,
+  silentNodes,
+  type SandboxRows,
+} from "../fragments/sandbox-list.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { drainProgress } from "./move.ts";
 
 const HEADS = ["Status", "Node", "Driver", "Disk", "Guest image", "Daemon", "Started"];
 
@@ -41,16 +49,32 @@ const moreLink = (nodeId: string, { next_token }: SandboxPage): Html =>
         >
       </p>`;
 
-export const nodePage = (
+/** @param options.isOperator a project's visitors do not see the host's use */
+export function nodePage(
   node: NodeFact,
   page: SandboxPage,
-  getName: (templateId: string) => string,
-  now: number,
-): Html =>
-  html`${nodeFacts(node, now)}
+  rows: Omit<SandboxRows, "boxes">,
+  {
+    isOperator,
+    needsMeasuring,
+    drain,
+  }: {
+    /** What remains on the node, if it is drained. */
+    readonly drain: NodeContents | undefined;
+    readonly isOperator: boolean;
+    readonly needsMeasuring: boolean;
+  },
+): Html {
+  const measured = `/ui/nodes/${node.node_id}?use=yes`;
+  const empty = emptyState(
+    "No sandboxes on this node",
+    "Open a ready template and start a sandbox from it.",
+    commandBox(commandLines.runSandbox("TEMPLATE"), "Or"),
+  );
+  return html`${nodeFacts(node, rows.now)}${drain && drainProgress(drain)}${isOperator ? graphsPlaceholder({ node: node.node_id }) : nothing}
     <section
       id="node-sandboxes"
-      hx-get="/ui/nodes/${node.node_id}"
+      hx-get="${measured}"
       hx-trigger="sandboxes-changed from:body"
       hx-select="#node-sandboxes"
       hx-target="#node-sandboxes"
@@ -58,6 +82,7 @@ export const nodePage = (
     >
       <h2>Sandboxes</h2>
       ${silentNodes(page)}
-      ${page.items.length === 0 && page.unanswered !== undefined ? nothing : sandboxTable(page.items, getName, now)}
-      ${moreLink(node.node_id, page)}
+      ${page.items.length > 0 ? sandboxRows({ ...rows, boxes: page.items }) : page.unanswered === undefined ? empty : nothing}
+      ${moreLink(node.node_id, page)}${needsMeasuring ? loadMeasured("node-sandboxes", measured) : nothing}
     </section>`;
+}

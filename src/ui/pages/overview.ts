@@ -1,6 +1,7 @@
 import type { ClusterView, Overview, TemplateInfo, JobInfo } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
+import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
 import { nodeSentence } from "../models/templates.ts";
 import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/overview-parts.ts";
@@ -8,6 +9,7 @@ import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/
 export const overviewPage = (
   overview: Overview,
   cluster: ClusterView,
+  nodes: Html,
   recent: readonly TemplateInfo[],
   findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   getName: JobNameLookup,
@@ -18,7 +20,14 @@ export const overviewPage = (
         <h1>Overview</h1>
         <p class="lead">${overview.node.node_id}. ${nodeSentence(overview.node)}</p>
       </div>
-      <div class="acts"><a class="btn primary" href="/ui/templates/new">New template</a></div>
+      <div class="acts">
+        <a class="btn primary" href="/ui/run">New sandbox</a
+        ><a class="btn" href="/ui/templates/new">New template</a>
+      </div>
     </div>
-    ${attentionList(overview, now)}${healthStrip(cluster, now)}${tiles(overview)}
+    ${tiles(overview)}${nodes}${attentionList(overview, now)}${graphsPlaceholder({})}
+    <section>
+      <h2>Cluster</h2>
+      ${healthStrip(cluster, now)}
+    </section>
     ${activeJobs(overview.active_jobs, getName, now)}${recentTemplates(recent, findTemplateJob, now)}`;

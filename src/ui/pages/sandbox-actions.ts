@@ -1,14 +1,18 @@
 /**
- * The actions on a sandbox: stop, pause, resume, start, change its end, and copy it. Each is
+ * The actions on a sandbox: pause, resume, stop, start, resize, move, change its end, copy and delete. Each is
  * described only here; its link, form, routes, role and notice follow from the entry.
  */
 import { AppError, MAX_FORKS } from "../../domain/index.ts";
-import type { ForkedSandbox, Role, SandboxInfo } from "../../domain/index.ts";
+import type { ForkedSandbox, NodeFact, Role, SandboxInfo } from "../../domain/index.ts";
+import { inputFields } from "../fragments/inputs.ts";
+import { count } from "../frame/format.ts";
+import { exactSize, type Input } from "../models/inputs.ts";
 import { html, join, type Html } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { TIMES, hasEnded, sandboxName, sandboxPath, sandboxSentence } from "../models/sandboxes.ts";
 import type { NoticeCode } from "../models/templates.ts";
 import type { Confirmation } from "./confirm.ts";
+import { moveBody, targetField } from "./move.ts";
 
 type Words = Pick<Confirmation, "title" | "effects" | "verb" | "command"> &
   Partial<Pick<Confirmation, "kind" | "fields" | "blocked">>;
@@ -28,7 +32,7 @@ export interface SandboxAction<Code extends string = string> {
   readonly link: (box: SandboxInfo) => { text: string; kind: string } | undefined;
   /** Messages about the result, by the code that the redirect carries. */
   readonly notices: Readonly<Record<Code, string>>;
-  readonly text: (box: SandboxInfo) => Words;
+  readonly text: (box: SandboxInfo, nodes: readonly NodeFact[]) => Words;
   /** Returns the page that shows the result. */
   readonly run: (
     call: Call,
@@ -45,29 +49,32 @@ const linkWhile =
   (box) =>
     box.status === status ? { text, kind } : undefined;
 
+const MIB = 1024 ** 2;
+const given = (text = ""): string | undefined => text.trim() || undefined;
+
 const needs = (box: SandboxInfo, status: SandboxInfo["status"], word: string) =>
   box.status === status ? {} : { blocked: `The sandbox is not ${word}.` };
 
-const stop = defineAction({
-  name: "stop",
+const remove = defineAction({
+  name: "delete",
   role: "use",
-  link: (box) => ({ text: hasEnded(box) ? "Delete" : "Stop", kind: "danger" }),
-  notices: {
-    "sandbox-stopped": "The sandbox was stopped.",
-  },
+  link: () => ({ text: "Delete", kind: "danger" }),
+  notices: {},
   text: (box) => ({
-    title: `${hasEnded(box) ? "Delete" : "Stop"} sandbox ${sandboxName(box)}?`,
-    effects: hasEnded(box)
-      ? ["Its disk is deleted. Its log and the reason of its end stay for a day."]
-      : ["Its guest ends at once, and its data is lost. The template stays."],
-    verb: hasEnded(box) ? "Delete sandbox" : "Stop sandbox",
+    title: `Delete sandbox ${sandboxName(box)}?`,
+    effects: [
+      hasEnded(box) ? "Its disk is lost." : "It ends at once, and its memory and disk are lost.",
+      "Its template, snapshots and volumes stay. Its log is kept for a day.",
+      ...(box.status === "RUNNING" ? ["To keep its state, pause or stop it instead."] : []),
+    ],
+    verb: "Delete sandbox",
     kind: "danger",
     command: commandLines.deleteSandbox(box.sandbox_id),
     ...(box.status === "DELETED" ? { blocked: "It has already been deleted." } : {}),
   }),
   run: async (call) => {
     await call({ method: "DELETE" });
-    return { path: "/ui/sandboxes", notice: "sandbox-stopped" };
+    return { path: "/ui/sandboxes", notice: "sandbox-deleted" };
   },
 });
 
@@ -227,14 +234,111 @@ const timeout = defineAction({
   },
 });
 
+function sizeInputs({ max_cpu_count: cpus, max_memory_mib: mib }: SandboxInfo): Input[] {
+  const upTo = (most: string | number | undefined) => (most === undefined ? "" : `, up to ${most}`);
+  return [
+    { name: "cpus", label: "Processors", hint: `More or fewer${upTo(cpus)}` },
+    {
+      name: "memory",
+      label: "Memory",
+      hint: `Not less than it has${upTo(mib && exactSize(mib * MIB))}`,
+    },
+  ];
+}
+
+const resize = defineAction({
+  name: "resize",
+  role: "use",
+  link: linkWhile("RUNNING", "Resize"),
+  notices: {
+    "sandbox-resized": "The sandbox has its new size.",
+  },
+  text: (box) => {
+    const memory =
+      box.memory_mib === undefined ? "" : ` and ${exactSize(box.memory_mib * MIB)} of memory`;
+    return {
+      title: `Resize ${sandboxName(box)}`,
+      effects: [
+        `It has ${count(box.cpu_count ?? 1, "processor")}${memory}, and keeps running.`,
+        "A blank field stays as it is.",
+      ],
+      verb: "Resize",
+      command: commandLines.sandboxAction("resize", box.sandbox_id, "--memory", "SIZE"),
+      fields: inputFields(sizeInputs(box)),
+      ...needs(box, "RUNNING", "running"),
+    };
+  },
+  run: async (call, form, id) => {
+    const body = JSON.stringify({ cpus: given(form["cpus"]), memory: given(form["memory"]) });
+    await call({ method: "POST", path: "/resize", body });
+    return { path: sandboxPath(id), notice: "sandbox-resized" };
+  },
+});
+
+const stop = defineAction({
+  name: "stop",
+  role: "use",
+  link: linkWhile("RUNNING", "Stop"),
+  notices: {
+    "sandbox-stopped": "The sandbox was stopped. Its disk is kept.",
+  },
+  text: (box) => ({
+    title: `Stop ${sandboxName(box)}?`,
+    effects: [
+      "Its main command gets 10 s to end. What is only in its memory is lost.",
+      box.delete_when === undefined
+        ? "Its disk is kept, and it can be started from that."
+        : "It was started to be deleted when it stops, so its disk is lost too.",
+    ],
+    verb: "Stop sandbox",
+    kind: box.delete_when === undefined ? "primary" : "danger",
+    command: commandLines.sandboxAction("stop", box.sandbox_id),
+    ...needs(box, "RUNNING", "running"),
+  }),
+  run: async (call, _form, id) => {
+    const response = await call({ method: "POST", path: "/stop", body: "{}" });
+    const { status } = (await response.json()) as SandboxInfo;
+    return {
+      path: sandboxPath(id),
+      notice: status === "STOPPED" ? "sandbox-stopped" : "sandbox-deleted",
+    };
+  },
+});
+
+const move = defineAction({
+  name: "move",
+  role: "use",
+  link: ({ status }) => (status === "STARTING" ? undefined : { text: "Move", kind: "" }),
+  notices: {
+    "sandbox-moved": "The sandbox was moved.",
+  },
+  text: (box, nodes) => ({
+    title: `Move ${sandboxName(box)} to another node?`,
+    effects: [
+      `It leaves ${box.node_id} with its id, processes, files and volumes.`,
+      "Requests wait during the switch. After a failure it stays where it is.",
+    ],
+    verb: "Move",
+    command: commandLines.sandboxAction("move", box.sandbox_id),
+    ...targetField(nodes, box.node_id),
+  }),
+  run: async (call, form, id) => {
+    await call({ method: "POST", path: "/move", body: moveBody(form) });
+    return { path: sandboxPath(id), notice: "sandbox-moved" };
+  },
+});
+
 /** In the order of their links. */
 export const SANDBOX_ACTIONS: readonly SandboxAction[] = [
-  stop,
   pause,
   resume,
+  stop,
   start,
   timeout,
+  resize,
+  move,
   fork,
+  remove,
 ];
 
 const NOTICES = new Map(SANDBOX_ACTIONS.flatMap(({ notices }) => Object.entries(notices)));

@@ -1,5 +1,6 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
 import {
+  durationText,
   formatLimits,
   formatNetworkRules,
   type SandboxInfo,
@@ -17,12 +18,15 @@ import {
   timeAgo,
   warningText,
 } from "../fragments/bits.ts";
+import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { portList, timeLeft } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import {
   cpuText,
   hasEnded,
+  listedStatus,
   memoryText,
+  portCommand,
   sandboxName,
   sandboxPath,
   sandboxSentence,
@@ -41,7 +45,7 @@ export interface SandboxModel {
 }
 
 export const sandboxTitle = (box: SandboxInfo): string =>
-  `${sandboxStatus(box.status).word}: ${sandboxName(box)}`;
+  `${sandboxStatus(listedStatus(box)).word}: ${sandboxName(box)}`;
 
 /** A part that loads itself again when the sandbox changes. */
 const live = (id: string, { box, visit }: SandboxModel, content: Html): Html =>
@@ -64,12 +68,12 @@ function actions(box: SandboxInfo): Html {
     const offer = action.link(box);
     return offer === undefined ? nothing : link(action.name, offer.text, offer.kind);
   });
-  return join([...links, box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing]);
+  return join([box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing, ...links]);
 }
 
 const head = (model: SandboxModel): Html => {
   const { box } = model;
-  const mark = sandboxStatus(box.status);
+  const mark = sandboxStatus(listedStatus(box));
   return live(
     "sandbox-head",
     model,
@@ -195,10 +199,31 @@ const sandboxFacts = (model: SandboxModel): Html => {
           "Copy of",
           box.forked_from && html`<a href="${sandboxPath(box.forked_from)}">${box.forked_from}</a>`,
         ],
-        ["Project", box.project],
+        ["Project", box.project && html`<a href="/ui/projects/${box.project}">${box.project}</a>`],
         ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
+        ["Moved from", box.moved_from],
         ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
         ["Size", box.cpu_count === undefined ? undefined : `${box.cpu_count} CPU${memory}`],
+        [
+          "Volumes",
+          box.volumes
+            ?.map(
+              ({ name, path, read_only }) =>
+                `${name} at ${path}${read_only === true ? ", to read" : ""}`,
+            )
+            .join("; "),
+        ],
+        [
+          "Largest size",
+          box.max_cpu_count === undefined
+            ? undefined
+            : `${box.max_cpu_count} CPU, ${formatSize((box.max_memory_mib ?? 0) * 1_048_576)}`,
+        ],
+        [
+          "Sleeps",
+          box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
+        ],
+        ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
         ["Limits", formatLimits(box.limits)],
         ["Network rules", formatNetworkRules(box.network)],
         [
@@ -259,7 +284,8 @@ export const sandboxUse = (id: string, use: SandboxStats | undefined): Html =>
 export const sandboxPage = (model: SandboxModel): Html => {
   const { box } = model;
   const name = sandboxName(box);
-  return html`${head(model)}${terminal(model)}${log(model)}${files(model)}
+  const request = portCommand(box, model.visit);
+  return html`${head(model)}${terminal(model)}${graphsPlaceholder({ sandbox: box.sandbox_id })}${log(model)}${files(model)}
     <section class="split">
       ${sandboxFacts(model)}
       <div class="card">
@@ -271,7 +297,8 @@ export const sandboxPage = (model: SandboxModel): Html => {
         }
         <h2>From the command line</h2>
         ${commandBox(commandLines.sandbox(name), "Show")}
-        ${hasEnded(box) ? nothing : commandBox(commandLines.deleteSandbox(name), "Stop")}
+        ${request === undefined || hasEnded(box) ? nothing : commandBox(request, "Port")}
+        ${box.status === "DELETED" ? nothing : commandBox(commandLines.deleteSandbox(name), "Delete")}
       </div>
     </section>`;
 };

@@ -3,7 +3,12 @@ import { SANDBOX_STATUSES, type SandboxPage } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
-import { sandboxRows, silentNodes, type SandboxRows } from "../fragments/sandbox-list.ts";
+import {
+  loadMeasured,
+  sandboxRows,
+  silentNodes,
+  type SandboxRows,
+} from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { SandboxQuery } from "../models/sandboxes.ts";
 import { filterForm, pager } from "./list.ts";
@@ -21,7 +26,7 @@ const textField = (name: string, label: string, value: string): Html =>
       spellcheck="false"
     />`;
 
-const filterFields = ({ status, label, template, node, all }: SandboxQuery): Html =>
+const filterFields = ({ status, label, template, node, project, all }: SandboxQuery): Html =>
   join([
     html`<label for="b-status" class="vh">Status</label
       ><select id="b-status" name="status">
@@ -38,6 +43,7 @@ const filterFields = ({ status, label, template, node, all }: SandboxQuery): Htm
     textField("label", "Label: key or key=value", label),
     textField("template", "Template", template),
     textField("node", "Node", node),
+    textField("project", "Project", project),
     html`<span class="pick"
       ><input
         type="checkbox"
@@ -86,6 +92,7 @@ export function sandboxesPage(model: SandboxListModel): Html {
   url.searchParams.set("use", "yes");
   return html`<div class="head">
       <div><h1>Sandboxes</h1></div>
+      <div class="acts"><a class="btn primary" href="/ui/run">New sandbox</a></div>
     </div>
     ${filterForm("/ui/sandboxes", "sandboxes", filterFields(query), query.isFiltered)}
     <div
@@ -97,17 +104,6 @@ export function sandboxesPage(model: SandboxListModel): Html {
       hx-swap="outerMorph"
     >
       ${silentNodes(page)}${content}
-      ${
-        measured === undefined
-          ? nothing
-          : html`<span
-              hidden
-              hx-get="${measured}"
-              hx-trigger="load"
-              hx-select="#sandboxes"
-              hx-target="#sandboxes"
-              hx-swap="outerMorph"
-            ></span>`
-      }
+      ${measured === undefined ? nothing : loadMeasured("sandboxes", measured)}
     </div>`;
 }

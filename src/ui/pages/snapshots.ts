@@ -6,9 +6,10 @@ import type { LineageEntry, Page, SnapshotInfo } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
 import { commandBox, confirmLink, copyable, emptyState, facts } from "../fragments/bits.ts";
-import { protectedMark, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
+import { protectedMark, selectBox, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
+import { selectionBar } from "../fragments/selection-bar.ts";
 import { table } from "../fragments/tables.ts";
 import { editFacts } from "../fragments/template-head.ts";
 import { lazy } from "../fragments/why.ts";
@@ -22,11 +23,15 @@ const snapshotRow = (one: SnapshotInfo, now: number): Html =>
   html`<tr id="snapshot-row-${one.snapshot_id}">
     <td>${statusMark(status(one.status))}</td>
     <th scope="row">
-      <a class="row" href="/ui/snapshots/${one.snapshot_id}">${snapshotName(one)}</a>
+      ${selectBox(one.snapshot_id, snapshotName(one))}<a
+        class="row"
+        href="/ui/snapshots/${one.snapshot_id}"
+        >${snapshotName(one)}</a
+      >
       ${one.display_name === "" ? nothing : html`<span class="sub">${one.snapshot_id}</span>`}
     </th>
     <td><code>${one.origin_sandbox_id || "–"}</code></td>
-    <td>${one.origin_node_id || "–"}</td>
+    <td class="num">${one.origin_node_id || "–"}</td>
     <td class="num">${one.runtime_ref_count}</td>
     <td class="num">${formatSize(one.rootfs_size_bytes_at_snapshot)}</td>
     <td class="num">${timeAgo(one.updated_at, now)}</td>
@@ -77,6 +82,7 @@ export function snapshotsPage(
   const content =
     page.items.length > 0
       ? join([
+          selectionBar("snapshots"),
           table(
             "Snapshots",
             HEADS,
@@ -98,7 +104,7 @@ export function snapshotsPage(
   return html`<div class="head">
       <div>
         <h1>Snapshots</h1>
-        <p class="lead">Taken of running sandboxes, from the list on a node's page.</p>
+        <p class="lead">Memory and disk of running sandboxes. Take one on a sandbox's page.</p>
       </div>
     </div>
     ${filterForm("/ui/snapshots", "snapshots", filterFields(query), query.isFiltered)}

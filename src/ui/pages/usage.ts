@@ -5,14 +5,15 @@ import {
   type UsageReport,
   type UsageRow,
 } from "../../domain/index.ts";
+import { missingNodes, useMeter } from "../fragments/bits.ts";
 import { formatSize } from "../frame/format.ts";
-import { html, join, nothing, type Html } from "../frame/html.ts";
+import { html, nothing, type Html } from "../frame/html.ts";
 import { storageTable } from "./storage.ts";
 
 const MIB = 1024 ** 2;
 const hours = (seconds: number): string => (seconds / 3_600).toFixed(2);
 
-function limitsTable({ limits, used }: QuotaStatus): Html {
+export function limitsTable({ limits, used }: QuotaStatus): Html {
   const memory = (mib: number) => formatSize(mib * MIB);
   const row = (
     name: string,
@@ -23,7 +24,9 @@ function limitsTable({ limits, used }: QuotaStatus): Html {
     html`<tr>
       <th scope="row">${name}</th>
       <td>${typeof limit === "number" ? format(limit) : "none"}</td>
-      <td>${use === undefined ? "" : format(use)}</td>
+      <td class="num">
+        ${use === undefined || typeof limit !== "number" ? nothing : useMeter(`${name} used`, use, limit)}${use === undefined ? "" : format(use)}
+      </td>
     </tr>`;
   return storageTable(
     "Limits",
@@ -45,7 +48,7 @@ const projectLink = ({ project }: UsageRow): Html =>
     ? html`no project`
     : html`<a href="/ui/usage?project=${encodeURIComponent(project)}">${project}</a>`;
 
-const usageTable = ({ items, period }: UsageReport): Html =>
+export const usageTable = ({ items, period }: UsageReport): Html =>
   storageTable(
     "Usage",
     [
@@ -84,6 +87,5 @@ export const usagePage = (title: string, report: UsageReport, quota?: QuotaStatu
         </p>
       </div>
     </div>
-    ${join(report.unanswered.map(({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`))}
-    ${quota === undefined ? nothing : limitsTable(quota)}
-    ${report.items.length === 0 ? nothing : usageTable(report)}`;
+    ${missingNodes(report.unanswered)} ${quota === undefined ? nothing : limitsTable(quota)}
+    ${report.items.length === 0 ? nothing : html`<section>${usageTable(report)}</section>`}`;

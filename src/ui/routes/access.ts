@@ -36,7 +36,7 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
       ui.show(c, {
         title: "Access tokens",
         tone: "idle",
-        section: "cluster",
+        section: "tokens",
         path: "/ui/tokens",
         jsonUrl: "/v1/tokens",
         command: accessLines.list(),
@@ -78,14 +78,14 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui): void {
       {
         title: problem === "" ? "Make an access token" : "Not made: access token",
         tone: problem === "" ? "idle" : "bad",
-        section: "cluster",
+        section: "tokens",
         path: "/ui/tokens/new",
         body: newAccessTokenPage(ui.pageContext(c), values, problem),
       },
       problem === "" ? 200 : 422,
     );
   const initial = readFormValues({ role: "read", ttl_seconds: String(30 * 86_400) });
-  app.get("/tokens/new", (c) => show(c, initial));
+  app.get("/tokens/new", (c) => show(c, { ...initial, project: c.req.query("project") ?? "" }));
   app.post("/tokens", async (c) => {
     const form = await readForm(c);
     const values = readFormValues(form);
@@ -111,7 +111,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui): void {
     return ui.show(c, {
       title: "The token is made",
       tone: "ok",
-      section: "cluster",
+      section: "tokens",
       path: "/ui/tokens",
       command: accessLines.create(data),
       body: accessTokenMadePage(token, ui.clock.now()),
@@ -124,7 +124,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/tokens/:id/revoke", (c) => {
     const id = c.req.param("id");
     const token = ui.services.accessTokens.list().items.find((one) => one.token_id === id);
-    return showConfirmation(ui, c, "cluster", {
+    return showConfirmation(ui, c, "tokens", {
       title: `Revoke the token ${token?.name ?? id}?`,
       effects: [
         "Requests with it are refused at every node, and sign-ins with it end.",
@@ -179,7 +179,7 @@ function registerAudit(app: Hono<UiEnv>, ui: Ui): void {
       {
         title: "Audit trail",
         tone: problem === "" ? "idle" : "bad",
-        section: "cluster",
+        section: "audit",
         path: pagePath(c),
         jsonUrl: `/v1/audit${new URL(c.req.url).search}`,
         command: accessLines.audit(request),

@@ -4,6 +4,7 @@
  * parts of a page are the same for all visitors.
  */
 import { ROLES, reaches, type Role } from "../../domain/index.ts";
+import { SELECTION_ACTIONS } from "../models/selection.ts";
 import { SANDBOX_ACTIONS } from "../pages/sandbox-actions.ts";
 
 /** `open`: concerns only the visitor's own browser. */
@@ -25,6 +26,9 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/templates/:id/labels": "write",
   "/templates/:id/protect": "write",
   "/templates/:id/unprotect": "write",
+  "/templates/:id/sleep": "write",
+  "/templates/:id/share": "write",
+  "/templates/:id/unshare": "write",
   "/templates/:id/export": "write",
   "/templates/:id/export/file": "write",
   "/import": "write",
@@ -34,6 +38,8 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/jobs/:id/cancel": "write",
 
   ...Object.fromEntries(SANDBOX_ACTIONS.map(({ name, role }) => [`/sandboxes/:id/${name}`, role])),
+  ...Object.fromEntries(SELECTION_ACTIONS.map(({ path, role }) => [path, role])),
+  "/run": "use",
   "/sandboxes/:id/connect": "use",
   "/sandboxes/:id/log": "use",
   "/sandboxes/:id/files": "use",
@@ -46,6 +52,17 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/snapshots/:id/delete": "write",
   "/snapshots/:id/export": "write",
   "/snapshots/:id/export/file": "write",
+
+  "/new-volume": "write",
+  "/volumes/:name/move": "write",
+  "/volumes/:name/delete": "write",
+
+  // Outside of a project, their routes demand the role admin.
+  "/new-webhook": "write",
+  "/webhooks/:name/edit": "write",
+  "/webhooks/:name/test": "write",
+  "/webhooks/:name/retry": "write",
+  "/webhooks/:name/delete": "write",
 
   "/compat/rescan": "write",
   "/compat/resnapshot/resume": "write",
@@ -63,6 +80,9 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/tokens": "admin",
   "/tokens/new": "admin",
   "/tokens/:id/revoke": "admin",
+  "/new-project": "admin",
+  "/projects/:name/edit": "admin",
+  "/projects/:name/delete": "admin",
   "/audit": "admin",
 };
 
@@ -85,12 +105,13 @@ export function actionRole(method: string, path: string): ActionNeed {
 }
 
 /** The role for reading the page. */
-export const readingRole = (path: string): Role => (PRIVATE.test(path) ? "admin" : "read");
+export const readingRole = (path: string): Role =>
+  PRIVATE.test(path) ? "admin" : path.startsWith("/ui/webhooks") ? "write" : "read";
 
-/** Selects links to the address: by its beginning, or by its end if that is all that is fixed. */
+/** Selects links to the address by its beginning, and by its end if a name is between them. */
 function linkSelector(path: string): string {
   const [start = "", ...rest] = path.split(/:\w+/);
-  return rest.length === 0 ? `[href^="/ui${start}"]` : `[href$="${rest.join("")}"]`;
+  return `[href^="/ui${start}"]${rest.length === 0 ? "" : `[href$="${rest.join("")}"]`}`;
 }
 
 /** Hides from each role the links to what it may not do. */

@@ -210,8 +210,13 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
       title: `Run a sandbox from ${templateName(template)}?`,
       effects: [
         "The sandbox starts on this node, or on another if this one is full or drained.",
-        "It runs until you stop it.",
+        "It runs until you pause or delete it.",
       ],
+      fields: html`<p>
+        <a href="/ui/run?template=${template.template_id}"
+          >Choose a name, a size and other options</a
+        >
+      </p>`,
       action: `${path}/run`,
       verb: "Run sandbox",
       kind: "primary",

@@ -46,7 +46,7 @@ import { openSession } from "../frame/session.ts";
 import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in.ts";
 import { registerSandboxActions } from "./sandbox-actions.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
-import { registerSandboxes } from "./sandboxes.ts";
+import { isMeasurable, measure, readVisit, registerSandboxes } from "./sandboxes.ts";
 import { registerSnapshotActions } from "./snapshot-actions.ts";
 import { findLineage, registerSnapshots } from "./snapshots.ts";
 import { nodeStatus, status } from "../frame/status.ts";
@@ -57,6 +57,14 @@ import { noticeText } from "../models/templates.ts";
 import { sandboxNoticeText } from "../pages/sandbox-actions.ts";
 import { roleSheet } from "./action-roles.ts";
 import { createVisitorServices } from "./visitor-services.ts";
+import { registerHistory } from "./history.ts";
+import { registerDoctor } from "./doctor.ts";
+import { registerProjects } from "./projects.ts";
+import { registerVolumes } from "./volumes.ts";
+import { registerWebhooks } from "./webhooks.ts";
+import { registerRun } from "./run.ts";
+import { registerSelection } from "./selection.ts";
+import { nodeUse } from "../fragments/node-use.ts";
 import { registerWhy } from "./why.ts";
 
 const POLICY = {
@@ -79,6 +87,7 @@ const toAssetUrls = (assets: Assets): PageContext["assetUrls"] => ({
   script: assets.script.url,
   style: assets.style.url,
   sandboxScript: assets.sandboxScript.url,
+  graphScript: assets.graphScript.url,
   terminalScript: assets.terminalScript.url,
   terminalStyle: assets.terminalStyle.url,
 });
@@ -153,6 +162,13 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
   registerPages(app, ui);
   registerStorage(app, ui);
   registerUsage(app, ui);
+  registerHistory(app, ui);
+  registerDoctor(app, ui);
+  registerProjects(app, ui);
+  registerVolumes(app, ui);
+  registerWebhooks(app, ui);
+  registerRun(app, ui);
+  registerSelection(app, ui);
   registerRetention(app, ui);
   registerCompat(app, ui);
   // Registered before the template pages, because `new` is not an id.
@@ -192,7 +208,7 @@ const HEADERS = {
 async function overview(ui: Ui, c: UiContext): Promise<Response> {
   const { services } = ui;
   if (isOfProject(c.get("access"))) return c.redirect("/ui/sandboxes", 303);
-  await services.status.caughtUp?.();
+  const [use] = await Promise.all([services.history.latest(), services.status.caughtUp?.()]);
   const stream = streamUrl(ui, "overview");
   const state = services.status.overview();
   const recent = services.templates.list({ limit: 8, kind: "template" }).items;
@@ -206,9 +222,11 @@ async function overview(ui: Ui, c: UiContext): Promise<Response> {
     command: commandLines.nodes(),
     streamUrl: stream,
     refresh: state.active_jobs.length > 0,
+    extras: ["graphScript"],
     body: overviewPage(
       state,
       services.cluster.view(),
+      nodeUse(services.nodes.list(), use),
       recent,
       (template) => findJob(services, template.job_id),
       nameOfJob(services),
@@ -392,20 +410,33 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
     const node = services.nodes.get(c.req.param("id"));
     const name = node.node_id === services.nodeId ? "self" : node.node_id;
     const streamAddress = streamUrl(ui, `node:${node.node_id}`);
-    const listSandboxes = () => services.sandboxes.list({ node: node.node_id, limit: ROWS });
-    return (
-      redirectToJson(c, `/v1/nodes/${name}`) ??
-      ui.show(c, {
-        title: `${nodeStatus(node).word}: node ${node.node_id}`,
-        tone: nodeStatus(node).tone,
-        section: "nodes",
-        path: `/ui/nodes/${node.node_id}`,
-        jsonUrl: `/v1/nodes/${name}`,
-        command: commandLines.sandboxes(node.node_id),
-        streamUrl: streamAddress,
-        body: nodePage(node, await listSandboxes(), nameOfTemplate(services), clock.now()),
-      })
-    );
+    const json = redirectToJson(c, `/v1/nodes/${name}`);
+    if (json !== undefined) return json;
+    const page = await services.sandboxes.list({ node: node.node_id, limit: ROWS });
+    const isOperator = !isOfProject(c.get("access"));
+    const isMeasured = c.req.query("use") !== undefined;
+    const rows = {
+      getName: nameOfTemplate(services),
+      use: await measure(ui, c, isMeasured ? page.items : []),
+      visit: readVisit(ui, c),
+      now: clock.now(),
+    };
+    return ui.show(c, {
+      title: `${nodeStatus(node).word}: node ${node.node_id}`,
+      tone: nodeStatus(node).tone,
+      section: "nodes",
+      path: `/ui/nodes/${node.node_id}`,
+      jsonUrl: `/v1/nodes/${name}`,
+      command: commandLines.sandboxes(node.node_id),
+      streamUrl: streamAddress,
+      extras: ["graphScript"],
+      body: nodePage(node, page, rows, {
+        isOperator,
+        drain:
+          isOperator && node.drained ? await services.cluster.contents(node.node_id) : undefined,
+        needsMeasuring: !isMeasured && page.items.some(isMeasurable),
+      }),
+    });
   });
 }
 

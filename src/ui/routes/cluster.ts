@@ -14,6 +14,7 @@ import { removalEffects, tokenState } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import type { Confirmation } from "../pages/confirm.ts";
+import { drainField } from "../pages/move.ts";
 import { lossFields } from "../pages/removal.ts";
 import { newTokenPage, tokenMadePage, type TokenForm } from "../pages/tokens.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
@@ -181,7 +182,7 @@ function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string
         effects: drained
           ? [
               "Other nodes take over its jobs, and it gets no new templates, sandboxes or volumes.",
-              `It has ${remains}. Sandboxes continue, and volumes and templates stay.`,
+              `It has ${remains}. Unless they are moved, they stay and continue.`,
             ]
           : ["It takes jobs, sandboxes and volumes again, and gets the templates that it lacks."],
         action: `/ui/nodes/${node.node_id}/${verb}`,
@@ -189,10 +190,16 @@ function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string
         kind: drained ? "danger" : "primary",
         command: commandLines.drain(node.node_id, drained),
         back: "/ui/cluster",
+        ...(drained ? { fields: drainField } : {}),
       });
     });
     app.post(`/nodes/:id/${verb}`, (c) =>
-      act(c, submissions, async (_form, context) => {
+      act(c, submissions, async (form, context) => {
+        if (drained && form["move"] === "on") {
+          const { node_id } = ui.services.nodes.get(c.req.param("id"));
+          await ui.services.cluster.evacuateNode(node_id, context);
+          return withNotice(`/ui/nodes/${node_id}`, "node-evacuating");
+        }
         await ui.services.cluster.drainNode(c.req.param("id"), drained, context);
         return withNotice("/ui/cluster", drained ? "node-drained" : "node-undrained");
       }),

@@ -9,6 +9,7 @@ import type {
   Services,
   Random,
   SignIns,
+  WebhookService,
 } from "../../domain/index.ts";
 import type { PageContext, PageView } from "../frame/layout.ts";
 import type { Session } from "../frame/session.ts";
@@ -48,6 +49,8 @@ export interface SandboxApi {
       readonly caller: Caller;
       /** Address of the visitor. */
       readonly from: string;
+      /** Default: sandboxes. */
+      readonly collection?: "volumes";
       readonly method?: "GET" | "POST" | "PUT" | "DELETE";
       /** Path below the sandbox, with its query. */
       readonly path?: string;
@@ -77,6 +80,8 @@ export interface UiDependencies {
     readonly trusted: boolean;
     readonly caller?: Caller;
   }) => Services;
+  /** Returns the webhooks of a project, or all of them. Absent if this server has none. */
+  readonly webhooksOf?: (project: string | undefined) => WebhookService;
   readonly signIns: SignIns;
   readonly bundleFiles: BundleFiles;
   readonly sandboxApi: SandboxApi;
@@ -101,6 +106,8 @@ export interface UiEnv {
     trusted?: boolean;
     from?: string;
     failure?: unknown;
+    /** What the audit row names, if the address does not. */
+    subject?: string;
     /** The request was forwarded to the API, which writes its row in the audit trail. */
     passedOn?: boolean;
   };

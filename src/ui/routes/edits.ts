@@ -1,6 +1,7 @@
-/** Forms that change a template's name, labels and protection. */
+/** Forms that change a template's name, labels, protection, sharing and default of sleep. */
 import type { Hono } from "hono";
-import type { TemplateInfo } from "../../domain/index.ts";
+import { z } from "zod";
+import { defaultSleepAfterS, durationText, type TemplateInfo } from "../../domain/index.ts";
 import {
   act,
   actOrAgain,
@@ -11,6 +12,8 @@ import {
 } from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
+import { FORMATS } from "../models/inputs.ts";
+import { registerForm } from "./forms.ts";
 import { html } from "../frame/html.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import { labelChanges, labelLines, parseLabels } from "../models/tags.ts";
@@ -22,6 +25,8 @@ export function registerEdits(app: Hono<UiEnv>, ui: Ui): void {
   registerRename(app, ui, submissions);
   registerLabels(app, ui, submissions);
   registerProtection(app, ui, submissions);
+  registerSharing(app, ui, submissions);
+  registerSleep(app, ui);
 }
 
 const pathOfTemplate = ({ kind, template_id: id }: TemplateInfo): string => `/ui/${kind}s/${id}`;
@@ -154,4 +159,67 @@ function registerProtection(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
       }),
     );
   }
+}
+
+function registerSharing(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
+  const { services } = ui;
+  for (const isShared of [true, false]) {
+    const verb = isShared ? "share" : "unshare";
+    app.get(`/templates/:id/${verb}`, (c) => {
+      const template = services.templates.get(c.req.param("id"));
+      const name = templateName(template);
+      return showConfirmation(ui, c, "templates", {
+        title: isShared ? `Share ${name} with all projects?` : `Stop sharing ${name}?`,
+        effects: isShared
+          ? ["Every project may run it and build on it, and so read its files and variables."]
+          : ["Other projects no longer see it. Their running sandboxes continue."],
+        action: `/ui/templates/${template.template_id}/${verb}`,
+        verb: isShared ? "Share" : "Stop sharing",
+        kind: isShared ? "primary" : "danger",
+        command: commandLines.of("tpl", verb, template.template_id),
+        back: pathOfTemplate(template),
+      });
+    });
+    app.post(`/templates/:id/${verb}`, (c) =>
+      act(c, submissions, async (_form, context) => {
+        const template = await services.templates.share(c.req.param("id"), isShared, context);
+        return withNotice(pathOfTemplate(template), `template-${verb}d`);
+      }),
+    );
+  }
+}
+
+function registerSleep(app: Hono<UiEnv>, ui: Ui): void {
+  const { templates } = ui.services;
+  registerForm(app, ui, {
+    path: "/templates/:id/sleep",
+    section: "templates",
+    schema: z.object({ sleep_after_s: defaultSleepAfterS }),
+    describe(c) {
+      const template = templates.get(c.req.param("id") ?? "");
+      const { template_id: id, sleep_after_s: seconds } = template;
+      return {
+        title: `When do sandboxes of ${templateName(template)} sleep?`,
+        lead: "A sleeping sandbox has no process and takes no memory. Any use wakes it.",
+        back: { href: pathOfTemplate(template), text: templateName(template) },
+        verb: "Save",
+        command: `tpl sleep-after ${id}`,
+        inputs: [
+          {
+            name: "sleep_after_s",
+            label: "Sleep after",
+            hint: "Time without use, such as 5m; 0: never; blank: as their projects say",
+            format: FORMATS.seconds,
+            blank: null,
+            flag: "",
+          },
+        ],
+        initial: { sleep_after_s: seconds === undefined ? "" : durationText(seconds) },
+      };
+    },
+    async submit({ sleep_after_s: seconds }, context, c) {
+      const template = await templates.setSleep(c.req.param("id") ?? "", seconds, context);
+      return withNotice(pathOfTemplate(template), "sleep-saved");
+    },
+  });
 }

@@ -1,8 +1,9 @@
 /** Serves the form of each action on a sandbox, and runs the action. */
 import type { Hono } from "hono";
 import { sandboxPath } from "../models/sandboxes.ts";
+import { sentence } from "../models/templates.ts";
 import { SANDBOX_ACTIONS, type SandboxAction } from "../pages/sandbox-actions.ts";
-import { act, showConfirmation } from "./actions.ts";
+import { actOrAgain, showConfirmation } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { fetchSandbox, callApi } from "./sandbox-calls.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
@@ -18,21 +19,24 @@ function register(
   submissions: Submissions<string>,
   { name, text, run }: SandboxAction,
 ): void {
-  app.get(`/sandboxes/:id/${name}`, async (c: UiContext) => {
+  const show = async (c: UiContext, problem?: string) => {
     const box = await fetchSandbox(ui, c);
     const path = sandboxPath(box.sandbox_id);
-    return showConfirmation(ui, c, "sandboxes", {
-      kind: "primary",
-      action: `${path}/${name}`,
-      back: path,
-      ...text(box),
-    });
-  });
+    const what = { kind: "primary", action: `${path}/${name}`, back: path, problem } as const;
+    const words = text(box, ui.services.nodes.list());
+    return showConfirmation(ui, c, "sandboxes", { ...what, ...words }, problem ? 422 : 200);
+  };
+  app.get(`/sandboxes/:id/${name}`, (c: UiContext) => show(c));
   app.post(`/sandboxes/:id/${name}`, (c: UiContext) => {
     const id = c.req.param("id") ?? "";
-    return act(c, submissions, async (form) => {
-      const { path, notice } = await run((request) => callApi(ui, c, id, request), form, id);
-      return `${path}?notice=${notice}`;
-    });
+    return actOrAgain(
+      c,
+      submissions,
+      async (form) => {
+        const { path, notice } = await run((request) => callApi(ui, c, id, request), form, id);
+        return `${path}?notice=${notice}`;
+      },
+      (error) => (error.code === "invalid_request" ? show(c, sentence(error.message)) : undefined),
+    );
   });
 }

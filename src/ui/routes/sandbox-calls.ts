@@ -34,8 +34,12 @@ export async function callApi(ui: Ui, c: UiContext, id: string, call: Call): Pro
 }
 
 /** Finds a sandbox of any node, also one that has ended. @throws AppError sandbox_not_found */
-export async function fetchSandbox(ui: Ui, c: UiContext): Promise<SandboxInfo> {
-  const response = await callApi(ui, c, c.req.param("id") ?? "", { path: "?all=true" });
+export async function fetchSandbox(
+  ui: Ui,
+  c: UiContext,
+  id = c.req.param("id") ?? "",
+): Promise<SandboxInfo> {
+  const response = await callApi(ui, c, id, { path: "?all=true" });
   return (await response.json()) as SandboxInfo;
 }
 

@@ -5,7 +5,7 @@ import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { nameOfTemplate } from "../live/regions.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { readSandboxQuery, sandboxPath, type Visit } from "../models/sandboxes.ts";
+import { listedStatus, readSandboxQuery, sandboxPath, type Visit } from "../models/sandboxes.ts";
 import { sandboxPage, sandboxTitle, sandboxUse } from "../pages/sandbox.ts";
 import { sandboxesPage } from "../pages/sandboxes.ts";
 import { assertToken } from "./actions.ts";
@@ -13,27 +13,32 @@ import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { fetchSandbox, callApi, describeDenial, identifyVisitor } from "./sandbox-calls.ts";
 
-const readVisit = (ui: Ui, c: UiContext): Visit => ({
+export const readVisit = (ui: Ui, c: UiContext): Visit => ({
   url: c.req.url,
   needsToken: c.get("access").required,
   nodeId: ui.services.nodeId,
 });
 
-/** Measures sandboxes of this node. A sandbox that does not respond is left out. */
-async function measure(
-  { services }: Ui,
+/** A guest is given 3 s to report its own use. */
+const MEASURE_TIMEOUT_MS = 5_000;
+
+export const isMeasurable = (box: SandboxInfo): boolean => listedStatus(box) === "RUNNING";
+
+/** Measures sandboxes at their nodes. A sandbox that does not respond is left out. */
+export async function measure(
+  ui: Ui,
+  c: UiContext,
   boxes: readonly SandboxInfo[],
 ): Promise<Map<string, SandboxStats>> {
-  const found = await Promise.all(
-    boxes.map(async ({ sandbox_id: id }) => {
-      try {
-        return [[id, await services.sandboxes.stats(id)] as const];
-      } catch {
-        return [];
-      }
-    }),
+  const read = async ({ sandbox_id: id, node_id }: SandboxInfo): Promise<SandboxStats> => {
+    if (node_id === ui.services.nodeId) return ui.services.sandboxes.stats(id);
+    const signal = AbortSignal.timeout(MEASURE_TIMEOUT_MS);
+    return (await (await callApi(ui, c, id, { path: "/stats", signal })).json()) as SandboxStats;
+  };
+  const found = await Promise.allSettled(
+    boxes.filter(isMeasurable).map(async (box) => [box.sandbox_id, await read(box)] as const),
   );
-  return new Map(found.flat());
+  return new Map(found.flatMap((one) => (one.status === "fulfilled" ? [one.value] : [])));
 }
 
 function registerList(app: Hono<UiEnv>, ui: Ui): void {
@@ -57,9 +62,6 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
     if (json !== undefined) return json;
     const stream = streamUrl(ui, "sandboxes");
     const page = await services.sandboxes.list(query.filter);
-    const own = page.items.filter(
-      (box) => box.node_id === services.nodeId && box.status === "RUNNING",
-    );
     url.searchParams.set("use", "yes");
     return ui.show(c, {
       title: "Sandboxes",
@@ -75,12 +77,14 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
         path,
         rows: {
           getName: nameOfTemplate(services),
-          use: isMeasured ? await measure(ui, own) : new Map(),
+          use: isMeasured ? await measure(ui, c, page.items) : new Map(),
           visit: readVisit(ui, c),
           now: clock.now(),
         },
         hasOthers: services.nodes.list().length > 1,
-        ...(isMeasured || own.length === 0 ? {} : { measured: url.pathname + url.search }),
+        ...(isMeasured || !page.items.some(isMeasurable)
+          ? {}
+          : { measured: url.pathname + url.search }),
       }),
     });
   });
@@ -104,7 +108,10 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/sandboxes/${id}?all=true`,
         command: commandLines.sandbox(id),
         streamUrl: stream.replace("sandbox%3A", `sandbox%3A${encodeURIComponent(id)}`),
-        extras: denial === undefined ? ["terminalStyle", "terminalScript", "sandboxScript"] : [],
+        extras:
+          denial === undefined
+            ? ["graphScript", "terminalStyle", "terminalScript", "sandboxScript"]
+            : ["graphScript"],
         body: sandboxPage({
           box,
           denial,

@@ -23,7 +23,8 @@ test("links to what a role may not do are hidden from it", () => {
   const roles = ["read", "use", "write", "admin"];
   const of = (selector: string) => roles.filter((role) => hides(role, selector));
   expect(of('[href$="/run"]')).toEqual(["read"]);
-  expect(of('[href$="/delete"]')).toEqual(["read", "use"]);
+  expect(of('[href^="/ui/templates/"][href$="/delete"]')).toEqual(["read", "use"]);
+  expect(of('[href^="/ui/sandboxes/"][href$="/delete"]')).toEqual(["read"]);
   expect(of('[href^="/ui/tokens"]')).toEqual(["read", "use", "write"]);
   expect(of('[href^="/ui/templates"]')).toEqual([]);
 });

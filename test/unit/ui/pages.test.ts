@@ -76,7 +76,21 @@ const PATHS = [
   "/ui/compat/resnapshot/resume",
   "/ui/compat/preview?guest_image=2.0.0",
   "/ui/compat/preview?extra=qemu",
-  "/ui/sandboxes/sb-4c1f/stop",
+  ...["stop", "delete", "resize", "move"].map((verb) => `/ui/sandboxes/sb-4c1f/${verb}`),
+  ...["run", "volumes", "new-volume", "volumes/data/delete", "volumes/data/move", "doctor"].map(
+    (path) => `/ui/${path}`,
+  ),
+  ...["graphs?node=node-a", "graphs?sandbox=sb-4c1f&range=day", "node-use"].map(
+    (path) => `/ui/${path}`,
+  ),
+  ...["projects", "new-project", "webhooks", "new-webhook"].map((path) => `/ui/${path}`),
+  ...["", "/edit", "/delete"].flatMap((rest) => [
+    `/ui/projects/acme${rest}`,
+    `/ui/webhooks/ci${rest}`,
+  ]),
+  `/ui/templates/${tplId("a")}/share`,
+  `/ui/selected/templates/delete?id=${tplId("a")}&id=gone`,
+  "/ui/selected/sandboxes/pause",
   "/ui/help",
   "/ui/sign-in",
   "/ui/jobs/none",
@@ -134,7 +148,7 @@ describe("markup", () => {
 describe("responses", () => {
   test("have the whole security policy and are never stored; assets are immutable", async () => {
     const { app } = createUiApp();
-    const page = await app.request("/ui/", HTML);
+    const page = await app.request("/ui/templates", HTML);
     expect(page.headers.get("content-security-policy")).toBe(
       "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
         "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; " +
@@ -157,8 +171,8 @@ describe("responses", () => {
       bytes += plain.length;
     }
     expect(urls).toHaveLength(2);
-    expect(sent).toBeLessThanOrEqual(24 * 1024);
-    expect(bytes).toBeLessThanOrEqual(72 * 1024);
+    expect(sent).toBeLessThanOrEqual(26 * 1024);
+    expect(bytes).toBeLessThanOrEqual(80 * 1024);
   });
   test("with 200 templates stay under 120 kB", async () => {
     const { app, service } = createUiApp("empty");

@@ -34,12 +34,18 @@ describe("addresses of ports", () => {
       expect(hrefFor({ url })).toBe("http://8080-sb-1.sandbox.localhost:7330/");
     },
   );
-  test("are those of the host where browsers cannot go through the node", () => {
-    const direct = "http://127.0.0.1:40001/";
-    expect(hrefFor({ needsToken: true })).toBe(direct);
-    expect(hrefFor({ url: "https://localhost:7330/ui/" })).toBe(direct);
-    expect(hrefFor({}, { ...box, sandbox_id: "SB.1" })).toBe(direct);
+  test("never lead to a loopback address, which would be the visitor's own", () => {
+    expect(portLinks(box, { ...visit, needsToken: true })).toEqual([
+      { port: "8080", text: "127.0.0.1:40001, only on node-a" },
+    ]);
+    expect(hrefFor({ url: "https://localhost:7330/ui/" })).toBeUndefined();
+    expect(hrefFor({}, { ...box, sandbox_id: "SB.1" })).toBeUndefined();
     expect(hrefFor({}, { ...box, sandbox_id: "SB.1", name: "web" })).toContain("8080-web.sandbox");
+  });
+  test("are subdomains of the page's name, and use the id where a name is a project's", () => {
+    const open = { ...box, name: "web", project: "acme", public_ports: true };
+    const url = "https://boxes.example.org/ui/";
+    expect(hrefFor({ url, needsToken: true }, open)).toBe("https://8080-sb-1.boxes.example.org/");
   });
   test("are no links where the visitor's browser would reach another host", () => {
     expect(hrefFor({ url: "http://10.0.0.1:7330/ui/" })).toBeUndefined();
@@ -149,17 +155,17 @@ describe("pages about a sandbox", () => {
 
 describe("the actions on a sandbox", () => {
   test.each([
-    ["RUNNING", ["stop", "pause", "timeout", "fork", "snapshot"]],
-    ["PAUSED", ["stop", "resume"]],
-    ["STARTING", ["stop"]],
-    ["STOPPED", ["stop", "start"]],
+    ["RUNNING", ["snapshot", "pause", "stop", "timeout", "fork", "delete"]],
+    ["PAUSED", ["resume", "delete"]],
+    ["STARTING", ["delete"]],
+    ["STOPPED", ["start", "delete"]],
     ["DELETED", []],
   ] as const)("are offered by its state: %s", async (status, names) => {
     const { app, service } = createUiApp();
     Object.assign(service.sandboxes[0]!, { status });
     const text = await (await app.request("/ui/sandboxes/sb-4c1f")).text();
     const links = text.matchAll(
-      /href="[^"]*sb-4c1f\/(stop|pause|resume|start|timeout|fork|snapshot)"/g,
+      /href="[^"]*sb-4c1f\/(stop|delete|pause|resume|start|timeout|fork|snapshot)"/g,
     );
     expect([...links].map(([, name]) => name)).toEqual(names);
   });

@@ -9,6 +9,8 @@ const text = async (path: string) => {
 test("the usage page links each project to its limits and its days", async () => {
   expect(await text("/ui/usage")).toContain('<a href="/ui/usage?project=acme">acme</a>');
   const page = await text("/ui/usage?project=acme");
-  expect(page).toContain("Running sandboxes</th> <td>5</td> <td>2</td>");
+  expect(page).toMatch(
+    /Running sandboxes<\/th> <td>5<\/td> <td[^>]*> ?<meter[^>]*value="40"[^>]*><\/meter ?>2/,
+  );
   expect(page).toMatch(/2026-01-02 ?<\/th> <td>0.03</);
 });

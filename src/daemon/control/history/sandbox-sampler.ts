@@ -12,6 +12,7 @@ import {
   type RuntimeDriver,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import { isAsleep } from "../sandboxes/observed-state.ts";
 
 export const MAX_MEASURED_PER_ROUND = 16;
 /** A sandbox whose history was read gets a point in each round for this long. */
@@ -28,7 +29,10 @@ interface Reading {
   readonly pid: number | undefined;
   readonly cpuMs: number | undefined;
   readonly use: ResourceUse;
+  readonly wasAsleep?: boolean;
 }
+
+const ASLEEP = { cpus_used: 0, memory_used_bytes: 0 } as const;
 
 export class SandboxSampler {
   readonly #deps: SamplerDeps;
@@ -56,7 +60,11 @@ export class SandboxSampler {
     const ids = new Set(running.map(({ sandbox_id }) => sandbox_id));
     for (const id of this.#readings.keys()) if (!ids.has(id)) this.#readings.delete(id);
     for (const [id, until] of this.#watched) if (until < now) this.#watched.delete(id);
-    const readAt = ({ sandbox_id }: SandboxInfo) => this.#readings.get(sandbox_id)?.at ?? -1;
+    const readAt = (sandbox: SandboxInfo): number => {
+      const { at = -1, wasAsleep = false } = this.#readings.get(sandbox.sandbox_id) ?? {};
+      // The use of a sleeping sandbox does not change, so those that are awake come first.
+      return wasAsleep && isAsleep(sandbox) ? now + at : at;
+    };
     const oldestFirst = [...running].sort((a, b) => readAt(a) - readAt(b));
     // Half of each round stays for the others, however many sandboxes are watched.
     const watched = oldestFirst
@@ -75,9 +83,17 @@ export class SandboxSampler {
 
   /** Sums up the last readings. A sandbox without one counts as the mean of the others. */
   sum(sandboxes: readonly SandboxInfo[]): ResourceUse {
-    const known = sandboxes.flatMap(({ sandbox_id }) => this.#readings.get(sandbox_id)?.use ?? []);
+    const estimate = (some: readonly SandboxInfo[]) =>
+      combineUse(
+        some.flatMap(({ sandbox_id }) => this.#readings.get(sandbox_id)?.use ?? []),
+        (values) => mean(values) * some.length,
+      );
+    const awake = sandboxes.filter((sandbox) => !isAsleep(sandbox));
+    const { cpus_used, memory_used_bytes } = awake.length === 0 ? ASLEEP : estimate(awake);
     return {
-      ...combineUse(known, (values) => mean(values) * sandboxes.length),
+      ...estimate(sandboxes),
+      cpus_used,
+      memory_used_bytes,
       sandboxes: sandboxes.length,
       cpus_total: total(sandboxes.map(({ cpu_count = 1 }) => cpu_count)),
       memory_total_bytes: total(sandboxes.map(({ memory_mib = 0 }) => memory_mib)) * MIB,
@@ -98,8 +114,9 @@ export class SandboxSampler {
       memory_total_bytes: memory_mib === undefined ? null : memory_mib * MIB,
       disk_used_bytes: found?.diskBytes ?? null,
       disk_total_bytes: null,
+      ...(isAsleep(sandbox) ? ASLEEP : {}),
     };
-    this.#readings.set(id, { ...reading, use });
+    this.#readings.set(id, { ...reading, use, wasAsleep: isAsleep(sandbox) });
     return use;
   }
 }

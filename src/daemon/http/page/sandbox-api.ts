@@ -16,6 +16,8 @@ export interface Visitor {
 }
 
 export interface SandboxCall extends Visitor {
+  /** Default: sandboxes. A volume is also served by its own node. */
+  readonly collection?: "volumes";
   readonly method?: "GET" | "POST" | "PUT" | "DELETE";
   /** Path below the sandbox, with its query: `/files?path=/srv`. */
   readonly path?: string;
@@ -41,12 +43,15 @@ const JSON_TYPE = "application/json";
 export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): SandboxApi {
   return {
     async send(id, call) {
-      const path = `/v1/sandboxes/${encodeURIComponent(id)}${call.path ?? ""}`;
+      const path = `/v1/${call.collection ?? "sandboxes"}/${encodeURIComponent(id)}${call.path ?? ""}`;
       const { caller, from, body, method = "GET", signal } = call;
       const onBehalfOf = { caller, from, via: services.nodeId };
       const headers: Record<string, string> =
         body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
-      const node = await relay?.findNode(ownReference(caller.project, id));
+      const reference = ownReference(caller.project, id);
+      const node = await (call.collection === "volumes"
+        ? relay?.findVolumeNode(reference)
+        : relay?.findNode(reference));
       if (node !== undefined && relay !== undefined) {
         const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };
         return toWebResponse(await requestMember(relay, node, remote));

@@ -143,6 +143,16 @@ test("of thousands of sandboxes a round measures a few, in turn, and watched one
   expect(last).toMatchObject({ sandboxes: 3_000, memory_used_bytes: 30_000 * MIB });
 });
 
+test("sleeping sandboxes use no memory, and leave their turns to those that are awake", async () => {
+  const recorder = open();
+  const asleep_since = new Date(now).toISOString();
+  sandboxes = start(42, "acme").map((one, index) => (index < 40 ? { ...one, asleep_since } : one));
+  await run(recorder, 10);
+  expect(measured.filter((id) => id === "sb-acme-41")).toHaveLength(8);
+  const last = (await read(recorder, projectSubject("acme"), "hour")).at(-1);
+  expect(last).toMatchObject({ sandboxes: 42, memory_used_bytes: 20 * MIB });
+});
+
 test("neither time nor readers make the files grow beyond two hours and two days", async () => {
   const recorder = open();
   await run(recorder, 100, 3_600_000);

@@ -1,0 +1,155 @@
+/**
+ * Describes the inputs of a form. The request to the API, the errors beside the inputs, and the
+ * equal command line all follow from that description.
+ */
+import type { ZodType } from "zod";
+import { AppError, parseDurationMs, parseSizeBytes } from "../../domain/index.ts";
+import type { FieldProblem } from "../../domain/index.ts";
+import { shellWord } from "../frame/format.ts";
+
+/** Texts by the names of their inputs. */
+export type InputValues = Readonly<Partial<Record<string, string>>>;
+/** Errors by the names of their inputs; `form` has an error of the whole form. */
+export type InputProblems = Readonly<Partial<Record<string, string>>>;
+
+interface Format {
+  /** Undefined if the text is not in this format. */
+  readonly read: (text: string) => unknown;
+  readonly expected: string;
+}
+
+export interface Input<Name extends string = string> {
+  /** Also its place in the request; a dot leads into an object. */
+  readonly name: Name;
+  readonly label: string;
+  readonly hint: string;
+  readonly kind?: "text" | "password" | "number" | "lines" | "select" | "checkbox";
+  readonly required?: boolean;
+  /** Values with their texts: the choices of a `select`, or suggestions for a text. */
+  readonly options?: readonly (readonly [value: string, text: string])[];
+  /** Default: the text itself, its lines, or true for a checkbox. */
+  readonly format?: Format;
+  /** What an empty input means. Default: the request lacks the field. */
+  readonly blank?: unknown;
+  /** Option of the command; blank for an argument. Each line of `lines` repeats it. */
+  readonly flag?: string;
+}
+
+const splitLines = (text: string): string[] =>
+  text
+    .split(/\r?\n/)
+    .map((line) => line.trim())
+    .filter((line) => line !== "");
+
+const readEach = <T>(text: string, read: (line: string) => T | undefined): T[] | undefined => {
+  const all = splitLines(text).map(read);
+  return all.every((one) => one !== undefined) ? all : undefined;
+};
+
+const readBytes = (text: string): number | undefined => (text === "0" ? 0 : parseSizeBytes(text));
+const MIB = 1024 ** 2;
+const SIZE = "must be a size such as 512Mi or 10Gi";
+
+export const FORMATS = {
+  count: {
+    read: (text) => (/^\d{1,15}$/.test(text) ? Number(text) : undefined),
+    expected: "must be a whole number",
+  },
+  bytes: { read: readBytes, expected: SIZE },
+  mebibytes: {
+    read(text) {
+      const bytes = readBytes(text);
+      return bytes === undefined ? undefined : Math.ceil(bytes / MIB);
+    },
+    expected: SIZE,
+  },
+  seconds: {
+    read(text) {
+      const ms = parseDurationMs(text, 1_000);
+      return ms === undefined ? undefined : Math.ceil(ms / 1_000);
+    },
+    expected: "must be a duration such as 90s, 15m or 7d",
+  },
+  pairs: {
+    read(text) {
+      const pairs = readEach(text, (line) => /^([^=]+)=(.*)$/.exec(line) ?? undefined);
+      return pairs && Object.fromEntries(pairs.map(([, key = "", value]) => [key.trim(), value]));
+    },
+    expected: "must be NAME=value on each line",
+  },
+  mounts: {
+    read: (text) =>
+      readEach(text, (line) => {
+        const [, name, path, readOnly] = /^([^:]+):([^:]+)(:ro)?$/.exec(line) ?? [];
+        if (name === undefined) return undefined;
+        return { name, path, ...(readOnly === undefined ? {} : { read_only: true }) };
+      }),
+    expected: "must be NAME:/folder or NAME:/folder:ro on each line",
+  },
+  /** For a checkbox that turns something off. */
+  off: { read: () => false, expected: "" },
+} as const satisfies Record<string, Format>;
+
+/** Writes a size so that `FORMATS.bytes` reads exactly the same number. */
+export function exactSize(bytes: number): string {
+  if (bytes === 0) return "0";
+  const units = ["Ti", "Gi", "Mi", "Ki"].map((name, at) => [name, 1024 ** (4 - at)] as const);
+  const [name, unit] = units.find(([, size]) => bytes % size === 0) ?? ["b", 1];
+  return `${bytes / unit}${name}`;
+}
+
+const textIn = (values: InputValues, { name }: Input): string => (values[name] ?? "").trim();
+
+function readInput({ kind, format }: Input, text: string): unknown {
+  if (format !== undefined) return format.read(text);
+  return kind === "checkbox" ? true : kind === "lines" ? splitLines(text) : text;
+}
+
+const pointerTo = ({ name }: Input): string => `/${name.replace(".", "/")}`;
+
+/** Builds and validates the request. @throws AppError invalid_request, with all errors */
+export function toRequest<T>(inputs: readonly Input[], values: InputValues, schema: ZodType<T>): T {
+  const draft: Record<string, unknown> = {};
+  const errors: FieldProblem[] = [];
+  for (const input of inputs) {
+    const text = textIn(values, input);
+    const value = text === "" ? input.blank : readInput(input, text);
+    const [outer = "", inner] = input.name.split(".");
+    if (value !== undefined) {
+      draft[outer] = inner === undefined ? value : { ...(draft[outer] as object), [inner]: value };
+    } else if (text !== "" || input.required === true) {
+      const detail = text === "" ? "must not be blank" : (input.format?.expected ?? "");
+      errors.push({ pointer: pointerTo(input), detail });
+    }
+  }
+  const { data, error } = schema.safeParse(draft);
+  for (const { path, message } of error?.issues ?? []) {
+    errors.push({ pointer: `/${path.join("/")}`, detail: message });
+  }
+  if (data !== undefined && errors.length === 0) return data;
+  throw new AppError("invalid_request", "the form has errors", { meta: { errors } });
+}
+
+/** Assigns an error of the API to the inputs. Each shows its first problem. */
+export function toProblems(inputs: readonly Input[], error: AppError): InputProblems {
+  const problems: Partial<Record<string, string>> = {};
+  for (const { pointer, detail } of error.meta.errors ?? []) {
+    const input = inputs.find((one) => `${pointer}/`.startsWith(`${pointerTo(one)}/`));
+    if (input === undefined) problems["form"] ??= `${pointer.slice(1)} ${detail}`.trim();
+    else problems[input.name] ??= detail;
+  }
+  return Object.keys(problems).length > 0 ? problems : { form: error.message };
+}
+
+/** Writes the command that does what the form would do now. */
+export function toCommand(start: string, inputs: readonly Input[], values: InputValues): string {
+  const words = inputs.flatMap((input) => {
+    const { flag, kind, label, required } = input;
+    const text = textIn(values, input) || (required === true ? label.toUpperCase() : "");
+    if (flag === undefined || text === "") return [];
+    if (kind === "checkbox") return [flag];
+    const texts = (kind === "lines" ? splitLines(text) : [text]).map(shellWord);
+    return flag === "" ? texts : texts.flatMap((one) => [flag, one]);
+  });
+  return ["templatecenter", start, ...words].join(" ");
+}

@@ -1,0 +1,174 @@
+/** The inputs of the form that starts a sandbox. */
+import { ANY_NODE, type NodeFact, type TemplateInfo } from "../../domain/index.ts";
+import { FORMATS, type Input } from "./inputs.ts";
+
+export const nodeChoices = (nodes: readonly NodeFact[]): [string, string][] =>
+  nodes
+    .filter(({ healthy, drained }) => healthy && !drained)
+    .map(({ node_id }) => [node_id, node_id]);
+
+/** @param templates suggestions; any id, name or tag can be typed */
+export const runInputs = (
+  templates: readonly (readonly [string, TemplateInfo])[],
+  nodes: readonly NodeFact[],
+): Input[] => [
+  {
+    name: "template_id",
+    label: "Template",
+    hint: "Name, tag or id of a template or snapshot",
+    required: true,
+    options: templates.map(([name, { image_info }]) => [name, image_info]),
+    flag: "",
+  },
+  {
+    name: "name",
+    label: "Name",
+    hint: "Lower-case letters, digits and dashes; optional",
+    flag: "--name",
+  },
+  {
+    name: "cpus",
+    label: "Processors",
+    hint: "Such as 2; default: as the template",
+    flag: "--cpus",
+  },
+  {
+    name: "memory",
+    label: "Memory",
+    hint: "Such as 512Mi or 2Gi; default: as the template",
+    flag: "--memory",
+  },
+  {
+    name: "timeout_s",
+    label: "Timeout",
+    hint: "Such as 15m or 7d; default: none",
+    format: FORMATS.seconds,
+    flag: "--timeout",
+  },
+  {
+    name: "on_timeout",
+    label: "At the timeout",
+    hint: "A paused sandbox keeps its memory and disk",
+    kind: "select",
+    options: [
+      ["", "Delete it"],
+      ["pause", "Pause it"],
+    ],
+    flag: "--on-timeout",
+  },
+  {
+    name: "node",
+    label: "Node",
+    hint: "A sandbox with volumes starts on their node",
+    kind: "select",
+    options: [
+      ["", "This node if it can"],
+      [ANY_NODE, "A node with a low load"],
+      ...nodeChoices(nodes),
+    ],
+    flag: "--node",
+  },
+];
+
+const perLine = (name: string, label: string, hint: string, flag: string): Input => ({
+  name,
+  label,
+  hint: `${hint}, one per line`,
+  kind: "lines",
+  flag,
+});
+
+export const RUN_OPTIONS: Readonly<Record<string, readonly Input[]>> = {
+  "Environment, labels and volumes": [
+    { ...perLine("env", "Environment", "NAME=value", "--env"), format: FORMATS.pairs },
+    { ...perLine("labels", "Labels", "key=value", "--label"), format: FORMATS.pairs },
+    {
+      ...perLine("volumes", "Volumes", "NAME:/folder, with :ro to read", "--volume"),
+      format: FORMATS.mounts,
+    },
+    {
+      ...perLine("node_labels", "Labels of the node", "key=value", "--node-label"),
+      format: FORMATS.pairs,
+    },
+  ],
+  Network: [
+    {
+      name: "network.allow_internet_access",
+      label: "No internet",
+      hint: "It reaches only the allowed destinations",
+      kind: "checkbox",
+      format: FORMATS.off,
+      flag: "--no-allow-internet-access",
+    },
+    {
+      name: "public_ports",
+      label: "Public ports",
+      hint: "Its ports need no token",
+      kind: "checkbox",
+      flag: "--public-ports",
+    },
+    perLine(
+      "network.allow_out",
+      "Allowed destinations",
+      "Addresses, networks or domains",
+      "--allow-out",
+    ),
+    perLine("network.deny_out", "Denied destinations", "Addresses or networks", "--deny-out"),
+  ],
+  "Lifecycle and limits": [
+    {
+      name: "sleep_after_s",
+      label: "Sleep after",
+      hint: "Time without use, such as 5m; 0: never. Any use wakes it",
+      format: FORMATS.seconds,
+      flag: "--sleep-after",
+    },
+    {
+      name: "auto_resume",
+      label: "Resume on use",
+      hint: "A request to the paused sandbox resumes it",
+      kind: "checkbox",
+      flag: "--auto-resume",
+    },
+    {
+      name: "max_cpus",
+      label: "Most processors",
+      hint: "What a resize must be able to reach",
+      flag: "--max-cpus",
+    },
+    {
+      name: "max_memory",
+      label: "Most memory",
+      hint: "What a resize must be able to reach",
+      flag: "--max-memory",
+    },
+    {
+      name: "limits.cpu_millis",
+      label: "Processor limit",
+      hint: "1000 is one processor",
+      format: FORMATS.count,
+      flag: "--cpu-limit",
+    },
+    {
+      name: "limits.disk_bytes_per_s",
+      label: "Disk rate",
+      hint: "In a second, such as 50Mi",
+      format: FORMATS.bytes,
+      flag: "--disk-rate",
+    },
+    {
+      name: "limits.disk_iops",
+      label: "Disk requests",
+      hint: "In a second",
+      format: FORMATS.count,
+      flag: "--disk-iops",
+    },
+    {
+      name: "limits.network_bytes_per_s",
+      label: "Network rate",
+      hint: "In a second, such as 10Mi",
+      format: FORMATS.bytes,
+      flag: "--network-rate",
+    },
+  ],
+};

@@ -1,0 +1,66 @@
+/** The choice of the node that something moves to, and the progress of a node that is emptied. */
+import { contentsSummary, type NodeContents, type NodeFact } from "../../domain/index.ts";
+import { inputFields } from "../fragments/inputs.ts";
+import { formatSize } from "../frame/format.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
+import { nodeChoices } from "../models/run-form.ts";
+import { sentence } from "../models/templates.ts";
+import type { Confirmation } from "./confirm.ts";
+
+/** @param from the node that is left out */
+export function targetField(
+  nodes: readonly NodeFact[],
+  from?: string,
+): Pick<Confirmation, "fields" | "blocked"> {
+  const choices = nodeChoices(nodes).filter(([id]) => id !== from);
+  if (choices.length === 0) return { blocked: "No other node is healthy and free of a drain." };
+  const options = [["", "The least loaded node that fits"] as const, ...choices];
+  const hint = "The page waits until the move has ended";
+  return {
+    fields: inputFields([{ name: "node", label: "To node", hint, kind: "select", options }]),
+  };
+}
+
+/** The API's request for a form with `targetField`. */
+export const moveBody = (form: Readonly<Record<string, string>>): string =>
+  JSON.stringify({ node: form["node"] || undefined });
+
+export const drainField: Html = inputFields([
+  {
+    name: "move",
+    label: "Move its sandboxes and volumes away",
+    hint: "They continue on other nodes, as with --move",
+    kind: "checkbox",
+  },
+]);
+
+/** What remains on a drained node. Id: `drain`. */
+export function drainProgress(contents: NodeContents): Html {
+  const { node_id, evacuation } = contents;
+  const state =
+    evacuation === undefined
+      ? ""
+      : `${evacuation.is_active ? "Moving" : "The moves have ended"}: ${evacuation.moved} moved, ${formatSize(evacuation.sent_bytes)} sent.`;
+  const moving = (evacuation?.moving ?? []).map(({ kind, id }) => `${kind} ${id}`);
+  return html`<section
+    id="drain"
+    class="card"
+    hx-get="/ui/nodes/${node_id}"
+    hx-trigger="every ${evacuation?.is_active === true ? 2 : 10}s"
+    hx-select="#drain"
+    hx-target="this"
+    hx-swap="outerHTML"
+  >
+    <h2>Drain</h2>
+    <p>${state} It has ${contentsSummary(contents)}.</p>
+    ${moving.length === 0 ? nothing : html`<p class="lead">Now: ${moving.join(", ")}.</p>`}
+    ${join((evacuation?.failed ?? []).map(({ reason }) => html`<p class="err">${sentence(reason)}</p>`))}
+    ${
+      evacuation?.is_active === true || contents.sandboxes.length + contents.volumes.length === 0
+        ? nothing
+        : html`<p class="next">
+            <a class="btn" href="/ui/nodes/${node_id}/drain">Move them away</a>
+          </p>`
+    }
+  </section>`;
+}

@@ -1,0 +1,115 @@
+/** Pages about projects: the list, and one project with its quotas, graphs and usage. */
+import {
+  findLimit,
+  type Project,
+  type QuotaStatus,
+  type Resource,
+  type UsageReport,
+} from "../../domain/index.ts";
+import {
+  commandBox,
+  confirmLink,
+  emptyState,
+  facts,
+  missingNodes,
+  pageHead,
+  timeAgo,
+  useMeter,
+} from "../fragments/bits.ts";
+import { graphsPlaceholder } from "../fragments/graphs.ts";
+import { table } from "../fragments/tables.ts";
+import { formatSize } from "../frame/format.ts";
+import { html, nothing, type Html } from "../frame/html.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { sleepText } from "../models/templates.ts";
+import { pager } from "./list.ts";
+import { limitsTable, usageTable } from "./usage.ts";
+
+export const PROJECTS = { href: "/ui/projects", text: "Projects" } as const;
+export const projectPath = (name: string, more = ""): string =>
+  `${PROJECTS.href}/${encodeURIComponent(name)}${more}`;
+
+const COLUMNS: readonly (readonly [string, Resource, (value: number) => string])[] = [
+  ["Running sandboxes", "sandboxes", String],
+  ["Memory", "memory_mib", (mib) => formatSize(mib * 1024 ** 2)],
+  ["Processors", "cpus", String],
+  ["Disk", "disk_bytes", formatSize],
+];
+
+function row({ project, limits, used }: QuotaStatus): Html {
+  const cells = COLUMNS.map(([label, resource, format]) => {
+    const [use, limit] = [used[resource], findLimit(limits, resource)];
+    return html`<td class="num">
+      ${
+        limit === undefined
+          ? html`${format(use)} <span class="sub">no limit</span>`
+          : html`${format(use)} of ${format(limit)}${useMeter(`${label} used`, use, limit)}`
+      }
+    </td>`;
+  });
+  return html`<tr>
+    <th scope="row"><a class="row" href="${projectPath(project)}">${project}</a></th>
+    ${cells}
+  </tr>`;
+}
+
+const lastKnown = (quotas: readonly QuotaStatus[]): Html => {
+  const silent = [...new Set(quotas.flatMap(({ unanswered }) => unanswered))];
+  return silent.length === 0
+    ? nothing
+    : html`<p class="err">No response from ${silent.join(", ")}: the last known use counts.</p>`;
+};
+
+/** @param next name of the first project on the next page */
+export const projectsPage = (quotas: readonly QuotaStatus[], next: string | undefined): Html =>
+  html`${pageHead({
+    title: "Projects",
+    lead: "A project's tokens see only what it owns, and what is shared with all projects.",
+    actions: html`<a class="btn primary" href="/ui/new-project">New project</a>`,
+  })}
+  ${lastKnown(quotas)}
+  ${
+    quotas.length === 0
+      ? emptyState(
+          "No projects yet",
+          "Create one for each customer or team, with its own limits.",
+          commandBox(commandLines.of("project", "create", "NAME"), "Or"),
+        )
+      : table("Projects", ["Project", ...COLUMNS.map(([label]) => label)], quotas.map(row))
+  }
+  ${pager(PROJECTS.href, next)}`;
+
+export function projectPage(
+  project: Project,
+  quota: QuotaStatus,
+  report: UsageReport,
+  now: number,
+): Html {
+  const { name } = project;
+  const disk = Object.entries(quota.disk).map(([kind, bytes]) => `${kind} ${formatSize(bytes)}`);
+  return html`${pageHead({
+      title: name,
+      lead: html`Created ${timeAgo(project.created_at, now)} by ${project.created_by}.`,
+      crumb: PROJECTS,
+      actions: html`<a class="btn" href="/ui/sandboxes?project=${name}">Sandboxes</a
+        ><a class="btn" href="/ui/tokens/new?project=${name}">Make a token</a
+        ><a class="btn" href="${projectPath(name, "/edit")}">Edit</a
+        >${confirmLink(projectPath(name, "/delete"), "Delete", "danger")}`,
+    })}
+    ${lastKnown([quota])}${limitsTable(quota)}${graphsPlaceholder({ project: name })}
+    <section>
+      <h2>Usage since ${report.since.slice(0, 10)}</h2>
+      ${missingNodes(report.unanswered)}
+      ${report.items.length === 0 ? html`<p class="dim">Nothing was consumed.</p>` : usageTable(report)}
+    </section>
+    <section class="card">
+      <h2>Facts</h2>
+      ${facts([
+        ["Disk", disk.join(", ")],
+        ["Sandboxes sleep", sleepText(project)],
+        ["Image folders", project.image_paths?.join(", ") || "none"],
+        ["Private addresses", project.private_addresses?.join(", ") || "none"],
+        ["Registry logins", project.registry_logins?.join(", ") || "none"],
+      ])}
+    </section>`;
+}

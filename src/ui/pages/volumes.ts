@@ -1,0 +1,91 @@
+/** The list of the cluster's volumes. */
+import { qualifiedName, type VolumeInfo, type VolumeList } from "../../domain/index.ts";
+import {
+  commandBox,
+  confirmLink,
+  emptyState,
+  missingNodes,
+  pageHead,
+  projectNote,
+  selectBox,
+  statusMark,
+  timeAgo,
+  useMeter,
+} from "../fragments/bits.ts";
+import { selectionBar } from "../fragments/selection-bar.ts";
+import { actionsHead, table } from "../fragments/tables.ts";
+import { formatSize } from "../frame/format.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
+import { status, type Status } from "../frame/status.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { sandboxPath } from "../models/sandboxes.ts";
+
+export const volumeKey = ({ project, name }: VolumeInfo): string => qualifiedName(project, name);
+export const volumePath = (volume: VolumeInfo, more: string): string =>
+  `/ui/volumes/${encodeURIComponent(volumeKey(volume))}${more}`;
+
+function volumeStatus({ unreachable, used_by }: VolumeInfo): Status {
+  if (unreachable === true) return status("UNREACHABLE");
+  return used_by.length > 0
+    ? { word: "In use", shape: "ready", tone: "ok" }
+    : { word: "Free", shape: "waiting", tone: "idle" };
+}
+
+const users = ({ used_by }: VolumeInfo): Html =>
+  join(
+    used_by.map(
+      ({ sandbox_id, read_only }) =>
+        html`<div>
+          <a href="${sandboxPath(sandbox_id)}">${sandbox_id}</a>
+          <span class="sub">${read_only ? "reads" : "writes"}</span>
+        </div>`,
+    ),
+  );
+
+const size = ({ unreachable, used_bytes, size_bytes }: VolumeInfo): Html =>
+  unreachable === true
+    ? html`${formatSize(size_bytes)}`
+    : html`${useMeter("Space used", used_bytes, size_bytes)}${formatSize(used_bytes)} of
+      ${formatSize(size_bytes)}`;
+
+const row = (volume: VolumeInfo, now: number): Html =>
+  html`<tr>
+    <td>${statusMark(volumeStatus(volume))}</td>
+    <th scope="row">
+      ${selectBox(volumeKey(volume), volume.name)}<span class="name">${volume.name}</span
+      >${projectNote(volume)}
+    </th>
+    <td><a href="/ui/nodes/${volume.node_id}">${volume.node_id}</a></td>
+    <td class="num">${size(volume)}</td>
+    <td>${users(volume)}</td>
+    <td class="num">${timeAgo(volume.created_at, now)}</td>
+    <td class="act">
+      ${volume.unreachable === true ? nothing : html`${confirmLink(volumePath(volume, "/move"), "Move", "small")} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
+    </td>
+  </tr>`;
+
+const HEADS = ["Status", "Volume", "Node", "Used", "Sandboxes", "Created", actionsHead];
+
+export const volumesPage = ({ items, unanswered }: VolumeList, now: number): Html =>
+  html`${pageHead({
+    title: "Volumes",
+    lead: "Disks that outlive their sandboxes. One sandbox can write to a volume, or many can read.",
+    actions: html`<a class="btn primary" href="/ui/new-volume">New volume</a>`,
+  })}
+  ${missingNodes(unanswered)}
+  ${
+    items.length === 0
+      ? emptyState(
+          "No volumes yet",
+          "Create one, and name it when you start a sandbox.",
+          commandBox(commandLines.of("volume", "create", "NAME"), "Or"),
+        )
+      : join([
+          selectionBar("volumes"),
+          table(
+            "Volumes",
+            HEADS,
+            items.map((volume) => row(volume, now)),
+          ),
+        ])
+  }`;

@@ -1,0 +1,56 @@
+/** The graphs and the nodes' use, which other pages load and renew. */
+import type { Hono } from "hono";
+import { HISTORY_RANGES, type History, type HistoryRange } from "../../domain/index.ts";
+import { pageHead } from "../fragments/bits.ts";
+import { graphs } from "../fragments/graphs.ts";
+import { nodeUse } from "../fragments/node-use.ts";
+import { html } from "../frame/html.ts";
+import { graphsPath, type GraphSubject } from "../models/graphs.ts";
+import type { Ui, UiContext, UiEnv } from "./context.ts";
+import { callApi } from "./sandbox-calls.ts";
+
+async function readHistory(
+  ui: Ui,
+  c: UiContext,
+  subject: GraphSubject,
+  range: HistoryRange,
+): Promise<History> {
+  const { sandbox, node, project } = subject;
+  if (sandbox === undefined) return ui.services.history.read({ range, node, project });
+  const response = await callApi(ui, c, sandbox, { path: `/history?range=${range}` });
+  return (await response.json()) as History;
+}
+
+export function registerHistory(app: Hono<UiEnv>, ui: Ui): void {
+  const { services } = ui;
+  app.get("/graphs", async (c) => {
+    const given = (name: string) => c.req.query(name)?.slice(0, 256) || undefined;
+    const subject = {
+      node: given("node"),
+      project: given("project") ?? c.get("access").caller?.project,
+      sandbox: given("sandbox"),
+    };
+    const range = HISTORY_RANGES.find((one) => one === given("range")) ?? "hour";
+    const title = `Use of ${subject.sandbox ?? subject.project ?? subject.node ?? "the cluster"}`;
+    const history = await readHistory(ui, c, subject, range);
+    return ui.show(c, {
+      title,
+      tone: "idle",
+      section: "help",
+      path: graphsPath(subject, range),
+      extras: ["graphScript"],
+      body: html`${pageHead({ title, lead: "As the hosts measure it." })}${graphs(subject, range, history)}`,
+    });
+  });
+  app.get("/node-use", async (c) =>
+    ui.show(c, {
+      title: "Use of the nodes",
+      tone: "idle",
+      section: "nodes",
+      path: "/ui/node-use",
+      jsonUrl: "/v1/history/latest",
+      body: html`${pageHead({ title: "Use of the nodes", lead: "Of the whole hosts." })}
+      ${nodeUse(services.nodes.list(), await services.history.latest())}`,
+    }),
+  );
+}

@@ -1,0 +1,134 @@
+/** Pages and forms about projects. */
+import type { Hono } from "hono";
+import { changeProjectSchema, createProjectSchema } from "../../domain/index.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { projectInputs, projectValues } from "../models/project-form.ts";
+import { PROJECTS, projectPage, projectPath, projectsPage } from "../pages/projects.ts";
+import { act, showConfirmation, withNotice } from "./actions.ts";
+import { pagePath, redirectToJson } from "./addresses.ts";
+import type { Ui, UiEnv } from "./context.ts";
+import { registerForm } from "./forms.ts";
+import { createSubmissions } from "./submissions.ts";
+
+/** Each row takes a request to every node. */
+const ROWS = 25;
+const PERMISSIONS = "Access to the hosts and their network";
+
+export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
+  const { services, clock } = ui;
+  const submissions = createSubmissions<string>();
+  app.get("/projects", async (c) => {
+    const json = redirectToJson(c, "/v1/projects");
+    if (json !== undefined) return json;
+    const first = c.req.query("next_token") ?? "";
+    const names = services.projects.list().flatMap(({ name }) => (name >= first ? [name] : []));
+    const quotas = await Promise.all(
+      names.slice(0, ROWS).map((name) => services.usage.quota(name)),
+    );
+    return ui.show(c, {
+      title: "Projects",
+      tone: "idle",
+      section: "projects",
+      path: pagePath(c),
+      jsonUrl: "/v1/projects",
+      command: commandLines.of("project", "list"),
+      body: projectsPage(quotas, names[ROWS]),
+    });
+  });
+  app.get("/projects/:name", async (c) => {
+    const project = services.projects.get(c.req.param("name"));
+    const { name } = project;
+    const json = redirectToJson(c, `/v1/projects/${name}`);
+    if (json !== undefined) return json;
+    const [quota, report] = await Promise.all([
+      services.usage.quota(name),
+      services.usage.report({ project: name, period: "day" }),
+    ]);
+    return ui.show(c, {
+      title: `Project ${name}`,
+      tone: "idle",
+      section: "projects",
+      path: projectPath(name),
+      jsonUrl: `/v1/projects/${name}`,
+      command: commandLines.of("project", "quota", name),
+      extras: ["graphScript"],
+      body: projectPage(project, quota, report, clock.now()),
+    });
+  });
+  app.get("/projects/:name/delete", (c) => {
+    const { name } = services.projects.get(c.req.param("name"));
+    return showConfirmation(ui, c, "projects", {
+      title: `Delete project ${name}?`,
+      effects: [
+        "This is refused while the project owns anything.",
+        "Its name can't be used again.",
+      ],
+      action: projectPath(name, "/delete"),
+      verb: "Delete project",
+      kind: "danger",
+      command: commandLines.of("project", "delete", name),
+      back: projectPath(name),
+    });
+  });
+  app.post("/projects/:name/delete", (c) =>
+    act(c, submissions, async (_form, context) => {
+      await services.projects.delete(c.req.param("name"), context);
+      return withNotice(PROJECTS.href, "project-deleted");
+    }),
+  );
+  registerForms(app, ui);
+}
+
+function registerForms(app: Hono<UiEnv>, ui: Ui): void {
+  const { services } = ui;
+  const [forNew, forChange] = [projectInputs(false), projectInputs(true)];
+  registerForm(app, ui, {
+    path: "/new-project",
+    section: "projects",
+    schema: createProjectSchema,
+    describe: () => ({
+      title: "New project",
+      lead: "A blank limit means none.",
+      back: PROJECTS,
+      verb: "Create project",
+      command: "project create",
+      inputs: [
+        {
+          name: "name",
+          label: "Name",
+          hint: "Lower-case letters, digits and dashes",
+          required: true,
+          flag: "",
+        },
+        ...forNew.limits,
+      ],
+      folded: { [PERMISSIONS]: forNew.permissions },
+    }),
+    async submit(request, context) {
+      const { name } = await services.projects.create(request, context);
+      return withNotice(projectPath(name), "project-created");
+    },
+  });
+  registerForm(app, ui, {
+    path: "/projects/:name/edit",
+    section: "projects",
+    schema: changeProjectSchema,
+    describe(c) {
+      const project = services.projects.get(c.req.param("name") ?? "");
+      return {
+        title: `Edit project ${project.name}`,
+        lead: "A blank limit means none.",
+        back: { href: projectPath(project.name), text: project.name },
+        verb: "Save project",
+        command: `project update ${project.name}`,
+        inputs: forChange.limits,
+        folded: { [PERMISSIONS]: forChange.permissions },
+        initial: projectValues(project),
+      };
+    },
+    async submit(request, context, c) {
+      const { name } = await services.projects.change(c.req.param("name") ?? "", request, context);
+      return withNotice(projectPath(name), "project-saved");
+    },
+  });
+}

@@ -1,0 +1,45 @@
+/** The form that starts a sandbox with options. */
+import type { Hono } from "hono";
+import { nameWithin, qualifiedName, runSandboxSchema } from "../../domain/index.ts";
+import { RUN_OPTIONS, runInputs } from "../models/run-form.ts";
+import { sandboxPath } from "../models/sandboxes.ts";
+import { withNotice } from "./actions.ts";
+import type { Ui, UiContext, UiEnv } from "./context.ts";
+import { registerForm } from "./forms.ts";
+
+const MAX_SUGGESTIONS = 200;
+
+export function registerRun(app: Hono<UiEnv>, ui: Ui): void {
+  const { services } = ui;
+  const suggest = (c: UiContext) => {
+    const own = c.get("access").caller?.project;
+    return services.templates
+      .list({ kind: "template", limit: MAX_SUGGESTIONS })
+      .items.filter(({ status }) => status === "READY" || status === "PARTIALLY_READY")
+      .map((template) => {
+        const { display_name: name, project, template_id } = template;
+        // A project gets the names of other projects' templates already qualified.
+        const full = name.includes("/") ? name : qualifiedName(project, name);
+        return [name === "" ? template_id : nameWithin(own, full), template] as const;
+      });
+  };
+  registerForm(app, ui, {
+    path: "/run",
+    section: "sandboxes",
+    schema: runSandboxSchema,
+    describe: (c) => ({
+      title: "New sandbox",
+      lead: "Only the template is required.",
+      back: { href: "/ui/sandboxes", text: "Sandboxes" },
+      verb: "Run sandbox",
+      command: "sandbox run",
+      inputs: runInputs(suggest(c), services.nodes.list()),
+      folded: RUN_OPTIONS,
+      initial: { template_id: c.req.query("template") },
+    }),
+    async submit(request, context) {
+      const { sandbox_id } = await services.sandboxes.run(request, context);
+      return withNotice(sandboxPath(sandbox_id), "sandbox-started");
+    },
+  });
+}

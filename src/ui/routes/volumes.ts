@@ -1,0 +1,133 @@
+/** Pages and forms about volumes. */
+import type { Hono } from "hono";
+import { ANY_NODE, createVolumeSchema, type VolumeInfo } from "../../domain/index.ts";
+import { count, formatSize } from "../frame/format.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { FORMATS } from "../models/inputs.ts";
+import { shortList } from "../models/redo.ts";
+import { nodeChoices } from "../models/run-form.ts";
+import { moveBody, targetField } from "../pages/move.ts";
+import { volumeKey, volumePath, volumesPage } from "../pages/volumes.ts";
+import { act, showConfirmation, withNotice } from "./actions.ts";
+import { redirectToJson } from "./addresses.ts";
+import type { Ui, UiEnv } from "./context.ts";
+import { registerForm } from "./forms.ts";
+import { callApi } from "./sandbox-calls.ts";
+import { createSubmissions } from "./submissions.ts";
+
+const LIST = "/ui/volumes";
+
+function unlessUsed({ used_by }: VolumeInfo): { blocked?: string } {
+  const users = used_by.map(({ sandbox_id }) => sandbox_id);
+  if (users.length === 0) return {};
+  return {
+    blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users)}.`,
+  };
+}
+
+export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
+  const { services, clock } = ui;
+  const submissions = createSubmissions<string>();
+  app.get(
+    "/volumes",
+    async (c) =>
+      redirectToJson(c, "/v1/volumes") ??
+      ui.show(c, {
+        title: "Volumes",
+        tone: "idle",
+        section: "volumes",
+        path: LIST,
+        jsonUrl: "/v1/volumes",
+        command: commandLines.of("volume", "list"),
+        body: volumesPage(await services.volumes.list(), clock.now()),
+      }),
+  );
+  registerForm(app, ui, {
+    path: "/new-volume",
+    section: "volumes",
+    schema: createVolumeSchema,
+    describe: () => ({
+      title: "New volume",
+      lead: "An empty disk on one node. Sandboxes that use it start there.",
+      back: { href: LIST, text: "Volumes" },
+      verb: "Create volume",
+      command: "volume create",
+      inputs: [
+        {
+          name: "name",
+          label: "Name",
+          hint: "Lower-case letters, digits and dashes",
+          required: true,
+          flag: "",
+        },
+        {
+          name: "size_bytes",
+          label: "Size",
+          hint: "Default: 10Gi. It takes space only as it is filled",
+          format: FORMATS.bytes,
+          flag: "--size",
+        },
+        {
+          name: "node",
+          label: "Node",
+          hint: "The node that keeps it",
+          kind: "select",
+          options: [
+            ["", "This node if it can"],
+            [ANY_NODE, "The node with the most free space"],
+            ...nodeChoices(services.nodes.list()),
+          ],
+          flag: "--node",
+        },
+      ],
+    }),
+    async submit(request, context, c) {
+      c.set("subject", request.name);
+      await services.volumes.create(request, context);
+      return withNotice(LIST, "volume-created");
+    },
+  });
+  app.get("/volumes/:name/move", async (c) => {
+    const volume = await services.volumes.get(c.req.param("name"));
+    return showConfirmation(ui, c, "volumes", {
+      title: `Move volume ${volume.name} to another node?`,
+      effects: [
+        `${formatSize(volume.used_bytes)} leave ${volume.node_id}. After a failure the volume stays there.`,
+        "A volume that a sandbox has moves only with that sandbox.",
+      ],
+      action: volumePath(volume, "/move"),
+      verb: "Move",
+      kind: "primary",
+      command: commandLines.of("volume", "move", volumeKey(volume)),
+      back: LIST,
+      ...targetField(services.nodes.list(), volume.node_id),
+      ...unlessUsed(volume),
+    });
+  });
+  app.post("/volumes/:name/move", (c) =>
+    act(c, submissions, async (form) => {
+      const call = { collection: "volumes", method: "POST", path: "/move" } as const;
+      await callApi(ui, c, c.req.param("name"), { ...call, body: moveBody(form) });
+      return withNotice(LIST, "volume-moved");
+    }),
+  );
+  app.get("/volumes/:name/delete", async (c) => {
+    const volume = await services.volumes.get(c.req.param("name"));
+    return showConfirmation(ui, c, "volumes", {
+      title: `Delete volume ${volume.name}?`,
+      effects: [`Everything in it is lost: ${formatSize(volume.used_bytes)} on ${volume.node_id}.`],
+      action: volumePath(volume, "/delete"),
+      verb: "Delete volume",
+      kind: "danger",
+      command: commandLines.of("volume", "delete", volumeKey(volume)),
+      back: LIST,
+      ...unlessUsed(volume),
+    });
+  });
+  app.post("/volumes/:name/delete", (c) =>
+    act(c, submissions, async () => {
+      await callApi(ui, c, c.req.param("name"), { collection: "volumes", method: "DELETE" });
+      return withNotice(LIST, "volume-deleted");
+    }),
+  );
+}

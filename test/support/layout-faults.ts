@@ -1,0 +1,46 @@
+/** Finds text on the open page that people could not read well. */
+import type { Page } from "playwright-core";
+
+const FIND = String.raw`(() => {
+  const faults = [];
+  const boxes = [];
+  const isCut = (e) => e.scrollWidth > e.clientWidth + 1 && getComputedStyle(e).overflowX !== "visible";
+  for (const e of document.querySelectorAll("header *, nav a")) {
+    if (isCut(e) || e.getBoundingClientRect().right > innerWidth) faults.push("cut: " + e.innerText);
+  }
+  const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  const range = document.createRange();
+  while (walker.nextNode()) {
+    const node = walker.currentNode;
+    const parent = node.parentElement;
+    if (!parent.checkVisibility() || parent.closest(".vh, .skip, thead, pre, .log, textarea, select, noscript")) continue;
+    for (const { 0: word, index } of node.data.matchAll(/\S+/g)) {
+      range.setStart(node, index);
+      range.setEnd(node, index + word.length);
+      const parts = [...range.getClientRects()].filter(({ width }) => width > 0);
+      const width = parts.reduce((sum, part) => sum + part.width, 0);
+      const lines = new Set(parts.map(({ top }) => Math.round(top))).size;
+      // A name that is longer than its line has to break.
+      const isName = word.includes("-") && parent.closest("td, th, dd, h1, a, code, .lead, .confirm");
+      if (lines > 1 && isName && width < Math.min(260, innerWidth - 220)) faults.push("broken: " + word);
+      const edge = [parent, parent.parentElement].find(isCut)?.getBoundingClientRect().right ?? Infinity;
+      for (const part of parts) boxes.push({ word, part, right: Math.min(part.right, edge) });
+    }
+  }
+  for (const [at, a] of boxes.entries()) {
+    for (const b of boxes.slice(at + 1)) {
+      const across = Math.min(a.right, b.right) - Math.max(a.part.left, b.part.left);
+      const down = Math.min(a.part.bottom, b.part.bottom) - Math.max(a.part.top, b.part.top);
+      // A word that ends in an ellipsis has two boxes.
+      if (across > 2 && down > 5 && a.word !== b.word) faults.push("overlap: " + a.word + " and " + b.word);
+    }
+  }
+  // A label that is out of the flow would cover its cell's text, or the next cell's.
+  for (const cell of document.querySelectorAll("td[data-th]")) {
+    if (getComputedStyle(cell, "::before").position === "absolute") faults.push("overlap: " + cell.dataset.th);
+  }
+  return faults;
+})()`;
+
+/** Lists a cut header, names that break at a dash, and words on top of each other. */
+export const layoutFaults = (page: Page): Promise<string[]> => page.evaluate(FIND);
