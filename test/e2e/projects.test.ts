@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { createUi } from "../../src/ui/index.ts";
-import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { createFakeService } from "../support/fake-http-service.ts";
 import { FOREIGN_ROUTES, fillPath, type Placeholder } from "../support/foreign-routes.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
@@ -292,6 +292,16 @@ describe("a project", () => {
       const { status, text } = await owner.send("GET", path, undefined, { accept: "text/html" });
       expect([path, status, text.includes(expected)]).toEqual([path, 200, true]);
       expect(text).not.toContain('href="/ui/cluster"');
+    }
+  });
+
+  it("gets only its own history", async () => {
+    const running = async (caller: Customer) =>
+      ((await caller.json("GET", "/v1/history"))["points"] as Row[]).at(-1)?.["sandboxes"];
+    await expect.poll(() => running(owner)).toBe(1);
+    await expect.poll(() => running(other)).toBe((await other.items("/v1/sandboxes")).length);
+    for (const path of ["/v1/history", "/ui/graphs"]) {
+      expect((await other.send("GET", `${path}?project=${PROJECT}`)).status).toBe(404);
     }
   });
 

@@ -58,7 +58,7 @@ export function registerForm<Request>(app: Hono<UiEnv>, ui: Ui, route: FormRoute
       return typeof result === "string" ? c.redirect(result, 303) : await ui.show(c, result);
     } catch (error) {
       // Also when no node has capacity, the visitor must not lose what was typed.
-      if (!isAppError(error) || error.code === "internal") throw error;
+      if (!isAppError(error) || ["internal", "forbidden"].includes(error.code)) throw error;
       c.set("failure", error);
       return show(c, form, values, toProblems(allInputs(form), error));
     }

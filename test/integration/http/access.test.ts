@@ -312,6 +312,18 @@ describe("the page", () => {
     expect((await open("/ui/audit", cookie)).status).toBe(403);
   });
 
+  it("keeps the cluster's webhooks and projects from the role write", async () => {
+    const { cookie, csrf } = await signIn("tct_write");
+    expect((await open("/ui/webhooks", cookie)).status).toBe(403);
+    expect((await open("/ui/volumes", cookie)).text).not.toContain('href="/ui/webhooks"');
+    for (const path of ["/ui/new-webhook", "/ui/webhooks/ci/delete", "/ui/new-project"]) {
+      const body = new URLSearchParams({ csrf_token: csrf, name: "ci", url: "https://ci.example" });
+      const headers = { cookie, origin: server.url };
+      expect((await fetch(server.url + path, { method: "POST", headers, body })).status).toBe(403);
+    }
+    expect(service.calls).toEqual([]);
+  });
+
   it("ends a sign-in when its token is revoked", async () => {
     const { cookie } = await signIn("tct_read");
     expect((await open("/ui/", cookie)).status).toBe(200);
