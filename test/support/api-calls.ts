@@ -56,6 +56,9 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/nodes/{id}", 200, { path: { id: "b" } }),
   get("/v1/nodes/{id}/contents", 200, { path: { id: "b" } }),
   get("/v1/storage", 200, { query: { refresh: true } }),
+  get("/v1/doctor", 200),
+  get("/v1/history", 200, { query: { range: "day" } }),
+  get("/v1/history/latest", 200),
 
   post("/v1/templates/from-image", 200, {
     headers: wait,
@@ -169,6 +172,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   }),
   put("/v1/sandboxes/{id}/timeout", 200, { path: box, body: { timeout_s: 900 } }),
   get("/v1/sandboxes/{id}/stats", 200, { path: box }),
+  get("/v1/sandboxes/{id}/history", 200, { path: box }),
   post("/v1/sandboxes/{id}/fork", 201, { path: box, body: { count: 1 } }),
   post("/v1/sandboxes/{id}/pause", 200, { path: box }),
   post("/v1/sandboxes/{id}/resume", 201, { path: box }),
