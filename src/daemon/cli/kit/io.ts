@@ -31,7 +31,7 @@ export interface CliIo {
    * Whether standard output is a pipe or file of its own: no terminal, and not where `err` writes.
    */
   readonly isOutputApart?: boolean;
-  /** Whether standard output is a terminal. Scripts get the released formats, people shorter ones. */
+  /** Whether standard output is a terminal. Scripts get the released, longer formats. */
   readonly isOutputTty?: boolean;
   /** Columns of the terminal; 0 without one. */
   readonly columns: number;
@@ -46,8 +46,8 @@ export interface CliIo {
   /** Aborts on Ctrl-C. */
   readonly interrupted: AbortSignal;
   /**
-   * Catches the signals that would end this process, and passes on their numbers. Returns a function
-   * that removes the listener.
+   * Catches the signals that would end this process, and passes on their numbers. Returns a
+   * function that removes the listener.
    */
   catchSignals?(listener: (signal: number) => void): () => void;
   readonly clock: Clock;

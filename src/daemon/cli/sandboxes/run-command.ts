@@ -120,7 +120,7 @@ function catchSignals(io: CliIo) {
   return {
     signal: leaving.signal,
     release: () => release?.(),
-    forwardSignals(to: (signal: number) => void) {
+    forwardSignals: (to: (signal: number) => void) => {
       send = to;
       return () => void (send = undefined);
     },

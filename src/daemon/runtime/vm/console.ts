@@ -5,7 +5,7 @@ const TAIL_LINES = 40;
 /** Longer lines are split, because a guest may write without ever ending a line. */
 const LINE_LIMIT = 2_048;
 
-/** The kernel says this at every boot of a machine without PCI. Users would take it for the cause. */
+/** The kernel says this at every boot without PCI. Users would take it for a failure's cause. */
 const HARMLESS = /\bPCI: Fatal: No config space access function found/;
 
 export interface GuestConsole {
