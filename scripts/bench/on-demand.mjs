@@ -82,10 +82,10 @@ async function createTemplate(daemon, image, node, more = {}) {
   return job.template_id;
 }
 
-/** Makes an on-demand template that only `holder` holds. */
-async function createOnDemand({ holder, empty }, image) {
+/** Makes a template whose image only `holder` builds and holds. */
+async function createAtHolder({ holder, empty }, image, more = { on_demand: true, copies: 1 }) {
   await holder.call("POST", "/v1/nodes/empty/drain", {});
-  const id = await createTemplate(holder, image, undefined, { on_demand: true, copies: 1 });
+  const id = await createTemplate(holder, image, undefined, more);
   await holder.call("POST", "/v1/nodes/empty/drain", { drained: false });
   await until("the template at the other node", async () => {
     const found = await empty.call("GET", `/v1/templates/${id}`).catch(() => undefined);
@@ -102,7 +102,7 @@ function timeRelease(images, main) {
   return withPair(["--guest-dir", guestDir], main, async ({ holder, empty }) => {
     // Waits for the trial guests, and converts the image.
     await createTemplate(holder, images.tiny, ["empty"]);
-    await createTemplate(holder, images.large, ["holder"]);
+    await createAtHolder({ holder, empty }, images.large, { distribution_scope: ["holder"] });
     const began = performance.now();
     const template_id = await createTemplate(holder, images.large, ["empty"]);
     const sandbox = await empty.call("POST", "/v1/sandboxes", { template_id });
@@ -156,14 +156,14 @@ function measureOurs(images) {
   return withPair([], undefined, async (pair) => {
     const { holder, empty } = pair;
     // Boots the node's base snapshot, which all images share.
-    const tiny = await createOnDemand(pair, images.tiny);
+    const tiny = await createAtHolder(pair, images.tiny);
     await empty.call("POST", "/v1/sandboxes", { template_id: tiny, node: "empty" });
-    const small = await createOnDemand(pair, images.debian);
+    const small = await createAtHolder(pair, images.debian);
     const { artifact_id } = await holder.call("GET", `/v1/templates/${small}`);
     const { data_bytes: imageBytes } = await holder.call("GET", `/v1/artifacts/${artifact_id}`);
     const { fetchedBytes } = await startPython(empty, small);
 
-    const template_id = await createOnDemand(pair, images.large);
+    const template_id = await createAtHolder(pair, images.large);
     await emptyCache(empty);
     const { sandbox, ms } = await startPython(empty, template_id);
     const whole = await holder.call("POST", "/v1/sandboxes", { template_id, node: "holder" });

@@ -51,7 +51,7 @@ export function planReadAhead(run: MissRun, missed: readonly number[]): number[]
   return Array.from({ length: ahead }, (_, n) => end + n);
 }
 
-/** Whether the rest of an image is worth fetching: several guests use it, or they read much of it. */
+/** Whether the rest of an image is worth fetching: it has several guests, or much of it is read. */
 export const isInDemand = (
   use: { readonly guests: number; readonly missedChunks: number },
   dataChunks: number,

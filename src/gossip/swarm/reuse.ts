@@ -1,6 +1,6 @@
 /**
- * Reuses chunks that this node already has, in other artifacts, in a damaged copy of this one, or in
- * the chunk cache.
+ * Reuses chunks that this node already has, in other artifacts, in a damaged copy of this one, or
+ * in the chunk cache.
  */
 import { hash } from "node:crypto";
 import {

@@ -1,5 +1,5 @@
 /** Chunks sent over data channels between the disks of nodes, with real threads, TLS and files. */
-import { randomBytes, randomUUID } from "node:crypto";
+import { hash, randomBytes, randomUUID } from "node:crypto";
 import { open, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { connect } from "node:tls";
@@ -11,6 +11,7 @@ import {
   type DataChannels,
 } from "../../../src/gossip/channels/data-channels.ts";
 import { TLS } from "../../../src/gossip/channels/tls.ts";
+import { openChunkNode, randomChunks, range } from "../../support/chunks.ts";
 import { compileSource } from "../../support/compile.ts";
 import { realClock } from "../../support/real-clock.ts";
 import {
@@ -93,6 +94,37 @@ describe("data channels", () => {
       const received = others.map(({ swarm }) => swarm.counters()["received_bytes"] ?? 0);
       // Each node received every chunk once, compressed where that helps.
       for (const one of received) expect(one).toBeLessThan(1.05 * bytes.length);
+    }));
+
+  it("carry chunks on demand into the chunk store, and refuse wrong ones", () =>
+    withNet(async (net) => {
+      const a = await openChunkNode(net, "a", { dataChannels: createChannels() });
+      // Too small for the image to be completed in the background.
+      const b = await openChunkNode(net, "b", {
+        dataChannels: createChannels(),
+        limitBytes: 40 * MIB,
+      });
+      const bytes = randomChunks(400);
+      const artifact = await net.seed(a, "rfs-1", bytes);
+      const { digest } = artifact;
+      const file = await open(a.store.find("rfs-1")?.path ?? "", "r+");
+      await file.write(Buffer.from([bytes[0]! ^ 1]), 0, 1, 0);
+      await file.close();
+      await b.chunks.prepare(artifact, { signal: never });
+      let index = 0;
+      await waitFor(async () => {
+        const before = streamed(net);
+        await b.chunks.supply(digest, [1 + ((index += 10) % 399)], { signal: never });
+        return streamed(net) - before < CHUNK_SIZE_BYTES;
+      });
+      const before = streamed(net);
+      await b.chunks.supply(digest, range(1, 400), { signal: never });
+      expect(streamed(net) - before).toBeLessThan(CHUNK_SIZE_BYTES);
+
+      b.chunks.supply(digest, [0], { signal: never }).catch(() => undefined);
+      await waitFor(() => b.swarm.counters()["chunk_mismatch"] === 1);
+      expect(b.files()).toHaveLength(399);
+      for (const name of b.files()) expect(hash("sha256", (await b.cache.read(name))!)).toBe(name);
     }));
 
   it("reuse existing chunks, in an artifact with holes and equal chunks", () =>

@@ -88,6 +88,7 @@ test("without a holder a guest waits with a note, can be deleted, and goes on la
 
   await on.driver.stop("two");
   expect(await on.processes()).toHaveLength(1);
+  await expect.poll(() => lazy.disks.status().waitingGuests, POLL).toBe(1);
 
   await openChunkNode(lazy.net, "b");
   expect(await reading).toBe(sumOf(1));

@@ -9,8 +9,11 @@ import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
 import { NbdSession, REPLY_HEAD_BYTES, createReply, type NbdEvent } from "./protocol.ts";
 import type { ServedImage } from "./served-image.ts";
 
-/** As many as QEMU sends at once. Bounds the memory that a VM can make the server use. */
-const MAX_OPEN_REPLIES = 16;
+/**
+ * Bounds the memory that a VM can make the server use. More than the 16 requests that QEMU sends at
+ * once, because the end of a connection is not noticed while it is paused.
+ */
+const MAX_OPEN_REPLIES = 20;
 /** The reads of this time from a guest's first one are its start. */
 const START_MS = 30_000;
 

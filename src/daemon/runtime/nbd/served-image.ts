@@ -7,6 +7,7 @@ import { closeSync, futimesSync, openSync, read } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import {
+  backoffMs,
   chunkCount,
   chunkHash,
   chunkName,
@@ -27,6 +28,7 @@ const readAt = promisify(read);
 const TOUCH_SECONDS = 10;
 /** Waiting reads look for their chunks this often, also without word from the daemon. */
 const RECHECK_MS = 1_000;
+const RESUPPLY = { firstMs: 10, maxMs: 1_000 };
 
 /** Bits of a chunk's state: where its bytes have been verified. */
 const VERIFIED = { cache: 1, file: 2 } as const;
@@ -104,10 +106,14 @@ export class ServedImage {
   }
 
   async #readChunk(index: number, from: number, target: Buffer, isWanted: () => boolean) {
-    while (isWanted()) {
+    for (let supplies = 0; isWanted();) {
       const cached = await this.#readFrom("cache", index, from, target);
       if (cached === "read" || (await this.#readFrom("file", index, from, target)) === "read") {
         return;
+      }
+      // A chunk that is supplied but cannot be read must not keep both processes busy.
+      if (!this.#requested.has(index) && ++supplies > 2) {
+        await clock.sleep(backoffMs(RESUPPLY, supplies - 2));
       }
       this.#request(index, cached === "damaged");
       await this.#awaitChange(index);

@@ -1,7 +1,7 @@
 /**
  * The disk server: a process of its own that gives VMs their root file systems over NBD, so that
- * guests read cached chunks while the daemon is away. All its state is in files, so it may be killed
- * at any moment: QEMU sends its unanswered reads again to the next server.
+ * guests read cached chunks while the daemon is away. All its state is in files, so it may be
+ * killed at any moment: QEMU sends its unanswered reads again to the next server.
  */
 import { once } from "node:events";
 import { readdirSync, rmSync } from "node:fs";
