@@ -18,6 +18,7 @@ import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
 import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
+import { listExtents } from "../runtime/qemu/launcher.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import { MemoryAdmission } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
@@ -29,6 +30,7 @@ import type { Closers, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
+import { SharedBases } from "../control/replicas/shared-base.ts";
 import { RemovedNodesWorker } from "../control/cluster/removed-nodes.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 
@@ -130,7 +132,7 @@ export async function openRuntime(
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
   const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
-  const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest };
+  const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest, listExtents };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
   return createRuntime(deps, state, { ...made, ...own, ...moving });
 }
@@ -190,7 +192,24 @@ export async function createRuntime(
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
-  const replicas = new ReplicasWorker({
+  const bases = new SharedBases({
+    transport: state.cluster.transport,
+    members: state.cluster.members,
+    catalog,
+    records,
+    facts,
+    nodes,
+    store,
+    folders,
+    provenances: state.provenances,
+    driver,
+    made: (templateId) => replicas.made(templateId),
+    clock,
+    random: deps.random,
+    log: log.child({ module: "replicas" }),
+  });
+  const replicas: ReplicasWorker = new ReplicasWorker({
+    bases,
     catalog,
     records,
     facts,

@@ -13,12 +13,25 @@ export interface FileManifest {
  * Computes the chunk manifest of a file, or of a part of it that begins at a chunk boundary. Reads
  * and hashes in another thread, because this one runs gossip.
  * @param options.chunkBytes a power of two, at most the default `CHUNK_SIZE_BYTES`
+ * @param options.extents in ascending order; the rest is taken for zeros and not read
  * @throws Error when the file cannot be read, or the signal's reason
  */
 export type ReadManifest = (
   path: string,
-  options?: { start?: number; sizeBytes?: number; chunkBytes?: number; signal?: AbortSignal },
+  options?: {
+    start?: number;
+    sizeBytes?: number;
+    chunkBytes?: number;
+    extents?: readonly Extent[] | undefined;
+    signal?: AbortSignal;
+  },
 ) => Promise<FileManifest>;
+
+/** A part of a file that is no hole. */
+export interface Extent {
+  readonly start: number;
+  readonly end: number;
+}
 
 /** Stored beside an artifact's bytes, so that it survives the loss of the catalog. */
 export interface ArtifactSidecar {

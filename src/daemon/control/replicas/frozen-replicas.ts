@@ -31,6 +31,24 @@ export interface FrozenDeps extends Pick<DeliverDeps, "store" | "facts" | "log">
 /** Interval for checking that some node still has the files that are being fetched. */
 const WATCH_MS = 1_000;
 
+/** Describes the snapshot for the template's record; its files are artifacts. */
+export const describeFrozen = (
+  { driver, versions }: DriverSnapshot,
+  of: { readonly generation: number; readonly templateId: string },
+  description: Frozen["description"],
+  files: readonly { readonly name: string; readonly artifact_id: string }[],
+): Frozen => ({
+  generation: of.generation,
+  template_id: of.templateId,
+  driver,
+  guest_image_version: versions.guest_image_version,
+  agent_version: versions.agent_version,
+  kernel_version: versions.kernel_version,
+  versions_extra: { ...versions.extra },
+  description: { ...description },
+  files: files.map(({ name, artifact_id }) => ({ name, artifact_id })),
+});
+
 /** Reports whether every file of the snapshot can be fetched. */
 export const isPublished = ({ records }: Pick<FrozenDeps, "records">, frozen: Frozen): boolean =>
   frozen.files.every(({ artifact_id: id }) => records.get("artifact", id)?.status === "READY");

@@ -30,6 +30,7 @@ import {
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
+import { describeFrozen } from "../replicas/frozen-replicas.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
@@ -220,24 +221,6 @@ async function publishFiles(
   const as = { generation: FIRST, templateId: "" };
   return { artifact, frozen: describeFrozen(of.frozen, as, exported.description, files) };
 }
-
-/** Describes the snapshot for the template's record; its files are artifacts. */
-export const describeFrozen = (
-  { driver, versions }: DriverSnapshot,
-  of: { readonly generation: number; readonly templateId: string },
-  description: Frozen["description"],
-  files: readonly { readonly name: string; readonly artifact_id: string }[],
-): Frozen => ({
-  generation: of.generation,
-  template_id: of.templateId,
-  driver,
-  guest_image_version: versions.guest_image_version,
-  agent_version: versions.agent_version,
-  kernel_version: versions.kernel_version,
-  versions_extra: { ...versions.extra },
-  description: { ...description },
-  files: files.map(({ name, artifact_id }) => ({ name, artifact_id })),
-});
 
 /** Writes the record. From then on it is a template like any other. */
 async function define(

@@ -24,7 +24,8 @@ import {
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas } from "../records/records.ts";
-import { describeFrozen, type CommitSteps } from "./commit-work.ts";
+import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import type { CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
 export interface DeliveryWorkDeps extends PublisherDeps {

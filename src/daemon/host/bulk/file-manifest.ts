@@ -2,7 +2,7 @@
 import { createHash, hash } from "node:crypto";
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { ReadManifest } from "../../../domain/index.ts";
+import type { Extent, ReadManifest } from "../../../domain/index.ts";
 import {
   CHUNK_HASH_BYTES,
   CHUNK_SIZE_BYTES,
@@ -21,7 +21,7 @@ const BLOCK = Buffer.allocUnsafeSlow(BLOCK_BYTES);
  * file work of the process shares. The daemon therefore calls this in `bulk-thread.ts`.
  */
 export const readManifest: ReadManifest = async (path, options = {}) => {
-  const { start = 0, sizeBytes, chunkBytes = CHUNK_SIZE_BYTES, signal } = options;
+  const { start = 0, sizeBytes, chunkBytes = CHUNK_SIZE_BYTES, extents, signal } = options;
   signal?.throwIfAborted();
   const file = openSync(path, "r");
   try {
@@ -31,7 +31,9 @@ export const readManifest: ReadManifest = async (path, options = {}) => {
       chunkSizeBytes: chunkBytes,
     };
     const hashes = new Uint8Array(chunkCount(layout) * CHUNK_HASH_BYTES);
+    const hasData = walkExtents(extents);
     for (let at = 0; at < layout.sizeBytes; at += BLOCK_BYTES) {
+      if (!hasData(start + at, start + at + BLOCK_BYTES)) continue;
       if (at > 0) await nextTurn();
       signal?.throwIfAborted();
       const wanted = Math.min(BLOCK_BYTES, layout.sizeBytes - at);
@@ -46,6 +48,15 @@ export const readManifest: ReadManifest = async (path, options = {}) => {
     closeSync(file);
   }
 };
+
+/** Returns a function that reports whether a range has data. Call it with ascending ranges. */
+function walkExtents(extents: readonly Extent[] = [{ start: 0, end: Infinity }]) {
+  let index = 0;
+  return (start: number, end: number): boolean => {
+    while ((extents[index]?.end ?? Infinity) <= start) index++;
+    return (extents[index]?.start ?? Infinity) < end;
+  };
+}
 
 function hashChunks(bytes: Buffer, hashes: Uint8Array, first: number, chunkBytes: number): void {
   for (let at = 0; at < bytes.length; at += chunkBytes) {

@@ -8,6 +8,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { z } from "zod";
+import type { Extent } from "../../../domain/index.ts";
 import type { VmCgroup } from "../vm/cgroups.ts";
 
 const LAUNCHER = fileURLToPath(new URL("../assets/launcher-x86-64", import.meta.url));
@@ -105,6 +106,16 @@ export type KernelSupport = z.infer<typeof supportSchema>;
 export async function probeKernel(): Promise<KernelSupport> {
   const { stdout } = await promisify(execFile)(LAUNCHER, ["probe"], { timeout: 30_000 });
   return supportSchema.parse(JSON.parse(stdout));
+}
+
+/** Node.js cannot seek holes. @throws Error when the launcher cannot be run or read the file */
+export async function listExtents(path: string): Promise<Extent[]> {
+  const options = { timeout: 30_000, maxBuffer: 64 * 1024 ** 2 };
+  const { stdout } = await promisify(execFile)(LAUNCHER, ["extents", path], options);
+  return [...stdout.matchAll(/^(\d+) (\d+)$/gm)].map(([, start, end]) => ({
+    start: Number(start),
+    end: Number(end),
+  }));
 }
 
 /**

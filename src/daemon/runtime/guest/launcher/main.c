@@ -5,6 +5,7 @@
  *   enter CGROUP FILE=VALUE… -- CMD…   creates the cgroup with these settings, and enters it
  *   confine OPTION… -- CMD…            gives up everything that the options do not allow
  *   send SOCKET                        connects, and sends the connection through descriptor 3
+ *   extents FILE                       prints the start and end of each part that is no hole
  *
  * Options of `confine`; relative paths begin at the working directory:
  *
@@ -137,6 +138,16 @@ int spare(int fd) {
   return moved;
 }
 
+static void print_extents(const char *path) {
+  int fd = open(path, O_RDONLY);
+  if (fd < 0) fail(path);
+  for (off_t start, end = 0; (start = lseek(fd, end, SEEK_DATA)) >= 0;) {
+    if ((end = lseek(fd, start, SEEK_HOLE)) < 0) fail(path);
+    printf("%lld %lld\n", (long long)start, (long long)end);
+  }
+  if (errno != ENXIO || fflush(stdout)) fail(path);
+}
+
 int main(int count, char **words) {
   const char *command = count > 1 ? words[1] : "";
   if (!strcmp(command, "probe")) {
@@ -145,6 +156,7 @@ int main(int count, char **words) {
     return 0;
   }
   if (!strcmp(command, "send") && count == 3) return send_connection(words[2], CHANNEL_FD), 0;
+  if (!strcmp(command, "extents") && count == 3) return print_extents(words[2]), 0;
   int end = 2;
   while (end < count && strcmp(words[end], "--")) end++;
   errno = EINVAL;
