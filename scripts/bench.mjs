@@ -32,6 +32,7 @@ const parts = {
   idle: async () => (await import("./bench/idle.mjs")).benchIdle(),
   snapshot: async () => (await import("./bench/snapshot.mjs")).benchSnapshot(),
   layers: async () => (await import("./bench/layers.mjs")).benchLayers(),
+  move: async () => (await import("./bench/move.mjs")).benchMove(),
   scale: async () => (await import("./bench/scale.mjs")).benchScale(),
   lists: async () => (await import("./bench/lists.mjs")).benchLists(),
   inventory: async () => (await import("./bench/lists.mjs")).benchSandboxList(),

@@ -105,7 +105,12 @@ export class Moves {
     const settling: Promise<unknown>[] = [];
     for await (const row of readRows(this.#deps.catalog)) {
       const isSource = row.move.from === this.#deps.nodes.self;
-      settling.push(isSource ? this.#depart(row, recovered) : this.#arrive(row, recovered));
+      // A target that has not noticed the restart would wait for the next round.
+      const { to, move_id } = row.move;
+      const cancel = () => this.#deps.client.call(to, "cancel", { move_id }).catch(() => undefined);
+      settling.push(
+        isSource ? this.#depart(row, recovered).then(cancel) : this.#arrive(row, recovered),
+      );
     }
     await recoverSandboxes();
     proceed();

@@ -73,6 +73,10 @@ export class SandboxHandOver {
     if (info.status === "STARTING") {
       throw new AppError("wrong_status", `sandbox ${id} is STARTING: move it when it runs`);
     }
+    if (info.delete_when === "detached") {
+      const why = "it ends with its client's connection, which a move would cut";
+      throw new AppError("wrong_status", `sandbox ${id} cannot be moved: ${why}`);
+    }
     const spec = rows.specs.get(id);
     if (spec !== undefined && info.note === undefined) {
       return { info, spec, tokens: rows.storedTokens(id) };

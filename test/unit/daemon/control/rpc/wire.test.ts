@@ -91,7 +91,12 @@ const bundles = () =>
 const sandboxes = () =>
   pair(createSandboxRpc, (self) => ({
     nodes: nodes(self),
-    sandboxes: { list: () => [], ended: () => [{ sandbox_id: "s" }], findSigner: () => "s" },
+    sandboxes: {
+      list: () => [],
+      ended: () => [{ sandbox_id: "s" }],
+      findSigner: () => "s",
+      gate: { movedTo: () => undefined },
+    },
     inventory: {
       isStarted: true,
       onRemoteChange: subscribe,
