@@ -79,10 +79,12 @@ export function encode(...parts: readonly Part[]): Buffer {
 /** A list of texts, as `encode` takes it. */
 export const texts = (list: readonly string[]): readonly Part[] => [list.length, ...list];
 
+const NO_BYTES = Buffer.alloc(0);
+
 /** Splits what a guest sends into frames, from the mark and welcome of this session on. */
 export class FrameReader {
   readonly #isOurs: (frame: Frame) => boolean;
-  #rest: Buffer = Buffer.alloc(0);
+  #rest: Buffer = NO_BYTES;
   #hasBegun = false;
 
   /** @param isOurs recognises the session's first frame */
@@ -128,7 +130,8 @@ export class FrameReader {
     if (this.#rest.length < end) return undefined;
     const payload = this.#rest.subarray(HEAD_BYTES, end);
     const frame = { type: this.#rest.readUInt32LE(4), stream: this.#rest.readUInt32LE(8), payload };
-    this.#rest = this.#rest.subarray(end);
+    // An empty view would keep the received block in memory as long as the guest sleeps.
+    this.#rest = end === this.#rest.length ? NO_BYTES : this.#rest.subarray(end);
     return frame;
   }
 }

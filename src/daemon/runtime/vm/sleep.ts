@@ -3,6 +3,7 @@
  * keeps the connection to its agent and listens on its host ports, so that any use can wake it.
  */
 import { AppError, type DriverSleep, type GuestActivity, type Log } from "../../../domain/index.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
 import { dropGuestCaches } from "../agent/guest-caches.ts";
 import type { AgentConnections } from "./agent-connections.ts";
 import { HeldPorts } from "./held-ports.ts";
@@ -87,9 +88,7 @@ export class SleepingSandboxes implements DriverSleep {
     };
     const hold = async () => {
       const connection = await agents.findReady(sandboxId);
-      // Closing the connection fails the requests that wait for the guest.
-      const onUse = () => void this.#use(sandboxId, used).catch((e: Error) => connection?.close(e));
-      if ((await connection?.holdForSleep(onUse)) !== true) refuse();
+      if (connection === undefined || !(await this.#hold(sandboxId, connection, used))) refuse();
       return async () => {
         connection?.release();
         listeners.close();
@@ -108,6 +107,13 @@ export class SleepingSandboxes implements DriverSleep {
       if (await vm.hasConnections()) refuse();
     };
     return pauseGuest(live, hold, takePorts);
+  }
+
+  /** Not within `#save`, whose VM the listener would keep in memory during the whole sleep. */
+  #hold(sandboxId: string, connection: AgentConnection, used: AbortController): Promise<boolean> {
+    // Closing the connection fails the requests that wait for the guest.
+    const fail = (error: Error) => connection.close(error);
+    return connection.holdForSleep(() => void this.#use(sandboxId, used).catch(fail));
   }
 
   #add(sandboxId: string, ports: PortMap, used = new AbortController()): Sleeper {
