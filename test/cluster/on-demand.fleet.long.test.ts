@@ -1,0 +1,115 @@
+/** On-demand templates with real guests on three daemons, one of which joins late. */
+import { createHash, randomBytes } from "node:crypto";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
+import { guestDaemon } from "../support/guest-daemon.ts";
+
+/** Files that no start reads, so a guest has to fetch each of them when it is asked to. */
+const FILES = Object.fromEntries(
+  ["first", "second"].map((name) => [name, randomBytes(3 * 1024 ** 2).toString("hex")]),
+);
+const nodes = new Map<string, TestDaemon>();
+const node = (name: string) => nodes.get(name) as TestDaemon;
+let dir: string;
+
+async function addNode(name: string): Promise<void> {
+  const flags = ["--node-id", name, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+  const daemon = await guestDaemon([...flags, "--on-demand-repair-after", "2s"]);
+  nodes.set(name, daemon);
+  await daemon.start();
+  if (name === "a") return;
+  const { body } = await node("a").request("POST", "/v1/cluster/join-tokens", {});
+  await daemon.request("POST", "/v1/cluster/join", { token: body["token"] });
+  for (const one of nodes.values()) {
+    await waitFor(`${name} to be a member`, async () => {
+      const all = await one.items("/v1/nodes").catch(() => []);
+      return all.filter(({ healthy }) => healthy).length === nodes.size;
+    });
+  }
+}
+
+/** @returns the command's output */
+async function cli(name: string, ...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await node(name).cli(args);
+  expect(code, `${args.join(" ")}: ${stderr}`).toBe(0);
+  return stdout;
+}
+
+async function expectFile(name: string, sandbox: string, file: string): Promise<void> {
+  const path = `/www/cgi-bin/${file}`;
+  const read = ["/bin/sh", "-c", `busybox tail -n 1 ${path} | busybox md5sum`];
+  const sum = createHash("md5").update(`${FILES[file]}\n`).digest("hex");
+  expect(await cli(name, "sandbox", "exec", sandbox, "--", ...read)).toContain(sum);
+}
+
+const heldBy = (template: string, holders: string[]) =>
+  waitFor(`${template} to be on ${holders.join()}`, async () => {
+    const { body } = await node("c").request("GET", `/v1/templates/${template}`);
+    return body["status"] === "READY" && String(body["desired_nodes"]) === holders.join();
+  });
+
+async function start(name: string, template_id: string, more: Row = {}): Promise<Row> {
+  const request = { template_id, node: "self", ...more };
+  const { status, body } = await node(name).request("POST", "/v1/sandboxes", request);
+  expect(status, JSON.stringify(body)).toBe(201);
+  return body;
+}
+
+beforeAll(async () => {
+  dir = await mkdtemp(join(tmpdir(), "tc-on-demand-"));
+  const { reference } = await assembleDemoImage(join(dir, "image"), { pages: FILES });
+  await addNode("a");
+  await addNode("b");
+  const create = ["tpl", "create-from-image", "--image", reference, "--on-demand", "--wait"];
+  create.push("--writable-layer-size", "64Mi", "--cpu", "1000", "--memory", "128");
+  await cli("a", ...create, "--name", "plain");
+  await cli("a", ...create, "--name", "probed", "--expose-port", "8080");
+  await addNode("c");
+  for (const template of ["plain", "probed"]) await heldBy(template, ["a", "b"]);
+});
+
+afterAll(async () => {
+  for (const daemon of nodes.values()) await daemon.remove();
+  await rm(dir, { recursive: true, force: true });
+});
+
+it("starts on a node that has joined later, without the image", async () => {
+  expect(await node("c").names("templates")).toEqual([]);
+  await start("c", "plain", { name: "reader" });
+  await expectFile("c", "reader", "first");
+  const probed = await start("c", "probed");
+  expect(await fetchSandbox(probed, "/health")).toBe("ok\n");
+  expect(await node("c").names("artifacts/sha256")).toEqual([]);
+});
+
+it("pauses, snapshots and moves a sandbox there, still without the image", async () => {
+  await cli("c", "sandbox", "pause", "reader");
+  const refused = await node("a").request("DELETE", "/v1/templates/plain");
+  expect(refused.body["code"]).toBe("template_in_use");
+  await cli("c", "sandbox", "resume", "reader");
+  const { body } = await node("c").request("POST", "/v1/sandboxes/reader/snapshots", {});
+  await start("c", String(body["snapshot_id"]), { name: "copy" });
+  await cli("c", "sandbox", "delete", "copy");
+  await start("b", "plain", { name: "moved" });
+  await cli("b", "sandbox", "move", "moved", "c");
+  await expectFile("c", "moved", "first");
+  expect(await node("c").names("artifacts/sha256")).toEqual([]);
+});
+
+it("keeps its sandboxes reading when a holder is lost, and takes that holder's place", async () => {
+  await waitFor("three voters", async () => {
+    const { quorum } = (await node("c").get("/v1/cluster")) as { quorum: Row };
+    return (quorum["voters"] as string[]).length === 3 && quorum["changing"] !== true;
+  });
+  await node("a").kill();
+  await expectFile("c", "reader", "second");
+  for (const template of ["plain", "probed"]) await heldBy(template, ["b", "c"]);
+  expect(await node("c").names("artifacts/sha256")).toHaveLength(1);
+  await start("c", "plain", { name: "after" });
+  await expectFile("c", "after", "second");
+});
