@@ -84,6 +84,11 @@ describe("the checks", () => {
     [/deleted: .*, which a sandbox uses/, () => without("artifacts")],
     [/deleted: n: the record of/, () => ({ templates: [] })],
     [/deleted: n: sb-1 has no files/, () => without("sandboxes")],
+    [/unrepaired: .* has the holders n$/m, () => each("templates", { copies: 2 })],
+    [
+      /unrepaired: n: this holder of .* has no copy/,
+      () => ({ ...each("templates", { copies: 1 }), ...without("artifacts") }),
+    ],
     [/stuck: n: the daemon is not ready/, () => ({ isReady: false })],
     [/stuck: n: job/, () => each("jobs", { status: "RUNNING" })],
     [/stuck: .* is DELETING/, () => each("templates", { status: "DELETING" })],

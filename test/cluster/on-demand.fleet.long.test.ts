@@ -11,11 +11,12 @@ import { guestDaemon } from "../support/guest-daemon.ts";
 
 /** Files that no start reads, so a guest has to fetch each of them when it is asked to. */
 const FILES = Object.fromEntries(
-  ["first", "second"].map((name) => [name, randomBytes(3 * 1024 ** 2).toString("hex")]),
+  ["first", "second", "third"].map((name) => [name, randomBytes(3 * 1024 ** 2).toString("hex")]),
 );
 const nodes = new Map<string, TestDaemon>();
 const node = (name: string) => nodes.get(name) as TestDaemon;
 let dir: string;
+let reference: string;
 
 async function addNode(name: string): Promise<void> {
   const flags = ["--node-id", name, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
@@ -42,8 +43,9 @@ async function cli(name: string, ...args: string[]): Promise<string> {
 
 async function expectFile(name: string, sandbox: string, file: string): Promise<void> {
   const path = `/www/cgi-bin/${file}`;
-  const read = ["/bin/sh", "-c", `busybox tail -n 1 ${path} | busybox md5sum`];
-  const sum = createHash("md5").update(`${FILES[file]}\n`).digest("hex");
+  const content = `${FILES[file]}\n`;
+  const read = ["/bin/sh", "-c", `busybox tail -c ${content.length} ${path} | busybox md5sum`];
+  const sum = createHash("md5").update(content).digest("hex");
   expect(await cli(name, "sandbox", "exec", sandbox, "--", ...read)).toContain(sum);
 }
 
@@ -62,13 +64,17 @@ async function start(name: string, template_id: string, more: Row = {}): Promise
 
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-on-demand-"));
-  const { reference } = await assembleDemoImage(join(dir, "image"), { pages: FILES });
+  ({ reference } = await assembleDemoImage(join(dir, "image"), { pages: FILES }));
   await addNode("a");
   await addNode("b");
   const create = ["tpl", "create-from-image", "--image", reference, "--on-demand", "--wait"];
   create.push("--writable-layer-size", "64Mi", "--cpu", "1000", "--memory", "128");
   await cli("a", ...create, "--name", "plain");
   await cli("a", ...create, "--name", "probed", "--expose-port", "8080");
+  // Its only holder is a. The other size gives it another image.
+  await cli("a", "cluster", "drain", "b");
+  await cli("a", ...create, "--name", "single", "--copies", "1", "--writable-layer-size", "96Mi");
+  await cli("a", "cluster", "undrain", "b");
   await addNode("c");
   for (const template of ["plain", "probed"]) await heldBy(template, ["a", "b"]);
 });
@@ -101,15 +107,39 @@ it("pauses, snapshots and moves a sandbox there, still without the image", async
   expect(await node("c").names("artifacts/sha256")).toEqual([]);
 });
 
+it("boots a stopped sandbox again there, and commits it", async () => {
+  await start("c", "plain", { name: "work" });
+  await cli("c", "sandbox", "exec", "work", "--", "/bin/sh", "-c", "echo kept > /root/note");
+  await cli("c", "sandbox", "stop", "work");
+  await cli("c", "sandbox", "start", "work");
+  await cli("c", "tpl", "commit", "work", "--name", "committed", "--node", "c", "--wait");
+  await start("c", "committed", { name: "heir" });
+  expect(await cli("c", "sandbox", "exec", "heir", "--", "/bin/cat", "/root/note")).toBe("kept\n");
+  for (const name of ["work", "heir"]) await cli("c", "sandbox", "delete", name);
+});
+
+it("runs an image in one command on each of the nodes", async () => {
+  for (const name of nodes.keys()) {
+    const run = ["run", "--rm", "--node", name, reference, "/bin/cat", "/www/health"];
+    expect(await cli("a", ...run)).toBe("ok\n");
+  }
+  const made = await node("a").items("/v1/templates?label=templatecenter.run");
+  expect(made).toMatchObject([{ on_demand: true, desired_nodes: { length: 2 } }]);
+});
+
 it("keeps its sandboxes reading when a holder is lost, and takes that holder's place", async () => {
   await waitFor("three voters", async () => {
     const { quorum } = (await node("c").get("/v1/cluster")) as { quorum: Row };
     return (quorum["voters"] as string[]).length === 3 && quorum["changing"] !== true;
   });
+  await start("c", "single", { name: "waiting" });
   await node("a").kill();
   await expectFile("c", "reader", "second");
+  // This read waits until the image has been built again.
+  await expectFile("c", "waiting", "third");
   for (const template of ["plain", "probed"]) await heldBy(template, ["b", "c"]);
-  expect(await node("c").names("artifacts/sha256")).toHaveLength(1);
+  const { artifact_digest } = await node("c").get("/v1/templates/plain");
+  expect(await node("c").names("artifacts/sha256")).toContain(String(artifact_digest).slice(7));
   await start("c", "plain", { name: "after" });
   await expectFile("c", "after", "second");
 });
