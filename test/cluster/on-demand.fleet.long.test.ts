@@ -120,7 +120,16 @@ it("boots a stopped sandbox again there, and commits it", async () => {
 
 it("runs an image in one command on each of the nodes", async () => {
   for (const name of nodes.keys()) {
-    const run = ["run", "--rm", "--node", name, reference, "/bin/cat", "/www/health"];
+    const run = [
+      "run",
+      "--rm",
+      "--node",
+      name,
+      "--entrypoint",
+      "/bin/cat",
+      reference,
+      "/www/health",
+    ];
     expect(await cli("a", ...run)).toBe("ok\n");
   }
   const made = await node("a").items("/v1/templates?label=templatecenter.run");

@@ -197,3 +197,8 @@ describe("repeated submissions", () => {
     expect(await submissions.once("k", run)).toBe("result 4");
   });
 });
+
+test("the summary of an on-demand template names its holders", () => {
+  const template = aTemplate({ status: "READY", on_demand: true, desired_nodes: ["a", "b"] });
+  expect(templateSentence(template, undefined, START)).toMatch(/^Ready on demand.*: a, b;/);
+});
