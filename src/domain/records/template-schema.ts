@@ -119,7 +119,7 @@ export const templateRecordSchema = z.looseObject({
   desired_nodes: z.array(shortTextSchema),
   /** Node ids or addresses that may hold it; empty for every node, including later members. */
   distribution_scope: z.array(shortTextSchema).optional(),
-  /** Only `copies` nodes are desired. Other nodes in the scope make a replica when they need one. */
+  /** Only `copies` nodes are desired. Others in the scope make a replica when they need one. */
   on_demand: z.boolean().optional(),
   copies: z.number().int().positive().optional(),
   /** Takes the place of the cluster's `retention_unused_ttl`. */

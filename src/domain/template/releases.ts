@@ -8,7 +8,8 @@ import type { CreateFromImageRequest } from "../records/request-schema.ts";
 
 /**
  * Level of the records that this release understands. Level 2 adds builds from steps and probes
- * without a path, level 3 projects, and templates that are on demand or expire. Nodes that publish no level have 1.
+ * without a path, level 3 projects, and templates that are on demand or expire. Nodes that publish
+ * no level have 1.
  */
 export const RECORD_LEVEL = 3;
 

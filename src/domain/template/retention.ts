@@ -1,7 +1,7 @@
 /**
  * Decides which templates retention deletes: those superseded by newer ones of the same line, and
- * those unused for longer than the policy or their own expiry allows. Pure. The deletion itself still checks everything that protects a
- * template.
+ * those unused for longer than the policy or their own expiry allows. Pure. The deletion itself
+ * still checks everything that protects a template.
  */
 import { qualifiedName } from "../access/ownership.ts";
 import { z } from "zod";
@@ -84,7 +84,7 @@ export function policyInForce(nodes: readonly Pick<NodeFact, "retention">[]): Re
 export const graceInForce = (nodes: readonly Pick<NodeFact, "retention_rule">[]): number =>
   Math.max(0, ...nodes.map(({ retention_rule: rule }) => rule?.grace_ms ?? 0));
 
-/** The announcement takes this share of a template's own expiry, unless the grace period is shorter. */
+/** The notice takes this share of a template's own expiry, at most the grace period. */
 const NOTICE_SHARE = 0.1;
 
 /** Time between the announcement of the template's deletion and the deletion. */

@@ -300,8 +300,9 @@ export class PlacementWorker {
       desired_nodes.join("\0") === template.desired_nodes.join("\0");
     if (isSame) return undefined;
     // A node that joins or returns gets the record before the facts about the copies.
-    if (!sight.isInTouch()) return void this.#postpone(id);
-    return { desired_nodes, status, last_error };
+    if (sight.isInTouch()) return { desired_nodes, status, last_error };
+    this.#postpone(id);
+    return undefined;
   }
 
   /**

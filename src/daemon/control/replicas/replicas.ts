@@ -175,7 +175,7 @@ export class ReplicasWorker {
 
   /** Removes the unused replicas of on-demand templates for which this node is no holder. */
   async dropIdle(): Promise<void> {
-    await Promise.all(this.#expireDemand(0).map((id) => this.#working.get(id)?.done ?? []));
+    await Promise.all(this.#expireDemand(0).flatMap((id) => this.#working.get(id)?.done ?? []));
   }
 
   snapshot(templateId: string): DriverSnapshot | undefined {
