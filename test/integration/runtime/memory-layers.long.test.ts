@@ -2,13 +2,25 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
+import { readDroppedPages } from "../../../src/daemon/runtime/qemu/layer-plan.ts";
 import { readMaps } from "../../../src/daemon/runtime/qemu/process-maps.ts";
+import { backingFile } from "../../../src/daemon/runtime/vm/vm-folder.ts";
 import { errorText } from "../../../src/domain/index.ts";
 import { buildExecutable } from "../../support/build.ts";
 import { runCli } from "../../support/daemon.ts";
 import { fetchState } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
-import { fillMemory, fork, MIB, pause, readDigests, resume, sumMemory } from "./saved-guests.ts";
+import {
+  fillMemory,
+  fork,
+  freeMemory,
+  MIB,
+  pause,
+  readDigests,
+  resume,
+  sumMemory,
+} from "./saved-guests.ts";
 
 const on = shareGuests();
 const templateFiles = () =>
@@ -47,6 +59,30 @@ test("a pause writes what has changed, and forks of forks share it", async () =>
   expect((await on.driver.measure!("grandchild")).diskBytes).toBeGreaterThan(last.bytes);
   expect(await readDigests(templateFiles())).toEqual(before);
   await on.driver.stop("grandchild");
+});
+
+test("memory that the guest frees leaves its next layer, and changes no shared file", async () => {
+  await on.restore("frees");
+  await fillMemory(on, "frees", 24);
+  const used = await pause(on, "frees");
+  await resume(on, "frees");
+  const dir = on.sandboxDir("frees");
+  const memory = await readSavedMemory(dir, backingFile);
+  const shared = [memory.basePath, ...memory.packPaths];
+  const before = await readDigests(shared);
+  await freeMemory(on, "frees");
+  const droppedInLayer = async () => {
+    const dropped = await readDroppedPages(dir, memory);
+    const pages = used.layer!.runs.map(({ page, count }) => dropped.subarray(page, page + count));
+    return Buffer.concat(pages).filter(Boolean).length * PAGE_BYTES;
+  };
+  await expect.poll(droppedInLayer, { timeout: 120_000 }).toBeGreaterThan(18 * MIB);
+  expect(await readDigests(shared)).toEqual(before);
+  expect((await pause(on, "frees")).bytes).toBeLessThan(used.bytes - 12 * MIB);
+  await resume(on, "frees");
+  const sum = await fillMemory(on, "frees", 24);
+  await fork(on, "frees", "reuses");
+  expect(await sumMemory(on, "reuses")).toBe(sum);
 });
 
 test("a damaged layer or another base is refused, and the sandbox stays paused", async () => {
