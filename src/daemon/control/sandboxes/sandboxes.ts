@@ -306,7 +306,9 @@ export class Sandboxes {
         const started = await inSpan(tracer, "restore", () => driver.restore(wanted, { signal }));
         const total = clock.monotonic() - began;
         onStarted(total);
-        if (volumes.length === 0) this.#demand.note(snapshot, guest);
+        // Volumes need a new process, and so does a size that has needed another snapshot.
+        if (volumes.length === 0 && started.timings["base_ms"] === undefined)
+          this.#demand.note(snapshot, guest);
         const info = running(begun, await bindChosenPorts(driver, started, request));
         const timings = { ...info.timings, total_ms: Math.round(total) };
         const stored = await this.#begin({ ...info, timings });

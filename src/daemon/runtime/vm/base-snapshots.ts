@@ -184,7 +184,8 @@ export class BaseSnapshots {
       throw new AppError("size_unavailable", what, { meta: { hint } });
     }
     const versions = hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
-    const inputs = JSON.stringify([versions, launcher.accelerator, assets.record.files]);
+    const { accelerator, addsBalloon } = launcher;
+    const inputs = JSON.stringify([versions, accelerator, addsBalloon, assets.record.files]);
     return { launcher, assets, versions, suffix: `-${hash("sha256", inputs).slice(0, 16)}` };
   }
 

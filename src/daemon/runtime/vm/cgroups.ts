@@ -1,7 +1,8 @@
 /** The cgroups of VMs. The launcher creates each; this side names, restores and removes them. */
-import { mkdir, readFile, rmdir, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import type { Clock, HostIsolation, Log, Random } from "../../../domain/index.ts";
+import { changeSettings, currentSettings, removeIfEmpty, writeSetting } from "./cgroup-files.ts";
 import { toCgroupName, toCgroupSettings, type VmResources } from "./cgroup-settings.ts";
 import { openCgroupTree, type CgroupMode, type CgroupTree } from "./cgroup-tree.ts";
 import { foldersIn } from "./sandbox-folders.ts";
@@ -23,36 +24,6 @@ interface CgroupDeps {
 /** A VM's network filter ends shortly after the VM. */
 const SWEEP_DELAY_MS = 1_000;
 const ID_BYTES = 6;
-
-/** The kernel lacks the files of controllers that are not delegated. */
-const writeSetting = (dir: string, file: string, value: string): Promise<void> =>
-  writeFile(join(dir, file), value, { flag: "r+" }).catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-  });
-
-/** Gives a VM's cgroup the settings that `name` has, and keeps them in a cgroup of that name. */
-async function changeSettings(dir: string, name: string): Promise<void> {
-  const earlier = (await foldersIn(dir)).filter((one) => one !== name);
-  await mkdir(join(dir, name), { recursive: true });
-  for (const one of earlier) await rmdir(join(dir, one));
-  for (const [file, value] of Object.entries(toCgroupSettings(name) ?? {})) {
-    await writeSetting(dir, file, value);
-  }
-}
-
-/** A crash during a resize leaves two names. The guest then fits into the larger memory. */
-async function currentSettings(dir: string, name: string): Promise<Record<string, string>> {
-  const resized = (await foldersIn(dir)).map((one) => toCgroupSettings(one) ?? {});
-  const memory = (settings: Record<string, string>) => parseInt(settings["memory.max"] ?? "0");
-  return resized.sort((a, b) => memory(b) - memory(a))[0] ?? toCgroupSettings(name) ?? {};
-}
-
-async function removeIfEmpty(dir: string): Promise<void> {
-  const resized = await foldersIn(dir);
-  if (resized.length > 0 && (await readFile(join(dir, "cgroup.procs"), "utf8")) !== "") return;
-  for (const name of resized) await rmdir(join(dir, name));
-  await rmdir(dir);
-}
 
 export class VmCgroups {
   readonly #tree: CgroupTree;

@@ -7,7 +7,6 @@ import { join } from "node:path";
 import {
   AppError,
   assertCapability,
-  fitsSize,
   isAppError,
   toGuestSize,
   type Clock,
@@ -717,8 +716,6 @@ export class VmDriver implements RuntimeDriver {
     if (size === 0) return this.#pool.empty(snapshot, guest);
     const deps = await this.#restoreDeps();
     const config = await this.#restoreConfig({ snapshot, guest });
-    // Such a sandbox starts in a larger machine.
-    if (!fitsSize(toGuestSize(guest), maxSize(config.record.machine))) return;
     await this.#pool.fill(snapshot, guest, size, (dir) => startWarmVm(deps, config, dir));
   }
 
