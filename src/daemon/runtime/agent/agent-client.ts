@@ -41,22 +41,22 @@ const MAX_PORT_WAIT_MS = 3_000;
 const PORT_RETRY_MS = 100;
 
 /**
+ * A connection outlasts any number of sleeps, and each reader would add to the stream's credit. The
+ * key is the stream, because the guest of a base snapshot gets its command after the handshake.
+ */
+const mainExits = new WeakMap<GuestStream, Promise<{ end: StreamEnd }>>();
+
+/**
  * Resolves when the sandbox's command has ended. Undefined when the connection is lost before that,
  * or when the command was not running any more.
  */
-export function awaitMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
-  const exit = mainExits.get(connection) ?? readMainExit(connection);
-  mainExits.set(connection, exit);
-  return exit;
-}
-
-/** A connection outlasts any number of sleeps, and each reader would add to the stream's credit. */
-const mainExits = new WeakMap<AgentConnection, Promise<StreamEnd | undefined>>();
-
-async function readMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
+export async function awaitMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
   try {
     const main = (await connection.ready).find(({ flags }) => (flags & IS_MAIN) !== 0);
-    return (await main?.stream.collect())?.end;
+    if (main === undefined) return undefined;
+    const exit = mainExits.get(main.stream) ?? main.stream.collect();
+    mainExits.set(main.stream, exit);
+    return (await exit).end;
   } catch {
     return undefined;
   }
