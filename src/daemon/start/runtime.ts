@@ -30,7 +30,6 @@ import type { Closers, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
-import { SharedBases } from "../control/replicas/shared-base.ts";
 import { RemovedNodesWorker } from "../control/cluster/removed-nodes.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 
@@ -192,24 +191,7 @@ export async function createRuntime(
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
-  const bases = new SharedBases({
-    transport: state.cluster.transport,
-    members: state.cluster.members,
-    catalog,
-    records,
-    facts,
-    nodes,
-    store,
-    folders,
-    provenances: state.provenances,
-    driver,
-    made: (templateId) => replicas.made(templateId),
-    clock,
-    random: deps.random,
-    log: log.child({ module: "replicas" }),
-  });
   const replicas: ReplicasWorker = new ReplicasWorker({
-    bases,
     catalog,
     records,
     facts,

@@ -24,7 +24,6 @@ export const PROTOCOLS: readonly Protocol[] = [
   "quotas",
   "usage",
   "move",
-  "base",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

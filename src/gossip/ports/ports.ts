@@ -68,8 +68,6 @@ export type Protocol =
   | "contents"
   /** Moves of sandboxes and volumes, with the chunks of their checkpoints. */
   | "move"
-  /** Asks the node that has booted a template to publish its memory. */
-  | "base"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

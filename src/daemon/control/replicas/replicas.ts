@@ -59,7 +59,6 @@ import {
   toReplicaVersions,
   type ReplicaChange,
 } from "./publish-replica.ts";
-import type { SharedBases } from "./shared-base.ts";
 import { createSnapshotSidecars, type SnapshotSidecars } from "./snapshot-sidecar.ts";
 
 export interface ReplicaDeps {
@@ -72,7 +71,6 @@ export interface ReplicaDeps {
   readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared" | "release">;
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
-  readonly bases?: Pick<SharedBases, "find">;
   readonly driver: RuntimeDriver;
   readonly folders: Folders;
   readonly jobLog: JobLog;
@@ -560,8 +558,7 @@ export class ReplicasWorker {
           `${this.#deps.facts.nodeId} boots the guest instead of restoring its memory: ${reason}`,
         );
       const options = { generation, dir, signal, onBoot: logBoot };
-      const shared = (await this.#deps.bases?.find(template, signal)) ?? template;
-      const thawed = await deliverFrozen(this.#deps, shared, options);
+      const thawed = await deliverFrozen(this.#deps, template, options);
       await this.#publish(template, { status: "FAILED", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
