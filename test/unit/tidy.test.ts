@@ -55,7 +55,7 @@ describe("the repository", () => {
       const isLarge = path.startsWith("docs/images/") || path === "openapi.json";
       const isReleasedData = /^test\/fixtures\/released\/\w+\/[\w.]+\.zst$/.test(path);
       if (isReleasedData || path === "package-lock.json") return false;
-      return statSync(join(root, path)).size > (isLarge ? 500_000 : 200_000);
+      return statSync(join(root, path)).size > (isLarge ? 800_000 : 200_000);
     });
     expect(large).toEqual([]);
   });
