@@ -10,14 +10,12 @@ const daemonsIn = (file: string): string[] =>
   [...readFileSync(join(root, file), "utf8").matchAll(/```(?:sh|console)\n([\s\S]*?)```/g)]
     .flatMap(([, code = ""]) => code.replaceAll(/\\\n\s*/g, "").split("\n"))
     .map((line) => line.replace(/#.*/, ""))
-    .filter((line) => /^\$? *(templatecenter daemon|npm start)\b/.test(line));
+    .filter((line) => /^\$? *(templatecenter( --data-dir \S+)? daemon|npm start)\b/.test(line));
 
-test.each([
-  ["README.md", 1],
-  ["docs/operate/clusters.md", 2],
-])("the daemons in %s listen on loopback only", (file, count) => {
-  const daemons = daemonsIn(file);
-  expect(daemons).toHaveLength(count);
+// The README's daemon has no cluster, and so does not listen for members.
+test("the daemons in the tutorial listen on loopback only", () => {
+  const daemons = daemonsIn("docs/start/tutorial.md");
+  expect(daemons).toHaveLength(2);
   for (const command of daemons) {
     expect(command).toMatch(/--p2p-listen \/ip4\/127\.0\.0\.1\/tcp\/\d+/);
     expect(command).not.toMatch(/--listen (?!127\.0\.0\.1:)/);
