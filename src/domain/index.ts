@@ -76,6 +76,7 @@ export * from "./guest/prompt.ts";
 export type * from "./guest/runtime-driver.ts";
 export * from "./guest/sandbox-stats.ts";
 export * from "./guest/sleep.ts";
+export * from "./base/sleep-setting.ts";
 export * from "./guest/volume.ts";
 export type * from "./guest/driver-moves.ts";
 export * from "./image/image-policy.ts";

@@ -21,7 +21,7 @@ import { expandIdArguments } from "./kit/id-prefixes.ts";
 import { registerGc } from "./templates/gc.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "./kit/io.ts";
-import { registerJob } from "./kit/job.ts";
+import { registerJob } from "./templates/job.ts";
 import { registerNode } from "./cluster/node.ts";
 import { registerResolve } from "./templates/resolve.ts";
 import { registerRetention } from "./templates/retention.ts";

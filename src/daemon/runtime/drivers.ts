@@ -35,6 +35,8 @@ import { endProcess } from "./vm/process-id.ts";
 import { findDriver, foldersIn } from "./vm/sandbox-folders.ts";
 import { endVm, findVmProcesses } from "./vm/vm-folder.ts";
 
+export { listExtents } from "./qemu/launcher.ts";
+
 export interface DriverOptions {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */

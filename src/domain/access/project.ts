@@ -3,7 +3,7 @@ import { z } from "zod";
 import { parseNetwork } from "../base/networks.ts";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
-import { defaultSleepAfterS } from "../guest/sleep.ts";
+import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
 
 export const projectNameSchema = z

@@ -2,30 +2,6 @@
  * Sleep: the process of an idle sandbox ends, and its next use starts a new process with the saved
  * state. Clients see the sandbox as RUNNING all the time.
  */
-import { z } from "zod";
-
-/** Longest idle time that can be set: a week. */
-const MAX_SLEEP_AFTER_S = 7 * 24 * 3_600;
-
-export const sleepAfterS = z.number().int().min(0).max(MAX_SLEEP_AFTER_S);
-
-/** The setting of a template or a project. It applies to sandboxes that start later. */
-export const defaultSleepAfterS = sleepAfterS
-  .nullable()
-  .describe("default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default");
-
-/** Any template or project. */
-export interface SleepSetting {
-  readonly sleep_after_s?: number | null | undefined;
-}
-
-/** Returns the field of the first object that has the setting. */
-export function sleepField(...sources: readonly (SleepSetting | undefined)[]): {
-  sleep_after_s?: number;
-} {
-  const seconds = sources.map((one) => one?.sleep_after_s).find((one) => typeof one === "number");
-  return seconds === undefined ? {} : { sleep_after_s: seconds };
-}
 
 /** What a host sees of a running guest. The counters start with the guest's process. */
 export interface GuestActivity {

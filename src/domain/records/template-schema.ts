@@ -1,6 +1,6 @@
 /** Schemas of a template's record, of its replica facts, and of their API views. */
 import { z } from "zod";
-import { defaultSleepAfterS, sleepAfterS } from "../guest/sleep.ts";
+import { defaultSleepAfterS, sleepAfterS } from "../base/sleep-setting.ts";
 import { ownerSchema } from "../access/project.ts";
 import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
 import { frozenSchema } from "../guest/frozen.ts";

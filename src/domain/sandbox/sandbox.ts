@@ -7,7 +7,7 @@ import { networkConfigSchema } from "../guest/network-rules.ts";
 import { defineMachine } from "../base/state-machine.ts";
 import { traceIdSchema } from "../base/tracing.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
-import { sleepAfterS } from "../guest/sleep.ts";
+import { sleepAfterS } from "../base/sleep-setting.ts";
 import { volumeMountSchema } from "../guest/volume.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */

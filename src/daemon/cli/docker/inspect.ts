@@ -2,7 +2,8 @@
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
-import { expandId, type IdKind } from "../kit/id-prefixes.ts";
+import { expandId } from "../kit/id-prefixes.ts";
+import type { IdKind } from "../kit/id-search.ts";
 import type { CliIo } from "../kit/io.ts";
 import { json } from "../kit/table.ts";
 import { formatItems } from "../lists/format.ts";

@@ -25,7 +25,7 @@ import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./display.ts";
 import { BuildProgress } from "./progress.ts";
 import { translateDockerfile } from "./translate.ts";
 import type { CliIo } from "../kit/io.ts";
-import { printJobResult } from "../kit/job.ts";
+import { printJobResult } from "../kit/job-result.ts";
 import { followLog } from "../kit/job-lines.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { json, plain } from "../kit/table.ts";

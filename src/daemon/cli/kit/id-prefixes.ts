@@ -2,8 +2,7 @@
 import type { Command } from "commander";
 import type { Client } from "./client.ts";
 import type { CliContext } from "./context.ts";
-
-export type IdKind = "sandbox" | "template" | "snapshot" | "artifact" | "job";
+import type { IdKind } from "./id-search.ts";
 
 const KIND_OF_PREFIX: Readonly<Record<string, IdKind>> = {
   sb: "sandbox",

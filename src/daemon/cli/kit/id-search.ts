@@ -1,8 +1,9 @@
 /** Searches the cluster for the id that begins with a text. */
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { Client } from "./client.ts";
-import type { IdKind } from "./id-prefixes.ts";
 import { allPages } from "./template-args.ts";
+
+export type IdKind = "sandbox" | "template" | "snapshot" | "artifact" | "job";
 
 const MAX_NAMED = 5;
 

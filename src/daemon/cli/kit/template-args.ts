@@ -6,7 +6,7 @@ import { readTextFile } from "../../host/text-file.ts";
 import type { Client } from "./client.ts";
 import { followJob, requireReady, withJson, type CliContext } from "./context.ts";
 import type { CliIo } from "./io.ts";
-import { printJobResult } from "./job.ts";
+import { printJobResult } from "./job-result.ts";
 import { json } from "./table.ts";
 
 export const templatePath = (id: string, rest = ""): string =>

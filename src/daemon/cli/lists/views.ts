@@ -16,8 +16,7 @@ import type {
 import type { Client } from "../kit/client.ts";
 import { splitPair } from "../kit/pair-files.ts";
 import { allPages, templatePath } from "../kit/template-args.ts";
-import { portsText } from "../sandboxes/sandbox-ports.ts";
-import { usedText, usersText } from "../sandboxes/volume.ts";
+import { portsText, usedText, usersText } from "./cells.ts";
 import type { ListView } from "./print.ts";
 
 export { printList } from "./print.ts";

@@ -8,7 +8,7 @@ import type { CliIo } from "../kit/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
 import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
 import { runBatch } from "./sandbox-batch.ts";
-import { portsText } from "./sandbox-ports.ts";
+import { portsText } from "../lists/cells.ts";
 import { deleteSandbox, registerStop } from "./sandbox-stop.ts";
 import { registerCopy } from "./sandbox-copy.ts";
 import {

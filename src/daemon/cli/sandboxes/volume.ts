@@ -3,6 +3,7 @@ import { InvalidArgumentError, type Command } from "commander";
 import { formatBytes, parseSizeBytes, qualifiedName } from "../../../domain/core.ts";
 import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
+import { usedText, usersText } from "../lists/cells.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
@@ -43,14 +44,6 @@ export const mountsText = (volumes: readonly VolumeMount[] = []): string | undef
     : volumes
         .map(({ name, path, read_only }) => `${name}:${path}${read_only === true ? ":ro" : ""}`)
         .join(", ");
-
-export const usersText = ({ used_by, unreachable }: VolumeInfo): string =>
-  unreachable === true
-    ? "UNREACHABLE"
-    : used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`).join(", ");
-
-export const usedText = ({ used_bytes, unreachable }: VolumeInfo): string =>
-  unreachable === true ? "?" : formatBytes(used_bytes);
 
 const volumeText = (one: VolumeInfo): string =>
   lines([

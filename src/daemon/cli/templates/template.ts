@@ -17,7 +17,7 @@ import type { Client } from "../kit/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
-import { jobLines, printJobResult } from "../kit/job.ts";
+import { jobLines, printJobResult } from "../kit/job-result.ts";
 import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { diskText, json, lines, plain, table } from "../kit/table.ts";

@@ -302,7 +302,7 @@ export class SandboxRows {
     this.specs.delete(sandboxId);
     this.#tokens.delete(sandboxId);
     if (kept !== undefined) await ended.keep(kept);
-    hub.publish("sandbox", sandboxId, { sandbox_id: sandboxId, ...projectField(gone), ...event });
+    hub.publish("sandbox", sandboxId, { sandbox_id: sandboxId, ...event, ...projectField(gone) });
   }
 
   /** Makes sure that every known sandbox has its ref, and that this daemon has no other refs. */

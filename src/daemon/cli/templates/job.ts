@@ -2,11 +2,11 @@ import type { Command } from "commander";
 import { reachedPercent } from "../../../domain/core.ts";
 import type { JobInfo, JobLogLine, Page } from "../../../domain/index.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
-import type { CliIo } from "./io.ts";
-import { hintFor, withJson, type CliContext } from "./context.ts";
-import { followLog, logReader } from "./job-lines.ts";
-import { distribution, watchJob } from "./job-watch.ts";
-import { json, lines, plain, table } from "./table.ts";
+import { hintFor, withJson, type CliContext } from "../kit/context.ts";
+import { followLog, logReader } from "../kit/job-lines.ts";
+import { jobLines } from "../kit/job-result.ts";
+import { watchJob } from "../kit/job-watch.ts";
+import { json, plain, table } from "../kit/table.ts";
 
 const path = (id: string, rest = ""): string => `/v1/jobs/${encodeURIComponent(id)}${rest}`;
 
@@ -35,52 +35,6 @@ export function registerJob(program: Command, context: CliContext): void {
         context.io.out(flags.json === true ? json(job) : `job is being cancelled: ${job.job_id}\n`);
       }),
     );
-}
-
-/** A job as `name: value` lines. */
-export const jobLines = (job: JobInfo): string =>
-  lines([
-    ["job_id", job.job_id],
-    ["template_id", job.template_id],
-    ["attempt_no", job.attempt_no],
-    ["retry_of_job_id", job.retry_of_job_id],
-    ["operation", job.operation],
-    ["redo_mode", job.redo_mode],
-    ["redo_scope", job.redo_scope?.join(",")],
-    ["resume_phase", job.resume_phase],
-    ["artifact_id", job.artifact_id],
-    ["status", job.status],
-    ["phase", job.phase],
-    ["progress", `${Math.floor(reachedPercent(job))}%`],
-    ["distribution", distribution(job)],
-    ["template_spec_fingerprint", job.template_spec_fingerprint],
-    ["artifact_status", job.artifact_status],
-    ["artifact_digest", job.artifact_digest],
-    ["artifact_sha256", job.artifact_digest.replace(/^sha256:/, "")],
-    ["template_status", job.template_status],
-    ["error", job.error_message],
-    ["warning", job.warning],
-    ["trace_id", job.trace_id],
-    ["build_id", job.operation === "COMMIT" ? job.job_id : ""],
-  ]);
-
-/**
- * Prints the job that a command has started or waited for: all fields for scripts, and one line on
- * a terminal. The caller reports a failure.
- * @param name the name that was given to the template
- */
-export function printJobResult(io: CliIo, job: JobInfo, name?: string): void {
-  if (io.isOutputTty !== true) {
-    // Where both streams go to one place, the caller's report would repeat the message.
-    return io.out(jobLines(io.isOutputApart === false ? { ...job, error_message: "" } : job));
-  }
-  if (job.status === "FAILED") return;
-  const { template_id: id, ready_node_count: ready, expected_node_count: expected } = job;
-  const subject = `template ${name === undefined ? id : `${name} (${id})`}`;
-  if (job.status !== "READY") return io.out(`${subject} is being made by job ${job.job_id}\n`);
-  if (job.warning) io.err(`warning: ${plain(job.warning)}\n`);
-  io.out(`${subject} is ready${expected > 1 ? ` on ${ready} of ${expected} nodes` : ""}\n`);
-  io.err(`start it with: templatecenter run ${name ?? id}\n`);
 }
 
 interface JobListFlags extends ListFlags {
