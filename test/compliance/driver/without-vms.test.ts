@@ -86,7 +86,7 @@ longSuite("exec, with an executable that offers nothing optional", () => {
 
 describe("rootfs", () => {
   const on = subject((dirs) => Promise.resolve(createRootfsDriver({ ...host, ...dirs })));
-  describeDriver(on, { capabilities: ROOTFS, hasAgent: false, hasFolders: true });
+  describeDriver(on, { capabilities: [...ROOTFS, "move"], hasAgent: false, hasFolders: true });
 });
 
 describe("the simulation's driver", () => {
@@ -106,5 +106,5 @@ describe("the simulation's driver", () => {
   });
   const receive = (path: string) => void machine.files.set(path, {} as HeldFile);
   const on = subject(() => Promise.resolve(simDriver(machine)), { receive });
-  describeDriver(on, { capabilities: ROOTFS, hasAgent: false, hasFolders: false });
+  describeDriver(on, { capabilities: [...ROOTFS, "onDemand"], hasAgent: false, hasFolders: false });
 });
