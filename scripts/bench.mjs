@@ -1,4 +1,5 @@
-// Measures the figures of docs/reference/figures.md, as ratios within one run on this machine. `npm run bench
+// Measures the figures of docs/reference/figures.md, as ratios within one run on this machine. `npm
+// run bench
 // -- image` runs one part; `--help` lists them.
 import { execFileSync } from "node:child_process";
 import { cpus, loadavg, totalmem } from "node:os";

@@ -1,5 +1,5 @@
-// Measures what pauses and forks of a Debian sandbox with Python's web server cost, against release f9e846cc,
-// which copies the whole memory.
+// Measures what pauses and forks of a Debian sandbox with Python's web server cost, against release
+// f9e846cc, which copies the whole memory.
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";

@@ -29,12 +29,13 @@ async function measure(daemons, reference) {
 }
 
 function rows({ moves, localMs }) {
-  const sentMib = Math.max(...moves.map((one) => one.sent_bytes)) / MIB;
+  // The first move also sends the base, because each node has booted its own.
+  const sentMib = Math.max(...moves.slice(1).map((one) => one.sent_bytes)) / MIB;
   const stoppedMs = median(moves.map((one) => one.stopped_ms));
   const totalMs = median(moves.map((one) => one.total_ms));
   return [
     printRow({
-      name: `Data that the move of an idle sandbox of 256 MiB sends, most of ${RUNS}`,
+      name: `Data that the move of an idle sandbox of 256 MiB sends to a node with its base`,
       ours: `${sentMib.toFixed(2)} MiB`,
       ratio: `${sentMib.toFixed(2)} MiB`,
       target: "at most 5 MiB",

@@ -75,8 +75,16 @@ it("moves a running sandbox with all that it has, and sends its base only once",
   expect(first["sent_bytes"]).toBeGreaterThan(10 * MIB);
   expect(first["final_bytes"]).toBeLessThan(2 * MIB);
   expect(await a.get("/v1/sandboxes/box")).toMatchObject({
-    ...{ sandbox_id, created_at, end_at, envd_token, traffic_token },
-    ...{ name: "box", status: "RUNNING", node_id: "b", moved_from: "a", move_count: 1 },
+    sandbox_id,
+    created_at,
+    end_at,
+    envd_token,
+    traffic_token,
+    name: "box",
+    status: "RUNNING",
+    node_id: "b",
+    moved_from: "a",
+    move_count: 1,
   });
   expect(await shell(a, "box", `cat /kept /data/kept /proc/${pid}/comm`)).toBe(
     "disk\nvolume\nsleep\n",

@@ -22,10 +22,9 @@ async function inside(id: string): Promise<{ cpus: number; mib: number }> {
 }
 
 test("a sandbox that is smaller than its booted template continues from that snapshot", async () => {
-  const image = await sharedFolder(
-    "demo-image",
-    async (dir) => void (await assembleDemoImage(dir)),
-  );
+  const image = await sharedFolder("demo-image", async (dir) => {
+    await assembleDemoImage(dir);
+  });
   const { job_id } = await daemon.submit({
     source_image_ref: `oci:${image}:demo`,
     display_name: "usual",

@@ -1,4 +1,7 @@
-/** The description of a parser for the fuzzer, and what its authors need. See docs/internals/fuzzing.md. */
+/**
+ * The description of a parser for the fuzzer, and what its authors need. See
+ * docs/internals/fuzzing.md.
+ */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { workerData } from "node:worker_threads";

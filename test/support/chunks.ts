@@ -54,7 +54,7 @@ export async function openChunkNode(
     onFetched: (reason, bytes) => (fetched[reason] += bytes / CHUNK_SIZE_BYTES),
     clock: net.clock,
   });
-  const { kill } = node;
+  const kill = node.kill.bind(node);
   const files = () =>
     readdirSync(join(dir, "data"), { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())

@@ -1,5 +1,5 @@
-// The reference implementation of docs/reference/exec-driver.md. Its "guest" is a process that serves HTTP
-// and keeps a note; the note is the guest's whole memory.
+// The reference implementation of docs/reference/exec-driver.md. Its "guest" is a process that
+// serves HTTP and keeps a note; the note is the guest's whole memory.
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";

@@ -1,4 +1,6 @@
-/** Daemons on loopback that are lost and brought back by the commands of docs/operate/recovery.md. */
+/**
+ * Daemons on loopback that are lost and brought back by the commands of docs/operate/recovery.md.
+ */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";

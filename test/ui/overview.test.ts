@@ -200,7 +200,7 @@ longTest("a webhook is created, tested with its secret, changed and deleted", as
   expect(await daemon.get("/v1/webhooks/ci")).toMatchObject({ attempts: 3, events: ["sandbox.*"] });
   await confirmAction(page, "Delete", "Delete webhook");
   await page.getByText("No webhooks yet").waitFor();
-  await receiver.close();
+  receiver.close();
 });
 
 longTest(

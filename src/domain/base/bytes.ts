@@ -19,6 +19,8 @@ export function formatBytes(
   return `${at === 0 ? Math.round(amount) : round(amount)} ${units[at] ?? ""}`;
 }
 
-/** Formats a size that somebody has chosen. It is exact, because 2000 MiB must not read as 2 GiB. */
+/**
+ * Formats a size that somebody has chosen. It is exact, because 2000 MiB must not read as 2 GiB.
+ */
 export const formatMebibytes = (mib: number): string =>
   mib % 1_024 === 0 ? `${mib / 1_024} GiB` : `${mib} MiB`;

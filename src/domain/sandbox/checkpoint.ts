@@ -1,6 +1,6 @@
 /**
- * A checkpoint describes the state of a sandbox or a volume by the digests of its files. Each digest
- * is that of a chunk manifest, as in the swarm, so any node can verify and store the chunks.
+ * A checkpoint describes the state of a sandbox or a volume by the digests of its files. Each
+ * digest is that of a chunk manifest, as in the swarm, so any node can verify and store the chunks.
  */
 import { z } from "zod";
 import { chunkCount, chunkHash, isHole, type ChunkManifest } from "../base/chunk-manifest.ts";

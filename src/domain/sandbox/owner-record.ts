@@ -1,7 +1,7 @@
 /**
  * The record that says which node owns a sandbox or volume that has begun to move. The owner opens
- * a move in it. The move is then decided by one compare-and-set: the target commits it, which raises
- * the epoch, or either side aborts it. Both sides act only on that decision.
+ * a move in it. The move is then decided by one compare-and-set: the target commits it, which
+ * raises the epoch, or either side aborts it. Both sides act only on that decision.
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
@@ -76,7 +76,8 @@ export function abortMove(
 
 /**
  * Reports whether the move was committed, as one of its sides must see it. The source may read the
- * record after further moves. The target cannot: it moves nothing on before it has settled this one.
+ * record after further moves. The target cannot: it moves nothing on before it has settled this
+ * one.
  */
 export const isCommitted = (
   record: OwnerRecord | undefined,

@@ -72,8 +72,8 @@ export interface ClusterService {
    */
   drainNode(nodeId: string, drained: boolean, context: CallContext): Promise<void>;
   /**
-   * Drains the node, which then moves its sandboxes and volumes to other nodes. Resolves when it has
-   * begun; `contents` has the progress.
+   * Drains the node, which then moves its sandboxes and volumes to other nodes. Resolves when it
+   * has begun; `contents` has the progress.
    * @throws AppError as `drainNode`; peer_unreachable, driver_unsupported, upgrade_incomplete
    */
   evacuateNode(nodeId: string, context: CallContext): Promise<void>;

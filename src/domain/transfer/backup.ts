@@ -1,4 +1,7 @@
-/** The content of a backup, and the responses of a restore. docs/operate/recovery.md describes the file. */
+/**
+ * The content of a backup, and the responses of a restore. docs/operate/recovery.md describes the
+ * file.
+ */
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";

@@ -1,7 +1,8 @@
 /**
  * Bundles: a template or snapshot as one file that another cluster can import. Pure functions and
  * schemas for the signed manifest, for the parts of a record that are the same in every cluster,
- * and for comparing a bundle with the local records. docs/reference/bundle.md describes the container format.
+ * and for comparing a bundle with the local records. docs/reference/bundle.md describes the
+ * container format.
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";

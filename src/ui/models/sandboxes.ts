@@ -68,9 +68,9 @@ const HOST_LABEL = /^[a-z0-9-]{1,56}$/;
 const IP_ADDRESS = /^(?:[\d.]+|\[.*\])$/;
 
 /**
- * Addresses of the ports. A link never leads to a loopback address, which would be the visitor's own
- * computer. It leads through this node's gateway, by a subdomain of the name that the visitor came
- * by; beyond `localhost` that needs a wildcard in DNS.
+ * Addresses of the ports. A link never leads to a loopback address, which would be the visitor's
+ * own computer. It leads through this node's gateway, by a subdomain of the name that the visitor
+ * came by; beyond `localhost` that needs a wildcard in DNS.
  */
 export function portLinks(box: SandboxInfo, { url, needsToken, nodeId }: Visit): PortLink[] {
   const { protocol, hostname, port: own } = new URL(url);
@@ -98,7 +98,9 @@ export function portLinks(box: SandboxInfo, { url, needsToken, nodeId }: Visit):
   });
 }
 
-/** A request that reaches the sandbox's first port through this node, from wherever the page does. */
+/**
+ * A request that reaches the sandbox's first port through this node, from wherever the page does.
+ */
 export function portCommand(box: SandboxInfo, { url, needsToken }: Visit): string | undefined {
   const [port] = Object.keys(box.ports);
   if (port === undefined) return undefined;

@@ -1,6 +1,7 @@
 /**
- * The actions on a sandbox: pause, resume, stop, start, resize, move, change its end, copy and delete. Each is
- * described only here; its link, form, routes, role and notice follow from the entry.
+ * The actions on a sandbox: pause, resume, stop, start, resize, move, change its end, copy and
+ * delete. Each is described only here; its link, form, routes, role and notice follow from the
+ * entry.
  */
 import { AppError, MAX_FORKS } from "../../domain/index.ts";
 import type { ForkedSandbox, NodeFact, Role, SandboxInfo } from "../../domain/index.ts";

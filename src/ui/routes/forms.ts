@@ -1,4 +1,6 @@
-/** Serves a form that is described by its inputs, and shows it again with the errors of a request. */
+/**
+ * Serves a form that is described by its inputs, and shows it again with the errors of a request.
+ */
 import type { Hono } from "hono";
 import type { ZodType } from "zod";
 import { isAppError, type CallContext } from "../../domain/index.ts";

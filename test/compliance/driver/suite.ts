@@ -242,7 +242,9 @@ export function describeCapabilities(on: Subject, traits: Traits): void {
       const guest = await on.driver.guest(sandboxId);
       const { signal } = new AbortController();
       let waking: Promise<unknown> | undefined;
-      sleep!.onDemand(async () => void (await (waking ??= resume())));
+      sleep!.onDemand(async () => {
+        await (waking ??= resume());
+      });
       for (const use of [() => guest.stat("/"), () => expectNote(sandbox, "before")]) {
         waking = undefined;
         // It refuses while the guest works, or still has the connection of the note.
@@ -251,7 +253,7 @@ export function describeCapabilities(on: Subject, traits: Traits): void {
           .toBe(true);
         expect([await on.driver.list(), ids(await on.driver.paused())]).toEqual([[], [sandboxId]]);
         await use();
-        await waking;
+        await Promise.resolve(waking);
         expect(await on.driver.list()).toMatchObject([{ sandboxId, ports: sandbox.ports }]);
       }
     },

@@ -190,7 +190,7 @@ test("the chunks of the first start are prefetched by other nodes, all requests 
 test("an image in demand is completed in the background, and a whole fetch reuses it", async () => {
   const artifact = await hold(randomChunks(100));
   const node = await prepared(artifact);
-  for (const _ of range(0, 4)) node.chunks.onGuest(artifact.digest);
+  for (let guest = 0; guest < 4; guest++) node.chunks.onGuest(artifact.digest);
   await expect.poll(() => node.fetched.background, POLL).toBe(100);
   expect(await node.chunks.cachedShare(artifact.digest)).toBe(1);
   const received = node.swarm.counters()["received_bytes"];

@@ -138,7 +138,7 @@ describe("scrubbing", () => {
           log: a.log,
           clock: realClock,
           records: { get: () => artifact as never },
-          facts: { put: () => Promise.resolve() } as never,
+          facts: { get: () => undefined, put: () => Promise.resolve() } as never,
           jobLog: { append: () => undefined },
         },
         { artifact_id: "rfs-1" } as TemplateRecord,

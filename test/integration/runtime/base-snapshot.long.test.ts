@@ -33,7 +33,10 @@ const link = async (templateId: string, rootfsPath = on.rootfsPath) =>
 
 const start = (sandboxId: string, snapshot: DriverSnapshot, guest: GuestSpec, more: object = {}) =>
   on.driver.restore({
-    ...{ sandboxId, snapshot, guest, dir: on.sandboxDir(sandboxId) },
+    sandboxId,
+    snapshot,
+    guest,
+    dir: on.sandboxDir(sandboxId),
     sizing: { max: toGuestSize(guest), mayStartAnew: true },
     ...more,
   });

@@ -58,7 +58,7 @@ function talkTo(channel: Duplex) {
   return async (...commands: string[]) => {
     channel.write(commands.map((command) => `${command}\n`).join(""));
     const results = [];
-    for (const _ of commands) results.push(Number((await lines.next()).value));
+    while (results.length < commands.length) results.push(Number((await lines.next()).value));
     return results;
   };
 }

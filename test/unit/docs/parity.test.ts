@@ -1,4 +1,7 @@
-/** Checks that docs/migrate/parity.md lists every symbol of the Go package, and that each row is true. */
+/**
+ * Checks that docs/migrate/parity.md lists every symbol of the Go package, and that each row is
+ * true.
+ */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";

@@ -176,7 +176,9 @@ export class HistoryRecorder {
   }
 }
 
-/** A project has lines only while it has sandboxes here. At the node's other times it used nothing. */
+/**
+ * A project has lines only while it has sandboxes here. At the node's other times it used nothing.
+ */
 function withIdleTimes(
   subject: string,
   points: readonly HistoryPoint[],

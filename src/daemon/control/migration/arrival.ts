@@ -70,7 +70,10 @@ export class Arrival {
         await volumes.accept(volume);
         await inventory.updateVolume(volume, true);
       }
-      if (sandbox === undefined) return void (await deleteRow(catalog, this.row));
+      if (sandbox === undefined) {
+        await deleteRow(catalog, this.row);
+        return undefined;
+      }
       const local = [deletedRow(this.row)];
       const { handOver, gate } = sandboxes;
       const adopt = () => handOver.adopt(sandbox, { resumed, local, signal });

@@ -1,4 +1,6 @@
-/** Compresses a response with chunks or a manifest. Its first byte says whether it is compressed. */
+/**
+ * Compresses a response with chunks or a manifest. Its first byte says whether it is compressed.
+ */
 import { AppError } from "../../../domain/index.ts";
 import { Deflater, inflateChunk, type Compressor } from "../../../gossip/index.ts";
 import { RESPONSE_BYTES } from "./move-rpc.ts";

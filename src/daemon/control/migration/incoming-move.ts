@@ -213,12 +213,16 @@ export class IncomingMove {
     this.#memory?.started();
     this.#memory = undefined;
     const adopted = this.#arrival.adopt(resumed ?? undefined);
-    this.#end(async () => void (await adopted));
+    this.#end(async () => {
+      await adopted;
+    });
     return { sandbox: await adopted, runningSince };
   }
 }
 
-/** The names were reserved, and the checkpoint's names become paths. @throws AppError wire_invalid */
+/**
+ * The names were reserved, and the checkpoint's names become paths. @throws AppError wire_invalid
+ */
 function assertSameVolumes(reserved: readonly string[], { subject, checkpoint }: Round): void {
   const lists = [subject.volumes.map(volumeKey), checkpoint.volumes.map(({ name }) => name)];
   if (lists.every((names) => names.join() === reserved.join())) return;

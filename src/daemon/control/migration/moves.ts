@@ -96,7 +96,8 @@ export class Moves {
   }
 
   /**
-   * Call this at the start. Nothing that an unsettled move concerns can be used until it is settled.
+   * Call this at the start. Nothing that an unsettled move concerns can be used until it is
+   * settled.
    * @param recoverSandboxes finds this node's sandboxes
    */
   async recover(recoverSandboxes: () => Promise<void>): Promise<void> {

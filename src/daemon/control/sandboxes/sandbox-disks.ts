@@ -1,4 +1,7 @@
-/** Keeps the size on disk of each sleeping, paused or stopped sandbox, which stays as it is in that state. */
+/**
+ * Keeps the size on disk of each sleeping, paused or stopped sandbox, which stays as it is in that
+ * state.
+ */
 import type { RuntimeDriver, SandboxInfo } from "../../../domain/index.ts";
 import { isAsleep } from "./observed-state.ts";
 

@@ -231,7 +231,10 @@ export class AgentConnection implements Sender {
     else if (held.length > 0) this.#channel.write(Buffer.concat(held));
   }
 
-  /** Reads the rest of a paused guest's channel after the end of its VM. Of a pause, only processes remain. */
+  /**
+   * Reads the rest of a paused guest's channel after the end of its VM. Of a pause, only processes
+   * remain.
+   */
   async park(): Promise<void> {
     const channel = this.#channel;
     const ended = new Promise((resolve) => channel.once("close", resolve));

@@ -1,6 +1,7 @@
 /**
  * Types and limits of the exchange between the daemon and an exec driver's executable.
- * docs/reference/exec-driver.md describes the contract, and `runtime check` tests an executable against it.
+ * docs/reference/exec-driver.md describes the contract, and `runtime check` tests an executable
+ * against it.
  */
 import { z } from "zod";
 import { toSingleRuleSet, type GuestNetwork, type GuestSpec } from "../../../domain/index.ts";

@@ -9,7 +9,9 @@ import { MODULE_LOADER } from "./guest-modules.ts";
 /** Process 1 writes this when a trial boot has reached it. */
 export const TRIAL_MARK = "templatecenter: trial guest runs";
 
-/** On the kernel's command line: the guest leaves its disk alone, to be saved as a base snapshot. */
+/**
+ * On the kernel's command line: the guest leaves its disk alone, to be saved as a base snapshot.
+ */
 export const BASE_PARAMETER = "templatecenter.base";
 /** On the kernel's command line of a guest with offline memory: the MiB of its whole machine. */
 export const MAX_MEMORY_PARAMETER = "templatecenter.max_mib";

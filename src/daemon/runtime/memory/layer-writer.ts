@@ -1,6 +1,7 @@
 /**
- * Writes memory layers. A layer never rests on another one: its index has all pages that differ from
- * the base. It links the packs of an earlier layer that are worth keeping, and writes one new pack.
+ * Writes memory layers. A layer never rests on another one: its index has all pages that differ
+ * from the base. It links the packs of an earlier layer that are worth keeping, and writes one new
+ * pack.
  */
 import { link, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -99,7 +100,9 @@ function choosePacks(packs: readonly Pack[], unchanged: PageTable): number[] {
     .map(({ position }) => position);
 }
 
-/** Returns the memory with only the packs at these positions, and the base in place of the others. */
+/**
+ * Returns the memory with only the packs at these positions, and the base in place of the others.
+ */
 function keepPacks(memory: SavedMemory, positions: readonly number[]): SavedMemory {
   const { basePath, layer, packPaths } = memory;
   if (layer === undefined) return memory;

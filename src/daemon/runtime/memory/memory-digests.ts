@@ -10,7 +10,9 @@ import { damagedLayer, PAGE_BYTES, type MemoryLayer, type SavedMemory } from "./
 
 /** Up to this size a file is hashed at each use, which takes less than a thread needs to start. */
 const SMALL_BYTES = 16 * 1_048_576;
-/** A disk can damage a file without changing its stamp, so a large pack is hashed again after this. */
+/**
+ * A disk can damage a file without changing its stamp, so a large pack is hashed again after this.
+ */
 const PACK_TRUSTED_MS = 10 * 60_000;
 const MAX_REMEMBERED = 4_096;
 

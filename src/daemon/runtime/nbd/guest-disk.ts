@@ -102,7 +102,9 @@ export class GuestDisk {
     await image.read(reply.subarray(REPLY_HEAD_BYTES), offset, () => !socket.destroyed);
     this.#reads.delete(read);
     // A read that was given up has left parts of the reply uninitialized.
-    return (onReplied) => void (socket.destroyed || socket.write(reply, onReplied));
+    return (onReplied) => {
+      if (!socket.destroyed) socket.write(reply, onReplied);
+    };
   }
 
   #record(start: Set<number>, image: ServedImage, offset: number, length: number): void {

@@ -34,7 +34,9 @@ export async function assertLayerMapped(pid: number, memory: SavedMemory): Promi
   if (layerBytes !== planned * PAGE_BYTES) throw new Error("QEMU has not mapped the memory layer");
 }
 
-/** Returns a byte for each page, which is not 0 if the VM's balloon has ever given the page back. */
+/**
+ * Returns a byte for each page, which is not 0 if the VM's balloon has ever given the page back.
+ */
 export async function readDroppedPages(vmDir: string, { layer }: SavedMemory): Promise<Uint8Array> {
   const path = join(vmDir, VM_FILES.dropped);
   const file = layer && (await open(path, "r").catch(() => undefined));

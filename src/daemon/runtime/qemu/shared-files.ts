@@ -33,7 +33,9 @@ export async function assertReadOnly(pid: number, cwd: string, access: Access): 
   }
 }
 
-/** Synchronous, because these files are in the kernel's memory, and a start waits for the result. */
+/**
+ * Synchronous, because these files are in the kernel's memory, and a start waits for the result.
+ */
 function listWritableFiles(pid: number) {
   const options = { bigint: true, throwIfNoEntry: false } as const;
   return readdirSync(`/proc/${pid}/fd`).flatMap((fd) => {

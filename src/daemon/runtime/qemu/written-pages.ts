@@ -1,8 +1,9 @@
 /**
- * Lists the pages of its memory that a guest has written. A sandbox maps its snapshot's memory files
- * copy-on-write, so its memory equals these files except for the written pages. The kernel tells
- * which they are: they no longer belong to a file (Linux Documentation/admin-guide/mm/pagemap.rst).
- * QEMU's own record of written pages, used for migration, is unsuitable: under TCG it misses some.
+ * Lists the pages of its memory that a guest has written. A sandbox maps its snapshot's memory
+ * files copy-on-write, so its memory equals these files except for the written pages. The kernel
+ * tells which they are: they no longer belong to a file (Linux
+ * Documentation/admin-guide/mm/pagemap.rst). QEMU's own record of written pages, used for
+ * migration, is unsuitable: under TCG it misses some.
  */
 import { open, stat, type FileHandle } from "node:fs/promises";
 import { basename } from "node:path";

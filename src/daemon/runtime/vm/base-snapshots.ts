@@ -41,8 +41,8 @@ const MAX_SIZES: readonly GuestSize[] = [
 ];
 
 /**
- * Memory that a sandbox brings online costs it time, and 1.6 % of host memory that it shares with no
- * other. So sandboxes with a template's default size or more have a base with that much online.
+ * Memory that a sandbox brings online costs it time, and 1.6 % of host memory that it shares with
+ * no other. So sandboxes with a template's default size or more have a base with that much online.
  */
 const DEFAULT_BOOT_MIB = 2_048;
 
@@ -228,8 +228,18 @@ export class BaseSnapshots {
       },
     );
     const booted = await bootTemplate({
-      ...{ hypervisor, launcher, assets, versions, clock, random, signal },
-      ...{ templateId: found.templateId, rootfsPath, dir, onLog: ignore, onStep: ignore },
+      hypervisor,
+      launcher,
+      assets,
+      versions,
+      clock,
+      random,
+      signal,
+      templateId: found.templateId,
+      rootfsPath,
+      dir,
+      onLog: ignore,
+      onStep: ignore,
       guest: toBaseGuest(sizeClass),
       maxSize: sizeClass.max,
       isBase: true,
@@ -238,7 +248,10 @@ export class BaseSnapshots {
     return booted;
   }
 
-  /** Removes the bases that nothing has used lately, such as those of earlier versions. Never rejects. */
+  /**
+   * Removes the bases that nothing has used lately, such as those of earlier versions. Never
+   * rejects.
+   */
   collect(): Promise<void> {
     this.#collecting = this.#collecting
       .then(() => this.#removeUnused())

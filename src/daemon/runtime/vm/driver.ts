@@ -168,7 +168,10 @@ export class VmDriver implements RuntimeDriver {
       dir: join(sandboxesDir, BASES_FOLDER),
     });
     this.#memory = new MemoryWatch({
-      ...{ hypervisor, clock, log, folder: this.#sandboxes.folder },
+      hypervisor,
+      clock,
+      log,
+      folder: this.#sandboxes.folder,
       onExceeded: (id, exit) => this.#exits.announce(id, exit),
     });
   }
@@ -342,8 +345,8 @@ export class VmDriver implements RuntimeDriver {
   }
 
   /**
-   * Gives a restored guest what its snapshot lacks: size, image, volumes and command, in that order.
-   * Stops the sandbox on failure.
+   * Gives a restored guest what its snapshot lacks: size, image, volumes and command, in that
+   * order. Stops the sandbox on failure.
    * @returns the durations of the steps
    */
   async #complete(

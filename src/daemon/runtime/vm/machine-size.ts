@@ -24,7 +24,9 @@ export const maxSize = (machine: Machine): GuestSize => ({
   memoryMib: onlineSize(machine).memoryMib + offlineBlocks(machine) * MEMORY_BLOCK_MIB,
 });
 
-/** The `maxSize` for a new boot of the guest's disk. Undefined for a machine that was never resized. */
+/**
+ * The `maxSize` for a new boot of the guest's disk. Undefined for a machine that was never resized.
+ */
 export const roomToGrow = (machine: Machine): GuestSize | undefined =>
   machine.online && maxSize(machine);
 

@@ -152,7 +152,9 @@ export const createVmMoves = (deps: MoveDeps): DriverMoves => ({
     const { baseDigest } = await deps.hypervisor.memoryDigests.describeBase(memory);
     return { path: memory.basePath, digest: baseDigest };
   },
-  prepareBase: async (path) => void (await deps.hypervisor.memoryDigests.digestFile(path)),
+  prepareBase: async (path) => {
+    await deps.hypervisor.memoryDigests.digestFile(path);
+  },
   import: (id, files) => deps.withLock(id, () => importFolder(deps, id, files)),
   flush: (id) => flushFolder(deps.sandboxesDir, id),
 });

@@ -1,8 +1,8 @@
 /**
  * Pauses and resumes sandboxes. A pause saves memory, devices and disk while the guest is
- * suspended, after which its process can end. To resume, a new VM loads the state in a folder beside
- * the sandbox's, the two folders are swapped, and the guest continues. Until then a failure leaves
- * the sandbox paused.
+ * suspended, after which its process can end. To resume, a new VM loads the state in a folder
+ * beside the sandbox's, the two folders are swapped, and the guest continues. Until then a failure
+ * leaves the sandbox paused.
  */
 import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 /**
- * Finds a machine for a sandbox that has chosen its size. That is its snapshot's machine if the size
- * fits, and otherwise a base snapshot, in which the image starts anew.
+ * Finds a machine for a sandbox that has chosen its size. That is its snapshot's machine if the
+ * size fits, and otherwise a base snapshot, in which the image starts anew.
  */
 import { rm } from "node:fs/promises";
 import {

@@ -1,5 +1,6 @@
 /**
- * Runs `runtime check`: tests an executable against each rule of docs/reference/exec-driver.md, one by one.
+ * Runs `runtime check`: tests an executable against each rule of docs/reference/exec-driver.md, one
+ * by one.
  */
 import { errorText } from "../../../../domain/index.ts";
 import { CALL_CHECKS } from "./calls.ts";

@@ -217,7 +217,8 @@ describe("saved memory is refused", () => {
     expect(guest.hashed).toEqual([]);
     // As after a copy of the data folder.
     fs.utimesSync(saved.basePath, 2, 2);
-    for (const _ of [1, 2]) await guest.digests.verify(saved);
+    await guest.digests.verify(saved);
+    await guest.digests.verify(saved);
     expect(guest.hashed).toEqual([saved.basePath]);
     flipByte(saved.basePath);
     await expect(guest.digests.verify(saved)).rejects.toThrow("but its layer needs");
