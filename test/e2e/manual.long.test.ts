@@ -42,7 +42,7 @@ const readBlocks = async (page: string) =>
 /** @param typed input for the first prompt of a shell */
 async function runOnTerminal(script: string, typed = ""): Promise<string> {
   const file = join(dir, "script.sh");
-  await writeFile(file, `set -e\nstty cols 120 rows 30\nip link set lo up\n${script}`);
+  await writeFile(file, `set -e\nstty cols 120\nip link set lo up\n${script}`);
   const namespaces = ["--net", "--pid", "--mount-proc", "--kill-child"];
   const env = { ...process.env, NO_COLOR: "1", TEMPLATECENTER_DATA_DIR: join(dir, "readme") };
   // The shell is process 1, because `script` hangs when it inherits the daemons.

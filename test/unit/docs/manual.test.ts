@@ -67,7 +67,7 @@ function findUnknown(line: string): string[] {
 }
 
 test.each(written)("%s shows only commands and options that exist", (path) => {
-  const lines = read(path).matchAll(/(?:^|\$ |`|npx |sudo )templatecenter ([^\n`#|>]*)/gm);
+  const lines = read(path).matchAll(/(?:^|\$ |`|npx |sudo )templatecenter ([^\n`#|>$]*)/gm);
   const shown = [...lines].map(([, line = ""]) => line.split(" -- ")[0] ?? "");
   // A sentence may begin with the product's name, and so does the signed text of a bundle.
   expect(shown.filter((line) => !/^(is|runs|bundle) /.test(line)).flatMap(findUnknown)).toEqual([]);

@@ -31,7 +31,8 @@ async function redo(before: Before, hasRecord = true) {
       ? { owner: CLUSTER, kind: "template", id: "tpl-1", version: 1, value }
       : { owner: CLUSTER, kind: "job", id: "j1", version: 1, value: failed },
   ]);
-  const node = { node_id: "a", node_ip: "10.0.0.1", healthy: true, drained: false };
+  const storage = { mode: "healthy" };
+  const node = { node_id: "a", node_ip: "10.0.0.1", healthy: true, drained: false, storage };
   const records = memoryRecords(catalog, (kind) => before(catalog, kind));
   const deps = {
     catalog,
