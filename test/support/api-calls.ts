@@ -177,7 +177,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes/{id}/pause", 200, { path: box }),
   post("/v1/sandboxes/{id}/resume", 201, { path: box }),
   post("/v1/sandboxes/{id}/start", 409, { path: box }),
-  post("/v1/sandboxes/{id}/resize", 501, { path: box, body: { cpus: 1 } }),
+  post("/v1/sandboxes/{id}/resize", 200, { path: box, body: { cpus: 1 } }),
   post("/v1/sandboxes/{id}/move", 404, { path: { id: "none" }, body: {} }),
   post("/v1/volumes/{name}/move", 404, { path: { name: "none" }, body: {} }),
   put("/v1/templates/{id}/sleep", 200, { path: web, body: { sleep_after_s: null } }),
