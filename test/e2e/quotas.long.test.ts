@@ -88,10 +88,13 @@ test("paused sandboxes, snapshots and volumes count, and the operator sees them"
     `templatecenter_storage_held_bytes{kind="paused_sandboxes"} ${disk.sandboxes}`,
   );
 
-  const [row] = ((await acme.call(0, "GET", "/v1/usage?since=1d")).body as UsageReport).items;
+  const readUsage = async () =>
+    ((await acme.call(0, "GET", "/v1/usage?since=1d")).body as UsageReport).items[0];
+  // Disk counts from its first measurement on.
+  await expect.poll(async () => (await readUsage())?.disk_mib_seconds).toBeGreaterThan(0);
+  const row = await readUsage();
   expect(row?.api_out_bytes).toBeGreaterThan(300_000);
   expect(row?.api_out_bytes).toBeLessThan(400_000);
-  expect(row?.disk_mib_seconds).toBeGreaterThan(0);
   const csv = await send("/v1/usage?since=1d&format=csv");
   expect([csv.headers.get("content-type"), await csv.text()]).toEqual([
     "text/csv; charset=utf-8",

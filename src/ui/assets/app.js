@@ -82,7 +82,8 @@
     while (walker.nextNode()) {
       const { data, parentElement: parent } = walker.currentNode;
       if (!/\S-\S/.test(data) || !parent.closest(TEXTS)) continue;
-      if (!parent.closest(".nb, .clip, .name, a, th .sub, td > code"))
+      const isOneName = parent.closest("td > code") && !/\s/.test(data);
+      if (!isOneName && !parent.closest(".nb, .clip, .name, a, th .sub"))
         found.push(walker.currentNode);
     }
     for (const node of found) {

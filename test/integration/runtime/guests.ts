@@ -90,8 +90,12 @@ export class Guests {
     dir: this.templateDir(templateId),
   });
 
-  restore = (sandboxId: string, snapshot = this.template, guest = this.guest) =>
-    this.driver.restore({ sandboxId, snapshot, guest, dir: this.sandboxDir(sandboxId) });
+  restore = async (sandboxId: string, snapshot = this.template, guest = this.guest) => {
+    const dir = this.sandboxDir(sandboxId);
+    // Tests compare the result with the driver's list, which does not repeat the largest size.
+    const { maxSize, ...listed } = await this.driver.restore({ sandboxId, snapshot, guest, dir });
+    return listed;
+  };
 
   /** Takes a snapshot of a sandbox, which is removed after the test. */
   take = async (sandboxId: string, snapshotId: string): Promise<DriverSnapshot> => {

@@ -190,7 +190,7 @@ describe("after a kill of the daemon", () => {
     await removeForwards(qmp, sandbox.ports);
     qmp.close();
     const { next, sandbox: found } = await settled();
-    expect(found).toEqual({ ...sandbox, maxSize: undefined });
+    expect(found).toEqual(sandbox);
     on.driver = next;
   });
 
@@ -200,7 +200,7 @@ describe("after a kill of the daemon", () => {
     mkdirSync(join(dataDir, "sandboxes/.gone-survivor"));
     renameSync(sandboxDir("survivor"), join(dataDir, "sandboxes/.next-survivor"));
     const { next, sandbox: found } = await settled();
-    expect(found).toEqual({ ...sandbox, maxSize: undefined });
+    expect(found).toEqual(sandbox);
     on.driver = next;
   });
 });
