@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { assembleOciLayout } from "../lib/oci-layout.mjs";
 import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, startDaemon } from "./daemon-process.mjs";
+import { cacheDir, startDaemon, run as runCommand } from "./daemon-process.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RELEASE = "f9e846cc";
@@ -55,22 +55,6 @@ async function measureSeconds(pid, at, work) {
 
 const readMib = (text, name) =>
   Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(text)[1]) / 1_024;
-
-/** Runs a command in a sandbox, and returns its output. */
-export async function runCommand(daemon, { sandbox_id }, ...command) {
-  const response = await fetch(`${daemon.url}/v1/sandboxes/${sandbox_id}/processes`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ command }),
-  });
-  const text = await response.text();
-  const events = text
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line));
-  if (events.at(-1).exited?.code !== 0) throw new Error(`${command.join(" ")} failed: ${text}`);
-  return events.map(({ stdout = "" }) => Buffer.from(stdout, "base64").toString()).join("");
-}
 
 async function createTemplate(daemon, image) {
   const job = await daemon.call("POST", "/v1/templates/from-image", {

@@ -4,8 +4,7 @@ import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, startDaemon } from "./daemon-process.mjs";
-import { runCommand } from "./guest.mjs";
+import { cacheDir, startDaemon, run as runCommand } from "./daemon-process.mjs";
 import { debianImages } from "./image-inputs.mjs";
 import { median, printRow } from "./table.mjs";
 
