@@ -54,8 +54,9 @@ test("100 kills of the disk server and the loss of a holder change no byte", asy
   const output = lazy.sh("one", loop);
   const before = lazy.disks.status().restarts;
   for (let kill = 1; kill <= 100; kill++) {
-    // Some servers die while they start, the others after they have served for a while.
-    await realClock.sleep(kill % 10 === 0 ? 0 : (kill * 37) % 100);
+    // Some servers die while they start, the others after they have served for a while. Each
+    // third lives long enough to reset the pause between restarts, which else grows to seconds.
+    await realClock.sleep(kill % 10 === 0 ? 0 : kill % 3 === 0 ? 300 : (kill * 37) % 100);
     await lazy.killServer();
     if (kill === 50) await lazy.net.nodes.get("a")?.kill();
     if (kill % 10 === 9) continue;
