@@ -243,4 +243,28 @@ export const MUTANTS = [
     scenario: "identity",
     seeds: 40,
   },
+  {
+    name: "a source that gets no response keeps its sandbox without a decision",
+    file: "src/daemon/control/migration/outgoing-move.ts",
+    find: "departure.mayBeCommitted = true;",
+    replace: "",
+    scenario: "moves",
+    seeds: 40,
+  },
+  {
+    name: "a target commits a move before it has flushed the files",
+    file: "src/daemon/control/migration/incoming-move.ts",
+    find: "      await durable;\n",
+    replace: "",
+    scenario: "moves",
+    seeds: 40,
+  },
+  {
+    name: "a target waits for a source that has restarted",
+    file: "src/daemon/control/migration/incoming-move.ts",
+    find: "status?.is_active === false",
+    replace: "false",
+    scenario: "moves",
+    seeds: 40,
+  },
 ];

@@ -4,6 +4,7 @@ import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
 import { disasters } from "./daemon/disasters.ts";
 import { identity } from "./daemon/identity.ts";
+import { moves } from "./daemon/moves.ts";
 import { operations } from "./daemon/operations.ts";
 import { ondemand } from "./daemon/on-demand.ts";
 import { scheduling } from "./daemon/scheduling.ts";
@@ -481,6 +482,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   operations,
   scheduling,
   ondemand,
+  moves,
   disasters: { ...operations, start: disasters },
   identity,
 };

@@ -35,6 +35,17 @@ describe("the simulation", () => {
   });
 
   longTest(
+    "moves sandboxes and volumes, which never have two owners and are not lost",
+    async () => {
+      const { found, totals } = await runSeeds("moves", 1, 6);
+      expect(found, JSON.stringify(found)).toBeUndefined();
+      for (const what of ["RUNNING", "PAUSED", "with a volume", "a volume alone"]) {
+        expect(totals[`moved: ${what}`], what).toBeGreaterThan(0);
+      }
+    },
+  );
+
+  longTest(
     "loses no snapshot while folders move, are mounted late and cannot be read",
     async () => {
       let missing = ["moved folders", "late folders", "unreadable folders", "snapshots taken"];

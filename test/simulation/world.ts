@@ -90,6 +90,8 @@ export class World {
   readonly trace: string[] = [];
   /** True milliseconds. */
   now = 0;
+  /** Moves refuse other ids. Scenarios without moves keep the ids with which their seeds failed. */
+  hasValidUuids = false;
   #heap: Event[] = [];
   #order = 0;
   #hash = 0;
@@ -267,7 +269,12 @@ export class Host {
   random(): Random {
     const { chance } = this.world;
     const bytes = (length: number) => Uint8Array.from({ length }, () => chance.below(256));
-    return { bytes, uuid: () => Buffer.from(bytes(16)).toString("hex") };
+    const uuid = () => {
+      const hex = Buffer.from(bytes(16)).toString("hex");
+      if (!this.world.hasValidUuids) return hex;
+      return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})/, "$1-$2-4$3-8$4-");
+    };
+    return { bytes, uuid };
   }
 
   log(): Log {

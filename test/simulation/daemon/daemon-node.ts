@@ -98,7 +98,6 @@ export class DaemonNode extends SimNode {
     const { cluster, catalog } = state;
     const plain = simDriver(machine);
     const { moves, checkpointFiles } = simMoves(machine);
-    // The daemon then creates and lends volumes. No simulated guest reads them.
     const capabilities = { ...plain.capabilities, volumes: true, move: true };
     const driver = {
       driver: { ...plain, capabilities, moves },

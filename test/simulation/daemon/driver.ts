@@ -141,7 +141,6 @@ export function simDriver(machine: Machine): RuntimeDriver {
       return dirs.get(dir) === undefined ? `${dir} is not there` : undefined;
     },
     async restore({ sandboxId, snapshot, volumes = [] }, options) {
-      if (volumes.length > 0) throw unsupportedError("rootfs", "volumes");
       if (vms.has(sandboxId)) throw new AppError("sandbox_already_exists");
       const { templateId, snapshotId, dir } = snapshot;
       if (dirs.get(dir) === undefined) {
@@ -155,7 +154,8 @@ export function simDriver(machine: Machine): RuntimeDriver {
         ...(snapshotId === undefined ? {} : { snapshotId }),
       };
       const { guest_image_version: guest } = snapshot.versions;
-      vms.set(sandboxId, { sandbox, base: dir, guest, rootfs: findRootfs(dir) });
+      const paths = volumes.map(({ path }) => path);
+      vms.set(sandboxId, { sandbox, base: dir, guest, rootfs: findRootfs(dir), volumes: paths });
       try {
         await step(machine, [5, 60], "restore_failed", options);
       } catch (error) {

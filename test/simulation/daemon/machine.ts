@@ -23,6 +23,8 @@ export interface Vm {
   rootfs: string;
   /** Stands for its memory in the scenario `moves`: rises while it runs. */
   work?: number;
+  /** Paths of the images of its volumes. */
+  volumes?: readonly string[];
 }
 
 export interface HeldFile {
@@ -73,6 +75,8 @@ export class Machine {
   readonly moveFiles = new Map<string, string>();
   /** Imported sandboxes that a loss of power would take. */
   readonly unflushed = new Set<string>();
+  /** Paths of volumes that a loss of power would empty. */
+  readonly unflushedVolumes = new Set<string>();
   /** Small files in those folders, by path. */
   readonly sidecars = new Map<string, string>();
   readonly vms = new Map<string, Vm>();
@@ -90,6 +94,7 @@ export class Machine {
   guest = "g1";
   /** If false, every boot of a guest fails. */
   boots = true;
+  beforePowerOff: (() => void) | undefined;
 
   constructor(host: Host, disk: Disk, events: MachineEvents, trouble: Trouble) {
     this.host = host;
@@ -165,7 +170,12 @@ export class Machine {
 
   /** Power loss. Unlike the exit of a daemon, this stops the VMs. */
   powerOff(): void {
+    this.beforePowerOff?.();
     this.vms.clear();
+    for (const path of this.unflushedVolumes) {
+      if (this.volumeFiles.has(path)) this.volumeFiles.set(path, "");
+    }
+    this.unflushedVolumes.clear();
     for (const id of this.unflushed) this.paused.delete(id);
     this.unflushed.clear();
     this.boot();

@@ -21,7 +21,10 @@ function createFiles(machine: Machine): CheckpointFiles {
     if (text === undefined) throw new Error(`ENOENT: ${path}`);
     return Buffer.from(text, "latin1");
   };
-  const write = (path: string, bytes: Buffer) => holder(path).set(path, bytes.toString("latin1"));
+  const write = (path: string, bytes: Buffer): void => {
+    holder(path).set(path, bytes.toString("latin1"));
+    if (holder(path) === machine.volumeFiles) machine.unflushedVolumes.add(path);
+  };
   return {
     async manifest(path) {
       await machine.takes(1, 20);
@@ -51,7 +54,10 @@ function createFiles(machine: Machine): CheckpointFiles {
         close: async () => undefined,
       };
     },
-    flush: () => machine.takes(1, 20),
+    async flush(path) {
+      await machine.takes(1, 20);
+      machine.unflushedVolumes.delete(path);
+    },
     async link(from, to) {
       if (holder(from).has(from)) write(to, read(from));
       return holder(from).has(from);

@@ -3,6 +3,7 @@
  * off, disks are full, effects fail, and daemons die during a write.
  */
 import {
+  OWNER_PREFIX,
   isAppError,
   type CallContext,
   type Services,
@@ -64,6 +65,8 @@ const concerns = (writes: readonly Write[]): boolean =>
   writes.some(
     ({ entries, local }) =>
       entries.some(({ kind }) => ["job", "template", "artifact", "replica"].includes(kind)) ||
+      entries.some(({ id }) => id.startsWith(OWNER_PREFIX)) ||
+      local.some(({ key }) => key.startsWith("move/")) ||
       local.some(({ table }) => ["driver-snapshot", "sandbox", "runtime-ref"].includes(table)),
   );
 

@@ -27,8 +27,13 @@ import type { KeptBases } from "./kept-bases.ts";
 import { writeRow } from "./move-rows.ts";
 import { POLL_MS, type Round, type RoundProgress } from "./move-rpc.ts";
 
-/** The source may need long between two rounds, to save and hash a large guest. */
-const SILENCE_MS = 10 * 60_000;
+/**
+ * The source may need long between two rounds, to save and hash a large guest. It may also have
+ * restarted too quickly to be reported as down, so the target asks after this time.
+ */
+const SILENCE_MS = POLL_MS + 1_000;
+/** Unanswered questions after which a source is given up, although other nodes may reach it. */
+const MAX_UNANSWERED = 4;
 
 export interface IncomingDeps extends SideDeps {
   readonly moves: DriverMoves;
@@ -84,8 +89,7 @@ export class IncomingMove {
   /** Begins the round unless it is under way, and waits a while for its end. */
   async poll(round: Round): Promise<RoundProgress> {
     const { clock } = this.#deps;
-    this.#silence?.cancel();
-    if (!this.#isEnding) this.#silence = clock.after(SILENCE_MS, () => this.cancel("is silent"));
+    this.#watchSource();
     if (this.#current === undefined || round.round > this.#current.round) {
       this.#signal.throwIfAborted();
       const before = this.#current?.outcome ?? Promise.resolve();
@@ -109,6 +113,23 @@ export class IncomingMove {
     this.#abort.abort(new AppError("move_failed", `the source ${this.from} ${why}`));
     const settle = () => this.#end(() => this.#arrival.settle());
     (this.#current?.outcome ?? Promise.resolve()).then(settle, settle);
+  }
+
+  #watchSource(unanswered = 0): void {
+    const { clock, client } = this.#deps;
+    this.#silence?.cancel();
+    if (this.#isEnding) return;
+    const ask = async (): Promise<void> => {
+      const { move_id } = this.#arrival.row.move;
+      const status = await client.call(this.from, "status", { move_id }).catch(() => undefined);
+      if (this.#silence !== timer) return;
+      if (status?.is_active === false) this.cancel("has given up");
+      else if (status !== undefined) this.#watchSource();
+      else if (unanswered + 1 < MAX_UNANSWERED) this.#watchSource(unanswered + 1);
+      else this.cancel("is silent");
+    };
+    const timer = clock.after(SILENCE_MS, () => void ask());
+    this.#silence = timer;
   }
 
   #end(settle: () => Promise<void>): void {

@@ -81,6 +81,11 @@ export const moveProtocol = defineProtocol({
   methods: {
     round: { request: roundSchema, response: progressSchema, timeoutMs: POLL_MS + 8_000 },
     cancel: { request: z.object({ move_id: z.uuid() }), response: z.object({}) },
+    /** Asks a silent source whether it still works on the move. */
+    status: {
+      request: z.object({ move_id: z.uuid() }),
+      response: z.object({ is_active: z.boolean() }),
+    },
     manifest: {
       request: z.object({ ...offered, offset: count }),
       response: "bytes",

@@ -64,6 +64,9 @@ export class Moves {
         this.#incoming.get(move_id)?.cancel("has given up");
         return {};
       },
+      status: ({ move_id }: { move_id: string }) => ({
+        is_active: [...this.#outgoing].some(({ move }) => move?.move_id === move_id),
+      }),
       manifest: (request: { move_id: string; digest: string; offset: number }) =>
         this.#findOffer(request.move_id).manifest(request.digest, request.offset),
       chunks: (request: { move_id: string; digest: string; indexes: number[] }) =>
@@ -106,12 +109,7 @@ export class Moves {
     const settling: Promise<unknown>[] = [];
     for await (const row of readRows(this.#deps.catalog)) {
       const isSource = row.move.from === this.#deps.nodes.self;
-      // A target that has not noticed the restart would wait for the next round.
-      const { to, move_id } = row.move;
-      const cancel = () => this.#deps.client.call(to, "cancel", { move_id }).catch(() => undefined);
-      settling.push(
-        isSource ? this.#depart(row, recovered).then(cancel) : this.#arrive(row, recovered),
-      );
+      settling.push(isSource ? this.#depart(row, recovered) : this.#arrive(row, recovered));
     }
     await recoverSandboxes();
     proceed();
