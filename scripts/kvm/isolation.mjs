@@ -89,6 +89,22 @@ async function replaceDaemon(...verb) {
   });
 }
 
+async function testSizes() {
+  const sized = await start("whole", "sized", { cpus: 1, memory: "256Mi", max_memory: "1Gi" });
+  const readLimits = () => ["cpu.max", "memory.max"].map((file) => read(cgroupOf(sized.pid), file));
+  const [cpu, memory] = readLimits();
+  assert.equal(cpu, "25000 20000");
+  assert.ok(Number(memory) < 768 * 1_048_576, memory);
+  await callApi("POST", "/v1/sandboxes/sized/resize", { cpus: 2, memory: "512Mi" });
+  assert.equal(await output(PROGRAM, "exec", "sized", "busybox", "nproc"), "2\n");
+  const grown = ["45000 20000", String(Number(memory) + 264 * 1_048_576)];
+  assert.deepEqual(readLimits(), grown);
+  await replaceDaemon("restart");
+  assert.deepEqual(readLimits(), grown);
+  await host.end("sized");
+  done("the cgroup enforces a sandbox's size, also after a resize and a restart");
+}
+
 async function testIsolation() {
   await installService();
   const { isolation } = await callApi("GET", "/v1/nodes/self");
@@ -137,6 +153,7 @@ async function testIsolation() {
   }
 
   for (const id of ["quarter", "capped"]) await host.end(id);
+  await testSizes();
   await waitFor("the removal of cgroups", () => vmCgroups().length === 1);
   assert.deepEqual(vmCgroups(), [basename(cgroupOf(whole.pid))]);
   done("the cgroups of ended VMs are removed");

@@ -115,9 +115,36 @@ describe("sandboxes under templatecenter.service", () => {
     await waitFor("its end", async () => (await processes("qemu-system")).length === 0);
   });
 
+  test("the disk server runs within the unit's restrictions, and outlives a restart", async () => {
+    const holder = ["templatecenter", "--data-dir", "/var/tmp/holder"] as const;
+    const addresses = ["--listen", "127.0.0.1:0", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+    const identity = ["--node-id", "holder", "--driver", "rootfs"];
+    await container.output(...holder, "daemon", "--detach", ...identity, ...addresses);
+    await container.output(...holder, "cluster", "join", await cli("cluster", "token"));
+    await waitFor("the holder", async () =>
+      /holder +ALIVE +yes/.test(await cli("cluster", "status")),
+    );
+    const node = await container.output("hostname");
+    await cli("cluster", "drain", node);
+    const lazy = ["--name", "lazy", "--on-demand", "--copies", "1", "--memory", "256", "--wait"];
+    await cli("tpl", "create-from-image", "--image", "oci:/srv/image:demo", ...lazy);
+    await cli("cluster", "undrain", node);
+    await cli("sandbox", "run", "lazy", "--name", "reader");
+    const servers = await processes("templatecenter-disks");
+    expect(servers).toHaveLength(1);
+
+    await container.output("systemctl", "restart", "templatecenter");
+    const script = "echo 3 >/proc/sys/vm/drop_caches; cat /www/index.html";
+    const read = ["--data-dir", data, "sandbox", "exec", "reader", "--", "sh", "-c", script];
+    expect(await container.output("templatecenter", ...read)).toBe(text);
+    expect(await processes("templatecenter-disks")).toEqual(servers);
+    await cli("sandbox", "delete", "reader");
+    await waitFor("its end", async () => (await processes("qemu-system")).length === 0);
+  });
+
   test("a stop of the service leaves nothing of its own behind", async () => {
     await container.output("systemctl", "stop", "templatecenter");
     expect(await property("Result")).toBe("success");
-    expect((await container.run("pgrep", ["-u", "templatecenter"])).stdout).toBe("");
+    await expect.poll(() => processes("")).toEqual([]);
   });
 });
