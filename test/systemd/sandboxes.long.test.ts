@@ -45,7 +45,8 @@ const replaced = (pid: string) =>
 
 beforeAll(async () => {
   image = await mkdtemp(join(tmpdir(), "tc-image-"));
-  await assembleDemoImage(image, { text });
+  await assembleDemoImage(join(image, "whole"), { text });
+  await assembleDemoImage(join(image, "lazy"), { text: "served on demand" });
   container = await Container.boot({
     files: {
       "etc/systemd/system/probe.target":
@@ -70,7 +71,7 @@ afterAll(async () => {
 
 describe("sandboxes under templatecenter.service", () => {
   test("a guest boots, is snapshotted and restored within the unit's restrictions", async () => {
-    const source = ["--image", "oci:/srv/image:demo", "--writable-layer-size", "1Gi"];
+    const source = ["--image", "oci:/srv/image/whole:demo", "--writable-layer-size", "1Gi"];
     const probe = ["--expose-port", "8080", "--probe", "8080", "--probe-path", "/health"];
     // The guest's memory is reserved as a whole, and the container has little.
     const small = ["--memory", "256"];
@@ -127,7 +128,7 @@ describe("sandboxes under templatecenter.service", () => {
     const node = await container.output("hostname");
     await cli("cluster", "drain", node);
     const lazy = ["--name", "lazy", "--on-demand", "--copies", "1", "--memory", "256", "--wait"];
-    await cli("tpl", "create-from-image", "--image", "oci:/srv/image:demo", ...lazy);
+    await cli("tpl", "create-from-image", "--image", "oci:/srv/image/lazy:demo", ...lazy);
     await cli("cluster", "undrain", node);
     await cli("sandbox", "run", "lazy", "--name", "reader");
     const servers = await processes("templatecenter-disks");
@@ -136,7 +137,7 @@ describe("sandboxes under templatecenter.service", () => {
     await container.output("systemctl", "restart", "templatecenter");
     const script = "echo 3 >/proc/sys/vm/drop_caches; cat /www/index.html";
     const read = ["--data-dir", data, "sandbox", "exec", "reader", "--", "sh", "-c", script];
-    expect(await container.output("templatecenter", ...read)).toBe(text);
+    expect(await container.output("templatecenter", ...read)).toBe("served on demand");
     expect(await processes("templatecenter-disks")).toEqual(servers);
     await cli("sandbox", "delete", "reader");
     await waitFor("its end", async () => (await processes("qemu-system")).length === 0);
