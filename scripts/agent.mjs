@@ -2,6 +2,7 @@
 import * as c from "./lib/agent.mjs";
 
 c.compileAgent(c.AGENT);
+c.compileGrowVolume(c.GROW_VOLUME);
 c.compileNetfilter(c.NETFILTER);
 c.compileLauncher(c.LAUNCHER);
 c.compileOpenShim(c.OPEN_SHIM);

@@ -10,3 +10,5 @@ export const LAUNCHER: string;
 export function compileLauncher(to: string): void;
 export const OPEN_SHIM: string;
 export function compileOpenShim(to: string): void;
+export const GROW_VOLUME: string;
+export function compileGrowVolume(to: string): void;

@@ -34,6 +34,10 @@ export const compileLauncher = (to) => compile("guest/launcher", to);
 export const compileOpenShim = (to) =>
   compile("guest/open-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
 
+/** The compiled program that grows a volume's file system in a guest. */
+export const GROW_VOLUME = join(runtime, "assets/grow-volume-x86-64");
+export const compileGrowVolume = (to) => compile("guest/grow-volume", to);
+
 function compile(name, to, kind = ["-static"]) {
   const folder = join(runtime, name);
   const sources = readdirSync(folder).filter((name) => name.endsWith(".c"));

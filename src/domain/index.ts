@@ -79,6 +79,7 @@ export * from "./guest/sleep.ts";
 export * from "./base/sleep-setting.ts";
 export * from "./guest/volume.ts";
 export type * from "./guest/driver-moves.ts";
+export type * from "./guest/driver-volumes.ts";
 export * from "./image/image-policy.ts";
 export * from "./image/image-inspection.ts";
 export type * from "./image/image-ports.ts";

@@ -318,6 +318,11 @@ describe("a project", () => {
     expect(await second.code("POST", "/v1/sandboxes", chosen)).toBe("invalid_request");
     await second.json("DELETE", `/v1/sandboxes/${name}`);
 
+    await owner.json("POST", `/v1/volumes/${ids.volume}/snapshots`, { name: "first" });
+    for (const name of names.volume) {
+      const copy = { name: "copy", from: `${name}:first` };
+      expect(await other.code("POST", "/v1/volumes", copy)).toBe("volume_not_found");
+    }
     await other.json("POST", "/v1/volumes", { name: ids.volume });
     await other.json("DELETE", `/v1/volumes/${ids.volume}`);
     await other.json("PUT", `/v1/tags/${MARK}-app`, { template_id: "web" });

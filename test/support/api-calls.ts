@@ -207,6 +207,13 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   }),
 
   post("/v1/volumes", 201, { body: { name: "data", size_bytes: 33_554_432 } }),
+  post("/v1/volumes/{name}/snapshots", 201, { path: { name: "data" }, body: { name: "empty" } }),
+  get("/v1/volumes/{name}/snapshots", 200, { path: { name: "data" } }),
+  post("/v1/volumes/{name}/resize", 200, { path: { name: "data" }, body: { size_bytes: 2 ** 26 } }),
+  post("/v1/volumes/{name}/rollback", 200, { path: { name: "data" }, body: { snapshot: "empty" } }),
+  remove("/v1/volumes/{name}/snapshots/{snapshot}", 204, {
+    path: { name: "data", snapshot: "empty" },
+  }),
   get("/v1/volumes", 200),
   get("/v1/volumes/{name}", 200, { path: { name: "data" } }),
   post("/v1/sandboxes", 201, {

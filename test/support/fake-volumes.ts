@@ -31,6 +31,22 @@ export const fakeVolumes = (
     enter("moveVolume", { name, ...request }, context);
     return { ...FAKE_MOVE, volume: { ...volume, name, node_id: request.node ?? "node-b" } };
   },
+  async resize(name, request, context) {
+    enter("resizeVolume", { name, ...request }, context);
+    return { ...volume, name, ...request };
+  },
+  async createSnapshot(name, request, context) {
+    enter("createVolumeSnapshot", { volume: name, ...request }, context);
+    const { size_bytes, used_bytes, created_at } = volume;
+    return { name: request.name ?? "snapshot-1", size_bytes, used_bytes, created_at };
+  },
+  async deleteSnapshot(name, snapshot, context) {
+    enter("deleteVolumeSnapshot", { name, snapshot }, context);
+  },
+  async rollback(name, request, context) {
+    enter("rollbackVolume", { name, ...request }, context);
+    return { ...volume, name };
+  },
   async delete(name, context) {
     enter("deleteVolume", name, context);
   },

@@ -142,6 +142,11 @@ const SANDBOXES = {
   "GET /v1/volumes/{name}": hidden(),
   "POST /v1/volumes/{name}/move": hidden({ ownerFails: "there is no other node" }),
   "DELETE /v1/volumes/{name}": hidden(),
+  "POST /v1/volumes/{name}/resize": hidden(json({ size_bytes: 2 ** 35 })),
+  "POST /v1/volumes/{name}/snapshots": hidden(json()),
+  "GET /v1/volumes/{name}/snapshots": hidden(),
+  "DELETE /v1/volumes/{name}/snapshots/{snapshot}": hidden({ path: { snapshot: "first" } }),
+  "POST /v1/volumes/{name}/rollback": hidden(json({ snapshot: "first" })),
 
   "POST /v1/sandboxes/{id}/snapshots": hidden(json({ request_id: "taken" })),
   "POST /v1/sandboxes/{id}/rollback": hidden(json({ snapshot_id: "$snapshot" })),

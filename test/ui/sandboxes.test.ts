@@ -356,9 +356,29 @@ longTest(
     });
     expect(await shell(a, "with-options", "echo $GREETING")).toBe("a=b\n");
 
+    await page.goto(`${b.url}/ui/volumes`);
+    await page.getByRole("link", { name: "work-data" }).click();
+    await page.getByRole("link", { name: "Take snapshot" }).click();
+    await pressButton(page, "Take snapshot");
+    await page.getByRole("link", { name: "Resize" }).click();
+    await fillForm(page, { Size: "128Mi" });
+    await pressButton(page, "Resize");
+    await page.getByText("of 128 MiB").waitFor();
+    await page.getByRole("link", { name: "New volume" }).click();
+    await fillForm(page, { Name: "work-copy" });
+    await pressButton(page, "Create volume");
+    await page.getByText("of 64 MiB").waitFor();
+    await a.request("DELETE", "/v1/volumes/work-copy");
+
     await page.goto(`${b.url}/ui/volumes/work-data/delete`);
     await page.getByText("In use by 1 sandbox").waitFor();
     await a.request("DELETE", "/v1/sandboxes/with-options");
+    await page.goto(`${b.url}/ui/volumes/work-data`);
+    await confirmAction(page, "Roll back", "Roll back");
+    await page.getByText("The volume was rolled back.").waitFor();
+    await page.goto(`${b.url}/ui/volume-snapshots/work-data:snapshot-1/delete`);
+    await pressButton(page, "Delete snapshot");
+    await page.getByText("No snapshots yet").waitFor();
     await page.goto(`${b.url}/ui/volumes`);
     await confirmAction(page, "Move", "Move");
     await page.getByText("The volume was moved.").waitFor();

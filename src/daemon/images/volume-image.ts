@@ -1,6 +1,15 @@
 /** The file systems of volumes, in sparse files. */
-import { rename, rm, stat } from "node:fs/promises";
+import { open, rename, rm, stat } from "node:fs/promises";
+import { dirname } from "node:path";
 import type { Random } from "../../domain/index.ts";
+import { syncFolder } from "../../storage/durable.ts";
+import { copySparse } from "../host/effects/file-copy.ts";
+import {
+  blocksFor,
+  BLOCK_BYTES as FS_BLOCK_BYTES,
+  imageBytes,
+  journalBlocks,
+} from "./ext4/layout.ts";
 import { Ext4Writer } from "./ext4/writer.ts";
 
 /** Linux counts a file's blocks in this unit, whatever the file system's own is. */
@@ -27,8 +36,46 @@ async function makeVolumeImage(path: string, bytes: number, random: Random): Pro
   }
 }
 
+/** Inode tables take this share of a file system. */
+const INODE_SHARE = 1 / 64;
+
+/**
+ * Lengthens the file, but never beyond what `makeVolumeImage` gives for that size. The kernel of
+ * the next guest that writes to the volume grows the file system.
+ */
+async function growImage(path: string, freeBytes: number): Promise<void> {
+  const usedBytes = journalBlocks(blocksFor(freeBytes)) * FS_BLOCK_BYTES + freeBytes * INODE_SHARE;
+  const wanted = imageBytes({ usedBytes, freeBytes, inodes: 1 });
+  if ((await stat(path)).size >= wanted) return;
+  const file = await open(path, "r+");
+  try {
+    await file.truncate(wanted);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
+
+async function replaceImage(path: string, write: (to: string) => Promise<void>): Promise<void> {
+  const work = `${path}.new`;
+  await rm(work, { force: true });
+  try {
+    await write(work);
+    const file = await open(work, "r");
+    await file.sync().finally(() => file.close());
+    await rename(work, path);
+  } catch (error) {
+    await rm(work, { force: true });
+    throw error;
+  }
+  await syncFolder(dirname(path));
+}
+
 export const createVolumeImages = (random: Random) => ({
   make: (path: string, bytes: number) => makeVolumeImage(path, bytes, random),
+  grow: growImage,
+  copy: copySparse,
+  replace: replaceImage,
   async measure(path: string) {
     const { size, blocks } = await stat(path);
     return { sizeBytes: size, usedBytes: blocks * BLOCK_BYTES };

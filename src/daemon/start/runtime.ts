@@ -265,7 +265,10 @@ function createRpcServices(
     volumes,
     quotas,
     inventory,
-    sandboxes,
+    sandboxes: {
+      list: () => sandboxes.list(),
+      lock: (id, work) => sandboxes.handOver.lock(id, work),
+    },
     driver,
     space,
     others: () => cluster.members.others(),

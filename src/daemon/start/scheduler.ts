@@ -116,7 +116,11 @@ export function createScheduling(
     move: (name, request, context) => moves.moveVolume(name, toOrder(request, context)),
     async create(request, context) {
       refuseWhenDraining();
-      return placeVolume({ nodes, createOn: rpc.createVolume }, request, context);
+      return placeVolume(
+        { nodes, find: runtime.volumeService.get, createOn: rpc.createVolume },
+        request,
+        context,
+      );
     },
   };
   const { listLocal } = local;

@@ -75,6 +75,8 @@ const DIRECTORIES = [
   "sandboxes",
   "ended",
   "volumes",
+  // Not in `volumes`, where earlier releases remove what they do not know.
+  "volume-snapshots",
   "builds",
   "uploads",
   "work",
@@ -263,7 +265,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
   });
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
   const images = createVolumeImages(random);
-  const volumes = new Volumes({ folders, images, dir: dirs.volumes, clock, log });
+  const volumes = new Volumes({ folders, images, dirs, clock, log });
   await volumes.load();
   const dataChannels = openDataChannels({
     p2p_listen: config.p2p_listen,
@@ -289,7 +291,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const { dirs, catalog, membership, store, folders, meter, compress, dataChannels } = host;
   const { pins = noPins, mounts = noMounts, preexisting } = host;
   const { buildCache = { bytes: () => 0 } } = host;
-  const { volumes = new Volumes({ folders, dir: dirs.volumes, clock, log }) } = host;
+  const { volumes = new Volumes({ folders, dirs, clock, log }) } = host;
   const hub = createEventHub(clock, random, createFindAudience(catalog));
   const unsubscribe = publishEntries(catalog, hub);
   opened.push(async () => unsubscribe());

@@ -1,5 +1,5 @@
 /** The part of the composition root that counts usage. */
-import type { UsageService } from "../../domain/index.ts";
+import { countVolumeBytes, type UsageService } from "../../domain/index.ts";
 import { Ledger } from "../control/usage/ledger.ts";
 import { UsageMeter, type DiskLevels } from "../control/usage/usage-meter.ts";
 import { createUsageReports } from "../control/usage/usage-reports.ts";
@@ -48,7 +48,7 @@ export function createUsage(
     measureDisk: async () => ({
       own: sumByProject([
         ...(await sandboxes.measureResting()),
-        ...volumes.list().map(({ project, size_bytes }) => ({ project, bytes: size_bytes })),
+        ...volumes.list().map((one) => ({ project: one.project, bytes: countVolumeBytes(one) })),
       ]),
       shared: sumByProject(listTemplates()),
     }),

@@ -7,6 +7,7 @@ import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
 import type { DriverMoves } from "./driver-moves.ts";
+import type { DriverVolumes } from "./driver-volumes.ts";
 import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
 import type { SandboxLimits } from "./sandbox-limits.ts";
@@ -340,6 +341,8 @@ export interface RuntimeDriver {
   readonly sleep?: DriverSleep;
   /** Only drivers with the capability `move` have this. */
   readonly moves?: DriverMoves;
+  /** Only drivers with the capability `volumes` have this. */
+  readonly volumes?: DriverVolumes;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
   paused(): Promise<readonly DriverSandbox[]>;
   /**

@@ -4,8 +4,9 @@ import { AppError } from "../base/errors.ts";
 
 const GIB = 1024 ** 3;
 export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
+export const MAX_VOLUME_SNAPSHOTS = 32;
 
-const nameSchema = z
+export const volumeNameSchema = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes");
 
@@ -28,7 +29,7 @@ const mountPathSchema = z
   .refine(isMountPath, "must be an absolute folder such as /data, outside of /proc, /sys and /dev");
 
 export const volumeMountSchema = z.strictObject({
-  name: nameSchema.describe("name of a volume"),
+  name: volumeNameSchema.describe("name of a volume"),
   path: mountPathSchema.describe("folder in which the sandbox sees it; created if necessary"),
   read_only: z
     .boolean()
@@ -48,15 +49,21 @@ export const volumeMountsSchema = z
     "volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read",
   );
 
+const sizeSchema = z.number().int().min(VOLUME_BYTES.min).max(VOLUME_BYTES.max);
+
 export const createVolumeSchema = z.strictObject({
-  name: nameSchema,
-  size_bytes: z
-    .number()
-    .int()
-    .min(VOLUME_BYTES.min)
-    .max(VOLUME_BYTES.max)
+  name: volumeNameSchema,
+  size_bytes: sizeSchema
     .optional()
     .describe("maximum size, 10 GiB by default; it takes space only as it is filled"),
+  from: z
+    .string()
+    .regex(/^([a-z0-9-]{1,63}\/)?[a-z0-9-]{1,63}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
+    .optional()
+    .describe(
+      "VOLUME:SNAPSHOT whose files it begins with, on that volume's node; the snapshot's size is " +
+        "then the default and the minimum",
+    ),
   node: z
     .string()
     .min(1)
@@ -69,6 +76,30 @@ export const createVolumeSchema = z.strictObject({
 });
 export type CreateVolumeRequest = z.infer<typeof createVolumeSchema>;
 
+export const resizeVolumeSchema = z.strictObject({
+  size_bytes: sizeSchema.describe("new maximum size; a volume cannot shrink"),
+});
+export type ResizeVolumeRequest = z.infer<typeof resizeVolumeSchema>;
+
+export const createVolumeSnapshotSchema = z.strictObject({
+  name: volumeNameSchema.optional().describe("unique within the volume; default: snapshot-N"),
+});
+export type CreateVolumeSnapshotRequest = z.infer<typeof createVolumeSnapshotSchema>;
+
+export const rollbackVolumeSchema = z.strictObject({
+  snapshot: volumeNameSchema.describe("name of one of the volume's snapshots"),
+});
+export type RollbackVolumeRequest = z.infer<typeof rollbackVolumeSchema>;
+
+export const volumeSnapshotSchema = z.looseObject({
+  name: z.string(),
+  size_bytes: z.number().nonnegative().describe("the volume's size at that time"),
+  used_bytes: z.number().nonnegative().describe("space that it takes, and counts in a quota"),
+  created_at: z.string(),
+  created_by: z.string().optional(),
+});
+export type VolumeSnapshot = z.infer<typeof volumeSnapshotSchema>;
+
 export const volumeSchema = z.looseObject({
   name: z.string(),
   project: z.string().optional().describe("the project that owns it"),
@@ -78,6 +109,7 @@ export const volumeSchema = z.looseObject({
   created_at: z.string(),
   created_by: z.string().optional(),
   move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
+  snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
   unreachable: z.boolean().optional().describe("its node does not respond; its use is not known"),
   used_by: z
     .array(z.looseObject({ sandbox_id: z.string(), read_only: z.boolean() }))
@@ -107,3 +139,26 @@ export function assertVolumeFree(
   const what = `sandbox ${other.sandbox_id} has the volume ${name} ${how}`;
   throw new AppError("volume_in_use", what, { meta: { sandbox_id: other.sandbox_id } });
 }
+
+/** @throws AppError snapshot_not_found */
+export function findVolumeSnapshot<T extends { readonly name: string }>(
+  volume: { readonly name: string; readonly snapshots?: readonly T[] | undefined },
+  name: string,
+): T {
+  const found = volume.snapshots?.find((one) => one.name === name);
+  if (found !== undefined) return found;
+  const what = `volume ${volume.name} has no snapshot ${JSON.stringify(name)}`;
+  throw new AppError("snapshot_not_found", what);
+}
+
+export interface VolumeSizes {
+  readonly size_bytes: number;
+  readonly snapshots?: readonly { readonly used_bytes: number }[] | undefined;
+}
+
+/**
+ * What a volume counts in quotas and usage: its whole size, because sandboxes fill it without a
+ * request, and the space of its snapshots.
+ */
+export const countVolumeBytes = ({ size_bytes, snapshots = [] }: VolumeSizes): number =>
+  snapshots.reduce((sum, { used_bytes }) => sum + used_bytes, size_bytes);

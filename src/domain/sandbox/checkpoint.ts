@@ -5,6 +5,7 @@
 import { z } from "zod";
 import { chunkCount, chunkHash, isHole, type ChunkManifest } from "../base/chunk-manifest.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
+import { MAX_VOLUME_SNAPSHOTS } from "../guest/volume.ts";
 
 export const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 
@@ -27,8 +28,10 @@ export const checkpointSchema = z.object({
       }),
     )
     .max(256),
-  /** Images of volumes, by their qualified names. */
-  volumes: z.array(z.object({ name: shortTextSchema, ...fileFields })).max(8),
+  /** Images of volumes, by their qualified names, and of their snapshots: `VOLUME:SNAPSHOT`. */
+  volumes: z
+    .array(z.object({ name: shortTextSchema, ...fileFields }))
+    .max(8 * (1 + MAX_VOLUME_SNAPSHOTS)),
   /** The artifact below the sandbox's disk. Absent without a sandbox. */
   artifact_id: shortTextSchema.optional(),
   /** What its memory needs to resume. Absent if it has none. */

@@ -10,7 +10,7 @@ import { z } from "zod";
 import { stringMapSchema } from "../base/schema-fields.ts";
 import type { RefsFact } from "../cluster/cluster.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
-import type { VolumeInfo } from "../guest/volume.ts";
+import { volumeSnapshotSchema, type VolumeInfo } from "../guest/volume.ts";
 import { SANDBOX_STATUSES, type SandboxInfo } from "./sandbox.ts";
 
 /** Start of the ids of these facts. A number follows, which the node reuses for later objects. */
@@ -47,6 +47,7 @@ const volumeFields = z.object({
   created_at: z.string(),
   created_by: z.string().optional(),
   move_count: z.number().int().optional(),
+  snapshots: z.array(z.object(volumeSnapshotSchema.shape).omit({ created_by: true })).optional(),
 });
 
 export type SandboxSummary = Readonly<z.infer<typeof sandboxFields> & { node_id: string }>;

@@ -1,6 +1,14 @@
 /** Volumes, which outlive their sandboxes. */
 import type { CallContext } from "../access/call-context.ts";
-import type { CreateVolumeRequest, VolumeInfo, VolumeList } from "../guest/volume.ts";
+import type {
+  CreateVolumeRequest,
+  CreateVolumeSnapshotRequest,
+  ResizeVolumeRequest,
+  RollbackVolumeRequest,
+  VolumeInfo,
+  VolumeList,
+  VolumeSnapshot,
+} from "../guest/volume.ts";
 import type { MovedVolume, MoveRequest } from "../sandbox/move.ts";
 
 export interface VolumeService {
@@ -9,7 +17,7 @@ export interface VolumeService {
   /** A volume of any node. @throws AppError volume_not_found */
   get(name: string): Promise<VolumeInfo>;
   /**
-   * Creates an empty volume, on this node unless it is drained or the request names another.
+   * Creates a volume, on this node unless it is drained or the request names another.
    * @throws AppError volume_already_exists, storage_not_writable, driver_unsupported
    */
   create(request: CreateVolumeRequest, context: CallContext): Promise<VolumeInfo>;
@@ -19,7 +27,26 @@ export interface VolumeService {
    */
   move(name: string, request: MoveRequest, context: CallContext): Promise<MovedVolume>;
   /**
-   * Deletes a volume of this node with everything in it.
+   * Grows a volume of this node, also while sandboxes have it. This and the next three methods
+   * throw volume_not_found, volume_busy and move_in_progress.
+   * @throws AppError invalid_request for a smaller size, quota_exceeded, storage_not_writable
+   */
+  resize(name: string, request: ResizeVolumeRequest, context: CallContext): Promise<VolumeInfo>;
+  /** @throws AppError volume_already_exists, quota_exceeded, disk_space_low, snapshot_failed */
+  createSnapshot(
+    name: string,
+    request: CreateVolumeSnapshotRequest,
+    context: CallContext,
+  ): Promise<VolumeSnapshot>;
+  /** @throws AppError snapshot_not_found */
+  deleteSnapshot(name: string, snapshot: string, context: CallContext): Promise<void>;
+  /**
+   * Gives the volume the files of a snapshot. Its size and its snapshots stay.
+   * @throws AppError snapshot_not_found, volume_in_use, disk_space_low
+   */
+  rollback(name: string, request: RollbackVolumeRequest, context: CallContext): Promise<VolumeInfo>;
+  /**
+   * Deletes a volume of this node with everything in it, and its snapshots.
    * @throws AppError volume_not_found, volume_in_use
    */
   delete(name: string, context: CallContext): Promise<void>;

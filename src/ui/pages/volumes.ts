@@ -14,24 +14,33 @@ import {
 } from "../fragments/bits.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
-import { formatSize } from "../frame/format.ts";
+import { count, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status, type Status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
+import { shortList } from "../models/redo.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 
 export const volumeKey = ({ project, name }: VolumeInfo): string => qualifiedName(project, name);
 export const volumePath = (volume: VolumeInfo, more: string): string =>
   `/ui/volumes/${encodeURIComponent(volumeKey(volume))}${more}`;
 
-function volumeStatus({ unreachable, used_by }: VolumeInfo): Status {
+export function unlessUsed({ used_by }: VolumeInfo): { blocked?: string } {
+  const users = used_by.map(({ sandbox_id }) => sandbox_id);
+  if (users.length === 0) return {};
+  return {
+    blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users)}.`,
+  };
+}
+
+export function volumeStatus({ unreachable, used_by }: VolumeInfo): Status {
   if (unreachable === true) return status("UNREACHABLE");
   return used_by.length > 0
     ? { word: "In use", shape: "ready", tone: "ok" }
     : { word: "Free", shape: "waiting", tone: "idle" };
 }
 
-const users = ({ used_by }: VolumeInfo): Html =>
+export const volumeUsers = ({ used_by }: VolumeInfo): Html =>
   join(
     used_by.map(
       ({ sandbox_id, read_only }) =>
@@ -42,7 +51,7 @@ const users = ({ used_by }: VolumeInfo): Html =>
     ),
   );
 
-const size = ({ unreachable, used_bytes, size_bytes }: VolumeInfo): Html =>
+export const volumeSize = ({ unreachable, used_bytes, size_bytes }: VolumeInfo): Html =>
   unreachable === true
     ? html`${formatSize(size_bytes)}`
     : html`${useMeter("Space used", used_bytes, size_bytes)}${formatSize(used_bytes)} of
@@ -52,19 +61,30 @@ const row = (volume: VolumeInfo, now: number): Html =>
   html`<tr>
     <td>${statusMark(volumeStatus(volume))}</td>
     <th scope="row">
-      ${selectBox(volumeKey(volume), volume.name)}<span class="name">${volume.name}</span
+      ${selectBox(volumeKey(volume), volume.name)}<a class="name" href="${volumePath(volume, "")}"
+        >${volume.name}</a
       >${projectNote(volume)}
     </th>
     <td><a href="/ui/nodes/${volume.node_id}">${volume.node_id}</a></td>
-    <td class="num">${size(volume)}</td>
-    <td>${users(volume)}</td>
+    <td class="num">${volumeSize(volume)}</td>
+    <td>${volumeUsers(volume)}</td>
+    <td class="num">${volume.snapshots?.length ?? 0}</td>
     <td class="num">${timeAgo(volume.created_at, now)}</td>
     <td class="act">
       ${volume.unreachable === true ? nothing : html`${confirmLink(volumePath(volume, "/move"), "Move", "small")} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
     </td>
   </tr>`;
 
-const HEADS = ["Status", "Volume", "Node", "Used", "Sandboxes", "Created", actionsHead];
+const HEADS = [
+  "Status",
+  "Volume",
+  "Node",
+  "Used",
+  "Sandboxes",
+  "Snapshots",
+  "Created",
+  actionsHead,
+];
 
 export const volumesPage = ({ items, unanswered }: VolumeList, now: number): Html =>
   html`${pageHead({

@@ -56,6 +56,11 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/new-volume": "write",
   "/volumes/:name/move": "write",
   "/volumes/:name/delete": "write",
+  "/volumes/:name/resize": "write",
+  "/volumes/:name/snapshot": "write",
+  "/volume-snapshots/:id/copy": "write",
+  "/volume-snapshots/:id/rollback": "write",
+  "/volume-snapshots/:id/delete": "write",
 
   // Outside of a project, their routes demand the role admin.
   "/new-webhook": "write",

@@ -1,33 +1,26 @@
 /** Pages and forms about volumes. */
 import type { Hono } from "hono";
-import { ANY_NODE, createVolumeSchema, type VolumeInfo } from "../../domain/index.ts";
+import { ANY_NODE, createVolumeSchema } from "../../domain/index.ts";
 import { count, formatSize } from "../frame/format.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { FORMATS } from "../models/inputs.ts";
-import { shortList } from "../models/redo.ts";
 import { nodeChoices } from "../models/run-form.ts";
 import { moveBody, targetField } from "../pages/move.ts";
-import { volumeKey, volumePath, volumesPage } from "../pages/volumes.ts";
+import { unlessUsed, volumeKey, volumePath, volumesPage } from "../pages/volumes.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
 import { redirectToJson } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
+import { registerVolumeChanges } from "./volume-changes.ts";
 
 const LIST = "/ui/volumes";
-
-function unlessUsed({ used_by }: VolumeInfo): { blocked?: string } {
-  const users = used_by.map(({ sandbox_id }) => sandbox_id);
-  if (users.length === 0) return {};
-  return {
-    blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users)}.`,
-  };
-}
 
 export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   const submissions = createSubmissions<string>();
+  registerVolumeChanges(app, ui);
   app.get(
     "/volumes",
     async (c) =>
@@ -115,7 +108,12 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
     const volume = await services.volumes.get(c.req.param("name"));
     return showConfirmation(ui, c, "volumes", {
       title: `Delete volume ${volume.name}?`,
-      effects: [`Everything in it is lost: ${formatSize(volume.used_bytes)} on ${volume.node_id}.`],
+      effects: [
+        `Everything in it is lost: ${formatSize(volume.used_bytes)} on ${volume.node_id}.`,
+        ...(volume.snapshots
+          ? [`Also deleted: ${count(volume.snapshots.length, "snapshot", "snapshots")}.`]
+          : []),
+      ],
       action: volumePath(volume, "/delete"),
       verb: "Delete volume",
       kind: "danger",

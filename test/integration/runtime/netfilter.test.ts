@@ -8,8 +8,10 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import {
   AGENT_COMPILER,
+  GROW_VOLUME,
   LISTEN_SHIM,
   NETFILTER,
+  compileGrowVolume,
   compileListenShim,
   compilerVersion,
   compileNetfilter,
@@ -43,6 +45,7 @@ afterAll(() => {
 test.each([
   ["filter", NETFILTER, compileNetfilter],
   ["listen shim", LISTEN_SHIM, compileListenShim],
+  ["program that grows volumes", GROW_VOLUME, compileGrowVolume],
 ])("the %s in the repository is the one that its sources give", (_, shipped, compile) => {
   const compiled = join(dir, "compiled");
   compile(compiled);

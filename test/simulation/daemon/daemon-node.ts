@@ -3,6 +3,7 @@
  * the cluster's side. Only the host is simulated: disk, network, clock, images, and the runtime
  * driver.
  */
+import { basename, dirname } from "node:path";
 import { Volumes } from "../../../src/daemon/control/volumes/volume-store.ts";
 import { loadConfig, type Config } from "../../../src/daemon/host/config.ts";
 import { createBulk } from "../../../src/daemon/host/bulk/bulk.ts";
@@ -195,17 +196,21 @@ export class DaemonNode extends SimNode {
       files.set(path, text);
     };
     return new Volumes({
-      dir: "/volumes",
+      dirs: { volumes: "/volumes", "volume-snapshots": "/volumes/snapshots" },
       clock,
       log,
       folders: {
-        names: async () => [...files.keys()].map((path) => path.slice("/volumes/".length)),
+        names: async (dir) =>
+          [...files.keys()].filter((path) => dirname(path) === dir).map((path) => basename(path)),
         read: async (path) => files.get(path),
         remove: async (path) => void files.delete(path),
         write,
       },
       images: {
         make: (path) => write(path, `image ${path} of ${this.name} at ${this.host.world.now}`),
+        grow: async () => undefined,
+        copy: (from, to) => write(to, files.get(from) ?? ""),
+        replace: (path, fill) => fill(path),
         measure: async () => ({ sizeBytes: 1, usedBytes: 1 }),
       },
     });

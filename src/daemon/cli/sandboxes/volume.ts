@@ -7,6 +7,7 @@ import { usedText, usersText } from "../lists/cells.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
+import { registerVolumeSnapshot, volumePath } from "./volume-snapshot.ts";
 
 const EXAMPLES = `
 Examples:
@@ -14,8 +15,6 @@ Examples:
   templatecenter sandbox run web --volume data:/data
   templatecenter volume list
 `;
-
-const volumePath = (name: string): string => `/v1/volumes/${encodeURIComponent(name)}`;
 
 function size(text: string): number {
   const bytes = parseSizeBytes(text);
@@ -53,6 +52,7 @@ const volumeText = (one: VolumeInfo): string =>
     ["size", formatBytes(one.size_bytes)],
     ["used", usedText(one)],
     ["used_by", usersText(one)],
+    ["snapshots", one.snapshots?.map(({ name }) => name).join(", ")],
     ["created_at", one.created_at],
     ["created_by", one.created_by],
   ]);
@@ -64,9 +64,10 @@ export function registerVolume(program: Command, context: CliContext): void {
     .description("folders of a node that outlive sandboxes")
     .addHelpText("before", EXAMPLES);
   withJson(group.command("create"))
-    .description("create an empty volume")
+    .description("create a volume, empty or from a snapshot")
     .argument("<name>", "lower-case letters, digits and dashes")
-    .option("--size <size>", "capacity (default: 10GiB)", size)
+    .option("--size <size>", "capacity (default: 10GiB, or that of the snapshot)", size)
+    .option("--from <volume:snapshot>", "begin with the files of a volume's snapshot")
     .option(
       "--node <name>",
       "its node; any: the node with the most free space (default: this node if it can)",
@@ -74,12 +75,16 @@ export function registerVolume(program: Command, context: CliContext): void {
     .action(
       async (
         name: string,
-        flags: { size?: number; node?: string; json?: boolean },
+        flags: { size?: number; from?: string; node?: string; json?: boolean },
         command: Command,
       ) =>
         context.withClient(command, async (client) => {
-          const body = { name, size_bytes: flags.size, node: flags.node };
-          const made = (await client.json("/v1/volumes", { method: "POST", body })) as VolumeInfo;
+          const body = { name, size_bytes: flags.size, from: flags.from, node: flags.node };
+          const made = (await client.json("/v1/volumes", {
+            method: "POST",
+            body,
+            silenceMs: 0,
+          })) as VolumeInfo;
           io.out(flags.json === true ? json(made) : volumeText(made));
         }),
     );
@@ -107,7 +112,7 @@ export function registerVolume(program: Command, context: CliContext): void {
   group
     .command("delete")
     .alias("rm")
-    .description("delete volumes with everything in them")
+    .description("delete volumes with everything in them, and their snapshots")
     .argument("<names...>")
     .action(async (names: string[], _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
@@ -117,6 +122,18 @@ export function registerVolume(program: Command, context: CliContext): void {
         }
       }),
     );
+  withJson(group.command("resize"))
+    .description("grow a volume, also while sandboxes have it")
+    .argument("<name>")
+    .argument("<size>", "new capacity, such as 40GiB", size)
+    .action(async (name: string, size_bytes: number, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const call = { method: "POST", body: { size_bytes }, silenceMs: 0 } as const;
+        const after = (await client.json(`${volumePath(name)}/resize`, call)) as VolumeInfo;
+        io.out(flags.json === true ? json(after) : volumeText(after));
+      }),
+    );
+  registerVolumeSnapshot(group, context);
   registerMove(group, context, "volume");
 }
 

@@ -7,7 +7,6 @@ import {
   AppError,
   isAppError,
   misfit,
-  volumeKey,
   type Checkpoint,
   type DriverMoves,
   type KeyedLock,
@@ -18,6 +17,7 @@ import { toReplicaVersions } from "../replicas/publish-replica.ts";
 import { hasProcess } from "../sandboxes/hand-over.ts";
 import type { MemoryReservation } from "../sandboxes/memory-admission.ts";
 import { baseSnapshotId } from "../sandboxes/sandbox-rows.ts";
+import { imageNames } from "../volumes/volume-record.ts";
 import { Arrival } from "./arrival.ts";
 import { CheckpointCopy } from "./checkpoint-copy.ts";
 import { unpack } from "./chunk-packing.ts";
@@ -146,7 +146,7 @@ export class IncomingMove {
     const { catalog, replicas } = this.#deps;
     const { move, subject, checkpoint, is_final } = round;
     this.#signal.throwIfAborted();
-    assertSameVolumes(this.#arrival.row.subject.volumes.map(volumeKey), round);
+    assertSameVolumes(this.#arrival.row.subject.volumes.flatMap(imageNames), round);
     this.#arrival.row = { move, subject };
     const written = writeRow(catalog, this.#arrival.row);
     written.catch(() => undefined);
@@ -245,7 +245,7 @@ export class IncomingMove {
  * The names were reserved, and the checkpoint's names become paths. @throws AppError wire_invalid
  */
 function assertSameVolumes(reserved: readonly string[], { subject, checkpoint }: Round): void {
-  const lists = [subject.volumes.map(volumeKey), checkpoint.volumes.map(({ name }) => name)];
+  const lists = [subject.volumes.flatMap(imageNames), checkpoint.volumes.map(({ name }) => name)];
   if (lists.every((names) => names.join() === reserved.join())) return;
   throw new AppError("wire_invalid", "a round of a move names other volumes");
 }

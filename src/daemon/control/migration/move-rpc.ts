@@ -12,6 +12,7 @@ import {
 } from "../../../domain/index.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import type { RpcClient } from "../rpc/rpc.ts";
+import { storedVolumeSchema } from "../volumes/volume-record.ts";
 
 /** The target responds within this time, also if the round goes on. The source then asks again. */
 export const POLL_MS = 2_000;
@@ -36,18 +37,7 @@ export const subjectSchema = z.object({
         .optional(),
     })
     .optional(),
-  volumes: z
-    .array(
-      z.object({
-        name,
-        project: name.optional(),
-        size_bytes: count,
-        created_at: text,
-        created_by: text.optional(),
-        move_count: count.optional(),
-      }),
-    )
-    .max(8),
+  volumes: z.array(storedVolumeSchema).max(8),
 });
 export type MoveSubject = z.infer<typeof subjectSchema>;
 

@@ -10,7 +10,6 @@ import {
   noTargetError,
   sandboxKeys,
   toErrorCode,
-  volumeKey,
   type Checkpoint,
   type MoveReport,
   type MoveTicket,
@@ -20,6 +19,7 @@ import {
 import { toReplicaVersions } from "../replicas/publish-replica.ts";
 import { hasProcess } from "../sandboxes/hand-over.ts";
 import { baseSnapshotId } from "../sandboxes/sandbox-rows.ts";
+import { imageNames } from "../volumes/volume-record.ts";
 import { CheckpointOffer } from "./checkpoint-offer.ts";
 import { filterNodes, orderNodes, type MoveOrder } from "./choose-target.ts";
 import { Departure } from "./departure.ts";
@@ -118,7 +118,7 @@ export class OutgoingMove {
     const checked = async (): Promise<T> => {
       const subject = this.#read();
       const describe = (one: MoveSubject) =>
-        [identify(one).record_id, ...one.volumes.map(volumeKey)].join();
+        [identify(one).record_id, ...one.volumes.flatMap(imageNames)].join();
       if (describe(subject) === describe(this.#first)) return work(subject);
       throw new AppError("move_failed", `${identify(subject).label} has changed during its move`);
     };
@@ -152,7 +152,7 @@ export class OutgoingMove {
   async #describe({ sandbox, volumes }: MoveSubject): Promise<Checkpoint> {
     const { files = [], versions, rootfsDigest = "" } = this.#exported ?? {};
     const images = volumes
-      .map(volumeKey)
+      .flatMap(imageNames)
       .map((name) => ({ name, path: this.#deps.volumes.imagePath(name) }));
     return {
       ...(await this.offer.replace(files, images, this.#deps.closing)),

@@ -1,6 +1,11 @@
 /** Says how much of a project's quota each kind of object takes. */
 import { snapshotBytes } from "../disk/space.ts";
-import type { Amounts, SandboxInfo } from "../../../domain/index.ts";
+import {
+  countVolumeBytes,
+  type Amounts,
+  type SandboxInfo,
+  type VolumeSizes,
+} from "../../../domain/index.ts";
 
 /** What one object takes. A claim for the object has the same key, so the two count once. */
 export interface Holding {
@@ -38,13 +43,9 @@ export function sandboxHolding(sandbox: Sandbox, diskBytes?: number): Holding {
   );
 }
 
-/** A volume counts with its whole size, because sandboxes fill it without a request. */
-export const volumeHolding = (volume: {
-  readonly name: string;
-  readonly size_bytes: number;
-}): Holding => ({
+export const volumeHolding = (volume: VolumeSizes & { readonly name: string }): Holding => ({
   key: VOLUME_KEY + volume.name,
-  amounts: { disk_bytes: volume.size_bytes },
+  amounts: { disk_bytes: countVolumeBytes(volume) },
 });
 
 export const templateHolding = (templateId: string, disk_bytes: number): Holding => ({

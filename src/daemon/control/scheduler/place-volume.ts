@@ -5,6 +5,7 @@ import {
   isAppError,
   isWritable,
   nodeCapabilities,
+  ownReference,
   type CallContext,
   type CreateVolumeRequest,
   type ErrorCode,
@@ -15,6 +16,7 @@ import type { Nodes } from "../records/nodes.ts";
 
 export interface PlaceVolumeDeps {
   readonly nodes: Pick<Nodes, "self" | "all" | "get">;
+  readonly find: (key: string) => Promise<VolumeInfo>;
   readonly createOn: (
     nodeId: string,
     request: CreateVolumeRequest,
@@ -66,6 +68,21 @@ function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): st
   return [...new Set(wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self])];
 }
 
+/** Returns the node of the snapshot that a volume is made from. @throws AppError volume_elsewhere */
+async function findSourceNode(
+  { nodes, find }: PlaceVolumeDeps,
+  from: string,
+  wanted: string | undefined,
+  { caller }: CallContext,
+): Promise<string> {
+  const [name = ""] = from.split(":");
+  const { node_id } = await find(ownReference(caller?.project, name));
+  const named = wanted === "self" ? nodes.self : wanted;
+  if (named === undefined || named === ANY_NODE || named === node_id) return node_id;
+  const what = `the volume ${name} is on node ${node_id}: create the new one there, and move it`;
+  throw new AppError("volume_elsewhere", what, { meta: { node_id } });
+}
+
 /** @throws AppError as `VolumeService.create` */
 export async function placeVolume(
   deps: PlaceVolumeDeps,
@@ -73,7 +90,9 @@ export async function placeVolume(
   context: CallContext,
 ): Promise<VolumeInfo> {
   let refusal: unknown;
-  for (const nodeId of chooseNodes(deps, node)) {
+  const { from } = request;
+  const wanted = from === undefined ? node : await findSourceNode(deps, from, node, context);
+  for (const nodeId of chooseNodes(deps, wanted)) {
     try {
       return await deps.createOn(nodeId, request, context);
     } catch (error) {

@@ -8,6 +8,9 @@ import {
   ambiguousError,
   assertCapability,
   errorText,
+  findVolumeSnapshot,
+  formatBytes,
+  ownReference,
   parseReference,
   qualifiedName,
   toUnreachableVolume,
@@ -20,21 +23,15 @@ import {
   type VolumeMount,
   type VolumeService,
 } from "../../../domain/index.ts";
-import type { Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
-import type { Quotas } from "../quotas/quotas.ts";
-import type { Volumes } from "./volume-store.ts";
-import { volumeUsers } from "./volume-use.ts";
+import { createVolumeChanges, withSpace, type VolumeChangesDeps } from "./volume-changes.ts";
+import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
+import { assertUnused, volumeUsers } from "./volume-use.ts";
 
-export interface VolumeServiceDeps {
-  readonly nodeId: string;
-  readonly volumes: Volumes;
-  readonly quotas: Pick<Quotas, "within">;
+export interface VolumeServiceDeps extends VolumeChangesDeps {
   readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes">;
-  readonly sandboxes: { list(): readonly SandboxInfo[] };
-  readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
-  readonly space: Pick<Space, "assertWritable">;
+  readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
   /** Other members. */
   readonly others: () => readonly string[];
   /**
@@ -61,17 +58,26 @@ export interface NodeVolumes extends Omit<VolumeService, "move"> {
 
 export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const { nodeId: self, volumes, inventory, sandboxes, driver } = deps;
+  const describe = async (
+    volume: StoredVolume,
+    all: readonly SandboxInfo[] = sandboxes.list(),
+  ): Promise<VolumeInfo> => ({
+    ...volume,
+    node_id: self,
+    used_bytes: await volumes.usedBytes(volumeKey(volume)),
+    used_by: volumeUsers(all, volumeKey(volume)),
+  });
+  /** @param from `VOLUME:SNAPSHOT` @throws AppError volume_not_found, snapshot_not_found */
+  const findSource = (project: string | undefined, from: string) => {
+    const [name = "", snapshot = ""] = from.split(":");
+    const key = ownReference(project, name);
+    const found = findVolumeSnapshot(volumes.require(key), snapshot);
+    return { ...found, image: snapshotImageName(key, snapshot) };
+  };
   const own = (key?: string): Promise<VolumeInfo[]> => {
     const all = sandboxes.list();
     const wanted = volumes.list().filter((one) => key === undefined || volumeKey(one) === key);
-    return Promise.all(
-      wanted.map(async (one) => ({
-        ...one,
-        node_id: self,
-        used_bytes: await volumes.usedBytes(volumeKey(one)),
-        used_by: volumeUsers(all, volumeKey(one)),
-      })),
-    );
+    return Promise.all(wanted.map((one) => describe(one, all)));
   };
   /** The inventory stands in for nodes that do not respond. */
   const listOn = async (nodeIds: readonly string[], key?: string): Promise<VolumeList> => {
@@ -115,6 +121,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     throw new AppError("volume_not_found", `volume ${JSON.stringify(reference)} not found${hint}`);
   };
   return {
+    ...createVolumeChanges(deps, describe),
     own,
     get,
     list: () => listOn([self, ...deps.others()]),
@@ -135,28 +142,31 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async create({ name, size_bytes = VOLUME_BYTES.usual }, { actor, caller }) {
+    async create({ name, from, ...request }, { actor, caller }) {
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
+      const source = from === undefined ? undefined : findSource(caller?.project, from);
+      const { size_bytes = source?.size_bytes ?? VOLUME_BYTES.usual } = request;
+      if (source !== undefined && size_bytes < source.size_bytes) {
+        const what = `a volume from ${from} needs at least ${formatBytes(source.size_bytes)}`;
+        throw new AppError("invalid_request", what);
+      }
+      const make = () => volumes.create(key, size_bytes, actor, source?.image);
       return deps.claimName(key, async () => {
         await deps.space.assertWritable();
         const demand = { holdings: [volumeHolding({ name, size_bytes })] };
         const made = await deps.quotas.within(caller?.project, demand, () =>
-          volumes.create(key, size_bytes, actor),
+          source === undefined ? make() : withSpace(deps.space, source.used_bytes, make),
         );
         await inventory.updateVolume(made, true);
-        return { ...made, node_id: self, used_bytes: await volumes.usedBytes(key), used_by: [] };
+        return describe(made, []);
       });
     },
     async delete(reference) {
       const { key, nodeId = self } = parseReference(reference);
       if (nodeId !== self) throw new AppError("volume_not_found", `volume ${reference} not found`);
       volumes.assertNotMoving(key);
-      const [user] = volumeUsers(sandboxes.list(), key);
-      if (user !== undefined) {
-        const what = `sandbox ${user.sandbox_id} has the volume ${key}: delete that first`;
-        throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
-      }
+      assertUnused(sandboxes.list(), key, "delete that first");
       await inventory.updateVolume(await volumes.remove(key), false);
     },
   };

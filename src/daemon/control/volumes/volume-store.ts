@@ -1,12 +1,13 @@
 /**
  * The volumes on this node's disk. Each is an image, and a record beside it with what the image
  * does not say. A volume exists as long as its image: without a record it is still there. Names
- * are qualified by their project, whose files are `PROJECT.NAME.ext4`.
+ * are qualified by their project, whose files are `PROJECT.NAME.ext4`. A snapshot is a copy of the
+ * image in another folder, and exists when the volume's record lists it.
  */
 import { join } from "node:path";
-import { z } from "zod";
 import {
   AppError,
+  countVolumeBytes,
   timestampNow,
   splitName,
   volumeKey,
@@ -14,11 +15,28 @@ import {
   type Folders,
   type Log,
 } from "../../../domain/index.ts";
+import {
+  imageNames,
+  recordSchema,
+  snapshotImageName,
+  type StoredSnapshot,
+  type StoredVolume,
+} from "./volume-record.ts";
+
+export type { StoredVolume };
 
 /** Works on the images' files. */
 export interface VolumeImages {
   /** Creates an empty file system. On failure there is no file. */
   make(path: string, bytes: number): Promise<void>;
+  /** Makes an image large enough for that much free space. Does nothing if it is already. */
+  grow(path: string, bytes: number): Promise<void>;
+  copy(from: string, to: string): Promise<void>;
+  /**
+   * Creates or replaces a file in one durable step. On failure nothing has changed.
+   * @param write creates the file under the temporary name that it gets
+   */
+  replace(path: string, write: (to: string) => Promise<void>): Promise<void>;
   /** @throws Error when the file cannot be examined */
   measure(path: string): Promise<{ readonly sizeBytes: number; readonly usedBytes: number }>;
 }
@@ -27,33 +45,23 @@ export interface VolumeDeps {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** Absent where no sandbox can have a volume. */
   readonly images?: VolumeImages;
-  readonly dir: string;
+  readonly dirs: Readonly<Record<"volumes" | "volume-snapshots", string>>;
   readonly clock: Pick<Clock, "now">;
   readonly log: Log;
 }
 
-const recordSchema = z.object({
-  format: z.literal(1),
-  size_bytes: z.number(),
-  created_at: z.string(),
-  created_by: z.string().optional(),
-  move_count: z.number().optional(),
-});
-
-export interface StoredVolume extends Omit<z.infer<typeof recordSchema>, "format"> {
-  readonly name: string;
-  readonly project?: string;
-}
-
 const IMAGE = ".ext4";
 const RECORD = ".json";
+const MOVED = "moved";
+
+const toName = (file: string): string => file.slice(0, -IMAGE.length).replace(".", "/");
 
 export class Volumes {
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   readonly #making = new Set<string>();
-  /** Volumes that are leaving this node, or coming to it. */
-  readonly #moving = new Set<string>();
+  /** What is being done to volumes, by their names: see `hold`. */
+  readonly #held = new Map<string, string>();
 
   constructor(deps: VolumeDeps) {
     this.#deps = deps;
@@ -61,28 +69,57 @@ export class Volumes {
 
   /** Finds the volumes of earlier runs, and removes what they left unfinished. */
   async load(): Promise<void> {
-    const { folders, dir } = this.#deps;
-    for (const file of await folders.names(dir)) {
-      if (file.endsWith(IMAGE)) await this.#find(file.slice(0, -IMAGE.length).replace(".", "/"));
-      else if (!file.endsWith(RECORD)) await folders.remove(join(dir, file));
+    const { folders, dirs } = this.#deps;
+    const copies = await folders.names(dirs["volume-snapshots"]);
+    const snapshots = copies.filter((file) => file.endsWith(IMAGE)).map(toName);
+    const files = new Set(await folders.names(dirs.volumes));
+    for (const file of files) {
+      // A record without its image would be taken for that of a volume that arrives later.
+      const isRecord = file.endsWith(RECORD) && files.has(file.slice(0, -RECORD.length) + IMAGE);
+      if (file.endsWith(IMAGE)) await this.#find(toName(file), snapshots);
+      else if (!isRecord) await folders.remove(join(dirs.volumes, file));
+    }
+    const listed = new Set(this.list().flatMap(imageNames));
+    for (const file of copies) {
+      const name = toName(file);
+      // Without its volume a snapshot may be all that is left, for example of a disk that is not
+      // mounted. It goes when a volume of that name is created.
+      const isKept = listed.has(name) || !this.#known.has(name.replace(/:.*/, ""));
+      if (!file.endsWith(IMAGE) || !isKept)
+        await folders.remove(join(dirs["volume-snapshots"], file));
     }
   }
 
-  async #find(name: string): Promise<void> {
+  /** @param snapshots the names of all images of snapshots */
+  async #find(name: string, snapshots: readonly string[]): Promise<void> {
     const { folders, images, clock, log } = this.#deps;
     try {
       const text = await folders.read(this.#file(name, RECORD));
-      const { format: _format, ...record } = recordSchema.parse(JSON.parse(text ?? ""));
+      const record = recordSchema.parse(JSON.parse(text ?? ""));
       this.#known.set(name, { ...splitName(name), ...record });
+      // Completes a resize that a crash has interrupted.
+      await images?.grow(this.imagePath(name), record.size_bytes).catch((err: unknown) => {
+        log.warn("a volume's image cannot be given its size", { volume: name, err });
+      });
     } catch (error) {
       log.warn("a volume's record cannot be read; the volume is kept", {
         volume: name,
         err: error,
       });
-      const size = await images?.measure(this.imagePath(name)).catch(() => undefined);
       const created_at = timestampNow(clock);
-      this.#known.set(name, { ...splitName(name), size_bytes: size?.sizeBytes ?? 0, created_at });
+      const prefix = snapshotImageName(name, "");
+      const found: StoredSnapshot[] = [];
+      for (const one of snapshots.filter((image) => image.startsWith(prefix))) {
+        found.push({ name: one.slice(prefix.length), ...(await this.#measure(one)), created_at });
+      }
+      const { size_bytes } = await this.#measure(name);
+      this.#known.set(name, withSnapshots({ ...splitName(name), size_bytes, created_at }, found));
     }
+  }
+
+  async #measure(image: string): Promise<Pick<StoredSnapshot, "size_bytes" | "used_bytes">> {
+    const found = await this.#deps.images?.measure(this.imagePath(image)).catch(() => undefined);
+    return { size_bytes: found?.sizeBytes ?? 0, used_bytes: found?.usedBytes ?? 0 };
   }
 
   /** Ordered by name. */
@@ -92,31 +129,43 @@ export class Volumes {
 
   get = (name: string): StoredVolume | undefined => this.#known.get(name);
   has = (name: string): boolean => this.#known.has(name);
+  /** @param name of a volume, or one of its `imageNames` */
   imagePath = (name: string): string => this.#file(name, IMAGE);
+  usedBytes = async (name: string): Promise<number> => (await this.#measure(name)).used_bytes;
 
-  async usedBytes(name: string): Promise<number> {
-    const found = await this.#deps.images?.measure(this.imagePath(name)).catch(() => undefined);
-    return found?.usedBytes ?? 0;
+  /** @throws AppError volume_not_found */
+  require(name: string): StoredVolume {
+    const volume = this.#known.get(name);
+    if (volume !== undefined) return volume;
+    throw new AppError("volume_not_found", `volume ${name} not found`);
   }
 
-  /** Returns the space that each volume takes. */
+  /** Returns the space that each volume takes with its snapshots. */
   measureAll = (): Promise<number[]> =>
-    Promise.all([...this.#known.keys()].map((key) => this.usedBytes(key)));
+    Promise.all(
+      [...this.#known].map(async ([key, { snapshots }]) =>
+        countVolumeBytes({ size_bytes: await this.usedBytes(key), snapshots }),
+      ),
+    );
 
-  /** @throws AppError volume_already_exists, driver_unsupported */
-  async create(name: string, sizeBytes: number, by: string): Promise<StoredVolume> {
-    const { folders, images, clock } = this.#deps;
-    if (images === undefined) throw new AppError("driver_unsupported", "this node has no volumes");
-    if (this.#known.has(name) || this.#making.has(name) || this.#moving.has(name)) {
+  /**
+   * @param from the image of a snapshot to begin with
+   * @throws AppError volume_already_exists, driver_unsupported
+   */
+  async create(name: string, sizeBytes: number, by: string, from?: string): Promise<StoredVolume> {
+    const { folders, clock } = this.#deps;
+    const images = this.#images;
+    if (this.#known.has(name) || this.#making.has(name) || this.#held.has(name)) {
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
     }
     this.#making.add(name);
     try {
       const created_at = timestampNow(clock);
-      const record = { size_bytes: sizeBytes, created_at, created_by: by };
-      await folders.write(this.#file(name, RECORD), JSON.stringify({ format: 1, ...record }));
-      await images.make(this.imagePath(name), sizeBytes);
-      const made = { ...splitName(name), ...record };
+      const made = { ...splitName(name), size_bytes: sizeBytes, created_at, created_by: by };
+      await this.#removeSnapshots(name);
+      await this.#writeRecord(made);
+      if (from === undefined) await images.make(this.imagePath(name), sizeBytes);
+      else await this.#fill(made, from);
       this.#known.set(name, made);
       return made;
     } catch (error) {
@@ -127,59 +176,141 @@ export class Volumes {
     }
   }
 
+  /** The caller holds the volume, as for the next three methods. */
+  async grow(name: string, sizeBytes: number): Promise<void> {
+    // The record comes first, so that no volume is larger than its quota counts.
+    await this.accept({ ...this.require(name), size_bytes: sizeBytes });
+    await this.#images.grow(this.imagePath(name), sizeBytes);
+  }
+
+  /** @param write copies the volume's image to the path that it gets */
+  async addSnapshot(
+    key: string,
+    name: string,
+    by: string,
+    write: (to: string) => Promise<void>,
+  ): Promise<void> {
+    const image = snapshotImageName(key, name);
+    const created_at = timestampNow(this.#deps.clock);
+    await this.#images.replace(this.imagePath(image), write);
+    const volume = this.require(key);
+    const sizes = { size_bytes: volume.size_bytes, used_bytes: await this.usedBytes(image) };
+    const made = { name, ...sizes, created_at, created_by: by };
+    // After a failure the record may list the image or not. The next start finds out.
+    await this.accept(withSnapshots(volume, [...(volume.snapshots ?? []), made]));
+  }
+
+  async removeSnapshot(key: string, name: string): Promise<void> {
+    const volume = this.require(key);
+    const others = (volume.snapshots ?? []).filter((one) => one.name !== name);
+    await this.accept(withSnapshots(volume, others));
+    await this.#deps.folders.remove(this.imagePath(snapshotImageName(key, name)));
+  }
+
+  /** Replaces the volume's image by a copy of a snapshot's image. */
+  restore = (name: string, from: string): Promise<void> => this.#fill(this.require(name), from);
+
+  copyImage = (name: string, to: string): Promise<void> =>
+    this.#images.copy(this.imagePath(name), to);
+
+  #fill(volume: StoredVolume, from: string): Promise<void> {
+    return this.#images.replace(this.imagePath(volumeKey(volume)), async (to) => {
+      await this.copyImage(from, to);
+      await this.#images.grow(to, volume.size_bytes);
+    });
+  }
+
   /** From the moment of the call no sandbox gets the volume. @throws AppError volume_not_found */
   async remove(name: string): Promise<StoredVolume> {
-    const gone = this.#known.get(name);
-    if (gone === undefined) throw new AppError("volume_not_found", `volume ${name} not found`);
+    const gone = this.require(name);
     this.#known.delete(name);
+    this.#making.add(name);
+    let left = gone;
     try {
+      // Snapshots go first: those without a volume would be kept.
+      if (gone.snapshots !== undefined) await this.#writeRecord((left = withSnapshots(gone, [])));
+      await this.#removeSnapshots(name);
       await this.#deps.folders.remove(this.imagePath(name));
     } catch (error) {
-      this.#known.set(name, gone);
+      this.#known.set(name, left);
+      this.#making.delete(name);
       throw error;
     }
-    await this.#deps.folders.remove(this.#file(name, RECORD));
+    await this.#deps.folders
+      .remove(this.#file(name, RECORD))
+      .finally(() => this.#making.delete(name));
     return gone;
   }
 
-  /** @throws AppError move_in_progress */
+  /** @throws AppError move_in_progress, volume_busy */
   assertNotMoving = (name: string): void => {
-    if (!this.#moving.has(name)) return;
-    throw new AppError("move_in_progress", `volume ${name} is being moved`);
+    const activity = this.#held.get(name);
+    if (activity === undefined) return;
+    const code = activity === MOVED ? "move_in_progress" : "volume_busy";
+    throw new AppError(code, `volume ${name} is being ${activity}`);
   };
 
   /**
-   * Keeps sandboxes and requests from the volumes, and their names from new volumes, for a move.
+   * Keeps sandboxes and requests from the volumes, and their names from new volumes.
+   * @param activity completes "volume data is being …"
    * @returns a function that ends this
-   * @throws AppError move_in_progress, volume_already_exists
+   * @throws AppError move_in_progress, volume_busy, volume_already_exists
    */
-  hold(names: readonly string[]): () => void {
+  hold(names: readonly string[], activity = MOVED): () => void {
     for (const name of names) {
       this.assertNotMoving(name);
       if (!this.#making.has(name)) continue;
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
     }
-    for (const name of names) this.#moving.add(name);
-    return () => names.forEach((name) => this.#moving.delete(name));
+    for (const name of names) this.#held.set(name, activity);
+    return () => names.forEach((name) => this.#held.delete(name));
   }
 
   /** Forgets an image that `load` has found, and that a move has not handed over yet. */
   conceal = (name: string): void => void this.#known.delete(name);
 
-  /** Makes the image that a move has written to `imagePath` a volume. */
+  /** Stores a volume's record. This makes the images that a move has written a volume. */
   async accept(volume: StoredVolume): Promise<void> {
-    const { name: _name, project: _project, ...record } = volume;
-    const text = JSON.stringify({ format: 1, ...record });
-    await this.#deps.folders.write(this.#file(volumeKey(volume), RECORD), text);
+    await this.#writeRecord(volume);
     this.#known.set(volumeKey(volume), volume);
   }
 
   /** Removes what a failed move has written. */
   async discard(name: string): Promise<void> {
     if (this.#known.has(name)) return;
+    await this.#removeSnapshots(name);
     for (const end of [IMAGE, RECORD]) await this.#deps.folders.remove(this.#file(name, end));
   }
 
-  #file = (name: string, end: string): string =>
-    join(this.#deps.dir, `${name.replace("/", ".")}${end}`);
+  #writeRecord(volume: StoredVolume): Promise<void> {
+    const { name: _name, project: _project, ...record } = volume;
+    const text = JSON.stringify({ format: 1, ...record });
+    return this.#deps.folders.write(this.#file(volumeKey(volume), RECORD), text);
+  }
+
+  async #removeSnapshots(name: string): Promise<void> {
+    const { folders, dirs } = this.#deps;
+    const prefix = this.#file(snapshotImageName(name, ""), "");
+    for (const file of await folders.names(dirs["volume-snapshots"])) {
+      const path = join(dirs["volume-snapshots"], file);
+      if (path.startsWith(prefix)) await folders.remove(path);
+    }
+  }
+
+  /** @throws AppError driver_unsupported */
+  get #images(): VolumeImages {
+    const { images } = this.#deps;
+    if (images !== undefined) return images;
+    throw new AppError("driver_unsupported", "this node has no volumes");
+  }
+
+  #file(name: string, end: string): string {
+    const dir = this.#deps.dirs[name.includes(":") ? "volume-snapshots" : "volumes"];
+    return join(dir, `${name.replace("/", ".")}${end}`);
+  }
+}
+
+function withSnapshots(volume: StoredVolume, snapshots: StoredSnapshot[]): StoredVolume {
+  const { snapshots: _earlier, ...rest } = volume;
+  return snapshots.length === 0 ? rest : { ...rest, snapshots };
 }

@@ -22,9 +22,17 @@ export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, key: string): Volu
     return mount === undefined ? [] : [{ sandbox_id, read_only: mount.read_only === true }];
   });
 
+/** @throws AppError volume_in_use, with the advice */
+export function assertUnused(sandboxes: Iterable<SandboxInfo>, key: string, advice: string): void {
+  const [user] = volumeUsers(sandboxes, key);
+  if (user === undefined) return;
+  const what = `sandbox ${user.sandbox_id} has the volume ${key}: ${advice}`;
+  throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
+}
+
 /**
  * Nothing may happen between this and the moment when the new sandbox is among the others.
- * @throws AppError volume_not_found, volume_in_use, move_in_progress
+ * @throws AppError volume_not_found, volume_in_use, volume_busy, move_in_progress
  */
 export function takeVolumes(
   wanted: readonly VolumeMount[],

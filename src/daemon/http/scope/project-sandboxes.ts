@@ -51,6 +51,10 @@ export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
     get: (name) => volumes.get(own(name)),
     create: (request, context) => volumes.create(request, context),
     move: (name, ...rest) => volumes.move(own(name), ...rest),
+    resize: (name, ...rest) => volumes.resize(own(name), ...rest),
+    createSnapshot: (name, ...rest) => volumes.createSnapshot(own(name), ...rest),
+    deleteSnapshot: (name, ...rest) => volumes.deleteSnapshot(own(name), ...rest),
+    rollback: (name, ...rest) => volumes.rollback(own(name), ...rest),
     delete: (name, context) => volumes.delete(own(name), context),
   };
 }

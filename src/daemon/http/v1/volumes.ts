@@ -1,7 +1,14 @@
 /** Routes for volumes, which outlive sandboxes. */
+import { z } from "zod";
+import {
+  createVolumeSnapshotSchema,
+  resizeVolumeSchema,
+  rollbackVolumeSchema,
+  volumeSnapshotSchema,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
-import { CreateVolume, Volume, VolumeListed } from "./schemas.ts";
+import { CreateVolume, named, Volume, VolumeListed } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "volumes";
@@ -14,7 +21,8 @@ const create = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Create an empty volume: on this node if it can, unless `node` says otherwise",
+    summary:
+      "Create a volume, empty or from a snapshot: on this node unless `node` or `from` says otherwise",
     tag,
     body: CreateVolume,
     responses: { 201: { description: "the volume", schema: Volume } },
@@ -62,7 +70,7 @@ const remove = route(
     role: "write",
     target: "volume",
     ownership: "none",
-    summary: "Delete a volume with everything in it",
+    summary: "Delete a volume with everything in it, and its snapshots",
     tag,
     responses: { 204: { description: "the volume was deleted" } },
   },
@@ -72,4 +80,84 @@ const remove = route(
   },
 );
 
-export const volumeRoutes: readonly Route[] = [create, list, info, remove];
+const Snapshot = named("VolumeSnapshot", volumeSnapshotSchema);
+const change = { role: "write", target: "volume", ownership: "none", tag } as const;
+
+const resize = route(
+  {
+    ...change,
+    method: "post",
+    path: "/v1/volumes/{name}/resize",
+    summary: "Grow a volume, also while sandboxes have it",
+    body: named("ResizeVolumeRequest", resizeVolumeSchema),
+    responses: { 200: { description: "the volume", schema: Volume } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.resize(param(c, "name"), body, callContext(c))),
+);
+
+const createSnapshot = route(
+  {
+    ...change,
+    method: "post",
+    path: "/v1/volumes/{name}/snapshots",
+    summary: "Take a snapshot of a volume, also while a sandbox writes to it",
+    body: named("CreateVolumeSnapshotRequest", createVolumeSnapshotSchema),
+    mayOmitBody: true,
+    responses: { 201: { description: "the snapshot", schema: Snapshot } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.createSnapshot(param(c, "name"), body, callContext(c)), 201),
+);
+
+const listSnapshots = route(
+  {
+    method: "get",
+    path: "/v1/volumes/{name}/snapshots",
+    role: "read",
+    target: "local",
+    ownership: "none",
+    summary: "The snapshots of a volume, oldest first",
+    tag,
+    responses: {
+      200: {
+        description: "the snapshots",
+        schema: named("VolumeSnapshotList", z.object({ items: z.array(Snapshot) })),
+      },
+    },
+  },
+  async ({ services }, c) =>
+    json({ items: (await services.volumes.get(param(c, "name"))).snapshots ?? [] }),
+);
+
+const removeSnapshot = route(
+  {
+    ...change,
+    method: "delete",
+    path: "/v1/volumes/{name}/snapshots/{snapshot}",
+    summary: "Delete a snapshot of a volume",
+    responses: { 204: { description: "the snapshot was deleted" } },
+  },
+  async ({ services }, c) => {
+    await services.volumes.deleteSnapshot(param(c, "name"), param(c, "snapshot"), callContext(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
+const rollback = route(
+  {
+    ...change,
+    method: "post",
+    path: "/v1/volumes/{name}/rollback",
+    summary: "Return a volume that no sandbox has to a snapshot; its size and snapshots stay",
+    body: named("RollbackVolumeRequest", rollbackVolumeSchema),
+    responses: { 200: { description: "the volume", schema: Volume } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.rollback(param(c, "name"), body, callContext(c))),
+);
+
+export const volumeRoutes: readonly Route[] = [
+  ...[create, list, info, remove, resize],
+  ...[createSnapshot, listSnapshots, removeSnapshot, rollback],
+];

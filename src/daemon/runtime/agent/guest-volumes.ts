@@ -1,6 +1,8 @@
 /** Mounts volumes in a guest. Their drives are in its machine from the start, without a driver. */
+import { readFile } from "node:fs/promises";
 import { AppError, type DriverVolume } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
+import { fileError } from "./errors.ts";
 import { REQUEST } from "./frames.ts";
 import { makeFolder, readText, startCommand, resolveUser, workOn } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
@@ -9,9 +11,18 @@ const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
 const DEVICES = "/sys/bus/virtio/devices";
 const FOR_WRITING = 1;
 
+const GROW_PROGRAM = new URL("../assets/grow-volume-x86-64", import.meta.url);
+/** Every guest has this folder, in its memory. */
+const GROW_PATH = "/dev/.grow-volume";
+
+/** @returns the guest's error number, 0 for none */
+async function writeBytes(connection: AgentConnection, path: string, mode: number, bytes: Buffer) {
+  const file = connection.open(REQUEST.open, FOR_WRITING, mode, 0, 0, 0n, path);
+  return (await file.feed([bytes], file.collect())).end.error;
+}
+
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
-  const file = connection.open(REQUEST.open, FOR_WRITING, 0o644, 0, 0, 0n, path);
-  const { error } = (await file.feed([Buffer.from(text)], file.collect())).end;
+  const error = await writeBytes(connection, path, 0o644, Buffer.from(text));
   if (error !== 0) throw new Error(`${path} refuses ${text}: error ${error}`);
 }
 
@@ -41,10 +52,13 @@ export async function parkDrives(
   return serials.map((serial) => found.get(serial) ?? "");
 }
 
-/** Runs a part of busybox, which needs nothing of the image. @returns what it complained about */
-async function runTool(connection: AgentConnection, ...argv: string[]): Promise<string> {
+/** Runs a part of busybox, which needs nothing of the image. */
+const runTool = (connection: AgentConnection, ...argv: string[]) => run(connection, argv, true);
+
+/** @returns what the program complained about; blank after a success */
+async function run(connection: AgentConnection, argv: string[], tool: boolean): Promise<string> {
   const command = { argv, env: [], user: "", workingDir: "/" };
-  const { stream } = await startCommand(connection, command, { tool: true });
+  const { stream } = await startCommand(connection, command, { tool });
   const { bytes, end } = await stream.collect();
   if (end.code === 0 && end.signal === 0) return "";
   return bytes.toString().trim() || `${argv[0] ?? ""} failed with code ${end.code}`;
@@ -83,6 +97,19 @@ export async function mountVolumes(
       throw new AppError("restore_failed", what, { cause });
     }
   }
+}
+
+/** Grows the file system of a mounted volume to that many blocks. @throws Error */
+export async function growFileSystem(
+  connection: AgentConnection,
+  { mountPath }: DriverVolume,
+  blocks: number,
+): Promise<void> {
+  const error = await writeBytes(connection, GROW_PATH, 0o700, await readFile(GROW_PROGRAM));
+  if (error !== 0) throw fileError(GROW_PATH, error);
+  const running = run(connection, [GROW_PATH, mountPath, String(blocks)], false);
+  const output = await running.finally(() => workOn(connection, "r", GROW_PATH));
+  if (output !== "") throw new Error(`the file system at ${mountPath} does not grow: ${output}`);
 }
 
 /**

@@ -26,6 +26,9 @@ export const VM_FILES = {
   scratch: "scratch",
   /** QEMU's name for `layer`: a second link to that file. */
   layerLink: "scratch/layer.qcow2",
+  /** A volume's clusters as they were when its snapshot began, and QEMU's name for that file. */
+  saved: "saved-clusters.qcow2",
+  savedLink: "scratch/saved-clusters.qcow2",
   devices: "scratch/devices",
   state: "state",
   /** The initial root of a guest that boots with offline memory. */

@@ -94,7 +94,7 @@ const output = (data: Readonly<Record<string, unknown>>): string =>
   JSON.stringify(data["error"] ?? "no reason given");
 
 /** Cancels jobs of a daemon that died; they may be finished and waiting for completion. */
-async function endJobs(qmp: Qmp, clock: Clock): Promise<void> {
+export async function endJobs(qmp: Qmp, clock: Clock): Promise<void> {
   const until = clock.monotonic() + FOLD_TIMEOUT_MS;
   const underWay = async () => (await qmp.execute("query-block-jobs")) as { device: string }[];
   for (const { device } of await underWay()) {

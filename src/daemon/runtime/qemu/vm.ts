@@ -1,5 +1,5 @@
 /** The operations on one VM, over its QMP connection. */
-import { rm } from "node:fs/promises";
+import { access, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Clock, GuestTraffic } from "../../../domain/index.ts";
@@ -17,6 +17,7 @@ import type {
   Vm,
   VmProcess,
   VmStatus,
+  VolumeCapture,
 } from "../vm/hypervisor.ts";
 import { roundTiming } from "../vm/snapshot-folders.ts";
 import { connectAgent, isAgentListening } from "./agent-channel.ts";
@@ -38,6 +39,7 @@ import {
 } from "./machine.ts";
 import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
+import { captureVolume, endCapture } from "./volume-capture.ts";
 import { driveName } from "./volume-drives.ts";
 
 /** If the disk is still full, a resumed guest stops again within this time. */
@@ -123,7 +125,24 @@ export class QemuVm implements Vm {
     return timings;
   }
 
-  settleDisk = (): Promise<void> => foldLayer(this.qmp, this.dir, this.clock);
+  async settleDisk(): Promise<void> {
+    await foldLayer(this.qmp, this.dir, this.clock);
+    if (await this.hasCapture()) await endCapture(this.qmp, this.dir, this.clock);
+  }
+
+  hasCapture = (): Promise<boolean> =>
+    access(join(this.dir, VM_FILES.saved)).then(
+      () => true,
+      () => false,
+    );
+
+  captureVolume = (capture: VolumeCapture): Promise<void> =>
+    captureVolume(this.qmp, this.dir, this.clock, capture);
+
+  async resizeVolume(slot: number, size: number): Promise<void> {
+    await this.qmp.execute("block_resize", { "node-name": driveName(slot), size });
+  }
+
   connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir);
   isAgentListening = (): Promise<boolean> => isAgentListening(this.qmp);
   addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, ports);

@@ -12,6 +12,7 @@ import {
   type Clock,
   type DriverCapabilities,
   type DriverMoves,
+  type DriverVolumes,
   type DriverSandbox,
   type DriverSnapshot,
   type GuestSpec,
@@ -59,6 +60,7 @@ import { bootTemplate } from "./template-boot.ts";
 import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
 import { measureMemory, measureUsage } from "./usage.ts";
 import { endVm, hasSavedMemory, tidyPaused, writeVmRecord } from "./vm-folder.ts";
+import { createLiveVolumes, growOrWarn } from "./live-volumes.ts";
 import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
 import { WarmPool, type WarmVm } from "./warm-pool.ts";
 import { untilAborted } from "./within.ts";
@@ -90,6 +92,9 @@ export class VmDriver implements RuntimeDriver {
   readonly capabilities: DriverCapabilities;
   readonly sleep: SleepingSandboxes;
   readonly moves: DriverMoves;
+  readonly volumes: DriverVolumes = createLiveVolumes((id, work) =>
+    this.#sandboxes.withLock(id, this.#closing.signal, (control) => work(this.#live(control))),
+  );
   readonly #deps: VmDriverDeps;
   readonly #hypervisor: Hypervisor;
   readonly #pool: WarmPool;
@@ -121,6 +126,7 @@ export class VmDriver implements RuntimeDriver {
         this.#exits.adopt(id, process, vm);
         this.#logRefusals(id, vm);
         this.#memory.follow(id);
+        this.#endCapture(id, vm).catch(ignore);
         // This connects to the agent, which reports the command's exit status.
         this.#clocks.soon(id);
       },
@@ -370,6 +376,7 @@ export class VmDriver implements RuntimeDriver {
       if (awaitsImage) await step("mount", enterImage);
       if (volumes.length > 0) {
         await mountVolumes(await this.#connect(sandboxId), volumes, drives, guest.user ?? "");
+        await this.#growVolumes(control.record.sandbox, control.vm, signal);
       }
       if (awaitsImage) {
         const agent = await this.#agents.get(sandboxId);
@@ -393,6 +400,17 @@ export class VmDriver implements RuntimeDriver {
   #resize(control: Control, guest: GuestSpec, options: { isNew: boolean }): Promise<void> {
     const follow = () => this.#memory.follow(control.record.sandbox.sandboxId);
     return resizeGuest(this.#live(control), guest, options).finally(follow);
+  }
+
+  #growVolumes(sandbox: DriverSandbox, vm: Vm, signal: AbortSignal): Promise<void> {
+    const connect = () => this.#connect(sandbox.sandboxId);
+    return growOrWarn({ ...this.#deps, record: { sandbox }, vm, connect, signal });
+  }
+
+  /** After a daemon has died in a volume's snapshot, the VM would go on saving clusters. */
+  async #endCapture(sandboxId: string, vm: Vm): Promise<void> {
+    if (!(await vm.hasCapture())) return;
+    await this.#sandboxes.withLock(sandboxId, this.#closing.signal, (now) => now.vm.settleDisk());
   }
 
   /** Makes a VM that has just begun to run the sandbox's VM. */
@@ -557,6 +575,7 @@ export class VmDriver implements RuntimeDriver {
             const fields = { sandbox_id: sandboxId, err: error };
             deps.log.warn("the state of a resumed sandbox could not be removed", fields);
           });
+          await this.#growVolumes(record.sandbox, resumed.vm, signal);
           return resumed.sandbox;
         });
       },
@@ -596,6 +615,7 @@ export class VmDriver implements RuntimeDriver {
         if (volumes.length > 0) {
           const user = isIdle ? "" : (guest.user ?? "");
           await mountVolumes(await this.#connect(sandboxId), volumes, started.drives, user);
+          await this.#growVolumes({ ...started.sandbox, volumes }, started.vm, signal);
         }
       } catch (error) {
         // Unlike `stop`, this keeps the disk.

@@ -209,6 +209,13 @@ export interface SaveTimings {
   readonly liveMs: number;
 }
 
+export interface VolumeCapture {
+  /** The volume's place among those of the sandbox. */
+  readonly slot: number;
+  readonly to: string;
+  readonly copy: () => Promise<void>;
+}
+
 /** A connection to a VM. Methods reject with `driver_unavailable` when it does not respond. */
 export interface Vm {
   /** Its folder. The driver updates this after it has renamed the folder. */
@@ -230,8 +237,14 @@ export interface Vm {
    * it, also after a failure, unless the VM is killed.
    */
   save(options: SaveOptions): Promise<SaveTimings>;
-  /** Undoes what `save` has done to the running guest's disk. */
+  /** Undoes what `save`, or an interrupted `captureVolume`, has done to the guest's disks. */
   settleDisk(): Promise<void>;
+  /** As `DriverVolumes.capture`, without the flush. Call `settleDisk` before it. */
+  captureVolume(capture: VolumeCapture): Promise<void>;
+  /** Whether a `captureVolume` has not ended, perhaps that of an earlier daemon. */
+  hasCapture(): Promise<boolean>;
+  /** Tells the guest that the drive of a volume has that many bytes now. */
+  resizeVolume(slot: number, bytes: number): Promise<void>;
   /** Opens a new channel to the guest's agent. */
   connectAgent(): Promise<Duplex>;
   /** Whether a program in the guest has opened the agent's channel. */

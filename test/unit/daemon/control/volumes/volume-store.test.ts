@@ -1,6 +1,6 @@
 /** Volumes of a node and their users. */
 import { mkdtempSync, rmSync } from "node:fs";
-import { readdir, writeFile } from "node:fs/promises";
+import { copyFile, readdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -26,6 +26,9 @@ afterEach(() => rmSync(dir, { recursive: true }));
 
 const images: VolumeImages = {
   make: (path) => writeFile(path, "image", { flag: "wx" }),
+  grow: () => Promise.resolve(),
+  copy: copyFile,
+  replace: (path, write) => write(path),
   measure: () => Promise.resolve({ sizeBytes: 7, usedBytes: 5 }),
 };
 const open = async (more: Partial<ConstructorParameters<typeof Volumes>[0]> = {}) => {
@@ -33,7 +36,7 @@ const open = async (more: Partial<ConstructorParameters<typeof Volumes>[0]> = {}
   const volumes = new Volumes({
     folders: realFolders,
     images,
-    dir,
+    dirs: { volumes: dir, "volume-snapshots": join(dir, "snapshots") },
     clock: realClock,
     log,
     ...more,
@@ -63,9 +66,12 @@ const serve = async ({
     inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
     quotas: { within: (_project, _demand, work) => work() },
     claimName: (_key, create) => create(),
-    sandboxes: { list: () => [] },
+    sandboxes: { list: () => [], lock: (_id, work) => work() },
     driver,
-    space: { assertWritable: () => Promise.resolve() },
+    space: {
+      assertWritable: () => Promise.resolve(),
+      reserve: () => Promise.reject(new Error("unused")),
+    },
     others: () => (fetchVolumes === undefined ? [] : ["b"]),
     fetchVolumes: fetchVolumes ?? (() => Promise.resolve([])),
   });

@@ -1,0 +1,167 @@
+/** Resizes this node's volumes, and takes, restores and deletes their snapshots. */
+import {
+  AppError,
+  MAX_VOLUME_SNAPSHOTS,
+  errorText,
+  findVolumeSnapshot,
+  formatBytes,
+  parseReference,
+  volumeKey,
+  type RuntimeDriver,
+  type SandboxInfo,
+  type VolumeInfo,
+  type VolumeService,
+} from "../../../domain/index.ts";
+import type { Space } from "../disk/space.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+import { volumeHolding } from "../quotas/holdings.ts";
+import type { Quotas } from "../quotas/quotas.ts";
+import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
+import type { Volumes } from "./volume-store.ts";
+import { assertUnused, volumeUsers } from "./volume-use.ts";
+
+export interface VolumeChangesDeps {
+  readonly nodeId: string;
+  readonly volumes: Volumes;
+  readonly quotas: Pick<Quotas, "within">;
+  readonly inventory: Pick<Inventory, "updateVolume">;
+  readonly sandboxes: {
+    list(): readonly SandboxInfo[];
+    /** Keeps all other operations from the sandbox. */
+    lock<T>(sandboxId: string, work: () => Promise<T>): Promise<T>;
+  };
+  readonly driver: Pick<RuntimeDriver, "volumes">;
+  readonly space: Pick<Space, "assertWritable" | "reserve">;
+}
+
+export type VolumeChanges = Pick<
+  VolumeService,
+  "resize" | "createSnapshot" | "deleteSnapshot" | "rollback"
+>;
+
+/** Runs work that writes that many bytes. @throws AppError as `Space.reserve` */
+export async function withSpace<T>(
+  space: Pick<Space, "reserve">,
+  bytes: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  const reservation = await space.reserve(bytes, "snapshot");
+  return work().finally(() => reservation.release());
+}
+
+/**
+ * Runs work while no guest begins or stops to write to the volume, which the caller holds.
+ * @param work gets the sandbox whose guest is writing, if there is one
+ * @throws AppError volume_busy
+ */
+function withWriter<T>(
+  { sandboxes }: VolumeChangesDeps,
+  key: string,
+  work: (sandboxId: string | undefined) => Promise<T>,
+): Promise<T> {
+  const run = (): Promise<T> => {
+    const having = sandboxes.list().filter((one) => volumeUsers([one], key).length > 0);
+    const starting = having.find(({ status }) => status === "STARTING");
+    if (starting !== undefined) {
+      const what = `sandbox ${starting.sandbox_id} is starting with the volume ${key}: try again`;
+      throw new AppError("volume_busy", what);
+    }
+    const awake = having.filter((one) => one.status === "RUNNING" && !one.asleep_since);
+    return work(volumeUsers(awake, key).find((user) => !user.read_only)?.sandbox_id);
+  };
+  const writer = volumeUsers(sandboxes.list(), key).find((user) => !user.read_only);
+  return writer === undefined ? run() : sandboxes.lock(writer.sandbox_id, run);
+}
+
+/** Copies the image of a volume that the caller holds, as of one moment. */
+const copyVolume = (deps: VolumeChangesDeps, volume: StoredVolume, to: string): Promise<void> =>
+  withWriter(deps, volumeKey(volume), async (writer) => {
+    const copy = () => deps.volumes.copyImage(volumeKey(volume), to);
+    if (writer === undefined || deps.driver.volumes === undefined) return copy();
+    return deps.driver.volumes.capture(writer, { name: volume.name, to, copy });
+  });
+
+export function createVolumeChanges(
+  deps: VolumeChangesDeps,
+  describe: (volume: StoredVolume) => Promise<VolumeInfo>,
+): VolumeChanges {
+  const { volumes, quotas, inventory, sandboxes, driver, space } = deps;
+  /** @param activity completes "volume data is being …" */
+  const change = async (
+    reference: string,
+    activity: string,
+    work: (volume: StoredVolume, key: string) => Promise<unknown>,
+  ): Promise<VolumeInfo> => {
+    const { key, nodeId = deps.nodeId } = parseReference(reference);
+    const before = volumes.require(nodeId === deps.nodeId ? key : reference);
+    const release = volumes.hold([key], activity);
+    try {
+      // After a failure, too: the size may have changed although the guest has not grown.
+      await work(before, key).finally(() => inventory.updateVolume(volumes.require(key), true));
+      return await describe(volumes.require(key));
+    } finally {
+      release();
+    }
+  };
+  return {
+    resize: (reference, { size_bytes }) =>
+      change(reference, "resized", async (volume, key) => {
+        if (size_bytes < volume.size_bytes) {
+          const what = `volume ${key} has ${formatBytes(volume.size_bytes)}, and cannot shrink`;
+          throw new AppError("invalid_request", `${what}: copy its files to a smaller volume`);
+        }
+        await space.assertWritable();
+        const demand = { holdings: [volumeHolding({ ...volume, size_bytes })] };
+        await withWriter(deps, key, async (writer) => {
+          await quotas.within(volume.project, demand, () => volumes.grow(key, size_bytes));
+          if (writer === undefined) return;
+          await driver.volumes?.grow(writer).catch((error: unknown) => {
+            const what = `volume ${key} has grown, but sandbox ${writer} lacks the new space`;
+            const text = `${what} (${errorText(error)}): repeat the request`;
+            throw new AppError("sandbox_unavailable", text);
+          });
+        });
+      }),
+    async createSnapshot(reference, request, { actor }) {
+      let name = "";
+      const changed = await change(reference, "snapshotted", async (volume, key) => {
+        name = chooseSnapshotName(volume, request.name);
+        const used_bytes = await volumes.usedBytes(key);
+        const snapshots = [...(volume.snapshots ?? []), { used_bytes }];
+        const demand = { holdings: [volumeHolding({ ...volume, snapshots })] };
+        const add = () =>
+          volumes.addSnapshot(key, name, actor, (to) => copyVolume(deps, volume, to));
+        await quotas.within(volume.project, demand, () => withSpace(space, used_bytes, add));
+      });
+      return findVolumeSnapshot(changed, name);
+    },
+    async deleteSnapshot(reference, name) {
+      await change(reference, "changed", async (volume, key) =>
+        volumes.removeSnapshot(key, findVolumeSnapshot(volume, name).name),
+      );
+    },
+    rollback: (reference, { snapshot }) =>
+      change(reference, "rolled back", async (volume, key) => {
+        const { used_bytes } = findVolumeSnapshot(volume, snapshot);
+        // A guest's memory caches the volume's present state.
+        assertUnused(sandboxes.list(), key, "stop or delete that first");
+        const restore = () => volumes.restore(key, snapshotImageName(key, snapshot));
+        await withSpace(space, used_bytes, restore);
+      }),
+  };
+}
+
+/** @throws AppError volume_already_exists, invalid_request */
+function chooseSnapshotName(volume: StoredVolume, wanted: string | undefined): string {
+  const key = volumeKey(volume);
+  const taken = (volume.snapshots ?? []).map(({ name }) => name);
+  if (wanted !== undefined && taken.includes(wanted)) {
+    throw new AppError("volume_already_exists", `volume ${key} has a snapshot ${wanted}`);
+  }
+  if (taken.length >= MAX_VOLUME_SNAPSHOTS) {
+    const what = `volume ${key} has ${MAX_VOLUME_SNAPSHOTS} snapshots, the maximum: delete one`;
+    throw new AppError("invalid_request", what);
+  }
+  const numbers = taken.map((name) => Number(/^snapshot-(\d{1,9})$/.exec(name)?.[1] ?? 0));
+  return wanted ?? `snapshot-${Math.max(0, ...numbers) + 1}`;
+}

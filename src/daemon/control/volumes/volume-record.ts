@@ -1,0 +1,39 @@
+/** What a node stores about a volume beside its image, and the names of a volume's images. */
+import { z } from "zod";
+import { MAX_VOLUME_SNAPSHOTS, volumeKey, volumeNameSchema } from "../../../domain/index.ts";
+
+const text = z.string().max(1_024);
+const count = z.number().int().nonnegative();
+
+const snapshotSchema = z.object({
+  name: volumeNameSchema,
+  size_bytes: count,
+  used_bytes: count,
+  created_at: text,
+  created_by: text.optional(),
+});
+export type StoredSnapshot = z.infer<typeof snapshotSchema>;
+
+export const recordSchema = z.object({
+  size_bytes: count,
+  created_at: text,
+  created_by: text.optional(),
+  move_count: count.optional(),
+  /** Oldest first. */
+  snapshots: z.array(snapshotSchema).max(MAX_VOLUME_SNAPSHOTS).optional(),
+});
+
+export const storedVolumeSchema = recordSchema.extend({
+  name: volumeNameSchema,
+  project: volumeNameSchema.optional(),
+});
+export type StoredVolume = z.infer<typeof storedVolumeSchema>;
+
+/** No name of a volume or a project has a colon. */
+export const snapshotImageName = (key: string, snapshot: string): string => `${key}:${snapshot}`;
+
+/** Names the volume's own image and those of its snapshots, for `Volumes.imagePath`. */
+export const imageNames = (volume: StoredVolume): string[] => [
+  volumeKey(volume),
+  ...(volume.snapshots ?? []).map(({ name }) => snapshotImageName(volumeKey(volume), name)),
+];

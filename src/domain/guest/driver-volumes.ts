@@ -1,0 +1,19 @@
+/** The part of a runtime driver that works on a volume while a running sandbox writes to it. */
+export interface DriverVolumes {
+  /**
+   * Lets the guest flush, and then calls `copy` while the guest runs on. Afterwards the file `to`
+   * has the volume as of one moment, whatever the guest has written meanwhile.
+   * @param input.copy copies the volume's image to `to`
+   * @throws AppError snapshot_failed, sandbox_not_found, sandbox_unavailable
+   */
+  capture(
+    sandboxId: string,
+    input: { readonly name: string; readonly to: string; readonly copy: () => Promise<void> },
+  ): Promise<void>;
+  /**
+   * Gives the guest the space by which the images of its volumes have grown. The driver also does
+   * this when it starts or resumes a sandbox.
+   * @throws AppError sandbox_not_found, sandbox_unavailable
+   */
+  grow(sandboxId: string): Promise<void>;
+}

@@ -1,0 +1,177 @@
+/** Snapshots and resizing of volumes that no guest writes to, with real images. */
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { open, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
+import {
+  Volumes,
+  type VolumeImages,
+} from "../../../../../src/daemon/control/volumes/volume-store.ts";
+import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
+import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
+import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
+import { realRandom } from "../../../../../src/daemon/host/effects/random.ts";
+import { createVolumeImages } from "../../../../../src/daemon/images/volume-image.ts";
+import { AppError, toCapabilities, type SandboxInfo } from "../../../../../src/domain/index.ts";
+import { recordingLog } from "../../../../support/source-ports.ts";
+
+const MIB = 1024 ** 2;
+const context = { requestId: "r", actor: "socket" };
+const realImages = createVolumeImages(realRandom);
+
+let dir: string;
+let limits: { quota: number; free: number };
+let sandboxes: SandboxInfo[];
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), "tc-volumes-"));
+  for (const name of ["volumes", "snapshots"]) mkdirSync(join(dir, name));
+  limits = { quota: Infinity, free: Infinity };
+  sandboxes = [];
+});
+afterEach(() => rmSync(dir, { recursive: true }));
+
+/** Starts as a daemon does. */
+async function start(images: Partial<VolumeImages> = {}) {
+  const volumes = new Volumes({
+    folders: realFolders,
+    images: { ...realImages, ...images },
+    dirs: { volumes: join(dir, "volumes"), "volume-snapshots": join(dir, "snapshots") },
+    clock: realClock,
+    log: recordingLog(),
+  });
+  await volumes.load();
+  const service = createVolumeService({
+    nodeId: "a",
+    volumes,
+    inventory: { updateVolume: async () => undefined, volumes: () => [], findVolumes: () => [] },
+    quotas: {
+      async within(_project, { holdings: [holding] }, work) {
+        if ((holding?.amounts.disk_bytes ?? 0) > limits.quota) throw new AppError("quota_exceeded");
+        return work();
+      },
+    },
+    claimName: (_key, create) => create(),
+    sandboxes: { list: () => sandboxes, lock: (_id, work) => work() },
+    driver: { name: "qemu", capabilities: toCapabilities(["volumes"]) },
+    space: {
+      assertWritable: async () => undefined,
+      async reserve(bytes) {
+        if (bytes > limits.free) throw new AppError("disk_space_low");
+        return { wrote: () => undefined, release: () => undefined };
+      },
+    },
+    others: () => [],
+    fetchVolumes: async () => [],
+  });
+  if (!volumes.has("data")) await service.create({ name: "data", size_bytes: 16 * MIB }, context);
+  return { volumes, service };
+}
+
+const image = (name: string) => join(dir, `volumes/${name}.ext4`);
+const snapshotFiles = () => readdir(join(dir, "snapshots"));
+
+/** Uses the boot sector, which the file system leaves alone. */
+async function mark(name: string, text?: string): Promise<string> {
+  const file = await open(image(name), "r+");
+  if (text !== undefined) await file.write(text, 0);
+  const { buffer } = await file.read(Buffer.alloc(3), 0, 3, 0).finally(() => file.close());
+  return buffer.toString();
+}
+
+test("a snapshot gives its files to a rollback and to a new volume, also after a restart", async () => {
+  const { service: first } = await start();
+  await mark("data", "old");
+  expect(await first.createSnapshot("data", {}, context)).toMatchObject({ name: "snapshot-1" });
+  await mark("data", "new");
+  await first.createSnapshot("data", {}, context);
+  await first.resize("data", { size_bytes: 500 * MIB }, context);
+  const { size } = await stat(image("data"));
+  const { service } = await start();
+  expect(await service.rollback("data", { snapshot: "snapshot-1" }, context)).toMatchObject({
+    size_bytes: 500 * MIB,
+    snapshots: [{ name: "snapshot-1", size_bytes: 16 * MIB }, { name: "snapshot-2" }],
+  });
+  expect([await mark("data"), (await stat(image("data"))).size]).toEqual(["old", size]);
+  const copy = await service.create({ name: "copy", from: "data:snapshot-2" }, context);
+  expect([copy.size_bytes, copy.snapshots]).toEqual([16 * MIB, undefined]);
+  await service.deleteSnapshot("data", "snapshot-2", context);
+  expect(await snapshotFiles()).toEqual(["data:snapshot-1.ext4"]);
+  await service.delete("data", context);
+  expect([await snapshotFiles(), await mark("copy")]).toEqual([[], "new"]);
+});
+
+test("a refused request changes nothing, and says why", async () => {
+  const { service } = await start();
+  await service.resize("data", { size_bytes: 64 * MIB }, context);
+  const { used_bytes } = await service.createSnapshot("data", { name: "one" }, context);
+  const before = await service.get("data");
+  const snapshot = (name: string) => service.createSnapshot("data", { name }, context);
+  const resize = (size_bytes: number) => service.resize("data", { size_bytes }, context);
+  const rollback = (name: string) => service.rollback("data", { snapshot: name }, context);
+  const copy = (from: string, size_bytes?: number) =>
+    service.create({ name: "copy", from, size_bytes }, context);
+  await expect(resize(32 * MIB)).rejects.toThrow("has 64.0 MiB, and cannot shrink");
+  await expect(snapshot("one")).rejects.toThrow("volume data has a snapshot one");
+  await expect(rollback("two")).rejects.toThrow('volume data has no snapshot "two"');
+  await expect(copy("data:one", 32 * MIB)).rejects.toThrow("needs at least 64.0 MiB");
+  await expect(copy("none:one")).rejects.toMatchObject({ code: "volume_not_found" });
+  limits = { quota: 64 * MIB + used_bytes, free: Infinity };
+  await expect(snapshot("two")).rejects.toMatchObject({ code: "quota_exceeded" });
+  await expect(resize(64 * MIB + 1)).rejects.toMatchObject({ code: "quota_exceeded" });
+  limits = { quota: Infinity, free: 0 };
+  for (const request of [() => snapshot("two"), () => rollback("one"), () => copy("data:one")]) {
+    await expect(request()).rejects.toMatchObject({ code: "disk_space_low" });
+  }
+  const user = { sandbox_id: "box", volumes: [{ name: "data", path: "/data" }] } as SandboxInfo;
+  sandboxes = [{ ...user, status: "PAUSED" }];
+  await expect(rollback("one")).rejects.toMatchObject({ code: "volume_in_use" });
+  sandboxes = [{ ...user, status: "STARTING" }];
+  await expect(resize(128 * MIB)).rejects.toThrow("sandbox box is starting with the volume");
+  sandboxes = [];
+  expect(await service.list()).toEqual({ items: [before] });
+});
+
+test("a volume is kept from sandboxes and requests while it is copied", async () => {
+  let proceed: () => void = () => undefined;
+  const waiting = new Promise<void>((resolve) => (proceed = resolve));
+  const copy = (from: string, to: string) => waiting.then(() => realImages.copy(from, to));
+  const { volumes, service } = await start({ copy });
+  const taking = service.createSnapshot("data", {}, context);
+  const take = () => takeVolumes([{ name: "data", path: "/data" }], volumes, []);
+  expect(take).toThrow("volume data is being snapshotted");
+  await expect(service.delete("data", context)).rejects.toMatchObject({ code: "volume_busy" });
+  proceed();
+  await taking;
+  expect(take()).toHaveLength(1);
+});
+
+test("a start completes a resize, and removes copies, that a crash has interrupted", async () => {
+  const { service: first } = await start({ grow: async () => undefined });
+  await first.createSnapshot("data", { name: "kept" }, context);
+  await first.resize("data", { size_bytes: 200 * MIB }, context);
+  await mark("data", "now");
+  const leftovers = ["snapshots/data:a.ext4.new", "snapshots/data:b.ext4", "volumes/data.ext4.new"];
+  for (const file of [...leftovers, "volumes/gone.json"]) await writeFile(join(dir, file), "half");
+  await start();
+  expect((await stat(image("data"))).size).toBeGreaterThan(200 * MIB);
+  expect([await mark("data"), await snapshotFiles()]).toEqual(["now", ["data:kept.ext4"]]);
+  expect(await readdir(join(dir, "volumes"))).toEqual(["data.ext4", "data.json"]);
+});
+
+test("snapshots outlive the loss of their volume's record", async () => {
+  await (await start()).service.createSnapshot("data", { name: "kept" }, context);
+  await rm(join(dir, "volumes/data.json"));
+  const { service } = await start();
+  expect(await service.get("data")).toMatchObject({ snapshots: [{ name: "kept" }] });
+});
+
+test("a start does not change the image of a volume that was never resized", async () => {
+  for (const mib of [16, 17, 1_000, 1_024, 2_040, 10_240]) {
+    await realImages.make(image("any"), mib * MIB);
+    const { size } = await stat(image("any"));
+    await realImages.grow(image("any"), mib * MIB);
+    expect((await stat(image("any"))).size).toBe(size);
+  }
+});
