@@ -145,6 +145,7 @@ export * from "./sandbox/lifetime.ts";
 
 export * from "./sandbox/sandbox.ts";
 export * from "./sandbox/snapshot.ts";
+export * from "./sandbox/snapshot-copies.ts";
 export type * from "./service/access-token-service.ts";
 export type * from "./service/artifact-service.ts";
 export type * from "./service/audit-service.ts";

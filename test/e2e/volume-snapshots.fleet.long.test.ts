@@ -5,6 +5,7 @@ import { execa } from "execa";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { cli } from "../support/web-cluster.ts";
 
 const MIB = 1024 ** 2;
 let a: TestDaemon;
@@ -16,11 +17,6 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([a.remove(), b.remove()]));
 
-async function cli(node: TestDaemon, line: string, ...more: string[]): Promise<string> {
-  const { code, stdout, stderr } = await node.cli([...line.split(" "), ...more]);
-  expect(code, `${line}: ${stderr}`).toBe(0);
-  return stdout;
-}
 const shell = (id: string, script: string) => cli(a, `sandbox exec ${id} -- sh -c`, script);
 const run = (id: string, volume: string) => cli(a, `sandbox run web --id ${id} --volume ${volume}`);
 const sizeMib = async (id: string) =>

@@ -107,7 +107,7 @@ export function fakeSnapshotReads(
 
 export function fakeSnapshotOperations(
   enter: (name: string, argument: unknown, context?: CallContext) => void,
-): Pick<SnapshotService, "create" | "rollback" | "deliver" | "delete"> {
+): Pick<SnapshotService, "create" | "rollback" | "deliver" | "setCopies" | "delete"> {
   return {
     async create(sandboxId, request, context) {
       enter("createSnapshot", { sandboxId, ...request }, context);
@@ -121,6 +121,10 @@ export function fakeSnapshotOperations(
       enter("deliverSnapshot", { id, ...request }, context);
       const about = { sandbox_id: "", resource_id: id, target_nodes: requestedNodes(request) };
       return done(aSnapshotJob({ ...about, operation: "SNAPSHOT_DELIVER" }));
+    },
+    async setCopies(id, request, context) {
+      enter("setSnapshotCopies", { id, ...request }, context);
+      return { holders: ["node-a"], skipped: [] };
     },
     async delete(id, request, context) {
       enter("deleteSnapshot", { id, ...request }, context);

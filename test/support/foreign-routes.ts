@@ -153,6 +153,7 @@ const SANDBOXES = {
   "GET /v1/snapshots": filtered({}, { query: { project: "$project", snapshot_id: "$snapshot" } }),
   "GET /v1/snapshots/{id}": hidden({ query: { include_request: "1" } }),
   "GET /v1/snapshots/{id}/nodes": hidden(),
+  "PUT /v1/snapshots/{id}/copies": hidden(json({ copies: 1 })),
   "POST /v1/snapshots/{id}/nodes": hidden(json({ nodes: ["a"] })),
   "GET /v1/snapshots/{id}/export": hidden(),
   "PUT /v1/snapshots/{id}/protection": hidden(json({ protected: true })),

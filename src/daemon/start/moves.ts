@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import type { MovesDeps } from "../control/migration/deps.ts";
 import { Moves } from "../control/migration/moves.ts";
+import { listStranded, rescueSnapshot } from "../control/snapshots/snapshot-copies.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
@@ -41,6 +42,10 @@ export function createMoves(
       await (isOnDemand
         ? state.chunks.prepare(artifact, options)
         : state.swarm.fetch(artifact, options));
+    },
+    snapshots: {
+      listStranded: () => listStranded({ catalog, records, nodes, clock }),
+      rescue: (id, signal) => rescueSnapshot({ catalog, records, nodes, clock }, id, signal),
     },
     sandboxesDir: dirs.sandboxes,
     basesDir: join(config.data_dir, "bases"),

@@ -6,6 +6,7 @@ import { ScrubWorker } from "../control/artifacts/scrub.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
+import { CopyRepair } from "../control/snapshots/copy-repair.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
@@ -53,6 +54,18 @@ export async function startWorkers(
   });
   void ownSnapshots.check();
   opened.push(() => ownSnapshots.stop());
+  const copyRepair = new CopyRepair({
+    catalog,
+    records,
+    nodes,
+    listOwn: () => replicas.ofSandboxes(),
+    repairAfterMs: config.on_demand_repair_after_ms,
+    isInTouch,
+    clock,
+    log: log.child({ module: "snapshot-copies" }),
+  });
+  copyRepair.start();
+  opened.push(() => copyRepair.stop());
   const removed = createRemovedWork(deps, state, { cleanup });
   removed.start();
   opened.push(() => removed.stop());
@@ -116,6 +129,7 @@ export async function startWorkers(
     replicas.reconcile();
     snapshotWork.reconcile();
     void ownSnapshots.check();
+    copyRepair.reconcile();
     placement.reconcile();
     gc.reconcile();
     await pins.refresh();

@@ -66,6 +66,8 @@ export const jobRecordSchema = z.looseObject({
   skipped_nodes: z.array(z.object({ node_id: shortTextSchema, reason: textSchema })).optional(),
   /** Snapshots only: `filesystem` for a snapshot without the sandbox's memory. */
   snapshot_mode: shortTextSchema.optional(),
+  /** Snapshots only: the number of nodes that should hold it. */
+  snapshot_copies: z.number().int().positive().optional(),
   /** Rollbacks only: the sandbox's generation afterwards. */
   sandbox_gen: z.number().int().nonnegative().optional(),
   /** Rollbacks only: the snapshot or template that the sandbox was started from before. */

@@ -121,6 +121,7 @@ export const templateRecordSchema = z.looseObject({
   distribution_scope: z.array(shortTextSchema).optional(),
   /** Only `copies` nodes are desired. Others in the scope make a replica when they need one. */
   on_demand: z.boolean().optional(),
+  /** For a snapshot: the least number of nodes that should hold it. */
   copies: z.number().int().positive().optional(),
   /** Takes the place of the cluster's `retention_unused_ttl`. */
   expire_after_s: z.number().int().positive().optional(),

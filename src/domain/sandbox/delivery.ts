@@ -93,6 +93,14 @@ export function planDelivery(sight: DeliverySight, requested: readonly string[])
   return { carrier: carrier.node_id, targets, skipped };
 }
 
+/** Explains why the node cannot get the snapshot now. @throws AppError as `assertDeliverable` */
+export function findDeliveryObstacle(sight: DeliverySight, node: NodeFact): AppError | undefined {
+  const snapshot = assertDeliverable(sight.snapshot);
+  const ready = sight.replicas.find(({ status }) => status === "READY");
+  const holder = sight.nodes.find(({ node_id }) => node_id === ready?.node_id) ?? node;
+  return obstacle(sight, snapshot, findBoundVersions(snapshot, holder, sight.replicas), node);
+}
+
 const byId = (a: NodeFact, b: NodeFact): number => (a.node_id < b.node_id ? -1 : 1);
 
 /** @throws AppError snapshot_not_found, snapshot_deleting, wrong_status */

@@ -3,13 +3,16 @@ import { z } from "zod";
 import { SANDBOX_STATUSES } from "./sandbox.ts";
 
 const itemSchema = z.object({
-  kind: z.enum(["sandbox", "volume"]),
-  id: z.string().describe("id of a sandbox, or qualified name of a volume"),
+  kind: z.enum(["sandbox", "volume", "snapshot"]),
+  id: z.string().describe("id of a sandbox or snapshot, or qualified name of a volume"),
 });
 
 const evacuationSchema = z.object({
   is_active: z.boolean(),
-  moved: z.number().int().describe("sandboxes, and volumes without a sandbox, that have left"),
+  moved: z
+    .number()
+    .int()
+    .describe("sandboxes and free volumes that have left, and snapshots that were copied"),
   sent_bytes: z.number(),
   moving: z.array(itemSchema),
   failed: z

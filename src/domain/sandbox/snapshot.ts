@@ -20,6 +20,8 @@ import type { JobRecord } from "../records/job-schema.ts";
 import { sandboxRequestSchema } from "../records/request-schema.ts";
 
 const text = z.string();
+import { copiesSchema } from "./snapshot-copies.ts";
+
 const name = z.string().trim().min(1, "must not be blank").max(256);
 
 export const createSnapshotSchema = z.strictObject({
@@ -30,6 +32,9 @@ export const createSnapshotSchema = z.strictObject({
     .enum(["full", "filesystem"])
     .optional()
     .describe("filesystem leaves out the memory, so its sandboxes have none of the processes"),
+  copies: copiesSchema
+    .optional()
+    .describe("nodes that hold it, with the sandbox's own; a copy that is lost is replaced"),
 });
 export type CreateSnapshotRequest = z.infer<typeof createSnapshotSchema>;
 
@@ -59,6 +64,7 @@ export const snapshotInfoSchema = z.object({
   updated_at: text,
   runtime_ref_count: z.number().int().nonnegative(),
   runtime_ref_sandboxes: z.array(text),
+  copies: z.number().int().optional().describe("nodes that should hold it; absent if not set"),
   replicas: z.array(replicaSchema),
   create_request: sandboxRequestSchema.optional(),
 });
@@ -87,7 +93,10 @@ export const snapshotOperationSchema = z.object({
   retry_of_job_id: text,
   resource_type: text,
   resource_id: text,
-  /** Deliveries only: the receiving nodes, and for a delivery to all nodes the skipped ones. */
+  /**
+   * For a delivery the receiving nodes, and for a snapshot with `copies` its holders. `skipped`
+   * says why there are fewer than requested.
+   */
   nodes: z.array(text).optional(),
   skipped: z.array(z.object({ node_id: text, reason: text })).optional(),
 });
@@ -158,6 +167,7 @@ export function snapshotInfo(
     updated_at: record.updated_at,
     runtime_ref_count: refs.count,
     runtime_ref_sandboxes: [...refs.sandboxes],
+    ...(record.copies === undefined ? {} : { copies: record.copies }),
     replicas: [...replicas],
     ...(options.includeRequest === true ? { create_request: record.request } : {}),
   };
@@ -188,7 +198,7 @@ export function snapshotFilter(filter: SnapshotFilter): (record: TemplateRecord)
 const requestPayload = (job: JobRecord): string =>
   JSON.stringify(
     job.operation === "SNAPSHOT_CREATE"
-      ? [job.sandbox_id, job.display_name ?? "", job.snapshot_mode ?? ""]
+      ? [job.sandbox_id, job.display_name ?? "", job.snapshot_mode ?? "", job.snapshot_copies]
       : [job.sandbox_id ?? "", job.resource_id, ...(job.asked_nodes ?? [])],
   );
 

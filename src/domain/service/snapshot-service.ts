@@ -12,6 +12,7 @@ import type {
   SnapshotInfo,
   SnapshotOperation,
 } from "../sandbox/snapshot.ts";
+import type { CopiesPlan, SnapshotCopiesRequest } from "../sandbox/snapshot-copies.ts";
 
 export interface SnapshotService {
   /**
@@ -65,6 +66,15 @@ export interface SnapshotService {
     request: DeliverSnapshotRequest,
     context: CallContext,
   ): Promise<SnapshotOperation>;
+  /**
+   * Sets the number of nodes that hold a snapshot. Resolves when they do, or as many as can now.
+   * @throws AppError as `deliver`
+   */
+  setCopies(
+    id: string,
+    request: SnapshotCopiesRequest,
+    context: CallContext,
+  ): Promise<Omit<CopiesPlan, "targets">>;
   /**
    * @throws AppError snapshot_not_found, snapshot_in_use, template_protected,
    *   template_attempt_in_progress, request_id_conflict, peer_unreachable

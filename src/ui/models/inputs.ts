@@ -90,6 +90,15 @@ export const FORMATS = {
   off: { read: () => false, expected: "" },
 } as const satisfies Record<string, Format>;
 
+export const copiesInput = (hint: string): Input => ({
+  name: "copies",
+  label: "Copies",
+  hint,
+  kind: "number",
+  format: FORMATS.count,
+  flag: "--copies",
+});
+
 /** Writes a size so that `FORMATS.bytes` reads exactly the same number. */
 export function exactSize(bytes: number): string {
   if (bytes === 0) return "0";

@@ -18,6 +18,12 @@ import { ROWS, snapshotName, snapshotSentence, type SnapshotQuery } from "../mod
 import { status } from "../frame/status.ts";
 import { block, filterForm, options, pager } from "./list.ts";
 
+/** `1`, or `1 of 2` with a number of copies. */
+function copiesText({ replicas, copies }: SnapshotInfo): string {
+  const ready = replicas.filter((one) => one.status === "READY").length;
+  return copies === undefined ? String(ready) : `${ready} of ${copies}`;
+}
+
 /** Id: `snapshot-row-SNAPSHOT`. */
 const snapshotRow = (one: SnapshotInfo, now: number): Html =>
   html`<tr id="snapshot-row-${one.snapshot_id}">
@@ -32,6 +38,7 @@ const snapshotRow = (one: SnapshotInfo, now: number): Html =>
     </th>
     <td><code>${one.origin_sandbox_id || "–"}</code></td>
     <td class="num">${one.origin_node_id || "–"}</td>
+    <td class="num">${copiesText(one)}</td>
     <td class="num">${one.runtime_ref_count}</td>
     <td class="num">${formatSize(one.rootfs_size_bytes_at_snapshot)}</td>
     <td class="num">${timeAgo(one.updated_at, now)}</td>
@@ -71,7 +78,16 @@ const filterFields = ({ filter }: SnapshotQuery): Html =>
       </select>`,
   ]);
 
-const HEADS = ["Status", "Snapshot", "Of sandbox", "On node", "In use by", "On disk", "Changed"];
+const HEADS = [
+  "Status",
+  "Snapshot",
+  "Of sandbox",
+  "On node",
+  "Copies",
+  "In use by",
+  "On disk",
+  "Changed",
+];
 
 export function snapshotsPage(
   page: Page<SnapshotInfo>,
@@ -120,6 +136,7 @@ const actions = (snapshot: SnapshotInfo): Html => {
       : nothing,
     isReady ? confirmLink(`${base}/rollback`, "Roll back") : nothing,
     isReady ? confirmLink(`${base}/deliver`, "Deliver") : nothing,
+    isReady ? html`<a class="btn" href="${base}/copies">Copies</a>` : nothing,
     isReady ? confirmLink(`${base}/export`, "Export") : nothing,
     snapshot.status === "DELETING" ? nothing : confirmLink(`${base}/delete`, "Delete", "danger"),
   ]);
@@ -206,6 +223,7 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
             "On disk",
             `${formatSize(snapshot.rootfs_size_bytes_at_snapshot)}, besides the root filesystem that it was started from`,
           ],
+          ["Copies", copiesText(snapshot)],
           ["Storage", snapshot.storage_backend],
           ["Outlives its sandbox", snapshot.retain ? "yes" : "no"],
           ["Instance type", unusualType(snapshot.instance_type)],

@@ -49,6 +49,7 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/sandboxes/:id/snapshot": "write",
   "/snapshots/:id/rollback": "write",
   "/snapshots/:id/deliver": "write",
+  "/snapshots/:id/copies": "write",
   "/snapshots/:id/delete": "write",
   "/snapshots/:id/export": "write",
   "/snapshots/:id/export/file": "write",

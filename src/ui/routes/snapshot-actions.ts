@@ -1,10 +1,17 @@
 /** Forms that take, restore, deliver and delete snapshots. */
 import type { Hono } from "hono";
-import { AppError, errorText, isAppError } from "../../domain/index.ts";
-import type { SandboxInfo, SnapshotOperation } from "../../domain/index.ts";
+import {
+  AppError,
+  createSnapshotSchema,
+  errorText,
+  isAppError,
+  snapshotCopiesSchema,
+} from "../../domain/index.ts";
+import type { SandboxInfo } from "../../domain/index.ts";
 import { act, showConfirmation, protectionBlock, withNotice } from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiEnv } from "./context.ts";
+import { inputFields } from "../fragments/inputs.ts";
 import { html } from "../frame/html.ts";
 import { deliverFields } from "../pages/deliver.ts";
 import {
@@ -15,7 +22,9 @@ import {
   rollbackPlan,
   snapshotName,
 } from "../models/snapshots.ts";
+import { copiesInput, toRequest } from "../models/inputs.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
+import { registerForm } from "./forms.ts";
 import { fetchSandbox } from "./sandbox-calls.ts";
 import { findLineage } from "./snapshots.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
@@ -23,12 +32,14 @@ import { guardText } from "../models/templates.ts";
 
 /** After this time the browser is redirected, and the operation continues. */
 const WAIT_MS = 4_000;
+const COPIES = copiesInput("Nodes that hold it, with its own. Lost copies are replaced");
 
 export function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   registerCreate(app, ui, submissions);
   registerRollback(app, ui, submissions);
   registerDeliver(app, ui, submissions);
+  registerCopies(app, ui);
   registerDelete(app, ui, submissions);
 }
 
@@ -36,10 +47,10 @@ export function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
  * Waits briefly, and returns the address of the result, or the one that shows the progress.
  * @throws AppError the operation's error, if it fails in time
  */
-async function soon(
+async function soon<T>(
   { clock, log }: Ui,
-  operation: Promise<SnapshotOperation>,
-  done: (operation: SnapshotOperation) => string,
+  operation: Promise<T>,
+  done: (result: T) => string,
   meanwhile: string,
 ): Promise<string> {
   let timer: { cancel(): void } | undefined;
@@ -77,9 +88,10 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       command: commandLines.createSnapshot(box.sandbox_id, ""),
       back: sandboxPath(box.sandbox_id),
       fields: html`<div class="field">
-        <label for="snapshot-name">Name, if you like</label
-        ><input id="snapshot-name" name="display_name" maxlength="256" autocomplete="off" />
-      </div>`,
+          <label for="snapshot-name">Name, if you like</label
+          ><input id="snapshot-name" name="display_name" maxlength="256" autocomplete="off" />
+        </div>
+        ${inputFields([COPIES])}`,
       ...(box.status === "RUNNING" ? {} : { blocked: "The sandbox is not running." }),
     });
   });
@@ -87,7 +99,8 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     act(c, submissions, (form, context) => {
       const id = c.req.param("id");
       const name = (form["display_name"] ?? "").trim();
-      const request = name === "" ? {} : { display_name: name };
+      const named = name === "" ? {} : { display_name: name };
+      const request = { ...named, ...toRequest([COPIES], form, createSnapshotSchema) };
       return soon(
         ui,
         services.snapshots.create(id, request, context),
@@ -171,6 +184,33 @@ function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<stri
       );
     }),
   );
+}
+
+function registerCopies(app: Hono<UiEnv>, ui: Ui): void {
+  const { services } = ui;
+  registerForm(app, ui, {
+    path: "/snapshots/:id/copies",
+    section: "snapshots",
+    schema: snapshotCopiesSchema,
+    describe(c) {
+      const snapshot = services.snapshots.get(c.req.param("id") ?? "");
+      const { snapshot_id: id, copies = 2 } = snapshot;
+      return {
+        title: `Copies of ${snapshotName(snapshot)}`,
+        lead: "A lower number removes no copy: nodes keep the snapshot until it is deleted.",
+        back: { href: `/ui/snapshots/${id}`, text: snapshotName(snapshot) },
+        verb: "Save",
+        command: `snapshot copies ${id}`,
+        inputs: [{ ...COPIES, required: true, flag: "" }],
+        initial: { copies: String(copies) },
+      };
+    },
+    submit(request, context, c) {
+      const id = c.req.param("id") ?? "";
+      const page = withNotice(`/ui/snapshots/${id}`, "copies-saved");
+      return soon(ui, services.snapshots.setCopies(id, request, context), () => page, page);
+    },
+  });
 }
 
 function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {

@@ -105,7 +105,10 @@ export function registerDrain(group: Command, context: CliContext): void {
       "give a node no new sandboxes, volumes, templates or leadership, and list what remains on it",
     )
     .argument("[node]", "node id", "self")
-    .option("--move", "move its sandboxes and volumes to other nodes, and wait until that is done")
+    .option(
+      "--move",
+      "move its sandboxes and volumes away, copy the snapshots that only it has, and wait for that",
+    )
     .option("--wait", "wait until the node has no sandboxes and no volumes")
     .option("--running-only", "wait only for running sandboxes: the rest survives a reboot")
     .option("--timeout <time>", "stop waiting after this time, with exit code 7: 90s, 15m", seconds)
@@ -126,7 +129,8 @@ export function registerDrain(group: Command, context: CliContext): void {
         const waits = (flags.wait ?? flags.runningOnly ?? timed) !== undefined;
         const last = waits ? await waitUntilEmpty(io, client, contents, flags, deadline) : contents;
         if (isJson) io.out(json(last));
-        if (isMoving && !waits && hasContents(last)) throw evacuationError(last);
+        const isLeft = hasContents(last) || (last.evacuation?.failed.length ?? 0) > 0;
+        if (isMoving && !waits && isLeft) throw evacuationError(last);
         if (isJson || !(waits || isMoving)) return;
         io.out(`${id} ${hasContents(last) ? "runs no sandboxes" : "is empty"}\n`);
       }),

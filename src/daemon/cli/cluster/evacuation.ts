@@ -53,6 +53,7 @@ export async function followEvacuation(
 /** The error for a node that is not empty. Its code is that of the first failure. */
 export function evacuationError(contents: NodeContents): AppError {
   const code = contents.evacuation?.failed[0]?.code ?? "";
-  const what = `${contents.node_id} keeps ${contentsSummary(contents)}; it stays drained`;
+  const kept = hasContents(contents) ? contentsSummary(contents) : "the only copy of a snapshot";
+  const what = `${contents.node_id} keeps ${kept}; it stays drained`;
   return new AppError(isErrorCode(code) ? code : "move_failed", what);
 }

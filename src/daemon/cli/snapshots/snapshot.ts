@@ -7,6 +7,7 @@ import { required } from "../cubemastercli/shell.ts";
 import { registerProtect } from "../templates/tag.ts";
 import { tableWithProjects } from "../kit/owner-text.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
+import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 
 const EXAMPLES = `
@@ -19,7 +20,7 @@ Examples:
 
 const path = (...parts: string[]): string => `/v1/${parts.map(encodeURIComponent).join("/")}`;
 
-/** `snapshot`: create, list, info, tree, rollback, deliver, export, delete. */
+/** `snapshot`: create, list, info, tree, rollback, deliver, copies, export, delete. */
 export function registerSnapshot(program: Command, context: CliContext): void {
   const group = program
     .command("snapshot")
@@ -43,6 +44,7 @@ export function registerSnapshot(program: Command, context: CliContext): void {
     );
   registerRollback(group, context);
   registerDeliver(group, context);
+  registerCopies(group, context);
   registerProtect(group, context, "snapshot");
   registerExport(group, context, { name: "snapshot", resource: "snapshots" });
   withJson(group.command("tree"))
@@ -90,6 +92,7 @@ interface CreateFlags extends RequestFlags {
   sandboxId?: string;
   displayName?: string;
   memory: boolean;
+  copies?: number;
 }
 
 function registerCreate(group: Command, context: CliContext): void {
@@ -100,13 +103,14 @@ function registerCreate(group: Command, context: CliContext): void {
     .option("--name <name>", "display name")
     .addOption(new Option("--display-name <name>", "the same as --name").hideHelp())
     .option("--no-memory", "takes only the disk: its sandboxes have none of the processes")
+    .option("--copies <n>", "keep it on this many nodes, and replace lost copies", positive)
     .option("--request-id <id>", "repeat a request with the same id to get the same snapshot")
     .action(async (given: string | undefined, flags: CreateFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const sandbox = required(given ?? flags.sandboxId, "sandbox id");
         const display_name = flags.name ?? flags.displayName;
         const mode = flags.memory ? undefined : "filesystem";
-        const body = { display_name, mode, request_id: flags.requestId };
+        const body = { display_name, mode, copies: flags.copies, request_id: flags.requestId };
         const done = (await client.json(path("sandboxes", sandbox, "snapshots"), {
           method: "POST",
           body,
@@ -211,6 +215,27 @@ function registerDeliver(group: Command, context: CliContext): void {
     );
 }
 
+function registerCopies(group: Command, context: CliContext): void {
+  withJson(group.command("copies"))
+    .description("keep a snapshot on a number of nodes, and replace lost copies")
+    .argument("<snapshot>", "snapshot id")
+    .argument("<n>", "number of nodes; those that have it beyond that keep it", positive)
+    .action(async (id: string, copies: number, flags: RequestFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const call = { method: "PUT", body: { copies }, silenceMs: 0 } as const;
+        const done = (await client.json(path("snapshots", id, "copies"), call)) as Holders;
+        context.io.out(flags.json === true ? json(done) : lines(holderLines(done)));
+      }),
+    );
+}
+
+type Holders = Pick<SnapshotOperation, "nodes" | "skipped">;
+
+const holderLines = ({ nodes = [], skipped = [] }: Holders) => [
+  ["nodes", nodes.join(", ")] as const,
+  ...skipped.map(({ reason }) => ["skipped", reason] as const),
+];
+
 const operationText = (one: SnapshotOperation): string =>
   lines([
     ["snapshot_id", one.snapshot_id],
@@ -218,8 +243,7 @@ const operationText = (one: SnapshotOperation): string =>
     ["operation", one.operation],
     ["status", one.status],
     ["operation_id", one.operation_id],
-    ["nodes", one.nodes?.join(", ") ?? ""],
-    ...(one.skipped ?? []).map(({ reason }) => ["skipped", reason] as const),
+    ...holderLines(one),
   ]);
 
 const snapshotText = (one: SnapshotInfo): string =>
@@ -235,6 +259,7 @@ const snapshotText = (one: SnapshotInfo): string =>
     ["size_bytes", one.rootfs_size_bytes_at_snapshot],
     ["on_disk", formatBytes(one.rootfs_size_bytes_at_snapshot)],
     ["runtime_refs", `${one.runtime_ref_count} ${one.runtime_ref_sandboxes.join(", ")}`.trim()],
+    ["copies", one.copies],
     ["replicas", one.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
     ["created_at", one.created_at],
     ["updated_at", one.updated_at],

@@ -39,6 +39,11 @@ export interface MovesDeps extends RpcDeps, Omit<OwnerDeps, "closing"> {
     artifact: ArtifactRecord,
     options: { signal: AbortSignal; onProgress: () => void },
   ) => Promise<void>;
+  /** Snapshots of sandboxes, which a drained node copies to another node. */
+  readonly snapshots: {
+    listStranded(): readonly string[];
+    rescue(id: string, signal: AbortSignal): Promise<undefined>;
+  };
   readonly sandboxesDir: string;
   readonly basesDir: string;
   readonly random: Random;

@@ -20,6 +20,9 @@ export interface EvacuationDeps {
   readonly listVolumes: () => readonly StoredVolume[];
   readonly moveSandbox: (id: string) => Promise<MoveReport>;
   readonly moveVolume: (key: string) => Promise<MoveReport>;
+  /** Ids of the snapshots that the cluster would lose with this node. */
+  readonly listSnapshots: () => readonly string[];
+  readonly copySnapshot: (id: string) => Promise<undefined>;
   readonly clock: Clock;
   readonly closing: AbortSignal;
 }
@@ -95,18 +98,23 @@ export class Evacuator {
       .listVolumes()
       .map(volumeKey)
       .filter((key) => volumeUsers(sandboxes, key).length === 0);
-    return [...first, ...free.map((id) => ({ kind: "volume", id }) as const)];
+    return [
+      ...first,
+      ...free.map((id) => ({ kind: "volume", id }) as const),
+      ...this.#deps.listSnapshots().map((id) => ({ kind: "snapshot", id }) as const),
+    ];
   }
 
   /** @returns whether another attempt may help */
   async #move(state: Evacuation, item: Item): Promise<boolean> {
-    const { moveSandbox, moveVolume } = this.#deps;
+    const { moveSandbox, moveVolume, copySnapshot } = this.#deps;
+    const move = { sandbox: moveSandbox, volume: moveVolume, snapshot: copySnapshot }[item.kind];
     const isOther = (other: Item): boolean => toKey(other) !== toKey(item);
     state.moving.push(item);
     try {
-      const report = await (item.kind === "sandbox" ? moveSandbox : moveVolume)(item.id);
+      const report = await move(item.id);
       state.moved++;
-      state.sent_bytes += report.sent_bytes;
+      state.sent_bytes += report?.sent_bytes ?? 0;
       state.failed = state.failed.filter(isOther);
       return false;
     } catch (error) {

@@ -89,6 +89,8 @@ export class Moves {
       listVolumes: () => volumes.list(),
       moveSandbox: (id) => this.moveSandbox(id, {}),
       moveVolume: (key) => this.moveVolume(key, {}),
+      listSnapshots: () => given.snapshots.listStranded(),
+      copySnapshot: (id) => given.snapshots.rescue(id, closing),
       clock: given.clock,
       closing,
     });

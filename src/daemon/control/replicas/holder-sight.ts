@@ -1,4 +1,4 @@
-/** Collects what this node knows about the holders of an on-demand template. */
+/** Collects what this node knows about the holders of an on-demand template or a snapshot. */
 import type {
   Catalog,
   Clock,
@@ -48,7 +48,7 @@ export class HolderSights {
       nodes,
       artifact,
       isMember: (nodeId) => this.#deps.nodes.isMember(nodeId),
-      isAwaited: (nodeId) => this.#isAwaited(nodeId),
+      isAwaited: this.isAwaited,
       isWhole(nodeId) {
         const held = catalog.get(nodeId, "holding", id)?.value;
         const isLeaving = artifact?.cleaned_by?.includes(nodeId) === true;
@@ -57,7 +57,8 @@ export class HolderSights {
     };
   }
 
-  #isAwaited(nodeId: string): boolean {
+  /** Reports whether a node that is down has been away too briefly to be replaced. */
+  isAwaited = (nodeId: string): boolean => {
     const known = this.#absences.get(nodeId);
     if (known !== undefined) return known.isAwaited;
     const timer = this.#deps.clock.after(this.#deps.repairAfterMs, () => {
@@ -67,5 +68,5 @@ export class HolderSights {
     const absence = { isAwaited: true, cancel: () => timer.cancel() };
     this.#absences.set(nodeId, absence);
     return true;
-  }
+  };
 }

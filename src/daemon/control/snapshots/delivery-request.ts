@@ -15,8 +15,10 @@ import {
   type Clock,
   type DeliverSnapshotRequest,
   type DeliveryPlan,
+  type DeliverySight,
   type JobRecord,
   type SnapshotOperation,
+  type TemplateRecord,
 } from "../../../domain/index.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -83,28 +85,32 @@ export async function deliverSnapshot(
 }
 
 async function plan(
-  { catalog, records, nodes }: DeliveryDeps,
+  deps: DeliveryDeps,
   id: string,
   requested: readonly string[],
 ): Promise<DeliveryPlan> {
   // Reads from a quorum, because a deletion may have begun that this node does not know.
-  const snapshot = await records.read("template", id);
+  const snapshot = await deps.records.read("template", id);
   if (snapshot?.kind !== "snapshot") {
     throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
   }
+  return planDelivery(toDeliverySight(deps, snapshot), requested);
+}
+
+export function toDeliverySight(
+  { catalog, records, nodes }: DeliveryDeps,
+  snapshot: TemplateRecord,
+): DeliverySight {
   const rootfs = records.get("artifact", snapshot.artifact_id ?? "");
-  return planDelivery(
-    {
-      snapshot,
-      replicas: listReplicas(catalog, id),
-      nodes: nodes.all(),
-      selfId: nodes.self,
-      rootfsBytes: (node) =>
-        rootfs === undefined ||
-        catalog.get(node, "holding", rootfs.artifact_id)?.value?.complete === true
-          ? 0
-          : rootfs.data_bytes,
-    },
-    requested,
-  );
+  return {
+    snapshot,
+    replicas: listReplicas(catalog, snapshot.template_id),
+    nodes: nodes.all(),
+    selfId: nodes.self,
+    rootfsBytes: (node) =>
+      rootfs === undefined ||
+      catalog.get(node, "holding", rootfs.artifact_id)?.value?.complete === true
+        ? 0
+        : rootfs.data_bytes,
+  };
 }

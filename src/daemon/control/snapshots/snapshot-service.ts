@@ -1,8 +1,16 @@
 /** Takes requests about snapshots and commits, which may name a sandbox of any node. */
-import type { Catalog, JobService, SnapshotService } from "../../../domain/index.ts";
+import {
+  AppError,
+  isAppError,
+  type CallContext,
+  type Catalog,
+  type JobService,
+  type SnapshotService,
+} from "../../../domain/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
+import { ensureCopies, setCopies } from "./snapshot-copies.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
 import { idOfSandbox } from "../sandboxes/locate.ts";
 import { createSnapshots } from "./snapshots.ts";
@@ -23,12 +31,23 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
   const { jobs, filterId, refuseWhenDraining } = deps;
   const reads = createSnapshotReads(deps);
   const operations = createSnapshots(deps);
+  const copy = (id: string, { signal }: CallContext) => ensureCopies(deps, id, { signal });
   return {
     ...reads,
     lineage: (id, project) => reads.lineage(id === undefined ? undefined : filterId(id), project),
     async create(sandboxId, request, context) {
       refuseWhenDraining();
-      return operations.create(await idOfSandbox(deps, sandboxId), request, context);
+      const made = await operations.create(await idOfSandbox(deps, sandboxId), request, context);
+      if (request.copies === undefined) return made;
+      const { snapshot_id: id } = made;
+      // A node of an earlier release takes the snapshot without the number.
+      const copying = setCopies(deps, id, request.copies).then(() => copy(id, context));
+      const { holders, skipped } = await copying.catch((error: unknown) => {
+        if (!isAppError(error)) throw error;
+        const what = `snapshot ${id} was taken, but lacks copies so far: ${error.message}`;
+        throw new AppError(error.code, what, { meta: error.meta });
+      });
+      return { ...made, nodes: [...holders], skipped: [...skipped] };
     },
     async rollback(sandboxId, request, context) {
       refuseWhenDraining();
@@ -37,6 +56,11 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
     async deliver(id, request, context) {
       refuseWhenDraining();
       return deliverSnapshot(deps, id, request, context);
+    },
+    async setCopies(id, { copies }, context) {
+      refuseWhenDraining();
+      await setCopies(deps, id, copies);
+      return copy(id, context);
     },
     delete: (id, request, context) => operations.remove(id, request, context),
     async commit(request, context) {

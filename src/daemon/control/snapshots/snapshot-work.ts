@@ -248,6 +248,7 @@ export class SnapshotsWorker {
       generation: 1,
       desired_nodes: [facts.nodeId],
       distribution_scope: [facts.nodeId],
+      ...(job.snapshot_copies === undefined ? {} : { copies: job.snapshot_copies }),
       request: { ...spec, template_id: id },
       last_error: "",
       created_at: at,

@@ -197,11 +197,13 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
         sandbox_id: sandboxId,
         template_status: "CREATING",
         ...(request.mode === "filesystem" ? { snapshot_mode: request.mode } : {}),
+        ...(request.copies === undefined ? {} : { snapshot_copies: request.copies }),
         ...(request.display_name ? { display_name: request.display_name } : {}),
       });
       return submit(job, context, (nodeId) => {
         assertNodeCapability(nodes.get(nodeId), "snapshot");
         if (request.mode === "filesystem") assertNodeCapability(nodes.get(nodeId), "restart");
+        if ((request.copies ?? 1) > 1) assertNodeCapability(nodes.get(nodeId), "transfer");
         assertWritable(nodeId, nodes.get(nodeId)?.storage);
       });
     },

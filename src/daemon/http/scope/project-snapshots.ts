@@ -28,6 +28,7 @@ export function projectSnapshots(scope: ProjectScope): Partial<SnapshotService> 
       return snapshots.rollback(scope.reference(sandbox), { ...request, snapshot_id }, context);
     },
     deliver: async (id, request, context) => snapshots.deliver(own(id), request, context),
+    setCopies: async (id, ...rest) => snapshots.setCopies(own(id), ...rest),
     delete: async (id, request, context) =>
       snapshots.delete(own(id), request, context).catch(scope.withoutOtherUsers),
     async commit(request, context) {

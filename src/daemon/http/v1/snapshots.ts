@@ -1,5 +1,5 @@
 import { z } from "@hono/zod-openapi";
-import { TEMPLATE_STATUSES } from "../../../domain/index.ts";
+import { TEMPLATE_STATUSES, snapshotCopiesSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
@@ -12,6 +12,7 @@ import {
   SnapshotView,
   pageSchema,
   listSchema,
+  named,
 } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
@@ -141,6 +142,39 @@ const deliver = route(
     json(await services.snapshots.deliver(param(c), body, abortableContext(c))),
 );
 
+const setCopies = route(
+  {
+    method: "put",
+    path: "/v1/snapshots/{id}/copies",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Keep a snapshot on a number of nodes. Responds when they have it, or as many as can",
+    tag,
+    body: named("SnapshotCopiesRequest", snapshotCopiesSchema),
+    responses: {
+      200: {
+        description: "the nodes that hold it, and why there are fewer than requested",
+        schema: named(
+          "SnapshotCopies",
+          z.object({
+            nodes: z.array(z.string()),
+            skipped: z.array(z.object({ node_id: z.string(), reason: z.string() })),
+          }),
+        ),
+      },
+    },
+  },
+  async ({ services }, c, { body }) => {
+    const { holders, skipped } = await services.snapshots.setCopies(
+      param(c),
+      body,
+      abortableContext(c),
+    );
+    return json({ nodes: holders, skipped });
+  },
+);
+
 const remove = route(
   {
     method: "delete",
@@ -201,6 +235,7 @@ export const snapshotRoutes: readonly Route[] = [
   info,
   nodes,
   deliver,
+  setCopies,
   remove,
   operation,
   tree,
