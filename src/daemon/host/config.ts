@@ -341,7 +341,7 @@ export const configSchema = z.strictObject({
     .describe("notice before retention deletes a template; the longest of all nodes applies"),
   on_demand_repair_after: duration("0s, 30s or 5m")
     .default("5m")
-    .describe("a holder of on-demand images that is down for this long is replaced"),
+    .describe("a holder of on-demand images or snapshots that is down for this long is replaced"),
   resnapshot_interval: duration("0s, 15m or 2h")
     .default("0s")
     .describe("pause between automatic rebuilds of stale replicas: 0s (never), 15m, 2h"),
