@@ -56,7 +56,9 @@ const help = new Map(
 function findUnknown(line: string): string[] {
   const words = line.split(" ").filter((word) => word !== "");
   while (words[0]?.startsWith("--") === true) words.splice(0, 2);
-  const name = [words.slice(0, 2).join(" "), words[0] ?? ""].find((one) => help.has(one));
+  const name = [3, 2, 1]
+    .map((count) => words.slice(0, count).join(" "))
+    .find((one) => help.has(one));
   if (name === undefined) return words.slice(0, 1);
   const text = help.get(name) ?? "";
   const isGroup = /^Usage: .* \[command\]$/m.test(text) && !text.includes("\nArguments:");

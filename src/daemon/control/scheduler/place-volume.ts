@@ -68,7 +68,7 @@ function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): st
   return [...new Set(wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self])];
 }
 
-/** Returns the node of the snapshot that a volume is made from. @throws AppError volume_elsewhere */
+/** Returns the node of the snapshot in `from`. @throws AppError volume_elsewhere */
 async function findSourceNode(
   { nodes, find }: PlaceVolumeDeps,
   from: string,
