@@ -104,6 +104,13 @@ const OBSTACLES: readonly Obstacle[] = [
     isIn: (row: SandboxInfo) => (row.volumes ?? []).length > 0,
   },
   {
+    // Runs them although another node may take over their checkpoints.
+    name: "durable sandboxes",
+    prefix: SANDBOXES,
+    sign: /"durable":/,
+    isIn: (row: SandboxInfo) => row.durable === true,
+  },
+  {
     // Runs a copy that another node may own.
     name: "moves that are not settled",
     prefix: spaceKey(TABLE_SPACES.setting, "move/"),

@@ -3,6 +3,7 @@ import { CLUSTER, CONFIG_ID, nextVoters, type VoterCandidate } from "../../src/d
 import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
 import { disasters } from "./daemon/disasters.ts";
+import { durable } from "./daemon/durable.ts";
 import { identity } from "./daemon/identity.ts";
 import { moves } from "./daemon/moves.ts";
 import { operations } from "./daemon/operations.ts";
@@ -483,6 +484,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   scheduling,
   ondemand,
   moves,
+  durable,
   disasters: { ...operations, start: disasters },
   identity,
 };

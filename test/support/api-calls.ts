@@ -180,6 +180,8 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes/{id}/resize", 200, { path: box, body: { cpus: 1 } }),
   post("/v1/sandboxes/{id}/move", 404, { path: { id: "none" }, body: {} }),
   post("/v1/volumes/{name}/move", 404, { path: { name: "none" }, body: {} }),
+  post("/v1/sandboxes/{id}/recover", 404, { path: { id: "none" }, body: {} }),
+  put("/v1/templates/{id}/durable", 200, { path: web, body: { durable: null } }),
   put("/v1/templates/{id}/sleep", 200, { path: web, body: { sleep_after_s: null } }),
 
   post("/v1/sandboxes/{id}/snapshots", 201, {

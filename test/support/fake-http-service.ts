@@ -635,6 +635,11 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
           (one) => one === findSandbox(service.sandboxes, id),
           () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
         ),
+      async recover(id, request, context) {
+        enter("recoverSandbox", { id, ...request }, context);
+        const checkpoint_at = "2026-01-01T00:00:00.000Z";
+        return { sandbox_id: id, node_id: "node-b", checkpoint_at, checkpoint_age_s: 90 };
+      },
       async move(id, request, context) {
         enter("moveSandbox", { id, ...request }, context);
         const sandbox = { ...services.sandboxes.get(id), node_id: request.node ?? "node-b" };

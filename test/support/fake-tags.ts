@@ -57,7 +57,10 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
       tags.delete(name);
     },
   };
-  const edits: Pick<TemplateService, "rename" | "label" | "protect" | "share" | "setSleep"> = {
+  const edits: Pick<
+    TemplateService,
+    "rename" | "label" | "protect" | "share" | "setSleep" | "setDurable"
+  > = {
     async rename(id, name, context) {
       enter("renameTemplate", { id, name }, context);
       return edit(id, { display_name: name });
@@ -73,6 +76,10 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
     async setSleep(id, seconds, context) {
       enter("setTemplateSleep", { id, seconds }, context);
       return edit(id, { sleep_after_s: seconds ?? undefined });
+    },
+    async setDurable(id, setting, context) {
+      enter("setTemplateDurable", { id, ...setting }, context);
+      return edit(id, { durable: setting.durable ?? undefined });
     },
     async protect(id, isProtected, context) {
       enter("protectTemplate", { id, isProtected }, context);

@@ -70,6 +70,7 @@ const TEMPLATES = {
   "PUT /v1/templates/{id}/labels": hidden(json({ labels: { a: "b" } })),
   "PUT /v1/templates/{id}/protection": hidden(json({ protected: true })),
   "PUT /v1/templates/{id}/sharing": hidden(json({ shared: true })),
+  "PUT /v1/templates/{id}/durable": hidden(json({ durable: false })),
   "PUT /v1/templates/{id}/sleep": hidden(json({ sleep_after_s: 60 })),
   "POST /v1/resolve": hidden(
     json({ template_id: "$template" }),
@@ -122,6 +123,7 @@ const SANDBOXES = {
   "POST /v1/sandboxes/{id}/start": hidden(),
   "POST /v1/sandboxes/{id}/resize": hidden(json({ cpus: 1 })),
   "POST /v1/sandboxes/{id}/fork": hidden(),
+  "POST /v1/sandboxes/{id}/recover": refused(),
   "POST /v1/sandboxes/{id}/move": hidden({ ownerFails: "there is no other node" }),
   "DELETE /v1/sandboxes/{id}": hidden(),
   "PUT /v1/sandboxes/{id}/network": hidden(json()),

@@ -96,10 +96,14 @@ export async function startMember(
   const joined = await member.request("POST", "/v1/cluster/join", { token: body["token"] });
   if (joined.status !== 202) throw new Error(`the join failed: ${JSON.stringify(joined.body)}`);
   for (const node of [first, member]) {
-    await waitFor("both nodes to be healthy", async () => {
+    await waitFor("all nodes to be healthy", async () => {
       // A node listens again once it is a member.
       const nodes = await node.items("/v1/nodes").catch(() => []);
-      return nodes.filter(({ healthy }) => healthy).length === 2;
+      return (
+        nodes.length > 1 &&
+        nodes.some((one) => one["node_id"] === nodeId) &&
+        nodes.every(({ healthy }) => healthy)
+      );
     });
   }
   return member;

@@ -19,6 +19,7 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
     "artifact_grace",
     "orphan_grace",
     "on_demand_repair_after",
+    "durable_repair_after",
     "storage_thresholds",
   ],
   ...["retention_unused_ttl", "retention_grace", "resnapshot_interval", "node_labels"],

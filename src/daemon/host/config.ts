@@ -342,6 +342,9 @@ export const configSchema = z.strictObject({
   on_demand_repair_after: duration("0s, 30s or 5m")
     .default("5m")
     .describe("a holder of on-demand images or snapshots that is down for this long is replaced"),
+  durable_repair_after: duration("0s, 30s or 5m")
+    .default("5m")
+    .describe("other nodes replace a node that is down for this long as owner or holder of copies"),
   resnapshot_interval: duration("0s, 15m or 2h")
     .default("0s")
     .describe("pause between automatic rebuilds of stale replicas: 0s (never), 15m, 2h"),
@@ -362,6 +365,7 @@ export type Config = z.output<typeof configSchema> & {
   readonly artifact_grace_ms: number;
   readonly orphan_grace_ms: number;
   readonly on_demand_repair_after_ms: number;
+  readonly durable_repair_after_ms: number;
   readonly resnapshot_interval_ms: number;
   readonly retention_unused_ttl_ms: number;
   readonly retention_grace_ms: number;
@@ -493,6 +497,7 @@ export function loadConfig(input: {
       artifact_grace_ms,
       orphan_grace_ms,
       on_demand_repair_after_ms: durationMs(parsed.data.on_demand_repair_after),
+      durable_repair_after_ms: durationMs(parsed.data.durable_repair_after),
       resnapshot_interval_ms,
       retention_unused_ttl_ms,
       retention_grace_ms,

@@ -96,6 +96,7 @@ export function createCore(
       await cluster.start();
       logRename(state.catalog, state.nodes, log);
       await recoverArtifacts(work.artifacts, log);
+      await control.durability.load();
       await control.moves.recover(() => runtime.sandboxes.recover());
       startCounting(deps, state, runtime);
       await state.inventory.start({
@@ -108,6 +109,7 @@ export function createCore(
       const reconcile = await startWorkers(deps, state, runtime, work, publishNode, opened);
       opened.push(() => runtime.sandboxes.close());
       opened.push(() => control.moves.close());
+      control.durability.start();
       control.resnapshot.start();
       opened.push(() => control.resnapshot.stop());
       const round = async () => {
@@ -121,6 +123,7 @@ export function createCore(
         every(deps, DELETIONS_MS, () => control.deletions.resume()),
         every(deps, RETENTION_MS, () => control.retention.pass()),
         every(deps, LOST_IMAGES_MS, createRebuilds(deps, state, control)),
+        every(deps, 5_000, () => control.durability.worker.pass()),
         every(deps, 30_000, reconcile),
         every(deps, 30_000, () => state.inventory.reconcile()),
         every(deps, 30_000, () => control.moves.sweep()),

@@ -110,7 +110,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, clock, log: deps.log });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({ ...runtime, autoDelete });
-  const relayDeps = { ...runtime, nodes: state.nodes, ...cluster };
+  const relayDeps = { ...runtime, nodes: state.nodes, ...cluster, durability: core.durability };
   const { accessTokens, auditTrail, store } = state;
   let apiTokens = await readTokens(config);
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };

@@ -1,6 +1,7 @@
 /** Finds the nodes of sandboxes, and connects to the API of those nodes. */
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
+import type { Durability } from "../control/durability/durability.ts";
 import type { Nodes } from "../control/records/nodes.ts";
 import { locateSandbox, type LocateDeps } from "../control/sandboxes/locate.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
@@ -10,6 +11,7 @@ import type { SandboxRelay } from "../http/kit/ports.ts";
 export type RelayDeps = LocateDeps & {
   readonly nodes: Pick<Nodes, "get">;
   readonly sandboxes: Pick<Sandboxes, "gate">;
+  readonly durability: Pick<Durability, "lostSandboxes">;
   readonly transport: Transport;
   readonly members: Members;
   readonly volumeService: Pick<NodeVolumes, "findNode">;
@@ -21,7 +23,8 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
     gate: deps.sandboxes.gate,
     async findNode(sandboxId) {
       try {
-        const { nodeId } = await locateSandbox(deps, sandboxId);
+        const locate = () => locateSandbox(deps, sandboxId);
+        const nodeId = await deps.durability.lostSandboxes.findNode(sandboxId, locate);
         return nodeId === nodes.self ? undefined : nodeId;
       } catch (error) {
         if (isAppError(error, "sandbox_not_found")) return undefined;

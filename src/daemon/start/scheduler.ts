@@ -7,6 +7,7 @@ import {
   type TemplateService,
   type VolumeService,
 } from "../../domain/index.ts";
+import type { Durability } from "../control/durability/durability.ts";
 import { toOrder, type Moves } from "../control/migration/moves.ts";
 import { countHandovers } from "../control/replicas/only-copies.ts";
 import type { LocalSandboxService } from "../control/sandboxes/sandbox-service.ts";
@@ -21,6 +22,7 @@ import { Scheduler } from "../control/scheduler/start.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import { createLegacyStart } from "../http/forward/legacy-start.ts";
 import type { DaemonDeps } from "./deps.ts";
+import { createDurability } from "./durability.ts";
 import { createMoves } from "./moves.ts";
 import { connectToMember } from "./relay.ts";
 import type { Runtime } from "./runtime.ts";
@@ -39,6 +41,7 @@ export interface Scheduling {
   readonly volumes: VolumeService;
   readonly contents: ReadContents;
   readonly moves: Moves;
+  readonly durability: Durability;
   readonly awaitResponse: AwaitResponse | undefined;
 }
 
@@ -103,12 +106,14 @@ export function createScheduling(
     log: log.child({ module: "scheduler" }),
   });
   const moves = createMoves(deps, state, runtime, { starts, fetchLoad: rpc.load });
+  const durability = createDurability(deps, state, moves);
   const sandboxes: SandboxService = {
     ...local,
     run: async (request, context, options = {}) =>
       scheduler.start(await scheduler.plan(request, context, options), context, options),
     fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
     move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),
+    recover: (id, request) => durability.lostSandboxes.recover(id, request),
     onMonitoredStart: (listener) => starts.onMonitoredStart(listener),
   };
   const volumes: VolumeService = {
@@ -134,5 +139,5 @@ export function createScheduling(
     starts,
     evacuation: moves.evacuation,
   });
-  return { sandboxes, volumes, contents, moves, awaitResponse };
+  return { sandboxes, volumes, contents, moves, durability, awaitResponse };
 }

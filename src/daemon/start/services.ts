@@ -7,6 +7,7 @@ import {
   type ClusterConfig,
   type Services,
   type TemplateService,
+  durableFields,
   sleepField,
 } from "../../domain/index.ts";
 import { deleteProject } from "../control/access/project-deletion.ts";
@@ -63,6 +64,7 @@ export interface Control {
   readonly usage: Usage;
   readonly history: HistoryRecorder;
   readonly moves: Scheduling["moves"];
+  readonly durability: Scheduling["durability"];
   readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
@@ -250,8 +252,10 @@ export function createControl(
       const template = catalog.get(CLUSTER, "template", id)?.value;
       return template?.kind !== "template" || frozenFor(template, generation) !== undefined;
     },
-    defaultSleep: (id, project = "") =>
-      sleepField(records.get("template", id), state.projects.find(project)),
+    defaults(id, project = "") {
+      const sources = [records.get("template", id), state.projects.find(project)];
+      return { ...sleepField(...sources), ...durableFields(...sources) };
+    },
     refuseWhenDraining,
   });
   const scheduling = createScheduling(deps, state, runtime, {
@@ -322,7 +326,7 @@ export function createControl(
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };
-  const { awaitResponse, moves } = scheduling;
+  const { awaitResponse, moves, durability } = scheduling;
   return {
     services,
     connect,
@@ -332,6 +336,7 @@ export function createControl(
     usage,
     history: history.recorder,
     moves,
+    durability,
     awaitResponse,
   };
 }

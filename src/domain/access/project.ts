@@ -3,6 +3,7 @@ import { z } from "zod";
 import { parseNetwork } from "../base/networks.ts";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
 
@@ -25,6 +26,7 @@ const addressSchema = shortTextSchema.refine(
 const settingsSchema = z.strictObject({
   ...quotaSchema.shape,
   sleep_after_s: defaultSleepAfterS.optional(),
+  ...durableDefaultFields,
   image_paths: z
     .array(textSchema.regex(/^\//, "must be an absolute path"))
     .max(64)

@@ -66,6 +66,7 @@ export const ERRORS = {
   sandbox_already_exists: row(409, 4, "sandbox already exists"),
   move_in_progress: row(409, 4, "the sandbox or volume is being moved", "info", true),
   move_failed: row(503, 75, "the move failed, and its subject stays where it was", "warn", true),
+  not_durable: row(503, 75, "no other node has taken a copy yet", "warn", true),
   sandbox_has_volumes: row(409, 4, "the sandbox has volumes"),
   size_unavailable: row(409, 4, "the sandbox cannot have this many processors or this memory"),
   volume_not_found: row(404, 3, "volume not found"),

@@ -25,6 +25,14 @@ export interface SandboxExport {
   release(): Promise<void>;
 }
 
+/** As `DriverVolume`, whose file imports this one. */
+interface MountedImage {
+  readonly name: string;
+  readonly path: string;
+  readonly mountPath: string;
+  readonly readOnly: boolean;
+}
+
 export interface DriverMoves {
   /**
    * Copies the state of a running sandbox, which runs on. The copy cannot be imported: it lets the
@@ -32,6 +40,11 @@ export interface DriverMoves {
    * @throws AppError as `snapshotSandbox`
    */
   preview(sandboxId: string, options: { signal: AbortSignal }): Promise<SandboxExport>;
+  /**
+   * Like `preview`, but the copy can be imported as a paused sandbox. It has no volumes.
+   * @throws AppError as `snapshotSandbox`
+   */
+  checkpoint(sandboxId: string, options: { signal: AbortSignal }): Promise<SandboxExport>;
   /**
    * Lists the files of a paused or stopped sandbox, without its volumes.
    * @throws AppError sandbox_not_found, sandbox_unavailable
@@ -51,4 +64,9 @@ export interface DriverMoves {
   import(sandboxId: string, files: readonly Pick<SandboxFile, "name" | "path">[]): Promise<void>;
   /** Makes an imported sandbox survive a power cut. May run beside a `resume` until `beforeRun`. */
   flush(sandboxId: string): Promise<void>;
+  /**
+   * Ends the sandbox's process, if it has one, and gives its files to a paused or stopped sandbox
+   * with another id and these volumes. May be repeated.
+   */
+  rename(sandboxId: string, to: string, volumes: readonly MountedImage[]): Promise<void>;
 }

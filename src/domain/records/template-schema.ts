@@ -1,5 +1,6 @@
 /** Schemas of a template's record, of its replica facts, and of their API views. */
 import { z } from "zod";
+import { checkpointEveryS, durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS, sleepAfterS } from "../base/sleep-setting.ts";
 import { ownerSchema } from "../access/project.ts";
 import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
@@ -100,6 +101,7 @@ export const templateRecordSchema = z.looseObject({
   /** Deletion is refused, even with force, until this is unset. */
   protected: z.boolean().optional(),
   sleep_after_s: defaultSleepAfterS.optional(),
+  ...durableDefaultFields,
   rootfs_size_bytes_at_snapshot: z.number().nonnegative().optional(),
   frozen: frozenSchema.optional(),
   artifact_id: shortTextSchema.optional(),
@@ -156,6 +158,8 @@ export const templateInfoSchema = z.object({
   labels: stringMapSchema,
   protected: z.boolean(),
   sleep_after_s: sleepAfterS.optional().describe("default of sleep_after_s for its sandboxes"),
+  durable: z.boolean().optional().describe("default of durable for its sandboxes"),
+  checkpoint_every_s: checkpointEveryS.optional().describe("default for its durable sandboxes"),
   last_error: z.string(),
   /** A problem in how it was made that its users should know; blank when there is none. */
   warning: z.string(),

@@ -74,13 +74,14 @@ function* dataChunks(manifest: ChunkManifest): Generator<number> {
  * A volume keeps its chunks in their places. In packed memory pages and overlays, one new chunk
  * shifts all later ones, so chunks are also looked up by their content.
  * @param earlier describes the version of the file that is here
- * @param mustStay that version must be changed in place
+ * @param place `same`: that version must be changed in place; `other`: it must stay as it is
  */
 export function planChunks(
   wanted: ChunkManifest,
   earlier?: ChunkManifest,
-  mustStay = false,
+  place?: "same" | "other",
 ): ChunkPlan {
+  const mustStay = place === "same";
   if (earlier?.chunkSizeBytes !== wanted.chunkSizeBytes) {
     return { isInPlace: false, fetch: [...dataChunks(wanted)], copy: [], clear: [] };
   }
@@ -95,7 +96,7 @@ export function planChunks(
     else copy.push([index, from]);
   }
   const shifted = copy.flatMap(([index, from]) => (index === from ? [] : [index]));
-  if (shifted.length * STAYING_PER_SHIFTED > copy.length - shifted.length) {
+  if (place === "other" || shifted.length * STAYING_PER_SHIFTED > copy.length - shifted.length) {
     return { isInPlace: false, fetch, copy, clear: [] };
   }
   const count = chunkCount(wanted);

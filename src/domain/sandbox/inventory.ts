@@ -36,6 +36,7 @@ const sandboxFields = z.object({
   labels: stringMapSchema.optional(),
   end: sandboxEndSchema.optional().catch(undefined),
   move_count: z.number().int().optional(),
+  durable: z.boolean().optional(),
   /** With the status DELETED: the sandbox has not ended, but left for this node. */
   moved_to: z.string().optional(),
 });
@@ -53,6 +54,11 @@ const volumeFields = z.object({
 export type SandboxSummary = Readonly<z.infer<typeof sandboxFields> & { node_id: string }>;
 export type VolumeSummary = Readonly<z.infer<typeof volumeFields> & { node_id: string }>;
 export type InventoryItem = SandboxSummary | VolumeSummary;
+
+export const inventoryItemSchema = z.union([
+  sandboxFields.extend({ node_id: z.string() }),
+  volumeFields.extend({ node_id: z.string() }),
+]);
 
 export const isSandboxSummary = (item: InventoryItem): item is SandboxSummary =>
   "sandbox_id" in item;

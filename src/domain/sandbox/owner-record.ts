@@ -1,12 +1,39 @@
 /**
- * The record that says which node owns a sandbox or volume that has begun to move. The owner opens
- * a move in it. The move is then decided by one compare-and-set: the target commits it, which
- * raises the epoch, or either side aborts it. Both sides act only on that decision.
+ * The record that says which node owns a sandbox or volume that has begun to move, or has
+ * copies (saved-checkpoint.ts). The owner opens a move in it. The move is then decided by one
+ * compare-and-set: the target commits it, which raises the epoch, or either side aborts it. Both
+ * sides act only on that decision.
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { inventoryItemSchema } from "./inventory.ts";
+
+const savedMarkSchema = z.looseObject({
+  checkpoint_id: shortTextSchema,
+  /** The epoch of the owner that has taken it. */
+  epoch: z.number().int().nonnegative(),
+  taken_at: z.string(),
+  /** The subject has not changed since, and its owner clears this before it does. */
+  is_current: z.boolean(),
+  holders: z.array(shortTextSchema),
+  /** Stands in for the subject when its owner is no member any more. */
+  item: inventoryItemSchema,
+  /** Qualified names of the volumes in it. */
+  volumes: z.array(shortTextSchema),
+  /** Digest of the subject's rows, which also change while its files do not. */
+  rows: z.string(),
+});
+export type SavedMark = z.infer<typeof savedMarkSchema>;
+
+const supersededSchema = z.looseObject({
+  node_id: shortTextSchema,
+  epoch: z.number().int().nonnegative(),
+  /** Its copy has nothing that the checkpoint lacked. */
+  is_unchanged: z.boolean(),
+  volumes: z.array(shortTextSchema),
+});
 
 const ownerRecordSchema = z.looseObject({
   node_id: shortTextSchema,
@@ -18,6 +45,12 @@ const ownerRecordSchema = z.looseObject({
   open: shortTextSchema.optional(),
   /** Former owners that may still have a copy. The record stays until they have removed it. */
   stale: z.array(shortTextSchema),
+  /** Those of them from which the subject was taken over in their absence. */
+  superseded: z.array(supersededSchema).optional(),
+  /** The checkpoint that is on its way to its holders. */
+  saving: shortTextSchema.optional(),
+  /** The latest checkpoint that holders have flushed. */
+  saved: savedMarkSchema.optional(),
 });
 export type OwnerRecord = z.infer<typeof ownerRecordSchema>;
 
@@ -26,6 +59,10 @@ export const OWNER_PREFIX = "owner-";
 /** An id or name may be used again, so the time of the creation is part of the record's id. */
 export const ownerRecordId = (kind: "sandbox" | "volume", key: string, createdAt: string): string =>
   `${OWNER_PREFIX}${kind}-${key.replace("/", ".")}-${Date.parse(createdAt)}`;
+
+/** Returns the sandbox's id, or the volume's qualified name. */
+export const parseOwnerRecordId = (recordId: string): string =>
+  recordId.replace(/^owner-\w+-|-\d+$/g, "").replace(".", "/");
 
 export const toOwnerCarrier = (owner: OwnerRecord): ClusterConfig => carrierRecord({ owner });
 
@@ -61,7 +98,9 @@ export function commitMove(
   if (record?.open !== move_id || record.epoch !== epoch) return undefined;
   const { open: _open, ...rest } = record;
   const stale = [...record.stale.filter((nodeId) => nodeId !== to && nodeId !== from), from];
-  return { ...rest, node_id: to, epoch: epoch + 1, committed: move_id, stale };
+  const superseded = record.superseded?.filter(({ node_id }) => node_id !== to);
+  const moved = { ...rest, node_id: to, epoch: epoch + 1, committed: move_id, stale };
+  return superseded === undefined ? moved : { ...moved, superseded };
 }
 
 /** Returns undefined if the move is decided already. */

@@ -1,6 +1,7 @@
 /** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
 import { ownerSchema } from "../access/project.ts";
+import { checkpointEveryS } from "../base/durable-setting.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
@@ -65,6 +66,16 @@ export const sandboxLifecycleFields = {
       "idle seconds after which its process ends until its next use, while it stays RUNNING; " +
         "0: never; default: the setting of its template, else of its project, else never",
     ),
+  durable: z
+    .boolean()
+    .optional()
+    .describe(
+      "another node gets a copy of each pause, from which it continues if its node is lost; " +
+        "default: the setting of its template, else of its project, else false",
+    ),
+  checkpoint_every_s: checkpointEveryS
+    .optional()
+    .describe("makes it durable, and also copies it at this interval while it runs; 0: never"),
 };
 
 export const publicPorts = z
@@ -146,6 +157,27 @@ export const sandboxSchema = z.looseObject({
     .string()
     .optional()
     .describe("present while it sleeps: it is RUNNING without a process, and any use wakes it"),
+  durable: z.boolean().optional().describe("it outlives its node"),
+  checkpoint_every_s: checkpointEveryS.optional(),
+  checkpoint: z
+    .object({
+      taken_at: z.string(),
+      is_current: z.boolean().describe("it has not run since, so no work would be lost"),
+      holders: z.array(z.string()),
+    })
+    .optional()
+    .describe("the latest copy of a durable sandbox outside its node"),
+  recovered: z
+    .object({
+      at: z.string(),
+      checkpoint_at: z.string().describe("when the checkpoint was taken"),
+      may_lack_work: z.boolean().describe("it may have run on after the checkpoint"),
+    })
+    .optional()
+    .describe("its node was lost, and it continues from a checkpoint; until its next pause"),
+  stale_copy_of: shortTextSchema
+    .optional()
+    .describe("it is what a returned node had of that sandbox, which another node has taken over"),
   requested_end_at: z
     .string()
     .nullable()

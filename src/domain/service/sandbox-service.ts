@@ -1,4 +1,5 @@
 /** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
+import type { RecoveredSandbox, RecoverRequest } from "../sandbox/durable.ts";
 import type { CallContext } from "../access/call-context.ts";
 import type { DriverCapability } from "../guest/capabilities.ts";
 import type { NetworkConfig } from "../guest/network-rules.ts";
@@ -100,6 +101,12 @@ export interface SandboxService {
    *   and why no node fits: it stays here then. no_quorum: it is on either node afterwards
    */
   move(id: string, request: MoveRequest, context: CallContext): Promise<MovedSandbox>;
+  /**
+   * Gives a durable sandbox of a lost node to another node, as of its latest checkpoint.
+   * @throws AppError sandbox_not_found, wrong_status, no_quorum, and why no node fits.
+   *   peer_unreachable: it may have run on after the checkpoint, and the loss is not accepted
+   */
+  recover(id: string, request: RecoverRequest, context: CallContext): Promise<RecoveredSandbox>;
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
   setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
   /**

@@ -1,4 +1,5 @@
 /** Creates, changes and deletes templates, and chooses their replicas. */
+import type { DurableSetting } from "../base/durable-setting.ts";
 import type { CallContext } from "../access/call-context.ts";
 import type { Caller } from "../access/roles.ts";
 import type { LabelTemplateRequest } from "../base/labels.ts";
@@ -146,6 +147,8 @@ export interface TemplateService {
    * @throws AppError template_not_found, template_attempt_in_progress, no_quorum
    */
   setSleep(id: string, seconds: number | null, context: CallContext): Promise<TemplateInfo>;
+  /** Changes the fields that the setting has. @throws AppError as `setSleep` */
+  setDurable(id: string, setting: DurableSetting, context: CallContext): Promise<TemplateInfo>;
   /**
    * Lets all projects run the template, or takes that back. Their running sandboxes continue.
    * @throws AppError template_not_found, invalid_request for a snapshot,

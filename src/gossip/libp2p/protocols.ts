@@ -24,6 +24,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "quotas",
   "usage",
   "move",
+  "copies",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

@@ -68,6 +68,8 @@ export type Protocol =
   | "contents"
   /** Moves of sandboxes and volumes, with the chunks of their checkpoints. */
   | "move"
+  /** Copies of checkpoints for the loss of a node, and takeovers. */
+  | "copies"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

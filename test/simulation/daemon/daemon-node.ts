@@ -24,7 +24,7 @@ import type { Network, World } from "../world.ts";
 import { simChunks } from "./chunks.ts";
 import { simDriver } from "./driver.ts";
 import { simBuilder, simSource, type BuildUnderWay } from "./images.ts";
-import { Machine, type MachineEvents, type Trouble } from "./machine.ts";
+import { COPIES, Machine, type MachineEvents, type Trouble } from "./machine.ts";
 import { simMoves } from "./move-files.ts";
 import { SimStore } from "./store.ts";
 
@@ -168,6 +168,14 @@ export class DaemonNode extends SimNode {
       volumes: this.#volumes(deps),
       folders: {
         async names(dir) {
+          if (`${dir}/`.startsWith(COPIES)) {
+            const below = [...machine.moveFiles.keys()].filter((path) =>
+              path.startsWith(`${dir}/`),
+            );
+            return [
+              ...new Set(below.map((path) => path.slice(dir.length + 1).replace(/\/.*/, ""))),
+            ];
+          }
           machine.missedSweep = machine.isUnreadable;
           return [...(machine.isUnreadable ? [] : machine.dirs.keys())]
             .filter((path) => path.startsWith(`${dir}/`))
@@ -229,6 +237,7 @@ export class DaemonNode extends SimNode {
         session_term: sessionTerm,
         job_deadline: `${jobDeadlineMs}ms`,
         on_demand_repair_after: `${REPAIR_AFTER_MS}ms`,
+        durable_repair_after: `${2 * REPAIR_AFTER_MS}ms`,
         artifact_grace: `${artifactGraceMs}ms`,
       },
       environment: {},

@@ -13,6 +13,9 @@ import type { Disk } from "../disk.ts";
 import type { Host } from "../world.ts";
 import { frozenContent } from "./images.ts";
 
+/** The folder of the checkpoints that a node holds for others. */
+export const COPIES = "/copies/";
+
 export interface Vm {
   sandbox: DriverSandbox;
   /** The snapshot's folder with the sandbox's memory. */
@@ -77,6 +80,8 @@ export class Machine {
   readonly unflushed = new Set<string>();
   /** Paths of volumes that a loss of power would empty. */
   readonly unflushedVolumes = new Set<string>();
+  /** Paths of other nodes' checkpoints that a loss of power would empty. */
+  readonly unflushedCopies = new Set<string>();
   /** Small files in those folders, by path. */
   readonly sidecars = new Map<string, string>();
   readonly vms = new Map<string, Vm>();
@@ -176,6 +181,10 @@ export class Machine {
       if (this.volumeFiles.has(path)) this.volumeFiles.set(path, "");
     }
     this.unflushedVolumes.clear();
+    for (const path of this.unflushedCopies) {
+      if (this.moveFiles.has(path)) this.moveFiles.set(path, "");
+    }
+    this.unflushedCopies.clear();
     for (const id of this.unflushed) this.paused.delete(id);
     this.unflushed.clear();
     this.boot();
@@ -184,7 +193,8 @@ export class Machine {
   /** Work in progress ends with its process. */
   boot(): void {
     this.scratch.clear();
-    this.moveFiles.clear();
+    for (const path of this.moveFiles.keys())
+      if (!path.startsWith(COPIES)) this.moveFiles.delete(path);
     for (const dir of [...this.dirs.keys()]) {
       if (dir.endsWith(".new") || dir.startsWith("/work/")) this.dirs.delete(dir);
     }

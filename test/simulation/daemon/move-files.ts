@@ -7,7 +7,7 @@ import {
   type SandboxExport,
 } from "../../../src/domain/index.ts";
 import { guestVersions } from "./driver.ts";
-import type { Machine, Vm } from "./machine.ts";
+import { COPIES, type Machine, type Vm } from "./machine.ts";
 import { computeDigest } from "./store.ts";
 
 /** Small, so that the few bytes of a simulated file make several chunks. */
@@ -24,6 +24,7 @@ function createFiles(machine: Machine): CheckpointFiles {
   const write = (path: string, bytes: Buffer): void => {
     holder(path).set(path, bytes.toString("latin1"));
     if (holder(path) === machine.volumeFiles) machine.unflushedVolumes.add(path);
+    if (path.startsWith(COPIES)) machine.unflushedCopies.add(path);
   };
   return {
     async manifest(path) {
@@ -57,6 +58,7 @@ function createFiles(machine: Machine): CheckpointFiles {
     async flush(path) {
       await machine.takes(1, 20);
       machine.unflushedVolumes.delete(path);
+      machine.unflushedCopies.delete(path);
     },
     async link(from, to) {
       if (holder(from).has(from)) write(to, read(from));
@@ -73,13 +75,14 @@ function createFiles(machine: Machine): CheckpointFiles {
 
 function createMoves(machine: Machine): DriverMoves {
   const { moveFiles, paused, vms, unflushed } = machine;
+  let count = 0;
   const save = async (id: string, from: ReadonlyMap<string, Vm>): Promise<SandboxExport> => {
     await machine.takes(5, 100).catch((cause: unknown) => {
       throw new AppError("snapshot_failed", `${id} could not be saved`, { cause });
     });
     const vm = from.get(id);
     if (vm === undefined) throw new AppError("sandbox_not_found", `${id} is not there`);
-    const path = `/exports/${id}`;
+    const path = `/exports/${id}-${count++}`;
     // The guest has links to the files of its snapshot, and needs no folder on its next host.
     moveFiles.set(path, JSON.stringify({ ...vm, base: "" }));
     return {
@@ -91,6 +94,15 @@ function createMoves(machine: Machine): DriverMoves {
   };
   return {
     preview: (id) => save(id, vms),
+    checkpoint: (id) => save(id, vms),
+    async rename(id, to, volumes) {
+      await machine.takes(1, 20);
+      const vm = vms.get(id) ?? paused.get(id);
+      for (const place of [vms, paused]) place.delete(id);
+      if (vm === undefined) return;
+      const sandbox = { ...vm.sandbox, sandboxId: to };
+      paused.set(to, { ...vm, sandbox, volumes: volumes.map(({ path }) => path) });
+    },
     export: (id) => save(id, paused),
     async import(id, [file]) {
       await machine.takes(1, 20);

@@ -177,7 +177,11 @@ const passes = ({ world }: Simulation, ms: number): Promise<void> =>
   new Promise((resolve) => void world.after(ms, resolve));
 
 /** Fails unless the list becomes empty within that time. */
-async function awaitNone(sim: Simulation, limitMs: number, list: () => string[]): Promise<void> {
+export async function awaitNone(
+  sim: Simulation,
+  limitMs: number,
+  list: () => string[],
+): Promise<void> {
   const end = sim.world.now + limitMs;
   while (list().length > 0 && sim.world.now < end) await passes(sim, 250);
   for (const what of list()) sim.fail(`not settled: ${what}`);

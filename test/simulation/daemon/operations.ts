@@ -66,7 +66,7 @@ const concerns = (writes: readonly Write[]): boolean =>
     ({ entries, local }) =>
       entries.some(({ kind }) => ["job", "template", "artifact", "replica"].includes(kind)) ||
       entries.some(({ id }) => id.startsWith(OWNER_PREFIX)) ||
-      local.some(({ key }) => key.startsWith("move/")) ||
+      local.some(({ key }) => key.startsWith("move/") || key.startsWith("copies/")) ||
       local.some(({ table }) => ["driver-snapshot", "sandbox", "runtime-ref"].includes(table)),
   );
 

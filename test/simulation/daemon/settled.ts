@@ -6,6 +6,7 @@ import {
   type DriverSnapshot,
   type EntryKind,
 } from "../../../src/domain/index.ts";
+import { CHECKPOINT_COPY } from "../../../src/daemon/control/sandboxes/sandbox-rows.ts";
 import type { DaemonNode } from "./daemon-node.ts";
 import type { Truth } from "./truth.ts";
 
@@ -118,7 +119,11 @@ function ofNode(node: DaemonNode): string[] {
     if (isLate && status === "RUNNING") found.push(`the time of ${id} on ${name} is over`);
   }
   for (const ref of daemon.runtime.refs.active()) {
-    if (ref.source === "driver" && !known.has(ref.sandbox_id)) {
+    if (
+      ref.source === "driver" &&
+      ref.binding_type !== CHECKPOINT_COPY &&
+      !known.has(ref.sandbox_id)
+    ) {
       found.push(`${ref.sandbox_id} is not on ${name} and has a ref of ${ref.snapshot_id}`);
     }
   }

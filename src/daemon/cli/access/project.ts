@@ -2,11 +2,17 @@
 import type { Command } from "commander";
 import type { Project, ProjectList } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
+import {
+  defaultDurable,
+  defaultInterval,
+  durableDefaults,
+  type DurableDefaultFlags,
+} from "../kit/durable-flags.ts";
 import { defaultSleepTime } from "../kit/sleep-time.ts";
 import { json, table } from "../kit/table.ts";
 import { quotaText, registerQuota, toQuota, withQuotaOptions, type QuotaFlags } from "./quota.ts";
 
-interface Flags extends QuotaFlags {
+interface Flags extends QuotaFlags, DurableDefaultFlags {
   readonly json?: boolean;
   readonly allowImagePath?: string[];
   readonly allowAddress?: string[];
@@ -39,6 +45,16 @@ const withSettings = (command: Command): Command =>
       "--sleep-after <time>",
       "idle time after which its new sandboxes sleep by default, or none",
       defaultSleepTime,
+    )
+    .option(
+      "--durable <setting>",
+      "whether its new sandboxes outlive their node by default: on, off or none",
+      defaultDurable,
+    )
+    .option(
+      "--checkpoint-every <time>",
+      "interval at which its new durable sandboxes are copied while they run, or none",
+      defaultInterval,
     );
 
 const parseList = (values: readonly string[] | undefined) =>
@@ -47,6 +63,7 @@ const parseList = (values: readonly string[] | undefined) =>
 const toSettings = (flags: Flags) => ({
   ...toQuota(flags),
   sleep_after_s: flags.sleepAfter === "none" ? null : flags.sleepAfter,
+  ...durableDefaults(flags),
   image_paths: parseList(flags.allowImagePath),
   private_addresses: parseList(flags.allowAddress),
   registry_logins: parseList(flags.allowLogin),

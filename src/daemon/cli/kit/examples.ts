@@ -58,6 +58,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "sandbox delete": ["@ web", "@ -f sb-0123456789ab old"],
   "sandbox pause": ["@ web", "@ --no-memory web"],
   "sandbox resume": ["@ web", "@ web --timeout 1h"],
+  "sandbox recover": ["@ web --accept-data-loss"],
   "sandbox fork": ["@ web", "@ web --count 25 --timeout 10m"],
   "sandbox timeout": ["@ web 2h", "@ web none"],
   "sandbox resize": ["@ web --cpus 4", "@ web --memory 4g"],

@@ -5,11 +5,13 @@ import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
+import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
+import { registerRecover } from "./recover.ts";
 
 /** Accepts a duration, or `none`. */
 const timeoutOrNone = (text: string): number | null =>
@@ -21,6 +23,8 @@ export interface LifecycleFlags {
   readonly onTimeout?: string;
   readonly autoResume?: boolean;
   readonly sleepAfter?: number;
+  readonly durable?: boolean;
+  readonly checkpointEvery?: number;
 }
 
 export const addLifecycleFlags = (command: Command): Command =>
@@ -33,6 +37,13 @@ export const addLifecycleFlags = (command: Command): Command =>
       "--sleep-after <time>",
       "ends its process after this idle time, until its next use; never: it stays awake",
       sleepTime,
+    )
+    .option("--durable", "copies each pause to another node, so that it outlives this one")
+    .option("--no-durable", "overrules the default of its template or project")
+    .option(
+      "--checkpoint-every <time>",
+      "makes it durable, and also copies it at this interval while it runs; or never",
+      sleepTime,
     );
 
 /** The fields of a start request that the flags give. */
@@ -42,12 +53,16 @@ export const lifecycleFields = ({
   onTimeout,
   autoResume,
   sleepAfter,
+  durable,
+  checkpointEvery,
 }: LifecycleFlags) => ({
   name,
   timeout_s: timeout,
   on_timeout: onTimeout,
   auto_resume: autoResume,
   sleep_after_s: sleepAfter,
+  durable,
+  checkpoint_every_s: checkpointEvery,
 });
 
 /** The time of a paused sandbox stands still. */
@@ -112,8 +127,9 @@ export function registerLifecycle(group: Command, context: CliContext): void {
       ) =>
         context.withClient(command, async (client) => {
           for (const id of ids) {
-            await change(client, id, "resume", { timeout_s: timeout, boot });
-            io.out(`sandbox resumed: ${id}\n`);
+            const one = await change(client, id, "resume", { timeout_s: timeout, boot });
+            const recovery = recoveryText(one as SandboxInfo);
+            io.out(`sandbox resumed: ${id}${recovery === undefined ? "" : ` (${recovery})`}\n`);
           }
         }),
     );
@@ -133,6 +149,7 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     );
   registerFork(group, context, change);
   registerMove(group, context, "sandbox");
+  registerRecover(group, context);
 }
 
 interface ForkFlags {

@@ -44,6 +44,7 @@ import {
 } from "./sandbox-size.ts";
 import { registerStats } from "./sandbox-stats.ts";
 import { tableWithProjects } from "../kit/owner-text.ts";
+import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { json, lines } from "../kit/table.ts";
 import { mountsText, volumeMount } from "./volume.ts";
@@ -265,6 +266,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["started_by", one.started_by],
     ["paused_until", one.paused_until],
     ...sleepLines(one),
+    ...durableLines(one),
     ["asleep_since", one.asleep_since],
     ["pid", one.pid],
     ["trace_id", one.trace_id],

@@ -6,6 +6,7 @@ import type { TagRecord, TemplateInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ownerLines } from "../kit/owner-text.ts";
 import { json, lines, table } from "../kit/table.ts";
+import { registerDurable } from "./durable.ts";
 import { registerSleepAfter } from "./sleep.ts";
 import { allPages, templatePath } from "../kit/template-args.ts";
 
@@ -149,6 +150,7 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
     );
   registerProtect(group, context, "template");
   registerSleepAfter(group, context);
+  registerDurable(group, context);
   for (const [name, shared, description] of [
     ["share", true, "let all projects run a template and build on it"],
     ["unshare", false, "keep a template from all projects but its own"],

@@ -19,6 +19,7 @@ import { collect, followJob, requireReady, withJson, type CliContext } from "../
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines, printJobResult } from "../kit/job-result.ts";
 import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
+import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { diskText, json, lines, plain, table } from "../kit/table.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
@@ -231,6 +232,7 @@ function templateText(one: TemplateDetail): string {
     ["labels", labels.join(", ")],
     ["protected", one.protected ? "yes" : ""],
     ...sleepLines(one),
+    ...durableLines(one),
     ...ownerLines(one),
     ["cube_egress_ca", ca],
     [

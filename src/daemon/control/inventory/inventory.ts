@@ -34,6 +34,7 @@ import {
   type InventoryFactDeps,
 } from "./inventory-facts.ts";
 import { InventoryIndex } from "./inventory-index.ts";
+import { SavedIndex } from "./saved-index.ts";
 
 export interface InventoryDeps extends InventoryFactDeps {
   readonly catalog: Pick<Catalog, "list" | "subscribe">;
@@ -48,6 +49,7 @@ export interface OwnObjects {
 }
 
 export class Inventory {
+  readonly saved: SavedIndex;
   readonly #deps: InventoryDeps;
   readonly #index = new InventoryIndex();
   /** Only this node's items. */
@@ -63,8 +65,10 @@ export class Inventory {
   constructor(deps: InventoryDeps) {
     this.#deps = deps;
     this.#facts = new InventoryFacts(deps);
+    this.saved = new SavedIndex(deps.catalog);
     this.#followMembers();
     this.#unsubscribe = [
+      this.saved.stop,
       deps.catalog.subscribe((entry) => this.#onEntry(entry)),
       deps.hub.subscribe((event) => this.#onEvent(event)),
       deps.members.onChange(() => this.#followMembers()),
@@ -73,19 +77,21 @@ export class Inventory {
 
   /** The node's sandboxes in any status but DELETED, in no particular order. */
   sandboxes = (nodeId: string): readonly SandboxSummary[] =>
-    this.#index.sandboxesByNode.get(nodeId);
+    this.#live(this.#index.sandboxesByNode.get(nodeId));
   countSandboxes = (nodeId: string): number => this.#index.sandboxesByNode.count(nodeId);
-  volumes = (nodeId: string): readonly VolumeSummary[] => this.#index.volumesByNode.get(nodeId);
+  volumes = (nodeId: string): readonly VolumeSummary[] =>
+    this.#live(this.#index.volumesByNode.get(nodeId));
   /** The project's sandboxes on all nodes. */
   projectSandboxes = (project: string): readonly SandboxSummary[] =>
-    withoutMoved(this.#index.sandboxesByProject.get(project), toSandboxId);
+    withoutMoved(this.#live(this.#index.sandboxesByProject.get(project)), toSandboxId);
   projectVolumes = (project: string): readonly VolumeSummary[] =>
-    withoutMoved(this.#index.volumesByProject.get(project), volumeKey);
+    withoutMoved(this.#live(this.#index.volumesByProject.get(project)), volumeKey);
   /** The sandboxes of all nodes that have this id or qualified name. */
   findSandboxes = (idOrName: string): readonly SandboxSummary[] =>
-    this.#index.sandboxesByName.get(idOrName);
+    this.#live(this.#index.sandboxesByName.get(idOrName));
   /** The volumes of all nodes that have this qualified name. */
-  findVolumes = (name: string): readonly VolumeSummary[] => this.#index.volumesByName.get(name);
+  findVolumes = (name: string): readonly VolumeSummary[] =>
+    this.#live(this.#index.volumesByName.get(name));
   /** The sandboxes of all nodes in the order of a list. Do not wait during the iteration. */
   inOrder = (after: ListPosition | undefined, oldestFirst: boolean): Iterable<SandboxSummary> =>
     this.#index.inOrder(after, oldestFirst);
@@ -137,6 +143,13 @@ export class Inventory {
 
   stop(): void {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
+  }
+
+  /** A node that is down still reports what other nodes have taken over from it. */
+  #live<T extends InventoryItem>(items: readonly T[]): readonly T[] {
+    const isGone = (item: T) =>
+      item.node_id !== this.#deps.members.self && this.saved.isSuperseded(item);
+    return items.some(isGone) ? items.filter((item) => !isGone(item)) : items;
   }
 
   /** A node without other members spends no writes on the inventory. */

@@ -46,6 +46,8 @@ export interface WantedFile {
   readonly path: string;
   /** A guest is writing to the other node's file, so chunks may differ from the manifest. */
   readonly isChanging: boolean;
+  /** The earlier version is neither changed nor removed. */
+  readonly keepsEarlier?: boolean;
 }
 
 /** Requests under way for one file, which hide the round trips. */
@@ -73,10 +75,12 @@ export async function fetchFile(
   wanted: WantedFile,
   earlier: FetchedFile | undefined,
 ): Promise<FetchedFile> {
-  if (earlier?.digest === wanted.digest) return earlier;
+  if (earlier?.digest === wanted.digest && wanted.keepsEarlier !== true) return earlier;
   const { files, space } = deps;
   const manifest = await fetchManifest(deps, wanted);
-  const plan = planChunks(manifest, earlier?.manifest, earlier?.path === wanted.path);
+  const { keepsEarlier = false } = wanted;
+  const place = keepsEarlier ? "other" : earlier?.path === wanted.path ? "same" : undefined;
+  const plan = planChunks(manifest, earlier?.manifest, place);
   const path = plan.isInPlace && earlier !== undefined ? earlier.path : wanted.path;
   const bytes = (plan.fetch.length + plan.copy.length) * manifest.chunkSizeBytes;
   // Measuring the disk for each small file would lengthen the guest's stop.
@@ -88,7 +92,7 @@ export async function fetchFile(
         fetchChunks(deps, wanted, { manifest, file }, plan.fetch),
         writeKnownChunks(deps, { manifest, file }, plan, earlier?.path ?? path),
       ]);
-      if (earlier !== undefined && earlier.path !== path) await files.remove(earlier.path);
+      if (earlier && earlier.path !== path && !keepsEarlier) await files.remove(earlier.path);
       return { path, manifest, digest: isExact === true ? wanted.digest : "" };
     } finally {
       await file.close();

@@ -25,12 +25,15 @@ export interface Identity extends Pick<MoveTicket, "record_id" | "epoch"> {
   readonly label: string;
 }
 
+export const identifySandbox = (info: SandboxInfo): Identity => ({
+  record_id: sandboxRecordId(info),
+  epoch: info.move_count ?? 0,
+  label: `sandbox ${info.sandbox_id}`,
+});
+
 /** A sandbox's volumes move under the sandbox's record. */
 export function identify({ sandbox, volumes: [volume] }: MoveSubject): Identity {
-  if (sandbox !== undefined) {
-    const { sandbox_id, move_count: epoch = 0 } = sandbox.info;
-    return { record_id: sandboxRecordId(sandbox.info), epoch, label: `sandbox ${sandbox_id}` };
-  }
+  if (sandbox !== undefined) return identifySandbox(sandbox.info);
   if (volume === undefined) throw new AppError("wire_invalid", "a move has no subject");
   const label = `volume ${volumeKey(volume)}`;
   return { record_id: volumeRecordId(volume), epoch: volume.move_count ?? 0, label };

@@ -151,6 +151,11 @@ export class Moves {
     await client.call(nodeId, "evacuate", {});
   }
 
+  /** What a takeover shares with moves, so that neither begins while the other is unsettled. */
+  get shared() {
+    return { moveDeps: this.#deps, bases: this.#bases, baseLock: this.#baseLock };
+  }
+
   evacuation = (): Evacuation | undefined => this.#evacuator.status();
 
   /** Call this regularly. */

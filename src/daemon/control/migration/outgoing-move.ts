@@ -14,16 +14,14 @@ import {
   type MoveReport,
   type MoveTicket,
   type SandboxExport,
-  type SandboxInfo,
 } from "../../../domain/index.ts";
-import { toReplicaVersions } from "../replicas/publish-replica.ts";
 import { hasProcess } from "../sandboxes/hand-over.ts";
-import { baseSnapshotId } from "../sandboxes/sandbox-rows.ts";
 import { imageNames } from "../volumes/volume-record.ts";
 import { CheckpointOffer } from "./checkpoint-offer.ts";
 import { filterNodes, orderNodes, type MoveOrder } from "./choose-target.ts";
 import { Departure } from "./departure.ts";
 import type { SideDeps } from "./deps.ts";
+import { describeCheckpoint } from "./describe-checkpoint.ts";
 import { writeRow } from "./move-rows.ts";
 import type { MoveSubject, Round, RoundProgress } from "./move-rpc.ts";
 import { afterMove, identify } from "./move-subject.ts";
@@ -149,28 +147,9 @@ export class OutgoingMove {
     this.#exported = await (isRunning ? moves?.preview(id, { signal }) : moves?.export(id));
   }
 
-  async #describe({ sandbox, volumes }: MoveSubject): Promise<Checkpoint> {
-    const { files = [], versions, rootfsDigest = "" } = this.#exported ?? {};
-    const images = volumes
-      .flatMap(imageNames)
-      .map((name) => ({ name, path: this.#deps.volumes.imagePath(name) }));
-    return {
-      ...(await this.offer.replace(files, images, this.#deps.closing)),
-      artifact_id: sandbox && this.#findArtifact(sandbox.info, rootfsDigest),
-      versions: versions && toReplicaVersions(versions),
-    };
-  }
-
-  /** @throws AppError artifact_not_found */
-  #findArtifact(info: SandboxInfo, digest: string): string {
-    const { records } = this.#deps;
-    const usual = records.get("template", baseSnapshotId(info))?.artifact_id ?? "";
-    if (records.get("artifact", usual)?.digest === digest) return usual;
-    for (const artifact of records.list("artifact")) {
-      if (artifact.digest === digest && artifact.status === "READY") return artifact.artifact_id;
-    }
-    const what = `cannot move sandbox ${info.sandbox_id}: the cluster has no record of its image`;
-    throw new AppError("artifact_not_found", what);
+  #describe(subject: MoveSubject): Promise<Checkpoint> {
+    const captured = { subject, exported: this.#exported, signal: this.#deps.closing };
+    return describeCheckpoint(this.#deps, this.offer, captured);
   }
 
   /** Resolves when the target has the checkpoint, and after the final round also the subject. */

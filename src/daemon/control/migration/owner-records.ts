@@ -6,6 +6,7 @@ import {
   commitMove,
   errorText,
   isCommitted,
+  isNodeHolder,
   openMove,
   parseOwner,
   toOwnerCarrier,
@@ -71,12 +72,12 @@ export class OwnerRecords {
 
   /** @throws AppError no_quorum, fenced */
   async open(move: MoveTicket): Promise<void> {
-    await this.#update(move.record_id, (record) => openMove(record, move));
+    await this.update(move.record_id, (record) => openMove(record, move));
   }
 
   /** @returns false if the move was aborted @throws AppError no_quorum: it may be committed */
   async commit(move: MoveTicket): Promise<boolean> {
-    const record = await this.#update(move.record_id, (now) => commitMove(now, move));
+    const record = await this.update(move.record_id, (now) => commitMove(now, move));
     return isCommitted(record, move, this.#deps.nodes.self);
   }
 
@@ -90,7 +91,7 @@ export class OwnerRecords {
     // A commit is never taken back, so a known one needs no quorum.
     const known = parseOwner(records.get("cluster", move.record_id));
     if (isCommitted(known, move, nodes.self)) return true;
-    const record = await this.#update(move.record_id, (now) => abortMove(now, move), true);
+    const record = await this.update(move.record_id, (now) => abortMove(now, move), true);
     return isCommitted(record, move, nodes.self);
   }
 
@@ -107,7 +108,7 @@ export class OwnerRecords {
     for (const id of ids) {
       try {
         if (this.#tidy(id, parseOwner(records.get("cluster", id)), own) === undefined) continue;
-        await this.#update(id, (record) => this.#tidy(id, record, listOwn()));
+        await this.update(id, (record) => this.#tidy(id, record, listOwn()));
       } catch (error) {
         log.debug("an owner record could not be tidied yet", { id, reason: errorText(error) });
       }
@@ -121,18 +122,34 @@ export class OwnerRecords {
   ): OwnerRecord | null | undefined {
     const { nodes } = this.#deps;
     if (record === undefined || this.isBusy(id)) return undefined;
+    const { saved, saving, superseded } = record;
+    // The copy of a node that was absent at a takeover ends only later, by this record.
+    if (own.has(id) && superseded?.some(({ node_id }) => node_id === nodes.self)) return undefined;
     const stale = record.stale.filter((nodeId) => nodeId !== nodes.self && nodes.isMember(nodeId));
     const isOwner = record.node_id === nodes.self;
-    const isUnused = isOwner ? record.epoch === 0 || !own.has(id) : !nodes.isMember(record.node_id);
-    if (isUnused && stale.length === 0) return null;
-    if (record.stale.includes(nodes.self)) return { ...record, stale };
+    const isHeld = saved?.holders.some((one) => !isNodeHolder(one) || nodes.isMember(one)) === true;
+    const isUnused = isOwner
+      ? !own.has(id) || (record.epoch === 0 && saving === undefined && saved === undefined)
+      : !nodes.isMember(record.node_id);
+    if (isUnused && !isHeld && stale.length === 0) return null;
+    if (record.stale.includes(nodes.self)) {
+      const left = superseded?.filter(({ node_id }) => stale.includes(node_id));
+      return { ...record, stale, ...(left && { superseded: left }) };
+    }
     return isOwner && record.open !== undefined
       ? abortMove(record, { move_id: record.open })
       : undefined;
   }
 
-  /** @param everywhere also a record that stays overrules a commit that has found no quorum */
-  async #update(
+  /** Reads from a quorum. @throws AppError no_quorum */
+  read = (id: string): Promise<OwnerRecord | undefined> => this.update(id, () => undefined);
+
+  /**
+   * One compare-and-set. `change` returns null to delete the record, and undefined to leave it.
+   * @param everywhere also a record that stays overrules a commit that has found no quorum
+   * @throws AppError no_quorum
+   */
+  async update(
     id: string,
     change: (record: OwnerRecord | undefined) => OwnerRecord | null | undefined,
     everywhere = false,

@@ -8,6 +8,8 @@ import {
   errorText,
   formatPosition,
   isBehind,
+  isSandboxSummary,
+  mayTakeOver,
   pageSize,
   parsePosition,
   sandboxMatcher,
@@ -19,13 +21,15 @@ import {
   type SandboxFilter,
   type SandboxInfo,
   type SandboxPage,
+  type SandboxSummary,
 } from "../../../domain/index.ts";
 import type { Members } from "../../../gossip/index.ts";
 import type { Inventory } from "../inventory/inventory.ts";
+import { itemRecordId } from "../inventory/saved-index.ts";
 
 export interface ClusterListDeps {
   readonly members: Pick<Members, "self" | "nodes">;
-  readonly inventory: Pick<Inventory, "inOrder" | "sandboxes">;
+  readonly inventory: Pick<Inventory, "inOrder" | "sandboxes" | "findSandboxes" | "saved">;
   /** Returns one page of a node, this one included. */
   readonly pageOf: (nodeId: string, filter: SandboxFilter) => Promise<SandboxPage>;
 }
@@ -81,14 +85,40 @@ async function readNode(
   }
 }
 
-const listUnreachable = ({ inventory }: ClusterListDeps, nodeId: string, filter: SandboxFilter) =>
-  inventory
+/** Describes a sandbox of a lost node, and says what its checkpoint allows. */
+function toLost({ inventory }: ClusterListDeps, one: SandboxSummary, why: string): SandboxInfo {
+  const info = { ...toSandboxInfo(one), unreachable: true, note: `${why}; it was ${one.status}` };
+  const record = inventory.saved.get(itemRecordId(one));
+  if (record?.saved === undefined) return info;
+  const { taken_at, is_current, holders } = record.saved;
+  const advice = mayTakeOver(record)
+    ? "its next use continues it on another node"
+    : `\`sandbox recover\` continues it from its checkpoint of ${taken_at}`;
+  return {
+    ...info,
+    note: `${info.note}; ${advice}`,
+    checkpoint: { taken_at, is_current, holders },
+  };
+}
+
+const listUnreachable = (deps: ClusterListDeps, nodeId: string, filter: SandboxFilter) =>
+  deps.inventory
     .sandboxes(nodeId)
     .filter(sandboxMatcher(filter))
-    .map((one): SandboxInfo => {
-      const note = `its node ${nodeId} does not respond; it was ${one.status}`;
-      return { ...toSandboxInfo(one), unreachable: true, note };
-    });
+    .map((one) => toLost(deps, one, `its node ${nodeId} does not respond`));
+
+/** Lists the sandboxes of which only checkpoints are left, and which no inventory has. */
+function listOwnerless(deps: ClusterListDeps, filter: SandboxFilter): SandboxInfo[] {
+  const { inventory, members } = deps;
+  if (filter.node !== undefined) return [];
+  const [nodeIds, matches] = [new Set(members.nodes()), sandboxMatcher(filter)];
+  return [...inventory.saved.list()].flatMap(([, { node_id, saved }]) => {
+    const { item } = saved;
+    if (nodeIds.has(node_id) || !isSandboxSummary(item) || !matches(item)) return [];
+    const isKnown = inventory.findSandboxes(item.sandbox_id).length > 0;
+    return isKnown ? [] : toLost(deps, item, "its node is gone");
+  });
+}
 
 /** @throws AppError invalid_request, node_not_found */
 export async function listCluster(
@@ -111,7 +141,7 @@ export async function listCluster(
       }
       return listUnreachable(deps, nodeId, part);
     });
-    return (await Promise.all(lists)).flat();
+    return [...(await Promise.all(lists)).flat(), ...listOwnerless(deps, part)];
   };
   // One more than the page, which shows whether there is a next one.
   const count = pageSize(filter) + 1;

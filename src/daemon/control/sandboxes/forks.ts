@@ -48,7 +48,7 @@ function describeCopy(
   const { name, pid, end_at, timeout_s: _previous, trace_id, rolled_back_at, ...rest } = info;
   // A copy has a lifetime of its own.
   const { ran_s: _ran, running_since: _since, requested_end_at: _requested, ...shared } = rest;
-  const { move_count: _moves, moved_from: _from, ...inherited } = shared;
+  const { move_count: _moves, moved_from: _from, recovered: _recovered, ...inherited } = shared;
   return {
     ...inherited,
     ...traced,

@@ -7,6 +7,7 @@ import {
   toGuestSpec,
   type Clock,
   type DriverSandbox,
+  type DriverVolume,
   type KeyedLock,
   type LocalWrite,
   type Log,
@@ -15,7 +16,7 @@ import {
   type SandboxRequest,
 } from "../../../domain/index.ts";
 import { saveBytes, type Space } from "../disk/space.ts";
-import { isAsleep, paused, running } from "./observed-state.ts";
+import { isAsleep, paused, running, stopped, toStaleCopy } from "./observed-state.ts";
 import type { SandboxDisks } from "./sandbox-disks.ts";
 import type { SandboxLifecycle } from "./sandbox-lifecycle.ts";
 import { networkFacts } from "./sandbox-network.ts";
@@ -54,10 +55,12 @@ export const hasProcess = (info: SandboxInfo): boolean =>
 export class SandboxHandOver {
   /** Ids of sandboxes whose folder may be here without a row, because a move is not settled. */
   readonly unsettled = new Set<string>();
+  readonly durability: SandboxRows["durability"];
   readonly #deps: HandOverDeps;
 
   constructor(deps: HandOverDeps) {
     this.#deps = deps;
+    this.durability = deps.rows.durability;
   }
 
   /** Keeps all other operations from the sandbox. The steps below need this lock. */
@@ -160,6 +163,51 @@ export class SandboxHandOver {
 
   /** Call this after `expect`. @throws AppError snapshot_not_found, snapshot_deleting */
   protectTemplate = (info: SandboxInfo): Promise<void> => this.#deps.rows.protectArriving(info);
+
+  /** Keeps the template of a checkpoint. @throws AppError snapshot_not_found, snapshot_deleting */
+  protectCopy = (recordId: string, info: SandboxInfo): Promise<void> =>
+    this.#deps.rows.protectCopied(recordId, info);
+
+  /** Like `protectCopy`, for a checkpoint that has its ref from an earlier run. */
+  noteCopy = (recordId: string, info: SandboxInfo): void =>
+    void this.#deps.rows.copied.set(recordId, info);
+
+  async releaseCopy(recordId: string): Promise<void> {
+    if (this.#deps.rows.copied.delete(recordId)) await this.#deps.rows.compareRefs();
+  }
+
+  /**
+   * Ends the guest of a sandbox that another node has taken over, and gives what it has to a new
+   * paused or stopped sandbox, which nothing resumes or ends by itself. `release` must follow. May
+   * be repeated.
+   */
+  async setAside(
+    sandboxId: string,
+    names: Pick<SandboxInfo, "sandbox_id" | "name" | "volumes">,
+    volumes: readonly DriverVolume[],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { rows, driver, clock, log } = this.#deps;
+    const [info, spec] = [rows.find(sandboxId), rows.specs.get(sandboxId)];
+    if (spec !== undefined && hasProcess(info)) {
+      await this.suspend({ info, spec }, signal).catch((error: unknown) => {
+        signal.throwIfAborted();
+        log.warn("only the disk of an outdated copy is kept", {
+          sandbox_id: sandboxId,
+          err: error,
+        });
+      });
+    }
+    await driver.moves?.rename(sandboxId, names.sandbox_id, volumes);
+    if (rows.known.has(names.sandbox_id)) return;
+    const isPaused = (await driver.paused()).some((one) => one.sandboxId === names.sandbox_id);
+    const at = timestampNow(clock);
+    const copy = { ...toStaleCopy(info, at), ...names };
+    const end = { reason: "node_lost", detail: "another node has taken it over", at } as const;
+    const aside = isPaused ? paused(copy, at) : stopped(copy, end);
+    await (spec === undefined ? rows.store(aside) : rows.adopt({ info: aside, spec }, []));
+    await this.#deps.disks.measure(aside);
+  }
 
   /**
    * Makes an imported sandbox one of this node. Resumes it if it ran before, unless `resumed` says

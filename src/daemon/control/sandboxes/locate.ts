@@ -9,6 +9,7 @@ import {
 import type { Nodes } from "../records/nodes.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { FoundSandbox, SandboxLocation } from "./cluster-find.ts";
+import { CHECKPOINT_COPY } from "./sandbox-rows.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
@@ -45,7 +46,7 @@ export async function locateSandbox(deps: LocateDeps, reference: string): Promis
   if (named !== undefined) throw onSilentNode(key, named);
   // Nodes of the first release know only this request.
   const { refs, unanswered } = await deps.clusterRefs.find({ sandboxId: key });
-  const [ref] = refs;
+  const ref = refs.find(({ binding_type }) => binding_type !== CHECKPOINT_COPY);
   if (ref !== undefined) return { sandboxId: key, nodeId: ref.node_id, isEnded: false };
   const silent = unanswered.map(({ node_id }) => node_id).sort();
   if (silent.length === 0) throw notFound(key);

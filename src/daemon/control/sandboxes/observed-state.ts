@@ -30,6 +30,8 @@ export interface RunInput {
   readonly isFrozen?: boolean;
   /** Applies if the request has no such setting, and the driver can put sandboxes to sleep. */
   readonly defaultSleep?: SleepSetting;
+  /** As the request, its template or its project say. */
+  readonly durability?: Pick<SandboxInfo, "durable" | "checkpoint_every_s">;
   readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id" | "project">;
   readonly signal?: AbortSignal;
 }
@@ -39,7 +41,7 @@ type Found = Pick<DriverSandbox, "pid" | "note">;
 /** Describes a sandbox that is about to start. */
 export function starting(
   sandboxId: string,
-  { request, templateId, snapshot, generation, effective }: RunInput,
+  { request, templateId, snapshot, generation, effective, durability }: RunInput,
   { nodeId, at }: { readonly nodeId: string; readonly at: string },
 ): SandboxInfo {
   const { name, timeout_s, on_timeout, auto_resume, public_ports } = request;
@@ -67,6 +69,7 @@ export function starting(
     ...(public_ports === undefined ? {} : { public_ports }),
     ...(request_host === undefined ? {} : { request_host }),
     ...(https_ports === undefined ? {} : { https_ports }),
+    ...durability,
     cpu_count: cpus,
     memory_mib: memoryMib,
     ...(effective.limits === undefined ? {} : { limits: effective.limits }),
@@ -213,7 +216,22 @@ export function paused(info: SandboxInfo, at: string): SandboxInfo {
     end: _end,
     end_at: _endAt,
     asleep_since: _asleep,
+    recovered,
     ...rest
   } = info;
-  return { ...endRun(rest, at), status: "PAUSED", paused_at: info.paused_at ?? at };
+  const kept = info.status === "PAUSED" && recovered !== undefined ? { recovered } : {};
+  return { ...endRun(rest, at), ...kept, status: "PAUSED", paused_at: info.paused_at ?? at };
+}
+
+const STALE_COPY_FIELDS = [
+  ...["project", "template_id", "generation", "snapshot_id", "node_id", "status", "labels"],
+  ...["started_by", "token_id", "cpu_count", "memory_mib", "max_cpu_count", "max_memory_mib"],
+  ...["limits", "network", "inherited_network", "pause_mode", "end"],
+];
+
+/** Describes what is kept of a sandbox that another node has taken over. It has no timeout. */
+export function toStaleCopy(info: SandboxInfo, at: string): SandboxInfo {
+  const kept = Object.entries(info).filter(([field]) => STALE_COPY_FIELDS.includes(field));
+  const own = { ports: {}, timings: {}, created_at: at, stale_copy_of: info.sandbox_id };
+  return { ...(Object.fromEntries(kept) as SandboxInfo), ...own };
 }

@@ -1,6 +1,7 @@
 /** Starts a stopped sandbox from its disk. */
 import {
   AppError,
+  assertNoDurableSharing,
   toGuestSpec,
   unsupportedError,
   type RuntimeDriver,
@@ -50,8 +51,10 @@ export async function restartSandbox(
   }
   const guest = toGuestSpec(spec, isolateGuests);
   const volumes = takeVolumes(info.volumes ?? [], deps.volumes, rows.current(), info.project);
+  assertNoDurableSharing(info, rows.current());
   const finish = rows.beginRestart(sandboxId);
   try {
+    await rows.durability.of(info)?.beforeRun(info);
     const { diskBytes = 0 } = (await driver.measure?.(sandboxId)) ?? {};
     // The disk is copied, and the memory of the booted guest is saved beside it.
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");

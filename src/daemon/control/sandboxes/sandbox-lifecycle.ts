@@ -86,9 +86,9 @@ export class SandboxLifecycle {
         return this.#store(info, this.#withTimeout(info, request));
       }),
 
-    /** After a failure the sandbox keeps running. */
+    /** After a failure the sandbox keeps running, unless only its copy has failed. */
     pause: (idOrName: string, { mode }: PauseSandboxRequest = {}): Promise<SandboxInfo> =>
-      this.#withLock(idOrName, (info) => this.during(() => this.#pause(info.sandbox_id, mode))),
+      this.#withLock(idOrName, (info) => this.during(() => this.#pauseAndSave(info, mode))),
 
     resume: (
       idOrName: string,
@@ -226,6 +226,20 @@ export class SandboxLifecycle {
     return { ...rest, ...(usual === undefined ? given : { timeout_s: usual }), end_at };
   }
 
+  /** The pause of a durable sandbox whose copy has failed may be repeated. */
+  async #pauseAndSave(before: SandboxInfo, mode: PauseMode | undefined): Promise<SandboxInfo> {
+    const { durability } = this.#deps.rows;
+    const { sandbox_id: sandboxId, status } = before;
+    const hooks = durability.of(before);
+    if (hooks === undefined) return this.#pause(sandboxId, mode);
+    const isRepeated = status === "PAUSED" && !hooks.isSaved(before);
+    const info = isRepeated ? before : await this.#pause(sandboxId, mode);
+    const abort = new AbortController();
+    this.#pausing.set(sandboxId, abort);
+    await hooks.save(info, abort.signal).finally(() => this.#pausing.delete(sandboxId));
+    return durability.withCheckpoint(info);
+  }
+
   async #pause(sandboxId: string, mode: PauseMode = "full"): Promise<SandboxInfo> {
     const { driver, space, rows, clock, admission, disks } = this.#deps;
     sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
@@ -294,12 +308,14 @@ export class SandboxLifecycle {
     const guest = toGuestSpec(spec, isolateGuests);
     const { signal } = this.#closing;
     const reservation = await admission.reserve(info);
-    const found = await driver
-      .resume({ sandboxId, guest, boots }, { signal })
-      .catch((error: unknown) => {
-        reservation.release();
-        throw error;
-      });
+    let found;
+    try {
+      await rows.durability.of(info)?.beforeRun(info);
+      found = await driver.resume({ sandboxId, guest, boots }, { signal });
+    } catch (error) {
+      reservation.release();
+      throw error;
+    }
     reservation.started();
     const time = timeoutS === undefined ? {} : { timeout_s: timeoutS };
     const now = this.begun({ ...running(info, found), ...time });

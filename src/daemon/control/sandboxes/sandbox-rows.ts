@@ -18,6 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import type { EventHub } from "../records/events.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
+import { SandboxDurability } from "./durability-hooks.ts";
 import type { EndedSandboxes } from "./ended.ts";
 import {
   allTokens,
@@ -53,6 +54,9 @@ export const ROLLBACK_TARGET = "rollback_target";
 /** Binding that protects the snapshot of a sandbox that is moving to this node. */
 const MOVE_TARGET = "move_target";
 
+/** Binding that protects the snapshot of another node's sandbox whose checkpoint is here. */
+export const CHECKPOINT_COPY = "checkpoint_copy";
+
 /** The template or snapshot that a sandbox runs on. */
 export const baseSnapshotId = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
 
@@ -67,6 +71,9 @@ export class SandboxRows {
   readonly targets = new Map<string, string>();
   /** Sandboxes that are moving to this node, by their ids. */
   readonly arriving = new Map<string, SandboxInfo>();
+  /** Sandboxes of other nodes whose checkpoints this node holds, by the ids of their records. */
+  readonly copied = new Map<string, SandboxInfo>();
+  readonly durability = new SandboxDurability();
   /** Stopped sandboxes that are booting from their disks. */
   readonly #restarting = new Set<string>();
 
@@ -255,6 +262,21 @@ export class SandboxRows {
     await this.#deps.refs.acquire(request, "driver");
   }
 
+  /** @throws AppError snapshot_not_found, snapshot_deleting */
+  async protectCopied(recordId: string, info: SandboxInfo): Promise<void> {
+    const [before, snapshot_id] = [this.copied.get(recordId), baseSnapshotId(info)];
+    if (before !== undefined && baseSnapshotId(before) === snapshot_id) return;
+    this.copied.set(recordId, info);
+    try {
+      const request = { snapshot_id, sandbox_id: info.sandbox_id, binding_type: CHECKPOINT_COPY };
+      await this.#deps.refs.acquire(request, "driver");
+    } catch (error) {
+      if (before === undefined) this.copied.delete(recordId);
+      else this.copied.set(recordId, before);
+      throw error;
+    }
+  }
+
   /**
    * Stores a sandbox that has moved here. Its event says `arrived`, because it has not started.
    * @throws AppError catalog_degraded
@@ -316,12 +338,14 @@ export class SandboxRows {
       sandbox_id,
       binding_type: ROLLBACK_TARGET,
     }));
-    const arriving = [...this.arriving.values()].map((info) => ({
-      snapshot_id: baseSnapshotId(info),
-      sandbox_id: info.sandbox_id,
-      binding_type: MOVE_TARGET,
-    }));
-    return this.#deps.refs.refresh([...own, ...targets, ...arriving], "driver");
+    const bind = (infos: ReadonlyMap<string, SandboxInfo>, binding_type: string) =>
+      [...infos.values()].map((info) => ({
+        snapshot_id: baseSnapshotId(info),
+        sandbox_id: info.sandbox_id,
+        binding_type,
+      }));
+    const foreign = [...bind(this.arriving, MOVE_TARGET), ...bind(this.copied, CHECKPOINT_COPY)];
+    return this.#deps.refs.refresh([...own, ...targets, ...foreign], "driver");
   }
 
   #publish(info: SandboxInfo): void {

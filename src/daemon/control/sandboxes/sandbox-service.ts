@@ -5,6 +5,7 @@ import {
   assertMayWorkIn,
   assertNetwork,
   assertNoProblems,
+  chooseDurability,
   labelProblems,
   selectSandboxes,
   withEnvironment,
@@ -18,6 +19,7 @@ import {
   type SandboxService,
   type TemplateService,
   type NamedTemplate,
+  type DurableSetting,
   type SleepSetting,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
@@ -35,8 +37,8 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly templateNames: (templateId: string) => NamedTemplate;
   /** Whether a generation of a template continues from the memory of a sandbox. */
   readonly isFrozen: (templateId: string, generation: number) => boolean;
-  /** The idle time that a template, or else a project, sets for new sandboxes. */
-  readonly defaultSleep: (templateId: string, project: string | undefined) => SleepSetting;
+  /** What a template, or else a project, sets for new sandboxes. */
+  readonly defaults: (templateId: string, project?: string) => SleepSetting & DurableSetting;
   readonly replicas: Pick<ReplicasWorker, "forSandbox">;
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
@@ -47,7 +49,7 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
 }
 
 /** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
-export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move">;
+export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move" | "recover">;
 
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
   const { replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
@@ -83,10 +85,12 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       // A generated id needs no claim.
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
       const published = request.ports?.map(({ port }) => port) ?? [];
+      const defaults = deps.defaults(chosen.template_id, context.caller?.project);
       const input = {
         request,
         templateId: chosen.template_id,
-        defaultSleep: deps.defaultSleep(chosen.template_id, context.caller?.project),
+        defaultSleep: defaults,
+        durability: chooseDurability(request, defaults),
         effective: withStartNetwork(
           withLimits(
             withSize(withEnvironment(withPorts(chosen.request, published), request.env), request),

@@ -114,12 +114,17 @@ export class SandboxSleep implements Reclaimer {
     }
     const began = clock.monotonic();
     const reservation = await memory.reserve(baseSnapshotId(info));
-    const found = await driver
-      .resume({ sandboxId, guest: toGuestSpec(spec, isolateGuests) }, { signal })
-      .catch((error: unknown) => {
-        reservation.release();
-        throw error;
-      });
+    let found;
+    try {
+      await rows.durability.of(info)?.beforeRun(info);
+      found = await driver.resume(
+        { sandboxId, guest: toGuestSpec(spec, isolateGuests) },
+        { signal },
+      );
+    } catch (error) {
+      reservation.release();
+      throw error;
+    }
     reservation.started();
     // The timings stay those of its start.
     await rows.see(running(info, { ...found, timings: {} }));

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import {
   AppError,
   assertCapability,
+  assertNoDurableSharing,
   assertSandboxSizes,
   assertTimeoutAllowed,
   chosenMemoryBytes,
@@ -166,7 +167,7 @@ export class Sandboxes {
       isolateGuests,
       volumes: deps.volumes,
       beforeProcessEnds: (sandboxId) => this.#beforeProcessEnds(sandboxId),
-      remove: (sandboxId, end) => this.#delete(sandboxId, end),
+      remove: (sandboxId, end) => this.#destroy(sandboxId, end),
       running: (sandboxId) => this.running(sandboxId),
     });
     this.lifecycle = this.#lifecycle.operations;
@@ -191,7 +192,8 @@ export class Sandboxes {
     return this.#rows
       .current(ids)
       .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
-      .map((info) => withClock(info, driver.clockOffset?.(info.sandbox_id)));
+      .map((info) => withClock(info, driver.clockOffset?.(info.sandbox_id)))
+      .map((info) => this.#rows.durability.withCheckpoint(info));
   }
 
   /** Lists the sandboxes that were deleted within the last day, newest first. */
@@ -288,10 +290,12 @@ export class Sandboxes {
         ...input.startedBy,
         ...traceIdField(tracer?.current()),
       };
+      this.#rows.durability.of(initial)?.assertPossible();
       assertTimeoutAllowed(initial, this.#admission.limits(initial), request.timeout_s);
       reservation = await this.#admission.reserve(initial);
       const others = request.volumes === undefined ? [] : this.#rows.current();
       const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others, project);
+      assertNoDurableSharing(initial, others);
       const begun = await this.#rows.begin(initial, effective);
       try {
         const guest = toGuestSpec(effective, isolateGuests);
@@ -347,7 +351,7 @@ export class Sandboxes {
     this.#lifecycle.interrupt(sandboxId);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
     return this.#queue.run(sandboxId, () =>
-      this.#delete(sandboxId, { reason: "killed", ...detail, at: this.#now() }),
+      this.#destroy(sandboxId, { reason: "killed", ...detail, at: this.#now() }),
     );
   }
 
@@ -689,6 +693,13 @@ export class Sandboxes {
   /** @throws AppError sandbox_not_found */
   measure(idOrName: string): Promise<SandboxStats> {
     return this.#meter.measure(this.#rows.find(this.resolveId(idOrName)));
+  }
+
+  /** Unlike a sandbox that this node has lost, a deleted one must not come back from its copies. */
+  async #destroy(sandboxId: string, end: SandboxEnd): Promise<void> {
+    const info = this.#rows.find(sandboxId);
+    await this.#rows.durability.of(info)?.beforeDelete(info);
+    await this.#delete(sandboxId, end);
   }
 
   /** Ends the sandbox and deletes it. Its record keeps the reason, and its log, for a while. */

@@ -114,6 +114,7 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
     ...(choosesSize(request) ? (["resize"] as const) : []),
     ...((request.sleep_after_s ?? 0) > 0 ? (["sleep"] as const) : []),
+    ...(request.durable === true || request.checkpoint_every_s ? (["move"] as const) : []),
     ...((request.volumes?.length ?? 0) > 0 ? (["volumes"] as const) : []),
   ];
 }

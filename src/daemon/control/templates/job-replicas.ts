@@ -20,6 +20,7 @@ import {
   sharingField,
   storageOptions,
   sleepField,
+  durableFields,
   type ArtifactRecord,
   type Catalog,
   type CreateFromImageRequest,
@@ -105,6 +106,7 @@ export async function defineTemplate(
       ...projectField(job),
       ...sharingField(current ?? findNamesake(records, job, request.display_name)),
       ...sleepField(current ?? findNamesake(records, job, request.display_name)),
+      ...durableFields(current ?? findNamesake(records, job, request.display_name)),
       // This step may be repeated, and users may have labelled, renamed or protected it since.
       ...(current?.job_id === jobId ? userEdits(current) : {}),
       ...madeFrom(job, artifact),

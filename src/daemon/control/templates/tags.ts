@@ -115,7 +115,7 @@ export function createTagService(deps: TagDeps): TagService {
 /** Returns the part of the template service that changes a record without a job. */
 export function createTemplateEdits(
   deps: TagDeps,
-): Pick<TemplateService, "rename" | "label" | "protect" | "share" | "setSleep"> {
+): Pick<TemplateService, "rename" | "label" | "protect" | "share" | "setSleep" | "setDurable"> {
   const { records, templates } = deps;
   return {
     async rename(idOrName, name, context) {
@@ -142,6 +142,11 @@ export function createTemplateEdits(
       edit(deps, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
     protect: (idOrName, isProtected) => edit(deps, idOrName, () => ({ protected: isProtected })),
     setSleep: (idOrName, seconds) => edit(deps, idOrName, () => ({ sleep_after_s: seconds })),
+    setDurable: (idOrName, { durable, checkpoint_every_s: seconds }) =>
+      edit(deps, idOrName, () => ({
+        ...(durable !== undefined && { durable }),
+        ...(seconds !== undefined && { checkpoint_every_s: seconds }),
+      })),
     share: (idOrName, shared) =>
       edit(deps, idOrName, ({ kind, template_id: id }) => {
         if (kind === "template") return { shared };

@@ -101,6 +101,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     rename: async (id, name, context) => templates.rename(own(id), name, context),
     label: async (id, request, context) => templates.label(own(id), request, context),
     protect: async (id, isProtected, context) => templates.protect(own(id), isProtected, context),
+    setDurable: async (id, ...rest) => templates.setDurable(own(id), ...rest),
     setSleep: async (id, seconds, context) => templates.setSleep(own(id), seconds, context),
     share: async (id, isShared, context) => templates.share(own(id), isShared, context),
   };

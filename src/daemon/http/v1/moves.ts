@@ -1,5 +1,11 @@
 /** Routes that move a sandbox or a volume to another node. */
-import { movedSandboxSchema, movedVolumeSchema, moveRequestSchema } from "../../../domain/index.ts";
+import {
+  movedSandboxSchema,
+  movedVolumeSchema,
+  moveRequestSchema,
+  recoveredSandboxSchema,
+  recoverRequestSchema,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import { named, Sandbox, Volume } from "./schemas.ts";
@@ -32,6 +38,29 @@ const sandbox = route(
   },
 );
 
+const recover = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/recover",
+    role: "admin",
+    // The sandbox's node is lost.
+    target: "local",
+    ownership: "none",
+    summary: "Give a durable sandbox of a lost node to another node, as of its last checkpoint",
+    tag: "sandboxes",
+    body: recoverRequestSchema,
+    mayOmitBody: true,
+    responses: {
+      200: {
+        description: "another node has the sandbox; one that was running is PAUSED",
+        schema: named("RecoveredSandbox", recoveredSandboxSchema),
+      },
+    },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.recover(param(c), body, callContext(c))),
+);
+
 const volume = route(
   {
     method: "post",
@@ -54,4 +83,4 @@ const volume = route(
     json(await services.volumes.move(param(c, "name"), body, callContext(c))),
 );
 
-export const moveRoutes: readonly Route[] = [sandbox, volume];
+export const moveRoutes: readonly Route[] = [sandbox, recover, volume];

@@ -1,5 +1,5 @@
 import { z } from "@hono/zod-openapi";
-import { defaultSleepAfterS } from "../../../domain/index.ts";
+import { defaultSleepAfterS, durableDefaultFields } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import {
@@ -180,6 +180,22 @@ const sleep = route(
     json(await services.templates.setSleep(param(c), body.sleep_after_s, callContext(c))),
 );
 
+const durable = route(
+  {
+    method: "put",
+    path: "/v1/templates/{id}/durable",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Set whether a template's new sandboxes outlive their node",
+    tag: "templates",
+    body: z.strictObject(durableDefaultFields),
+    responses: template,
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.templates.setDurable(param(c), body, callContext(c))),
+);
+
 const protectSnapshot = route(
   {
     method: "put",
@@ -210,5 +226,6 @@ export const tagRoutes: readonly Route[] = [
   protect,
   share,
   sleep,
+  durable,
   protectSnapshot,
 ];

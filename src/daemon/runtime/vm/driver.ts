@@ -157,6 +157,7 @@ export class VmDriver implements RuntimeDriver {
       hypervisor,
       sandboxesDir,
       ownDirs: this.#ownDirs,
+      stop: (id, onLog) => this.stop(id, { onLog }),
       withLock: (id, work) => this.#sandboxes.withFolderLock(id, this.#closing.signal, work),
       snapshot: (id, dir, signal) =>
         this.#sandboxes.withLock(id, this.#until(signal), async (control) => {

@@ -2,12 +2,14 @@
  * Takes a sandbox's folder to another host. Its records name other files in a way that holds in any
  * data folder, so the folder of a sandbox without a process works wherever it is copied to.
  */
-import { mkdir, readdir, rename, rm } from "node:fs/promises";
+import { copyFile, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
+  isNoFile,
   type DriverMoves,
   type DriverSnapshot,
+  type DriverVolume,
   type SandboxExport,
   type SandboxFile,
 } from "../../../domain/index.ts";
@@ -39,6 +41,8 @@ export interface MoveDeps {
   readonly ownDirs: Set<string>;
   /** Saves a running sandbox, also one with volumes. */
   readonly snapshot: (id: string, dir: string, signal: AbortSignal) => Promise<DriverSnapshot>;
+  /** Ends the sandbox, and removes what `beforeRemoval` has left of its folder. */
+  readonly stop: (id: string, beforeRemoval: () => Promise<void>) => Promise<void>;
   /** Runs work after the driver has cleaned up what a crash has left. */
   readonly withLock: <T>(sandboxId: string, work: () => Promise<T>) => Promise<T>;
 }
@@ -59,8 +63,29 @@ const listState = async (dir: string): Promise<SandboxFile[]> =>
 const listOwn = async (dir: string, isWanted: (name: string) => boolean): Promise<SandboxFile[]> =>
   (await namesIn(dir)).filter(isWanted).map((name) => ({ name, path: join(dir, name) }));
 
-async function preview(deps: MoveDeps, id: string, signal: AbortSignal): Promise<SandboxExport> {
-  const dir = join(deps.sandboxesDir, `.move-${id}`);
+/** The guest runs on and appends to its log, so a checkpoint needs copies. */
+async function copyRecordAndLog(from: string, to: string): Promise<SandboxFile[]> {
+  const files = await listOwn(from, (name) => name === VM_RECORD || isCommandLog(name));
+  const copies = files.map(async ({ name, path }) => {
+    try {
+      await copyFile(path, join(to, name));
+      return [{ name, path: join(to, name) }];
+    } catch (error) {
+      // The oldest part of the log has just been removed.
+      if (isNoFile(error) && name !== VM_RECORD) return [];
+      throw error;
+    }
+  });
+  return (await Promise.all(copies)).flat();
+}
+
+async function saveRunning(
+  deps: MoveDeps,
+  id: string,
+  purpose: "move" | "checkpoint",
+  signal: AbortSignal,
+): Promise<SandboxExport> {
+  const dir = join(deps.sandboxesDir, `.${purpose}-${id}`);
   const release = async (): Promise<void> => {
     await rm(dir, { recursive: true, force: true });
     deps.ownDirs.delete(dir);
@@ -68,9 +93,11 @@ async function preview(deps: MoveDeps, id: string, signal: AbortSignal): Promise
   deps.ownDirs.add(dir);
   try {
     const snapshot = await deps.snapshot(id, dir, signal);
-    const { origin } = (await readVmRecord(join(deps.sandboxesDir, id))) ?? {};
+    const own = join(deps.sandboxesDir, id);
+    const { origin } = (await readVmRecord(own)) ?? {};
+    const state = await listState(dir);
     return {
-      files: await listState(dir),
+      files: purpose === "move" ? state : [...state, ...(await copyRecordAndLog(own, dir))],
       versions: origin?.versions ?? snapshot.versions,
       rootfsDigest: findRootfsDigest((await readSnapshot(snapshot)).rootfsPath),
       release,
@@ -144,8 +171,30 @@ async function flushFolder(sandboxesDir: string, id: string): Promise<void> {
   await Promise.all([...names.map((name) => join(dir, name)), dir, sandboxesDir].map(flush));
 }
 
+/** The record changes first, so that a repetition after a crash still finds the folder. */
+async function renameFolder(
+  deps: MoveDeps,
+  id: string,
+  to: string,
+  volumes: readonly DriverVolume[],
+) {
+  const dir = join(deps.sandboxesDir, id);
+  if ((await namesIn(dir)).length === 0) return;
+  if ((await namesIn(join(deps.sandboxesDir, to))).length > 0) throw alreadyExists(to);
+  const record = await readVmRecord(dir);
+  if (record !== undefined) {
+    const sandbox = { ...record.sandbox, sandboxId: to, ...(volumes.length > 0 && { volumes }) };
+    await writeVmRecord(dir, { ...record, sandbox });
+  }
+  await markOwnOrigin(dir);
+  await rename(dir, join(deps.sandboxesDir, to));
+  await flushFolder(deps.sandboxesDir, to);
+}
+
 export const createVmMoves = (deps: MoveDeps): DriverMoves => ({
-  preview: (id, { signal }) => preview(deps, id, signal),
+  preview: (id, { signal }) => saveRunning(deps, id, "move", signal),
+  checkpoint: (id, { signal }) => saveRunning(deps, id, "checkpoint", signal),
+  rename: (id, to, volumes) => deps.stop(id, () => renameFolder(deps, id, to, volumes)),
   export: (id) => deps.withLock(id, () => exportFolder(deps, id)),
   async findBase({ dir }) {
     const memory = await readSavedMemory(dir);

@@ -1,0 +1,39 @@
+/** `template durable`: whether a template's sandboxes outlive their node. */
+import type { Command } from "commander";
+import { withJson, type CliContext } from "../kit/context.ts";
+import {
+  defaultDurable,
+  defaultInterval,
+  durableDefaults,
+  type DurableDefaultFlags,
+} from "../kit/durable-flags.ts";
+import { json } from "../kit/table.ts";
+
+type Flags = DurableDefaultFlags & { readonly json?: true };
+
+const describe = (durable: boolean | "none"): string =>
+  durable === "none"
+    ? "are durable as their projects say"
+    : durable
+      ? "are durable"
+      : "are not durable";
+
+export function registerDurable(group: Command, context: CliContext): void {
+  withJson(group.command("durable"))
+    .description("set whether a template's new sandboxes outlive their node")
+    .argument("<template>", "id or name")
+    .argument("<setting>", "on; off; or none: as their project", defaultDurable)
+    .option(
+      "--checkpoint-every <time>",
+      "also copies them while they run; never; or none",
+      defaultInterval,
+    )
+    .action(async (id: string, durable: boolean | "none", flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const body = durableDefaults({ ...flags, durable });
+        const path = `/v1/templates/${encodeURIComponent(id)}/durable`;
+        const one = await client.json(path, { method: "PUT", body });
+        context.io.out(flags.json ? json(one) : `new sandboxes of ${id} ${describe(durable)}\n`);
+      }),
+    );
+}

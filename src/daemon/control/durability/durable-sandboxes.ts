@@ -1,0 +1,145 @@
+/**
+ * Decides when this node's durable sandboxes are saved: before a pause is acknowledged, after they
+ * have fallen asleep or stopped, at their intervals while they run, and when a holder has gone.
+ */
+import {
+  AppError,
+  assertCapability,
+  errorText,
+  isAppError,
+  timestampNow,
+  toGuestSpec,
+  unsupportedError,
+  writesVolumes,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
+import { saveBytes } from "../disk/space.ts";
+import type { MoveSubject } from "../migration/move-rpc.ts";
+import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../migration/move-subject.ts";
+import type { DurabilityHooks } from "../sandboxes/durability-hooks.ts";
+import { hasProcess } from "../sandboxes/hand-over.ts";
+import type { Copies } from "./copies.ts";
+import type { WorkKind } from "./copy-worker.ts";
+import type { CopyDeps } from "./deps.ts";
+import { findOwnSandbox } from "./own-subjects.ts";
+
+/** Other nodes that hold a sandbox's checkpoint. */
+const COPIES = 1;
+
+/** A stopped sandbox does not keep others from changing its volumes. */
+const staysCurrent = ({ sandbox, volumes }: MoveSubject): boolean =>
+  sandbox !== undefined &&
+  !hasProcess(sandbox.info) &&
+  (sandbox.info.status !== "STOPPED" || volumes.length === 0);
+
+export class DurableSandboxes implements WorkKind, DurabilityHooks {
+  readonly failure = "a durable sandbox could not be copied to another node yet";
+  readonly #deps: CopyDeps;
+  readonly #copies: Copies;
+
+  constructor(deps: CopyDeps, copies: Copies) {
+    this.#deps = deps;
+    this.#copies = copies;
+  }
+
+  assertPossible(): void {
+    const { driver, members, externalHolders } = this.#deps;
+    assertCapability(driver, "move");
+    if (members.others().length > 0 || externalHolders().length > 0) return;
+    const what = "a durable sandbox needs another node for its copies, and this one is alone";
+    const hint = "join a second node, or start it with --no-durable (durable: false)";
+    throw new AppError("not_clustered", what, { meta: { hint } });
+  }
+
+  beforeRun = (info: SandboxInfo): Promise<void> =>
+    this.#copies.beforeChange(identifySandbox(info));
+  beforeDelete = (info: SandboxInfo): Promise<void> => this.#copies.drop(identifySandbox(info));
+
+  describe(info: SandboxInfo): SandboxInfo["checkpoint"] {
+    const { taken_at, is_current, holders } = this.#copies.find(sandboxRecordId(info)) ?? {};
+    return taken_at === undefined
+      ? undefined
+      : { taken_at, is_current: is_current === true, holders: holders ?? [] };
+  }
+
+  isSaved(info: SandboxInfo): boolean {
+    const mark = this.#copies.find(sandboxRecordId(info));
+    return mark?.is_current === true && mark.holders.some((id) => id !== this.#deps.nodes.self);
+  }
+
+  async save({ sandbox_id: id }: SandboxInfo, signal: AbortSignal): Promise<void> {
+    try {
+      await (
+        await this.#begin(id, signal)
+      ).saved;
+    } catch (error) {
+      signal.throwIfAborted();
+      if (isAppError(error, "fenced")) throw error;
+      const what = `sandbox ${id} is paused, but only on ${this.#deps.nodes.self} so far`;
+      const hint = "the node keeps trying; repeat the pause to wait for the copy";
+      throw new AppError("not_durable", `${what}: ${errorText(error)}`, { meta: { hint } });
+    }
+  }
+
+  list = (): string[] =>
+    this.#deps.sandboxes.list().flatMap((info) => (info.durable ? sandboxRecordId(info) : []));
+
+  isDue(recordId: string): boolean {
+    const { inventory, owners, clock } = this.#deps;
+    const info = findOwnSandbox(this.#deps, recordId);
+    if (info?.durable !== true || owners.isBusy(recordId)) return false;
+    const { epoch = 0, saved: mark } = inventory.saved.get(recordId) ?? {};
+    if (epoch > (info.move_count ?? 0)) return false;
+    let subject;
+    try {
+      subject = readSandboxSubject(this.#deps, info.sandbox_id);
+    } catch {
+      // It is starting, or cannot be used at the moment.
+      return false;
+    }
+    const needsRepair = () => this.#copies.needsRepair(subject, COPIES);
+    if (!hasProcess(info)) {
+      const isOutdated =
+        mark?.is_current !== staysCurrent(subject) || !this.#copies.hasRows(subject);
+      return isOutdated || needsRepair();
+    }
+    if (writesVolumes(info)) return false;
+    const ageMs = clock.now() - Date.parse(mark?.taken_at ?? info.created_at);
+    if (ageMs >= (info.checkpoint_every_s ?? Infinity) * 1_000) return true;
+    // The files of the earlier checkpoint are gone, so only a new one can replace a lost copy.
+    return mark !== undefined && needsRepair();
+  }
+
+  async run(recordId: string): Promise<void> {
+    const id = findOwnSandbox(this.#deps, recordId)?.sandbox_id;
+    if (id === undefined) return;
+    const begin = async () =>
+      this.isDue(recordId) ? this.#begin(id, this.#deps.closing) : undefined;
+    // A resume does not wait for the transfer, but aborts it.
+    await (
+      await this.#deps.sandboxes.handOver.lock(id, begin)
+    )?.saved;
+  }
+
+  /** The caller holds the sandbox's lock until this has resolved. */
+  async #begin(id: string, signal: AbortSignal): Promise<{ readonly saved: Promise<unknown> }> {
+    const subject = readSandboxSubject(this.#deps, id);
+    const takenAt = timestampNow(this.#deps.clock);
+    const exported = await this.#export(subject, id, signal);
+    const order = { subject, exported, takenAt, signal, copies: COPIES };
+    const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
+    const saved = saving.finally(() => exported.release());
+    // The caller awaits it only after it has left the lock.
+    saved.catch(() => undefined);
+    return { saved };
+  }
+
+  async #export({ sandbox }: MoveSubject, id: string, signal: AbortSignal) {
+    const { driver, space } = this.#deps;
+    if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
+    if (sandbox === undefined || !hasProcess(sandbox.info)) return driver.moves.export(id);
+    const bytes = await saveBytes(driver, id, toGuestSpec(sandbox.spec));
+    const reservation = await space.reserve(bytes, "snapshot");
+    return driver.moves.checkpoint(id, { signal }).finally(() => reservation.release());
+  }
+}

@@ -1,0 +1,96 @@
+/** What the owner records in this node's catalog say about checkpoints. Asks no other node. */
+import {
+  CLUSTER,
+  OWNER_PREFIX,
+  isSandboxSummary,
+  itemKeys,
+  ownerRecordId,
+  parseOwner,
+  volumeKey,
+  type Catalog,
+  type ClusterConfig,
+  type InventoryItem,
+  type OwnerRecord,
+  type SavedMark,
+} from "../../../domain/index.ts";
+
+export type SubjectKind = "sandbox" | "volume";
+export type SavedRecord = OwnerRecord & { readonly saved: SavedMark };
+
+export const itemRecordId = (item: InventoryItem): string =>
+  isSandboxSummary(item)
+    ? ownerRecordId("sandbox", item.sandbox_id, item.created_at)
+    : ownerRecordId("volume", volumeKey(item), item.created_at);
+
+const hasSaved = (record: OwnerRecord | undefined): record is SavedRecord =>
+  record?.saved !== undefined;
+
+const toKeys = (record: OwnerRecord | undefined): string[] => {
+  const item = record?.saved?.item;
+  if (item === undefined) return [];
+  return itemKeys(item).map((key) => `${isSandboxSummary(item) ? "sandbox" : "volume"} ${key}`);
+};
+
+export class SavedIndex {
+  readonly stop: () => void;
+  readonly #records = new Map<string, OwnerRecord>();
+  /** Ids of the records that have a checkpoint, by kind and key of their subjects. */
+  readonly #byKey = new Map<string, readonly string[]>();
+  /** Ids of the records that name such a copy. Mostly there are none. */
+  readonly #superseding = new Set<string>();
+  readonly #listeners = new Set<(recordId: string) => void>();
+
+  constructor(catalog: Pick<Catalog, "list" | "subscribe">) {
+    for (const { id, value } of catalog.list("cluster", { owner: CLUSTER, after: OWNER_PREFIX })) {
+      if (!id.startsWith(OWNER_PREFIX)) break;
+      this.#set(id, value);
+    }
+    this.stop = catalog.subscribe(({ kind, id, value }) => {
+      if (kind !== "cluster" || !id.startsWith(OWNER_PREFIX)) return;
+      this.#set(id, value as ClusterConfig | undefined);
+      for (const listener of this.#listeners) listener(id);
+    });
+  }
+
+  get = (recordId: string): OwnerRecord | undefined => this.#records.get(recordId);
+
+  /** Lists the records that have a checkpoint, with their ids. */
+  *list(): Generator<readonly [string, SavedRecord]> {
+    for (const [id, record] of this.#records) if (hasSaved(record)) yield [id, record];
+  }
+
+  /** Returns the ids of the records with a checkpoint whose subjects have that id or name. */
+  find = (kind: SubjectKind, key: string): readonly string[] =>
+    this.#byKey.get(`${kind} ${key}`) ?? [];
+
+  /** Reports whether the item is the copy of a node from which its subject was taken over. */
+  isSuperseded = (item: InventoryItem): boolean =>
+    this.#superseding.size > 0 &&
+    (this.get(itemRecordId(item))?.superseded ?? []).some(
+      ({ node_id, epoch }) => node_id === item.node_id && epoch >= (item.move_count ?? 0),
+    );
+
+  onChange(listener: (recordId: string) => void): void {
+    this.#listeners.add(listener);
+  }
+
+  #set(id: string, carrier: ClusterConfig | undefined): void {
+    for (const key of toKeys(this.get(id))) {
+      const others = (this.#byKey.get(key) ?? []).filter((one) => one !== id);
+      if (others.length === 0) this.#byKey.delete(key);
+      else this.#byKey.set(key, others);
+    }
+    this.#records.delete(id);
+    this.#superseding.delete(id);
+    let record;
+    try {
+      record = parseOwner(carrier);
+    } catch {
+      // Every change of such a record fails, so nothing is decided by its absence here.
+      return;
+    }
+    if (record !== undefined) this.#records.set(id, record);
+    if (record?.superseded?.length) this.#superseding.add(id);
+    for (const key of toKeys(record)) this.#byKey.set(key, [...(this.#byKey.get(key) ?? []), id]);
+  }
+}

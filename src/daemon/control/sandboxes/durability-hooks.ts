@@ -1,0 +1,38 @@
+/** The points in a durable sandbox's life at which control/durability has a say. */
+import { AppError, type SandboxInfo } from "../../../domain/index.ts";
+
+export interface DurabilityHooks {
+  /** @throws AppError driver_unsupported, not_clustered */
+  assertPossible(): void;
+  /** Call this before a guest without a process runs again. @throws AppError fenced, no_quorum */
+  beforeRun(info: SandboxInfo): Promise<void>;
+  /** @throws AppError fenced, no_quorum */
+  beforeDelete(info: SandboxInfo): Promise<void>;
+  /** Reports whether another holder has the state of a sandbox without a process. */
+  isSaved(info: SandboxInfo): boolean;
+  /** Copies a paused sandbox, whose lock the caller holds. @throws AppError not_durable, fenced */
+  save(info: SandboxInfo, signal: AbortSignal): Promise<void>;
+  describe(info: SandboxInfo): SandboxInfo["checkpoint"];
+}
+
+/** Calls the hooks for durable sandboxes only. */
+export class SandboxDurability {
+  #hooks: DurabilityHooks | undefined;
+
+  attach(hooks: DurabilityHooks): void {
+    this.#hooks = hooks;
+  }
+
+  /** Returns undefined for a sandbox that is not durable. */
+  of({ durable }: Pick<SandboxInfo, "durable">): DurabilityHooks | undefined {
+    if (durable !== true) return undefined;
+    if (this.#hooks !== undefined) return this.#hooks;
+    throw new AppError("driver_unsupported", "this node has no durable sandboxes");
+  }
+
+  /** Adds the latest checkpoint, which no row has. */
+  withCheckpoint(info: SandboxInfo): SandboxInfo {
+    const checkpoint = info.durable === true ? this.#hooks?.describe(info) : undefined;
+    return checkpoint === undefined ? info : { ...info, checkpoint };
+  }
+}

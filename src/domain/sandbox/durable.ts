@@ -1,0 +1,76 @@
+/** Decides whether a new sandbox is durable, and what a durable one may not do. */
+import { z } from "zod";
+import { durableFields, type DurableSetting } from "../base/durable-setting.ts";
+import { AppError } from "../base/errors.ts";
+import type { SandboxInfo } from "./sandbox.ts";
+
+type Start = DurableSetting & Pick<SandboxInfo, "volumes" | "delete_when">;
+
+/** The memory of a running guest and a volume that it writes cannot be saved as of one moment. */
+export const writesVolumes = ({ volumes = [] }: Pick<SandboxInfo, "volumes">): boolean =>
+  volumes.some(({ read_only }) => read_only !== true);
+
+/**
+ * A default gives way where it cannot apply.
+ * @throws AppError invalid_request
+ */
+export function chooseDurability(
+  request: Start,
+  defaults: DurableSetting | undefined,
+): Pick<SandboxInfo, "durable" | "checkpoint_every_s"> {
+  const asksCheckpoints = (request.checkpoint_every_s ?? 0) > 0;
+  const refuse = (what: string): never => {
+    throw new AppError("invalid_request", what);
+  };
+  if (asksCheckpoints && request.durable === false) {
+    refuse("checkpoint_every_s is for durable sandboxes, but durable is false");
+  }
+  if (asksCheckpoints && writesVolumes(request)) {
+    refuse(
+      "a sandbox that writes to a volume is saved only when it pauses or sleeps, not at intervals",
+    );
+  }
+  if (request.delete_when === "detached") {
+    if (!asksCheckpoints && request.durable !== true) return {};
+    refuse("a sandbox that ends with its client's connection cannot be durable");
+  }
+  const { durable, checkpoint_every_s: seconds = 0 } = durableFields(request, defaults);
+  if (durable !== true && !asksCheckpoints) return {};
+  const hasInterval = seconds > 0 && !writesVolumes(request);
+  return hasInterval ? { durable: true, checkpoint_every_s: seconds } : { durable: true };
+}
+
+/**
+ * A durable sandbox takes its volumes to another node, so no other sandbox may depend on them.
+ * @param others the node's sandboxes
+ * @throws AppError volume_in_use
+ */
+export function assertNoDurableSharing(info: SandboxInfo, others: readonly SandboxInfo[]): void {
+  for (const other of info.volumes === undefined ? [] : others) {
+    const { sandbox_id, status, project, durable, volumes = [] } = other;
+    if (sandbox_id === info.sandbox_id || status === "STOPPED" || project !== info.project)
+      continue;
+    const shared = volumes.find(({ name }) => info.volumes?.some((own) => own.name === name));
+    if (shared === undefined || (durable !== true && info.durable !== true)) continue;
+    const what = `sandbox ${sandbox_id} has the volume ${shared.name}, and durable sandboxes share none`;
+    throw new AppError("volume_in_use", what, { meta: { sandbox_id } });
+  }
+}
+
+export const recoverRequestSchema = z.strictObject({
+  accept_data_loss: z
+    .boolean()
+    .optional()
+    .describe(
+      "also from a checkpoint after which it has run on; make sure that its old node is off",
+    ),
+});
+export type RecoverRequest = z.infer<typeof recoverRequestSchema>;
+
+export const recoveredSandboxSchema = z.object({
+  sandbox_id: z.string(),
+  node_id: z.string().describe("its new node"),
+  checkpoint_at: z.string().describe("when the checkpoint was taken"),
+  checkpoint_age_s: z.number(),
+});
+export type RecoveredSandbox = z.infer<typeof recoveredSandboxSchema>;
