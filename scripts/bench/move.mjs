@@ -1,5 +1,7 @@
 // Moves an idle sandbox between two daemons on this host, against a pause and resume on one.
+// Then kills a node, and resumes its durable sandboxes on the two others.
 import { mkdtempSync, rmSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
@@ -8,12 +10,14 @@ import { startCluster } from "./local-cluster.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 9;
+const DURABLE = 5;
+/** The default of `session_term`, and two seconds. */
+const LOSS_TARGET_MS = 10_000;
 const MIB = 1024 ** 2;
 
-async function measure(daemons, reference) {
-  const { template_id } = await makeDemoTemplate(daemons[0], reference);
-  const { node_id } = await daemons[0].call("POST", "/v1/sandboxes", { template_id, name: "idle" });
-  let owner = Number(node_id.slice(1));
+async function measure(daemons, template_id) {
+  await daemons[0].call("POST", "/v1/sandboxes", { template_id, name: "idle", node: "self" });
+  let owner = 0;
   const post = (verb, body = {}) => daemons[owner].call("POST", `/v1/sandboxes/idle/${verb}`, body);
   const [moves, local] = [[], []];
   for (let run = 0; run < RUNS; run++) {
@@ -52,12 +56,46 @@ function rows({ moves, localMs }) {
   ];
 }
 
+/** Paused sandboxes have no process, so the daemon and its folder are all that the node has. */
+async function measureLoss([lost, ...others], template_id) {
+  const names = Array.from({ length: DURABLE }, (_, index) => `durable-${index}`);
+  const pauses = [];
+  for (const name of names) {
+    await lost.call("POST", "/v1/sandboxes", { template_id, name, node: "self", durable: true });
+    const began = performance.now();
+    await lost.call("POST", `/v1/sandboxes/${name}/pause`, {});
+    pauses.push(performance.now() - began);
+  }
+  const killedAt = performance.now();
+  await lost.kill();
+  await rm(lost.dataDir, { recursive: true, force: true });
+  try {
+    const resume = (name, index) =>
+      others[index % others.length].call("POST", `/v1/sandboxes/${name}/resume`, {});
+    await Promise.all(names.map(resume));
+    return { pauseMs: median(pauses), resumedMs: performance.now() - killedAt };
+  } finally {
+    for (const daemon of others) await daemon.deleteSandboxes();
+  }
+}
+
+const lossRow = ({ pauseMs, resumedMs }) =>
+  printRow({
+    name: `From the loss of a node until its ${DURABLE} durable paused sandboxes run on the others`,
+    ours: `${(resumedMs / 1_000).toFixed(1)} s; a durable pause takes ${pauseMs.toFixed(0)} ms`,
+    ratio: `${(resumedMs / 1_000).toFixed(1)} s`,
+    target: "at most 10 s: a lease and 2 s",
+    met: resumedMs <= LOSS_TARGET_MS,
+  });
+
 export async function benchMove() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
-  const { daemons, stop } = await startCluster(2, ["--driver", "qemu"]);
+  const { daemons, stop } = await startCluster(3, ["--driver", "qemu"]);
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
-    return rows(await measure(daemons, reference));
+    const { template_id } = await makeDemoTemplate(daemons[0], reference);
+    const moved = rows(await measure(daemons, template_id));
+    return [...moved, lossRow(await measureLoss(daemons, template_id))];
   } finally {
     await stop();
     rmSync(work, { recursive: true, force: true });

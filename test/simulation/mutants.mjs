@@ -267,4 +267,28 @@ export const MUTANTS = [
     scenario: "moves",
     seeds: 40,
   },
+  {
+    name: "an owner resumes a durable sandbox whose checkpoint stays current",
+    file: "src/domain/sandbox/saved-checkpoint.ts",
+    find: "{ ...saved, is_current: false }",
+    replace: "saved",
+    scenario: "durable",
+    seeds: 40,
+  },
+  {
+    name: "a holder acknowledges a checkpoint that it has not flushed",
+    file: "src/daemon/control/durability/copy-files.ts",
+    find: "    await files.flush(path);\n    return fetched;",
+    replace: "    return fetched;",
+    scenario: "durable",
+    seeds: 40,
+  },
+  {
+    name: "a holder collects a checkpoint that is about to be committed",
+    file: "src/domain/sandbox/saved-checkpoint.ts",
+    find: "record?.saving === checkpointId ||",
+    replace: "",
+    scenario: "durable",
+    seeds: 40,
+  },
 ];

@@ -46,6 +46,15 @@ describe("the simulation", () => {
   );
 
   longTest(
+    "runs a durable sandbox on one node at most, and loses no acknowledged pause",
+    async () => {
+      const { found, totals } = await runSeeds("durable", 1, 4);
+      expect(found, JSON.stringify(found)).toBeUndefined();
+      expect(totals["resumed after a takeover"]).toBeGreaterThan(0);
+    },
+  );
+
+  longTest(
     "loses no snapshot while folders move, are mounted late and cannot be read",
     async () => {
       let missing = ["moved folders", "late folders", "unreadable folders", "snapshots taken"];

@@ -21,6 +21,8 @@ const evacuationSchema = z.object({
 });
 export type Evacuation = z.infer<typeof evacuationSchema>;
 
+const isCopied = z.boolean().optional().describe("another holder has its present state");
+
 export const nodeContentsSchema = z.object({
   node_id: z.string(),
   drained: z.boolean().describe("the node itself knows that it is drained, if it responds"),
@@ -43,6 +45,7 @@ export const nodeContentsSchema = z.object({
       created_at: z.string(),
       started_by: z.string().optional(),
       end_at: z.string().optional(),
+      is_copied: isCopied,
     }),
   ),
   volumes: z.array(
@@ -51,6 +54,7 @@ export const nodeContentsSchema = z.object({
       project: z.string().optional(),
       size_bytes: z.number().nonnegative(),
       created_at: z.string(),
+      is_copied: isCopied,
     }),
   ),
 });

@@ -12,7 +12,15 @@ const nameSome = (names: readonly string[]): string =>
   (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : "");
 
 /** @throws AppError data_would_be_lost, naming everything that the cluster loses with the node */
-export function assertRemovable(contents: NodeContents, copies: readonly OnlyCopy[]): void {
+export function assertRemovable(all: NodeContents, copies: readonly OnlyCopy[]): void {
+  // A node that is up could change a subject after this check.
+  const isLost = ({ is_copied }: { is_copied?: boolean | undefined }) =>
+    all.responds || is_copied !== true;
+  const contents = {
+    ...all,
+    sandboxes: all.sandboxes.filter(isLost),
+    volumes: all.volumes.filter(isLost),
+  };
   const { node_id, responds, sandboxes, volumes } = contents;
   if (!hasContents(contents)) return assertNothingLost(node_id, copies);
   const has = responds ? "has" : "does not respond, and last had";

@@ -32,6 +32,7 @@ const supersededSchema = z.looseObject({
   epoch: z.number().int().nonnegative(),
   /** Its copy has nothing that the checkpoint lacked. */
   is_unchanged: z.boolean(),
+  taken_at: z.string(),
   volumes: z.array(shortTextSchema),
 });
 

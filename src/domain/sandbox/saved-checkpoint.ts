@@ -118,7 +118,7 @@ export function commitTakeover(
   const { open: _open, saving: _saving, saved, superseded = [], ...rest } = record;
   const isOther = (nodeId: string): boolean => nodeId !== to && nodeId !== from;
   const former = from === NO_OWNER ? [] : [from];
-  const { is_current: is_unchanged, volumes } = saved;
+  const { is_current: is_unchanged, taken_at, volumes } = saved;
   return {
     ...rest,
     node_id: to,
@@ -127,7 +127,7 @@ export function commitTakeover(
     stale: [...record.stale.filter(isOther), ...former],
     superseded: [
       ...superseded.filter(({ node_id }) => isOther(node_id)),
-      ...former.map((node_id) => ({ node_id, epoch, is_unchanged, volumes })),
+      ...former.map((node_id) => ({ node_id, epoch, is_unchanged, taken_at, volumes })),
     ],
     // The new owner's copy becomes the subject itself.
     saved: withoutHolder(saved, to),

@@ -27,6 +27,13 @@ function toStaleName(name: string, epoch: number): string {
   return name.slice(0, MAX_NAME_CHARACTERS - suffix.length) + suffix;
 }
 
+/** A node that was a cluster of its own for a while may have run a sandbox without the record. */
+function hasRunSince(own: SandboxInfo | StoredVolume, at: string): boolean {
+  if (!("sandbox_id" in own)) return false;
+  const restsSince = own.paused_at ?? own.asleep_since ?? own.end?.at;
+  return restsSince === undefined || restsSince > at;
+}
+
 export class StaleCopies implements WorkKind {
   readonly failure = "an outdated copy could not be ended yet";
   readonly #deps: CopyDeps;
@@ -48,7 +55,7 @@ export class StaleCopies implements WorkKind {
     if (record === undefined || owners.isBusy(recordId)) return false;
     const own = findOwnSandbox(this.#deps, recordId) ?? findOwnVolume(this.#deps, recordId);
     if (own === undefined) return this.#isLost(recordId, record);
-    if (this.#judge(recordId, own.move_count ?? 0) === undefined) return false;
+    if (this.#judge(recordId, own) === undefined) return false;
     // The sandbox that has a volume goes first, and takes it along.
     return (
       "sandbox_id" in own || volumeUsers(this.#deps.sandboxes.list(), volumeKey(own)).length === 0
@@ -78,24 +85,27 @@ export class StaleCopies implements WorkKind {
     return isNowhere && nodes.all().every(({ healthy }) => healthy);
   }
 
-  /** Returns undefined unless this node's copy of that epoch can end now. */
-  #judge(recordId: string, epoch: number) {
+  /** Returns undefined unless this node's copy is outdated and can end now. */
+  #judge(recordId: string, own: SandboxInfo | StoredVolume) {
+    const { move_count: epoch = 0 } = own;
     const { inventory, nodes, owners } = this.#deps;
     // An epoch never falls, so no quorum has to confirm it.
     const record = inventory.saved.get(recordId);
     if (record === undefined || record.epoch <= epoch || owners.isBusy(recordId)) return undefined;
-    const { is_unchanged = false, volumes = [] } =
-      record.superseded?.find((one) => one.node_id === nodes.self && one.epoch === epoch) ?? {};
+    const entry = record.superseded?.find(
+      (one) => one.node_id === nodes.self && one.epoch === epoch,
+    );
+    const isUnchanged = entry?.is_unchanged === true && !hasRunSince(own, entry.taken_at);
     // Until the new owner has made a copy, this node has the only other one.
     const isLast = record.saved?.is_current === true && record.saved.holders.length === 0;
-    if (is_unchanged && isLast && nodes.isMember(record.node_id)) return undefined;
-    return { owner: record.node_id, isKept: !is_unchanged || isLast, volumes };
+    if (isUnchanged && isLast && nodes.isMember(record.node_id)) return undefined;
+    return { owner: record.node_id, isKept: !isUnchanged || isLast, volumes: entry?.volumes ?? [] };
   }
 
   async #endSandbox(recordId: string): Promise<void> {
     const { sandboxes, volumes, driver, log } = this.#deps;
     const info = findOwnSandbox(this.#deps, recordId);
-    const verdict = info && this.#judge(recordId, info.move_count ?? 0);
+    const verdict = info && this.#judge(recordId, info);
     if (info === undefined || verdict === undefined) return;
     const { sandbox_id: id } = info;
     const others = sandboxes.list().filter(({ sandbox_id }) => sandbox_id !== id);
@@ -149,7 +159,7 @@ export class StaleCopies implements WorkKind {
   async #endVolume(recordId: string, volume: StoredVolume): Promise<void> {
     const { volumes, log } = this.#deps;
     const { move_count: epoch = 0 } = volume;
-    const verdict = this.#judge(recordId, epoch);
+    const verdict = this.#judge(recordId, volume);
     if (verdict === undefined || !this.isDue(recordId)) return;
     const release = volumes.hold([volumeKey(volume)]);
     try {

@@ -70,6 +70,24 @@ export class SavedIndex {
       ({ node_id, epoch }) => node_id === item.node_id && epoch >= (item.move_count ?? 0),
     );
 
+  /** Marks the items of a node whose present state another holder has. */
+  markCopied<T extends InventoryItem>(
+    nodeId: string,
+    items: readonly T[],
+  ): (T & { is_copied?: true })[] {
+    const copied = new Set<string>();
+    for (const [id, { node_id, saved }] of this.list()) {
+      if (node_id !== nodeId || !saved.is_current || saved.holders.every((one) => one === nodeId))
+        continue;
+      for (const one of [id, ...saved.volumes]) copied.add(one);
+    }
+    const isCopied = (item: T) =>
+      copied.has(isSandboxSummary(item) ? itemRecordId(item) : volumeKey(item));
+    return items.map((item) =>
+      copied.size > 0 && isCopied(item) ? { ...item, is_copied: true } : item,
+    );
+  }
+
   onChange(listener: (recordId: string) => void): void {
     this.#listeners.add(listener);
   }

@@ -21,7 +21,7 @@ export const contentsProtocol = defineProtocol({
 
 export interface ContentsDeps extends RpcDeps {
   readonly nodes: Pick<Nodes, "get">;
-  readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted">;
+  readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted" | "saved">;
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];
   readonly starts: Pick<LocalStarts, "pending">;
@@ -45,8 +45,8 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
     drained: members.isDrained(node_id),
     responds: false,
     pending: 0,
-    sandboxes: [...inventory.sandboxes(node_id)],
-    volumes: [...inventory.volumes(node_id)],
+    sandboxes: inventory.saved.markCopied(node_id, inventory.sandboxes(node_id)),
+    volumes: inventory.saved.markCopied(node_id, inventory.volumes(node_id)),
   });
 
   /** Reads everything in one turn, so that a start is either pending or listed. */

@@ -102,6 +102,7 @@ const sandboxes = () =>
       onRemoteChange: subscribe,
       findSandboxes: () => [],
       inOrder: () => [],
+      saved: { list: () => [] },
     },
     ownVolumes: () => [],
     freeMemoryFor: () => Infinity,
