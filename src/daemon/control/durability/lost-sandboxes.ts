@@ -29,7 +29,7 @@ export class LostSandboxes {
    * @throws AppError as `locateSandbox` and `Takeovers.takeOver`
    */
   async findNode(reference: string, locate: () => Promise<SandboxLocation>): Promise<string> {
-    const { inventory, clock, closing: signal } = this.#deps;
+    const { inventory, nodes, sandboxes, clock, closing: signal } = this.#deps;
     const { key, nodeId: named } = parseReference(reference);
     const isSaved = () => named === undefined && inventory.saved.find("sandbox", key).length > 0;
     const deadline = clock.monotonic() + VERDICT.waitMs;
@@ -44,7 +44,12 @@ export class LostSandboxes {
         if (!isMissing || !isSaved() || clock.monotonic() > deadline) throw error;
       }
       const lost = this.#takeovers.findLost("sandbox", key);
-      if (lost !== undefined) return this.#takeovers.takeOver(lost);
+      if (lost !== undefined) {
+        const owner = await this.#takeovers.takeOver(lost);
+        // At another node's request, this one may have committed the takeover and not ended it.
+        if (owner === nodes.self) (await sandboxes.gate.enter(key))();
+        return owner;
+      }
       await clock.sleep(VERDICT.pollMs, { signal });
     }
   }
