@@ -147,8 +147,8 @@ async function run() {
   if (!response.ok) throw new Error(`the sandbox did not start: ${JSON.stringify(sandbox)}`);
   const running = performance.now() - began;
   const firstResponse = await fetchFromSandbox(sandbox, began);
-  const [replica] = template.replicas;
-  const cold = replica.timings?.first_answer_ms;
+  // Only one of the nodes has booted the guest.
+  const cold = template.replicas.map(({ timings }) => timings?.first_answer_ms).find(Boolean);
   console.log(`  sandbox ${sandbox.sandbox_id} running ${ms(running)} after the request`);
   if (firstResponse === undefined) {
     console.log("  the rootfs driver runs no VM, so there is no HTTP server to query");

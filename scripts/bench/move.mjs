@@ -33,8 +33,7 @@ async function measure(daemons, template_id) {
 }
 
 function rows({ moves, localMs }) {
-  // The first move also sends the base, because each node has booted its own.
-  const sentMib = Math.max(...moves.slice(1).map((one) => one.sent_bytes)) / MIB;
+  const sentMib = Math.max(...moves.map((one) => one.sent_bytes)) / MIB;
   const stoppedMs = median(moves.map((one) => one.stopped_ms));
   const totalMs = median(moves.map((one) => one.total_ms));
   return [

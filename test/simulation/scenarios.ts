@@ -2,6 +2,7 @@
 import { CLUSTER, CONFIG_ID, nextVoters, type VoterCandidate } from "../../src/domain/index.ts";
 import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
+import { bases } from "./daemon/bases.ts";
 import { disasters } from "./daemon/disasters.ts";
 import { durable } from "./daemon/durable.ts";
 import { identity } from "./daemon/identity.ts";
@@ -485,6 +486,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   ondemand,
   moves,
   durable,
+  bases,
   disasters: { ...operations, start: disasters },
   identity,
 };

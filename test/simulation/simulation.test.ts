@@ -45,6 +45,12 @@ describe("the simulation", () => {
     },
   );
 
+  longTest("shares the memory of templates, and collects the artifacts that carry it", async () => {
+    const { found, totals } = await runSeeds("bases", 1, 2);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    expect(totals["bases imported"]).toBeGreaterThan(0);
+  });
+
   longTest(
     "runs a durable sandbox on one node at most, and loses no acknowledged pause",
     async () => {

@@ -374,6 +374,7 @@ export async function startNode(
     },
   };
   const replicas = new ReplicasWorker({
+    bases: { find: async () => undefined },
     chunks: noChunkStore,
     onDemand: new OnDemandIndex(catalog),
     catalog,

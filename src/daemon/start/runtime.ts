@@ -29,6 +29,7 @@ import type { Closers, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
+import { SharedBases } from "../control/replicas/shared-base.ts";
 import { RemovedNodesWorker } from "../control/cluster/removed-nodes.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 
@@ -191,6 +192,7 @@ export async function createRuntime(
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
   const replicas: ReplicasWorker = new ReplicasWorker({
+    bases: createSharedBases(deps, state, driver, (id) => replicas.made(id)),
     catalog,
     records,
     facts,
@@ -234,6 +236,18 @@ export async function createRuntime(
     log: log.child({ module: "compat" }),
   });
   return { ...driverDeps, ...rpc, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
+}
+
+function createSharedBases(
+  { config, clock, random }: DaemonDeps,
+  { cluster, catalog, records, facts, nodes, store, folders, provenances }: State,
+  driver: RuntimeDriver,
+  findReplica: ReplicasWorker["made"],
+): SharedBases {
+  const { transport, members } = cluster;
+  const publishing = { records, facts, store, folders, provenances, clock, random };
+  const own = { driver, findReplica, isolateGuests: isolatesGuests(config) };
+  return new SharedBases({ transport, members, catalog, nodes, ...publishing, ...own });
 }
 
 /** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */

@@ -23,6 +23,12 @@ export const imageConfigSchema = z.looseObject({
   start: guestStartSchema.optional(),
 });
 
+const sharedBaseSchema = z.object({
+  template_id: shortTextSchema,
+  generation: z.number().int().nonnegative(),
+});
+export type SharedBase = z.infer<typeof sharedBaseSchema>;
+
 export const artifactRecordSchema = z.looseObject({
   artifact_id: shortTextSchema,
   template_spec_fingerprint: shortTextSchema,
@@ -62,6 +68,9 @@ export const artifactRecordSchema = z.looseObject({
     .optional(),
   /** Since READY: the node that built the bytes. It holds them before others hear of that. */
   built_on: shortTextSchema.optional(),
+  base_of: sharedBaseSchema
+    .optional()
+    .describe("a file of this template's booted guest, kept until its other nodes have fetched it"),
   provenance: provenanceSchema.optional().describe("absent if an earlier release made it"),
   created_at: timestampSchema,
   updated_at: timestampSchema,

@@ -54,6 +54,10 @@ export const assertAllKnowStorageOptions = (nodes: readonly Node[]): void =>
 export const allKnowBalloons = (nodes: readonly Node[]): boolean =>
   nodesBelow(nodes, 3).length === 0;
 
+/** An earlier release would collect the files of a base while other nodes fetch them. */
+export const allKnowSharedBases = (nodes: readonly Node[]): boolean =>
+  nodesBelow(nodes, 3).length === 0;
+
 /**
  * Gives a probe without a path the default path that nodes of level 1 insert when they read it, as
  * long as there are any. Nodes would otherwise hold different values under one version.

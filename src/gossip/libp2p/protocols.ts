@@ -25,6 +25,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "usage",
   "move",
   "copies",
+  "base",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

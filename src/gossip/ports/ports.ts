@@ -70,6 +70,8 @@ export type Protocol =
   | "move"
   /** Copies of checkpoints for the loss of a node, and takeovers. */
   | "copies"
+  /** Asks the node that has booted a template to publish its memory. */
+  | "base"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

@@ -99,7 +99,12 @@ export class DaemonNode extends SimNode {
     const { cluster, catalog } = state;
     const plain = simDriver(machine);
     const { moves, checkpointFiles } = simMoves(machine);
-    const capabilities = { ...plain.capabilities, volumes: true, move: true };
+    const capabilities = {
+      ...plain.capabilities,
+      volumes: true,
+      move: true,
+      runsGuests: machine.runsGuests,
+    };
     const driver = {
       driver: { ...plain, capabilities, moves },
       checkpointFiles,

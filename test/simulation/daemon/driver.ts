@@ -98,6 +98,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
         throw error;
       }
       const snapshot = made(machine.guest, templateId, undefined, dir);
+      machine.host.world.count("guests booted");
       machine.rootfs.set(basename(dir), toDigest(rootfsPath));
       machine.publish(dir, snapshot);
       return snapshot;
@@ -128,6 +129,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
       }
       await step(machine, [5, 50], "snapshot_failed", options);
       const snapshot = made(versions.guest_image_version, templateId, snapshotId, dir);
+      if (snapshotId === undefined) machine.host.world.count("bases imported");
       machine.rootfs.set(basename(dir), toDigest(rootfsPath));
       machine.publish(dir, snapshot);
       return snapshot;

@@ -99,6 +99,8 @@ export class Machine {
   guest = "g1";
   /** If false, every boot of a guest fails. */
   boots = true;
+  /** Only nodes that run guests share the base memory of their templates. */
+  runsGuests = false;
   beforePowerOff: (() => void) | undefined;
 
   constructor(host: Host, disk: Disk, events: MachineEvents, trouble: Trouble) {

@@ -6,6 +6,7 @@ import {
   OWNER_PREFIX,
   isAppError,
   type CallContext,
+  type ClusterConfig,
   type Services,
   type SandboxInfo,
   type TemplateRecord,
@@ -89,7 +90,7 @@ export function die(sim: Simulation, node: DaemonNode, isPower: boolean): void {
   if (isPower) node.machine.powerOff();
 }
 
-const operationNode: NonNullable<Scenario["node"]> = (sim, name, config) => {
+export const operationNode = (sim: Simulation, name: string, config: ClusterConfig): DaemonNode => {
   const drawn = getDrawn(sim);
   const { truth, trouble } = drawn;
   const node = new DaemonNode(sim.world, sim.network, name, config, sim.onMerge, () => sim.nodes, {

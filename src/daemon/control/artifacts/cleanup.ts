@@ -27,6 +27,7 @@ import {
   type Log,
 } from "../../../domain/index.ts";
 import type { Pins } from "../disk/pins.ts";
+import { listBaseUses } from "./awaited-bases.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -127,7 +128,9 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
         why: `${nodeId} reads it on demand`,
       }));
   const sight: Cleanup["sight"] = (artifact, found = []) => ({
-    references: [...found, ...listReaders(artifact.artifact_id)],
+    references: [...found, ...listReaders(artifact.artifact_id), ...listBaseUses(deps, artifact)],
+    // Replicas have links to the files of a base, and any of them can publish these again.
+    isUrgent: artifact.base_of !== undefined,
     isBuilding: artifact.builder !== undefined && deps.isBuilding(artifact.builder),
     holders: listHolders(artifact.artifact_id),
     nowSeconds: Math.floor(clock.now() / 1_000),
@@ -145,7 +148,8 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       step = "none";
       if (current === undefined) return undefined;
       const found = referencesTo(artifactId, referring(), options);
-      step = gcStep(current, { ...sight(current, found), isUrgent: options.isUrgent === true });
+      const seen = sight(current, found);
+      step = gcStep(current, options.isUrgent === true ? { ...seen, isUrgent: true } : seen);
       if (takesAway(step) && !deps.isInTouch()) step = "none";
       return applyGcStep(current, step, times());
     });
@@ -170,7 +174,11 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       if (value?.artifact_id === artifactId && value.phase !== "FAILED")
         return `the replica of ${id} is made from it`;
     }
-    const [reference] = [...referencesTo(artifactId, referring()), ...listReaders(artifactId)];
+    const [reference] = [
+      ...referencesTo(artifactId, referring()),
+      ...listReaders(artifactId),
+      ...listBaseUses(deps, records.get("artifact", artifactId)),
+    ];
     if (reference === undefined) return whyKept(artifactId);
     return `${reference.kind} ${reference.id} refers to it`;
   };

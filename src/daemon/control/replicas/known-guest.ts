@@ -36,37 +36,46 @@ function isSameGuest(was: ComponentVersions, is: ComponentVersions): boolean {
 const guestKey = ({ request }: TemplateRecord, isolate: boolean): string =>
   JSON.stringify(toGuestSpec(request, isolate));
 
-/**
- * Copies the snapshot of another template into `dir`. Undefined when none fits, or when the
- * template has been made before: a redo boots anew.
- */
-export async function copyKnownGuest(
-  { records, driver, jobLog, isolateGuests }: KnownDeps,
+type Made = Pick<MadeReplicas, "ids" | "get">;
+
+/** Lists the snapshots that fit. None does after the first generation: a redo boots anew. */
+export async function listKnownGuests(
+  { records, driver, isolateGuests }: KnownDeps,
   template: TemplateRecord,
-  made: Pick<MadeReplicas, "ids" | "get">,
-  at: { readonly dir: string; readonly generation: number; readonly signal: AbortSignal },
-): Promise<DriverSnapshot | undefined> {
-  const {
-    template_id: templateId,
-    artifact_id: artifact = "",
-    job_id: job = templateId,
-  } = template;
+  made: Made,
+  generation: number,
+): Promise<DriverSnapshot[]> {
+  const { template_id, artifact_id: artifact = "", job_id: job = template_id } = template;
   const isBuilt = records.get("artifact", artifact)?.build_key.startsWith(FROM_STEPS) === true;
-  if (!isBuilt || at.generation > 1 || !driver.capabilities.copySnapshot) return undefined;
-  if (parseStoredBuild(records.get("job", job) ?? {})?.force === true) return undefined;
+  if (!isBuilt || generation > 1 || !driver.capabilities.copySnapshot) return [];
+  if (parseStoredBuild(records.get("job", job) ?? {})?.force === true) return [];
   const wanted = guestKey(template, isolateGuests);
   const current = await driver.versions();
-  for (const id of made.ids()) {
+  return [...made.ids()].flatMap((id) => {
     const snapshot = made.get(id)?.snapshot;
     const other = records.get("template", id);
-    if (snapshot === undefined || other?.artifact_id !== artifact) continue;
-    if (other.kind !== "template" || guestKey(other, isolateGuests) !== wanted) continue;
-    if (!isSameGuest(snapshot.versions, current)) continue;
+    if (snapshot === undefined || other?.artifact_id !== artifact) return [];
+    if (other.kind !== "template" || guestKey(other, isolateGuests) !== wanted) return [];
+    return isSameGuest(snapshot.versions, current) ? [snapshot] : [];
+  });
+}
+
+/** Copies the snapshot of another template into `dir`. Undefined when none fits. */
+export async function copyKnownGuest(
+  deps: KnownDeps,
+  template: TemplateRecord,
+  made: Made,
+  at: { readonly dir: string; readonly generation: number; readonly signal: AbortSignal },
+): Promise<DriverSnapshot | undefined> {
+  const { driver, jobLog } = deps;
+  const { template_id: templateId, job_id: job = templateId } = template;
+  for (const snapshot of await listKnownGuests(deps, template, made, at.generation)) {
     const copy = { templateId, snapshot, dir: at.dir };
     const copied = await driver.copySnapshot(copy, { signal: at.signal }).catch(() => undefined);
     at.signal.throwIfAborted();
     if (copied === undefined) continue;
-    jobLog.append(job, "info", `the guest of ${id} is used, which began with the same files`);
+    const what = `the guest of ${snapshot.templateId} is used, which began with the same files`;
+    jobLog.append(job, "info", what);
     return copied;
   }
   return undefined;

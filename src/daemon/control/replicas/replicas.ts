@@ -1,9 +1,9 @@
 /**
  * Creates and removes this node's replicas. For each template that should have one, it gets the
- * artifact, boots the guest once, waits for its probe and snapshots it. When the template is
- * deleted, it removes the replica. It compares records with the local state at the start, at every
- * change and on a slow timer, so that a reboot or a lost file needs no special case. An on-demand
- * template is also wanted for a while after a sandbox has needed it here.
+ * artifact, and then a snapshot of the booted guest: another node's, or its own. When the template
+ * is deleted, it removes the replica. It compares records with the local state at the start, at
+ * every change and on a slow timer, so that a reboot or a lost file needs no special case. An
+ * on-demand template is also wanted for a while after a sandbox has needed it here.
  */
 import { join } from "node:path";
 import PQueue from "p-queue";
@@ -46,7 +46,7 @@ import { cleanReplica } from "./clean-replica.ts";
 import { deliverArtifact, prepareArtifact } from "./deliver-artifact.ts";
 import { Demand } from "./demand.ts";
 import { assertFits, deliverFrozen, isPublished } from "./frozen-replicas.ts";
-import { copyKnownGuest } from "./known-guest.ts";
+import { copyKnownGuest, listKnownGuests } from "./known-guest.ts";
 import { MadeReplicas, type KeptSnapshot, type MadeReplica } from "./made-replicas.ts";
 import { replicaIds } from "./replica-ids.ts";
 import { planReplica, type ReplicaPlan } from "./replica-plan.ts";
@@ -59,6 +59,7 @@ import {
   toReplicaVersions,
   type ReplicaChange,
 } from "./publish-replica.ts";
+import type { SharedBases } from "./shared-base.ts";
 import { createSnapshotSidecars, type SnapshotSidecars } from "./snapshot-sidecar.ts";
 
 export interface ReplicaDeps {
@@ -71,6 +72,7 @@ export interface ReplicaDeps {
   readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared" | "release">;
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
+  readonly bases: Pick<SharedBases, "find">;
   readonly driver: RuntimeDriver;
   readonly folders: Folders;
   readonly jobLog: JobLog;
@@ -558,14 +560,16 @@ export class ReplicasWorker {
           `${this.#deps.facts.nodeId} boots the guest instead of restoring its memory: ${reason}`,
         );
       const options = { generation, dir, signal, onBoot: logBoot };
-      const thawed = await deliverFrozen(this.#deps, template, options);
+      const kept = await this.#again(templateId, generation);
+      const source = kept === undefined ? await this.#withSharedBase(template, options) : template;
+      const thawed = await deliverFrozen(this.#deps, source, options);
       await this.#publish(template, { status: "FAILED", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
       const snapshot = await this.#boots.add(async () => {
         trace?.step(thawed === undefined ? "boot" : "restore");
-        const kept = (await this.#again(templateId, generation)) ?? (await thawed?.(artifact.path));
-        return kept ?? (await this.#boot(template, artifact.path, signal));
+        const restored = kept ?? (await thawed?.(artifact.path));
+        return restored ?? (await this.#boot(template, artifact.path, signal));
       });
       trace?.made(snapshot);
       this.#retries.forget(templateId);
@@ -591,6 +595,20 @@ export class ReplicasWorker {
       const isKeptUp = template.kind === "snapshot" || template.on_demand === true;
       if (isKeptUp || mayPass(error)) this.#retries.later(templateId);
     }
+  }
+
+  /** Adds the files of another node's boot, unless a guest of this node can be copied. */
+  async #withSharedBase(
+    template: TemplateRecord,
+    options: Parameters<SharedBases["find"]>[1] & { readonly generation: number },
+  ): Promise<TemplateRecord> {
+    const { bases, facts, jobLog } = this.#deps;
+    const known = await listKnownGuests(this.#deps, template, this.#made, options.generation);
+    const shared = known.length > 0 ? undefined : await bases.find(template, options);
+    if (shared === undefined) return template;
+    const what = `${facts.nodeId} fetches the booted guest from ${shared.holder}`;
+    jobLog.append(template.job_id ?? template.template_id, "info", what);
+    return { ...template, frozen: shared.frozen };
   }
 
   /** Reuses a replica that lacked only its root filesystem, which has been fetched. */
