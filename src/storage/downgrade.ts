@@ -111,6 +111,13 @@ const OBSTACLES: readonly Obstacle[] = [
     isIn: (row: SandboxInfo) => row.durable === true,
   },
   {
+    // Writes to them although another node may take over their copies.
+    name: "volumes with copies",
+    prefix: spaceKey(SPACES.entry, "cluster\0owner-volume-"),
+    sign: /"is_current":true/,
+    isIn: () => true,
+  },
+  {
     // Runs a copy that another node may own.
     name: "moves that are not settled",
     prefix: spaceKey(TABLE_SPACES.setting, "move/"),

@@ -217,6 +217,8 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   remove("/v1/volumes/{name}/snapshots/{snapshot}", 204, {
     path: { name: "data", snapshot: "empty" },
   }),
+  put("/v1/volumes/{name}/copies", 200, { path: { name: "data" }, body: { copies: 1 } }),
+  post("/v1/volumes/{name}/recover", 409, { path: { name: "data" }, body: {} }),
   get("/v1/volumes", 200),
   get("/v1/volumes/{name}", 200, { path: { name: "data" } }),
   post("/v1/sandboxes", 201, {

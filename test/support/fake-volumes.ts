@@ -47,6 +47,14 @@ export const fakeVolumes = (
     enter("rollbackVolume", { name, ...request }, context);
     return { ...volume, name };
   },
+  async setCopies(name, request, context) {
+    enter("setVolumeCopies", { name, ...request }, context);
+    return { ...volume, name, ...request };
+  },
+  async recover(name, request, context) {
+    enter("recoverVolume", { name, ...request }, context);
+    return { ...volume, name };
+  },
   async delete(name, context) {
     enter("deleteVolume", name, context);
   },

@@ -144,6 +144,8 @@ const SANDBOXES = {
   "GET /v1/volumes/{name}": hidden(),
   "POST /v1/volumes/{name}/move": hidden({ ownerFails: "there is no other node" }),
   "DELETE /v1/volumes/{name}": hidden(),
+  "PUT /v1/volumes/{name}/copies": hidden(json({ copies: 1 })),
+  "POST /v1/volumes/{name}/recover": refused(json()),
   "POST /v1/volumes/{name}/resize": hidden(json({ size_bytes: 2 ** 35 })),
   "POST /v1/volumes/{name}/snapshots": hidden(json()),
   "GET /v1/volumes/{name}/snapshots": hidden(),

@@ -15,6 +15,7 @@ import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
 import { MemoryAdmission } from "../../src/daemon/control/sandboxes/memory-admission.ts";
+import { VolumeCopies } from "../../src/daemon/control/volumes/copy-hooks.ts";
 import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
 import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
@@ -335,7 +336,13 @@ export async function startNode(
     ...more,
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),
-    volumes: { has: () => false, assertNotMoving: () => undefined, imagePath: (name) => name },
+    volumes: {
+      has: () => false,
+      get: () => undefined,
+      copies: new VolumeCopies(),
+      assertNotHeld: () => undefined,
+      imagePath: (name) => name,
+    },
     refs,
     driver,
     hub,

@@ -339,6 +339,7 @@ longTest(
       Volumes: "none:/data",
     });
     await page.getByLabel("No internet").check();
+    await page.locator('input[name="durable"]').check();
     await pressButton(page, "Run sandbox");
     await page
       .getByRole("alert")
@@ -347,7 +348,9 @@ longTest(
     await fillForm(page, { Volumes: "work-data:/data" });
     await pressButton(page, "Run sandbox");
     await page.getByText("The sandbox was started.").waitFor();
+    await page.getByText("yes; no copy yet").waitFor();
     expect(await a.get("/v1/sandboxes/with-options")).toMatchObject({
+      durable: true,
       node_id: "a",
       timeout_s: 3_600,
       labels: { team: "page" },
@@ -364,6 +367,9 @@ longTest(
     await fillForm(page, { Size: "128Mi" });
     await pressButton(page, "Resize");
     await page.getByText("of 128 MiB").waitFor();
+    await page.getByRole("link", { name: "Copies" }).click();
+    await pressButton(page, "Save");
+    await page.getByText("on 2 nodes; copy on b, from").waitFor();
     await page.getByRole("link", { name: "New volume" }).click();
     await fillForm(page, { Name: "work-copy" });
     await pressButton(page, "Create volume");

@@ -11,10 +11,10 @@ import type { SandboxRelay } from "../http/kit/ports.ts";
 export type RelayDeps = LocateDeps & {
   readonly nodes: Pick<Nodes, "get">;
   readonly sandboxes: Pick<Sandboxes, "gate">;
-  readonly durability: Pick<Durability, "lostSandboxes">;
+  readonly durability: Pick<Durability, "lostSandboxes" | "lostVolumes">;
   readonly transport: Transport;
   readonly members: Members;
-  readonly volumeService: Pick<NodeVolumes, "findNode">;
+  readonly volumeService: Pick<NodeVolumes, "get" | "findNode">;
 };
 
 export function createRelay(deps: RelayDeps): SandboxRelay {
@@ -33,7 +33,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
     },
     findSigner: async (signed) => deps.sandboxRpc?.findSigner(signed),
     async findVolumeNode(name) {
-      const nodeId = await deps.volumeService.findNode(name);
+      const nodeId = await deps.durability.lostVolumes.findNode(deps.volumeService, name);
       if (nodeId === undefined || nodes.get(nodeId)?.healthy !== false) return nodeId;
       const what = `volume ${name} is on ${nodeId}, which does not respond`;
       throw new AppError("peer_unreachable", what, { meta: { nodes: [nodeId] } });

@@ -279,10 +279,7 @@ function createRpcServices(
     volumes,
     quotas,
     inventory,
-    sandboxes: {
-      list: () => sandboxes.list(),
-      lock: (id, work) => sandboxes.handOver.lock(id, work),
-    },
+    sandboxes,
     driver,
     space,
     others: () => cluster.members.others(),

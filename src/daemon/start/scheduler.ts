@@ -100,7 +100,11 @@ export function createScheduling(
       }
     },
     findVolumeNode: async (name, { caller }, named) =>
-      (await runtime.volumeService.findNode(qualifiedName(caller?.project, name), named)) ?? nodeId,
+      (await durability.lostVolumes.findNode(
+        runtime.volumeService,
+        qualifiedName(caller?.project, name),
+        named,
+      )) ?? nodeId,
     refuseWhenDraining,
     random,
     log: log.child({ module: "scheduler" }),
@@ -118,6 +122,8 @@ export function createScheduling(
   };
   const volumes: VolumeService = {
     ...runtime.volumeService,
+    recover: (name, request) =>
+      durability.lostVolumes.recover(runtime.volumeService, name, request),
     move: (name, request, context) => moves.moveVolume(name, toOrder(request, context)),
     async create(request, context) {
       refuseWhenDraining();

@@ -51,11 +51,20 @@ export const volumeMountsSchema = z
 
 const sizeSchema = z.number().int().min(VOLUME_BYTES.min).max(VOLUME_BYTES.max);
 
+const MAX_VOLUME_COPIES = 5;
+const copiesSchema = z
+  .number()
+  .int()
+  .min(1)
+  .max(MAX_VOLUME_COPIES)
+  .describe("nodes that hold it, with its own; with more than 1 it outlives its node");
+
 export const createVolumeSchema = z.strictObject({
   name: volumeNameSchema,
   size_bytes: sizeSchema
     .optional()
     .describe("maximum size, 10 GiB by default; it takes space only as it is filled"),
+  copies: copiesSchema.optional(),
   from: z
     .string()
     .regex(/^([a-z0-9-]{1,63}\/)?[a-z0-9-]{1,63}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
@@ -81,6 +90,9 @@ export const resizeVolumeSchema = z.strictObject({
 });
 export type ResizeVolumeRequest = z.infer<typeof resizeVolumeSchema>;
 
+export const volumeCopiesSchema = z.strictObject({ copies: copiesSchema });
+export type VolumeCopiesRequest = z.infer<typeof volumeCopiesSchema>;
+
 export const createVolumeSnapshotSchema = z.strictObject({
   name: volumeNameSchema.optional().describe("unique within the volume; default: snapshot-N"),
 });
@@ -103,13 +115,22 @@ export type VolumeSnapshot = z.infer<typeof volumeSnapshotSchema>;
 export const volumeSchema = z.looseObject({
   name: z.string(),
   project: z.string().optional().describe("the project that owns it"),
-  node_id: z.string().describe("the only node that has it"),
+  node_id: z.string().describe("the node on which sandboxes can use it"),
   size_bytes: z.number().nonnegative(),
   used_bytes: z.number().nonnegative().describe("space that it takes on the node's disk"),
   created_at: z.string(),
   created_by: z.string().optional(),
   move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
   snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
+  copies: z.number().int().optional().describe("nodes that should hold it; absent if 1"),
+  checkpoint: z
+    .object({
+      taken_at: z.string(),
+      is_current: z.boolean().describe("no sandbox has had it to write since"),
+      holders: z.array(z.string()),
+    })
+    .optional()
+    .describe("its latest copy outside its node"),
   unreachable: z.boolean().optional().describe("its node does not respond; its use is not known"),
   used_by: z
     .array(z.looseObject({ sandbox_id: z.string(), read_only: z.boolean() }))

@@ -29,7 +29,9 @@ export const itemKeys = (item: InventoryItem): string[] =>
 
 /** @throws AppError fenced */
 function assertOwner(record: OwnerRecord | undefined, { node_id, epoch, label }: OwnerClaim): void {
-  if (record === undefined || record.epoch <= epoch) return;
+  if (record === undefined || record.epoch < epoch) return;
+  // A volume can reach one epoch twice: under its own record, and under that of a sandbox.
+  if (record.epoch === epoch && [node_id, NO_OWNER].includes(record.node_id)) return;
   const what = `${node_id} has an outdated copy of ${label}: another node has taken it over`;
   throw new AppError("fenced", what);
 }

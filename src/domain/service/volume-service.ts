@@ -5,10 +5,12 @@ import type {
   CreateVolumeSnapshotRequest,
   ResizeVolumeRequest,
   RollbackVolumeRequest,
+  VolumeCopiesRequest,
   VolumeInfo,
   VolumeList,
   VolumeSnapshot,
 } from "../guest/volume.ts";
+import type { RecoverRequest } from "../sandbox/durable.ts";
 import type { MovedVolume, MoveRequest } from "../sandbox/move.ts";
 
 export interface VolumeService {
@@ -45,6 +47,17 @@ export interface VolumeService {
    * @throws AppError snapshot_not_found, volume_in_use, disk_space_low
    */
   rollback(name: string, request: RollbackVolumeRequest, context: CallContext): Promise<VolumeInfo>;
+  /**
+   * Sets the number of nodes that hold a volume of this node. Resolves when another one has the
+   * volume as it is now.
+   * @throws AppError volume_not_found, volume_busy, not_clustered, not_durable, no_quorum
+   */
+  setCopies(name: string, request: VolumeCopiesRequest, context: CallContext): Promise<VolumeInfo>;
+  /**
+   * Gives a volume of a lost node to another node, as of its last copy.
+   * @throws AppError volume_not_found, wrong_status, peer_unreachable, no_quorum
+   */
+  recover(name: string, request: RecoverRequest, context: CallContext): Promise<VolumeInfo>;
   /**
    * Deletes a volume of this node with everything in it, and its snapshots.
    * @throws AppError volume_not_found, volume_in_use

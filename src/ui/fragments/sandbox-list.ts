@@ -97,6 +97,11 @@ function rowActions({ sandbox_id: id, status }: SandboxInfo): Html {
   ${confirmLink(sandboxPath(id, "/delete"), "Delete", "danger small")}`;
 }
 
+const recoverLink = ({ sandbox_id, unreachable, checkpoint }: SandboxInfo): Html =>
+  unreachable === true && checkpoint !== undefined
+    ? confirmLink(sandboxPath(sandbox_id, "/recover"), "Recover", "small")
+    : nothing;
+
 /** Id: `sandbox-SANDBOX`. */
 function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html {
   const id = box.sandbox_id;
@@ -117,6 +122,7 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
     <td>
       <div><a href="/ui/templates/${box.template_id}" title="${template}">${template}</a></div>
       <a class="sub" href="/ui/nodes/${box.node_id}">${box.node_id}</a>
+      ${box.durable === true || box.checkpoint ? html`<div class="sub">durable</div>` : nothing}
     </td>
     <td>${portList(box, visit, true)}</td>
     <td class="sub num">
@@ -131,7 +137,7 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
       ${timeAgo(box.created_at, now)}
       <div class="sub">${timeLeft(box, now)}</div>
     </td>
-    <td class="act">${isPresent ? rowActions(box) : nothing}</td>
+    <td class="act">${isPresent ? rowActions(box) : recoverLink(box)}</td>
   </tr>`;
 }
 

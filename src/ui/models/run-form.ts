@@ -124,6 +124,20 @@ export const RUN_OPTIONS: Readonly<Record<string, readonly Input[]>> = {
       flag: "--sleep-after",
     },
     {
+      name: "durable",
+      label: "Durable",
+      hint: "Another node gets a copy of each pause, so it outlives its node",
+      kind: "checkbox",
+      flag: "--durable",
+    },
+    {
+      name: "checkpoint_every_s",
+      label: "Checkpoint every",
+      hint: "Such as 10m: it is durable, and also copied while it runs",
+      format: FORMATS.seconds,
+      flag: "--checkpoint-every",
+    },
+    {
       name: "auto_resume",
       label: "Resume on use",
       hint: "A request to the paused sandbox resumes it",

@@ -443,6 +443,7 @@ const NOTICES = {
   "sleep-saved": "Saved. It applies to sandboxes that start from now on.",
   "volume-created": "The volume was created.",
   "volume-moved": "The volume was moved.",
+  recovered: "Another node has taken it over.",
   "copies-saved": "The number of copies was saved.",
   "volume-resized": "The volume was resized.",
   "volume-saved": "The snapshot was taken.",

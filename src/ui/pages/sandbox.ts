@@ -18,6 +18,7 @@ import {
   timeAgo,
   warningText,
 } from "../fragments/bits.ts";
+import { checkpointText } from "../fragments/copies.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { portList, timeLeft } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -202,6 +203,18 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Project", box.project && html`<a href="/ui/projects/${box.project}">${box.project}</a>`],
         ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
         ["Moved from", box.moved_from],
+        ["Durable", box.durable === true ? html`yes; ${checkpointText(box, now)}` : undefined],
+        [
+          "Checkpoints",
+          box.checkpoint_every_s ? `every ${durationText(box.checkpoint_every_s)}` : undefined,
+        ],
+        [
+          "Recovered",
+          box.recovered &&
+            html`from its copy of
+            ${timeAgo(box.recovered.checkpoint_at, now)}${box.recovered.may_lack_work ? "; later work is missing" : ""}`,
+        ],
+        ["Outdated copy of", box.stale_copy_of],
         ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
         ["Size", box.cpu_count === undefined ? undefined : `${box.cpu_count} CPU${memory}`],
         [

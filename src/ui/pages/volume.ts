@@ -8,10 +8,18 @@ import {
   statusMark,
   timeAgo,
 } from "../fragments/bits.ts";
+import { checkpointText } from "../fragments/copies.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { formatSize } from "../frame/format.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
-import { volumeKey, volumePath, volumeSize, volumeStatus, volumeUsers } from "./volumes.ts";
+import {
+  recoverLink,
+  volumeKey,
+  volumePath,
+  volumeSize,
+  volumeStatus,
+  volumeUsers,
+} from "./volumes.ts";
 
 export const volumeSnapshotPath = (volume: VolumeInfo, name: string, action: string): string =>
   `/ui/volume-snapshots/${encodeURIComponent(`${volumeKey(volume)}:${name}`)}/${action}`;
@@ -35,13 +43,14 @@ export function volumePage(volume: VolumeInfo, now: number): Html {
       >Take snapshot</a
     >
     <a class="btn" href="${volumePath(volume, "/resize")}">Resize</a>
+    <a class="btn" href="${volumePath(volume, "/copies")}">Copies</a>
     ${confirmLink(volumePath(volume, "/move"), "Move")}
     ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger")}`;
   return html`${pageHead({
       title: name,
       lead: statusMark(volumeStatus(volume)),
       crumb: { href: "/ui/volumes", text: "Volumes" },
-      actions: unreachable === true ? nothing : actions,
+      actions: unreachable === true ? recoverLink(volume) : actions,
     })}
     <section class="card">
       ${facts([
@@ -49,17 +58,25 @@ export function volumePage(volume: VolumeInfo, now: number): Html {
         ["Project", project],
         ["Used", volumeSize(volume)],
         ["Sandboxes", used_by.length === 0 ? undefined : volumeUsers(volume)],
+        [
+          "Copies",
+          volume.copies === undefined
+            ? "none: it is lost with its node"
+            : html`on ${volume.copies} nodes; ${checkpointText(volume, now)}`,
+        ],
         ["Created", timeAgo(volume.created_at, now)],
       ])}
     </section>
-    <h2>Snapshots</h2>
-    ${
-      snapshots.length === 0
-        ? emptyState("No snapshots yet", "A snapshot keeps the volume's files as of one moment.")
-        : table(
-            "Snapshots",
-            ["Snapshot", "Space", "Taken", actionsHead],
-            snapshots.map((one) => snapshotRow(volume, one, now)),
-          )
-    }`;
+    <section>
+      <h2>Snapshots</h2>
+      ${
+        snapshots.length === 0
+          ? emptyState("No snapshots yet", "A snapshot keeps the volume's files as of one moment.")
+          : table(
+              "Snapshots",
+              ["Snapshot", "Space", "Taken", actionsHead],
+              snapshots.map((one) => snapshotRow(volume, one, now)),
+            )
+      }
+    </section>`;
 }

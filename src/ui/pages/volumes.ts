@@ -12,6 +12,7 @@ import {
   timeAgo,
   useMeter,
 } from "../fragments/bits.ts";
+import { checkpointText } from "../fragments/copies.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { count, formatSize } from "../frame/format.ts";
@@ -44,10 +45,8 @@ export const volumeUsers = ({ used_by }: VolumeInfo): Html =>
   join(
     used_by.map(
       ({ sandbox_id, read_only }) =>
-        html`<div>
-          <a href="${sandboxPath(sandbox_id)}">${sandbox_id}</a>
-          <span class="sub">${read_only ? "reads" : "writes"}</span>
-        </div>`,
+        html`<a href="${sandboxPath(sandbox_id)}">${sandbox_id}</a>
+          <span class="sub">${read_only ? "reads" : "writes"}</span><br />`,
     ),
   );
 
@@ -57,6 +56,11 @@ export const volumeSize = ({ unreachable, used_bytes, size_bytes }: VolumeInfo):
     : html`${useMeter("Space used", used_bytes, size_bytes)}${formatSize(used_bytes)} of
       ${formatSize(size_bytes)}`;
 
+export const recoverLink = (volume: VolumeInfo, kind = ""): Html =>
+  volume.checkpoint === undefined
+    ? nothing
+    : confirmLink(volumePath(volume, "/recover"), "Recover", kind);
+
 const row = (volume: VolumeInfo, now: number): Html =>
   html`<tr>
     <td>${statusMark(volumeStatus(volume))}</td>
@@ -65,13 +69,16 @@ const row = (volume: VolumeInfo, now: number): Html =>
         >${volume.name}</a
       >${projectNote(volume)}
     </th>
-    <td><a href="/ui/nodes/${volume.node_id}">${volume.node_id}</a></td>
+    <td>
+      <a href="/ui/nodes/${volume.node_id}">${volume.node_id}</a
+      >${volume.copies === undefined ? nothing : html`<div class="sub">${checkpointText(volume, now)}</div>`}
+    </td>
     <td class="num">${volumeSize(volume)}</td>
     <td>${volumeUsers(volume)}</td>
     <td class="num">${volume.snapshots?.length ?? 0}</td>
     <td class="num">${timeAgo(volume.created_at, now)}</td>
     <td class="act">
-      ${volume.unreachable === true ? nothing : html`${confirmLink(volumePath(volume, "/move"), "Move", "small")} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
+      ${volume.unreachable === true ? recoverLink(volume, "small") : html`${confirmLink(volumePath(volume, "/move"), "Move", "small")} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
     </td>
   </tr>`;
 

@@ -60,6 +60,7 @@ import { createVisitorServices } from "./visitor-services.ts";
 import { registerHistory } from "./history.ts";
 import { registerDoctor } from "./doctor.ts";
 import { registerProjects } from "./projects.ts";
+import { registerRecovery } from "./recovery.ts";
 import { registerVolumes } from "./volumes.ts";
 import { registerWebhooks } from "./webhooks.ts";
 import { registerRun } from "./run.ts";
@@ -166,6 +167,7 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
   registerDoctor(app, ui);
   registerProjects(app, ui);
   registerVolumes(app, ui);
+  registerRecovery(app, ui);
   registerWebhooks(app, ui);
   registerRun(app, ui);
   registerSelection(app, ui);

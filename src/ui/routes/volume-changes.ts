@@ -5,11 +5,12 @@ import {
   createVolumeSnapshotSchema,
   findVolumeSnapshot,
   resizeVolumeSchema,
+  volumeCopiesSchema,
   type VolumeInfo,
 } from "../../domain/index.ts";
 import { formatSize } from "../frame/format.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { exactSize, FORMATS, type Input } from "../models/inputs.ts";
+import { copiesInput, exactSize, FORMATS, type Input } from "../models/inputs.ts";
 import { volumePage, volumeSnapshotPath } from "../pages/volume.ts";
 import { unlessUsed, volumeKey, volumePath } from "../pages/volumes.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
@@ -26,6 +27,8 @@ const NAME: Input = {
   flag: "",
 };
 
+export const COPIES = copiesInput("Nodes that hold it. With 2 or more it outlives its own");
+
 const back = (volume: VolumeInfo) => ({ href: volumePath(volume, ""), text: volume.name });
 
 /** Sends a request to the volume's node. @returns the address of the volume's page */
@@ -35,9 +38,10 @@ async function change(
   volume: VolumeInfo,
   path: string,
   request?: object,
+  method: "POST" | "PUT" = "POST",
 ): Promise<string> {
   const call = request
-    ? ({ method: "POST", body: JSON.stringify(request) } as const)
+    ? ({ method, body: JSON.stringify(request) } as const)
     : ({ method: "DELETE" } as const);
   await callApi(ui, c, volumeKey(volume), { collection: "volumes", path, ...call });
   return volumePath(volume, "");
@@ -107,6 +111,28 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
     },
     submit: async (request, _context, c) =>
       withNotice(await change(ui, c, await findVolume(c), "/snapshots", request), "volume-saved"),
+  });
+  registerForm(app, ui, {
+    path: "/volumes/:name/copies",
+    section: "volumes",
+    schema: volumeCopiesSchema,
+    async describe(c) {
+      const volume = await findVolume(c);
+      return {
+        title: `Copies of volume ${volume.name}`,
+        lead: "The page waits until another node has the volume as it is now.",
+        back: back(volume),
+        verb: "Save",
+        command: `volume copies ${volumeKey(volume)}`,
+        inputs: [{ ...COPIES, required: true, flag: "" }],
+        initial: { copies: String(volume.copies ?? 2) },
+      };
+    },
+    submit: async (request, _context, c) =>
+      withNotice(
+        await change(ui, c, await findVolume(c), "/copies", request, "PUT"),
+        "copies-saved",
+      ),
   });
   registerSnapshotActions(app, ui);
 }

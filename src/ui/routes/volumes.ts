@@ -13,7 +13,7 @@ import type { Ui, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
-import { registerVolumeChanges } from "./volume-changes.ts";
+import { COPIES, registerVolumeChanges } from "./volume-changes.ts";
 
 const LIST = "/ui/volumes";
 
@@ -72,6 +72,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
           ],
           flag: "--node",
         },
+        COPIES,
       ],
     }),
     async submit(request, context, c) {

@@ -1,5 +1,11 @@
 import { expect, it } from "vitest";
-import { CLUSTER, carrierRecord, projectKey, projectRecord } from "../../../src/domain/index.ts";
+import {
+  CLUSTER,
+  carrierRecord,
+  ownerRecordId,
+  projectKey,
+  projectRecord,
+} from "../../../src/domain/index.ts";
 import { jsonCodec } from "../../../src/storage/codec.ts";
 import { SCHEMA_KEY, guardDowngrade, isKnownSchema } from "../../../src/storage/downgrade.ts";
 import { openCatalog } from "../../../src/storage/index.ts";
@@ -45,6 +51,10 @@ it("keeps the previous release out exactly while there are obstacles, across res
     { ...record, version: 2, value: carrierRecord({ deleted_project: "acme" }) },
   ]);
   expect(await schema()).toBe(1);
+  const owner = { ...record, id: ownerRecordId("volume", "data", "2026-01-02T03:04:05Z") };
+  const value = carrierRecord({ owner: { saved: { is_current: true } } });
+  await catalog.merge([{ ...owner, version: 1, value }]);
+  expect(await schema()).toContain("1 with volumes with copies:");
   await catalog.close();
 });
 

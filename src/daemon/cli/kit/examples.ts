@@ -84,6 +84,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "job cancel": ["@ 5f0c2a9e"],
   "volume create": ["@ data --size 20GiB", "@ data --node host-2", "@ trial --from data:monday"],
   "volume list": ["@", "@ -q --filter dangling=true"],
+  "volume copies": ["@ data 2"],
   "volume resize": ["@ data 40GiB"],
   "volume snapshot create": ["@ data monday"],
   "volume snapshot rollback": ["@ data monday"],

@@ -50,7 +50,7 @@ export function registerVolumeSnapshot(volumes: Command, context: CliContext): v
   withJson(group.command("rollback"))
     .description("return a volume that no sandbox has to a snapshot; later changes are lost")
     .argument("<volume>")
-    .argument("<snapshot>")
+    .argument("<name>", "name of the snapshot")
     .action(async (volume: string, snapshot: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const call = { method: "POST", body: { snapshot }, silenceMs: 0 } as const;
@@ -63,7 +63,7 @@ export function registerVolumeSnapshot(volumes: Command, context: CliContext): v
     .alias("rm")
     .description("delete snapshots of a volume")
     .argument("<volume>")
-    .argument("<snapshots...>")
+    .argument("<names...>", "names of the snapshots")
     .action(async (volume: string, names: string[], _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {

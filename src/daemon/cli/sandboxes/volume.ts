@@ -3,6 +3,7 @@ import { InvalidArgumentError, type Command } from "commander";
 import { formatBytes, parseSizeBytes, qualifiedName } from "../../../domain/core.ts";
 import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
+import { positive } from "../kit/create-options.ts";
 import { usedText, usersText } from "../lists/cells.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
@@ -44,6 +45,10 @@ export const mountsText = (volumes: readonly VolumeMount[] = []): string | undef
         .map(({ name, path, read_only }) => `${name}:${path}${read_only === true ? ":ro" : ""}`)
         .join(", ");
 
+const checkpointText = ({ checkpoint }: VolumeInfo): string | undefined =>
+  checkpoint &&
+  `${checkpoint.taken_at} (${checkpoint.is_current ? "current" : "may lack changes"}) on ${checkpoint.holders.join(", ") || "no other node yet"}`;
+
 const volumeText = (one: VolumeInfo): string =>
   lines([
     ["name", one.name],
@@ -52,6 +57,8 @@ const volumeText = (one: VolumeInfo): string =>
     ["size", formatBytes(one.size_bytes)],
     ["used", usedText(one)],
     ["used_by", usersText(one)],
+    ["copies", one.copies],
+    ["checkpoint", checkpointText(one)],
     ["snapshots", one.snapshots?.map(({ name }) => name).join(", ")],
     ["created_at", one.created_at],
     ["created_by", one.created_by],
@@ -67,6 +74,7 @@ export function registerVolume(program: Command, context: CliContext): void {
     .description("create a volume, empty or from a snapshot")
     .argument("<name>", "lower-case letters, digits and dashes")
     .option("--size <size>", "capacity (default: 10GiB, or that of the snapshot)", size)
+    .option("--copies <n>", "keep it on this many nodes, so that it outlives its own", positive)
     .option("--from <volume:snapshot>", "begin with the files of a volume's snapshot")
     .option(
       "--node <name>",
@@ -75,11 +83,17 @@ export function registerVolume(program: Command, context: CliContext): void {
     .action(
       async (
         name: string,
-        flags: { size?: number; from?: string; node?: string; json?: boolean },
+        flags: { size?: number; copies?: number; from?: string; node?: string; json?: boolean },
         command: Command,
       ) =>
         context.withClient(command, async (client) => {
-          const body = { name, size_bytes: flags.size, from: flags.from, node: flags.node };
+          const body = {
+            name,
+            size_bytes: flags.size,
+            copies: flags.copies,
+            from: flags.from,
+            node: flags.node,
+          };
           const made = (await client.json("/v1/volumes", {
             method: "POST",
             body,
@@ -133,8 +147,36 @@ export function registerVolume(program: Command, context: CliContext): void {
         io.out(flags.json === true ? json(after) : volumeText(after));
       }),
     );
+  registerCopies(group, context);
   registerVolumeSnapshot(group, context);
   registerMove(group, context, "volume");
+}
+
+function registerCopies(group: Command, context: CliContext): void {
+  const send = (path: string, method: "PUT" | "POST", body: object, command: Command) =>
+    context.withClient(command, async (client) => {
+      const after = (await client.json(path, { method, body, silenceMs: 0 })) as VolumeInfo;
+      context.io.out(command.opts()["json"] === true ? json(after) : volumeText(after));
+    });
+  withJson(group.command("copies"))
+    .description("keep a volume on a number of nodes, and wait until they have its present state")
+    .argument("<name>")
+    .argument("<n>", "number of nodes, with its own", positive)
+    .action((name: string, copies: number, _flags: unknown, command: Command) =>
+      send(`${volumePath(name)}/copies`, "PUT", { copies }, command),
+    );
+  withJson(group.command("recover"))
+    .description("give a volume of a lost node to another node, as of its last copy")
+    .argument("<name>")
+    .option("--accept-data-loss", "also if it was written to since; make sure that its node is off")
+    .action((name: string, flags: { acceptDataLoss?: true }, command: Command) =>
+      send(
+        `${volumePath(name)}/recover`,
+        "POST",
+        { accept_data_loss: flags.acceptDataLoss },
+        command,
+      ),
+    );
 }
 
 const volumeTable = (items: readonly VolumeInfo[]): string =>

@@ -14,9 +14,11 @@ import { copyProtocol } from "./copy-rpc.ts";
 import { CopyWorker } from "./copy-worker.ts";
 import type { CopyDeps, DurabilityDeps } from "./deps.ts";
 import { DurableSandboxes } from "./durable-sandboxes.ts";
+import { DurableVolumes } from "./durable-volumes.ts";
 import { HeldCopies } from "./held-copies.ts";
 import type { CheckpointRef } from "./holder.ts";
 import { LostSandboxes } from "./lost-sandboxes.ts";
+import { LostVolumes } from "./lost-volumes.ts";
 import { Outages } from "./outages.ts";
 import { Polls } from "./polls.ts";
 import { StaleCopies } from "./stale-copies.ts";
@@ -28,6 +30,7 @@ export class Durability {
   readonly takeovers: Takeovers;
   readonly worker: CopyWorker;
   readonly lostSandboxes: LostSandboxes;
+  readonly lostVolumes: LostVolumes;
   readonly #deps: CopyDeps;
   readonly #held: HeldCopies;
   readonly #polls: Polls;
@@ -42,17 +45,21 @@ export class Durability {
     this.copies = new Copies(deps);
     this.takeovers = new Takeovers(deps);
     this.lostSandboxes = new LostSandboxes(deps, this.takeovers);
+    this.lostVolumes = new LostVolumes(deps, this.takeovers);
     this.#held = new HeldCopies(deps);
     const worker = (this.worker = new CopyWorker(deps));
     const sandboxes = new DurableSandboxes(deps, this.copies);
     deps.sandboxes.handOver.durability.attach(sandboxes);
-    for (const kind of [new StaleCopies(deps), sandboxes, this.#held, this.takeovers])
+    const volumes = new DurableVolumes(deps, this.copies, worker);
+    deps.volumes.copies.attach(volumes);
+    for (const kind of [new StaleCopies(deps), sandboxes, volumes, this.#held, this.takeovers])
       worker.add(kind);
     deps.inventory.saved.onChange((recordId) => worker.wake(recordId));
     deps.nodes.onChange(() => deps.background(worker.pass(true)));
     hub.subscribe(({ type, data, node_id }) => {
-      if (type !== "sandbox" || node_id !== undefined || data["durable"] !== true) return;
-      worker.hurry(sandboxRecordId(data as SandboxInfo));
+      if (type !== "sandbox" || node_id !== undefined) return;
+      volumes.follow(data as SandboxInfo);
+      if (data["durable"] === true) worker.hurry(sandboxRecordId(data as SandboxInfo));
     });
   }
 

@@ -10,6 +10,7 @@ import {
   timestampNow,
   toGuestSpec,
   unsupportedError,
+  volumeKey,
   writesVolumes,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -31,6 +32,13 @@ const staysCurrent = ({ sandbox, volumes }: MoveSubject): boolean =>
   sandbox !== undefined &&
   !hasProcess(sandbox.info) &&
   (sandbox.info.status !== "STOPPED" || volumes.length === 0);
+
+/** A stopped sandbox leaves out volumes with their own copies, which may become newer than its. */
+function readSubject(deps: CopyDeps, id: string): MoveSubject {
+  const subject = readSandboxSubject(deps, id);
+  if (subject.sandbox?.info.status !== "STOPPED") return subject;
+  return { ...subject, volumes: subject.volumes.filter(({ copies }) => copies === undefined) };
+}
 
 export class DurableSandboxes implements WorkKind, DurabilityHooks {
   readonly failure = "a durable sandbox could not be copied to another node yet";
@@ -92,11 +100,12 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     if (epoch > (info.move_count ?? 0)) return false;
     let subject;
     try {
-      subject = readSandboxSubject(this.#deps, info.sandbox_id);
+      subject = readSubject(this.#deps, info.sandbox_id);
     } catch {
       // It is starting, or cannot be used at the moment.
       return false;
     }
+    if (subject.volumes.map(volumeKey).some(this.#deps.volumes.isHeld)) return false;
     const needsRepair = () => this.#copies.needsRepair(subject, COPIES);
     if (!hasProcess(info)) {
       const isOutdated =
@@ -123,7 +132,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
 
   /** The caller holds the sandbox's lock until this has resolved. */
   async #begin(id: string, signal: AbortSignal): Promise<{ readonly saved: Promise<unknown> }> {
-    const subject = readSandboxSubject(this.#deps, id);
+    const subject = readSubject(this.#deps, id);
     const takenAt = timestampNow(this.#deps.clock);
     const exported = await this.#export(subject, id, signal);
     const order = { subject, exported, takenAt, signal, copies: COPIES };

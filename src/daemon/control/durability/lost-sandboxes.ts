@@ -12,7 +12,7 @@ import type { CopyDeps } from "./deps.ts";
 import type { Takeovers } from "./takeovers.ts";
 
 /** Longer than the failure detector needs to judge a node that has failed a request. */
-const VERDICT = { waitMs: 15_000, pollMs: 250 };
+export const VERDICT = { waitMs: 15_000, pollMs: 250 };
 
 export class LostSandboxes {
   readonly #deps: CopyDeps;

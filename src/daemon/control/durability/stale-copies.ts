@@ -14,7 +14,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { sandboxRecordId, volumeRecordId } from "../migration/move-subject.ts";
-import type { StoredVolume } from "../volumes/volume-store.ts";
+import { imageNames, type StoredVolume } from "../volumes/volume-record.ts";
 import { volumeUsers } from "../volumes/volume-use.ts";
 import type { WorkKind } from "./copy-worker.ts";
 import type { CopyDeps } from "./deps.ts";
@@ -178,15 +178,18 @@ export class StaleCopies implements WorkKind {
 
   async #renameVolume(volume: StoredVolume, epoch: number): Promise<void> {
     const { volumes, inventory, files } = this.#deps;
-    const { size_bytes, created_at, created_by } = volume;
+    const { size_bytes, created_at, created_by, snapshots } = volume;
     const key = qualifiedName(volume.project, toStaleName(volume.name, epoch));
-    const kept = { ...splitName(key), size_bytes, created_at, created_by };
+    const kept = { ...splitName(key), size_bytes, created_at, created_by, snapshots };
     const known = volumes.get(key);
     if (known !== undefined && known.created_at !== created_at) {
       throw new Error(`the volume ${key} is in the way: delete it`);
     }
-    await files.link(volumes.imagePath(volumeKey(volume)), volumes.imagePath(key));
-    await files.flush(volumes.imagePath(key));
+    const targets = imageNames(kept).map(volumes.imagePath);
+    for (const [at, name] of imageNames(volume).entries()) {
+      const to = targets[at] ?? "";
+      if (await files.link(volumes.imagePath(name), to)) await files.flush(to);
+    }
     await volumes.accept(kept);
     await inventory.updateVolume(kept, true);
     await this.#removeVolume(volume);

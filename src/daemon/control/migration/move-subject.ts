@@ -17,8 +17,9 @@ type Deps = Pick<MovesDeps, "sandboxes" | "volumes">;
 export const sandboxRecordId = ({ sandbox_id, created_at }: SandboxInfo): string =>
   ownerRecordId("sandbox", sandbox_id, created_at);
 
-export const volumeRecordId = (volume: StoredVolume): string =>
-  ownerRecordId("volume", volumeKey(volume), volume.created_at);
+export const volumeRecordId = (
+  volume: Pick<StoredVolume, "name" | "project" | "created_at">,
+): string => ownerRecordId("volume", volumeKey(volume), volume.created_at);
 
 export interface Identity extends Pick<MoveTicket, "record_id" | "epoch"> {
   /** Names the subject in messages. */

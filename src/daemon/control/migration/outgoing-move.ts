@@ -204,6 +204,10 @@ export class OutgoingMove {
     const { sandboxes, clock, closing } = this.#deps;
     const { sandbox } = subject;
     departure.sentBefore = this.offer.sentBytes;
+    // They leave under the sandbox's record, so no node may take them over under their own.
+    for (const volume of sandbox === undefined ? [] : subject.volumes) {
+      await this.#deps.volumes.copies.of(volume)?.beforeChange(volume);
+    }
     if (sandbox !== undefined && hasProcess(sandbox.info)) {
       departure.suspendedAt = clock.monotonic();
       await sandboxes.handOver.suspend(sandbox, closing);

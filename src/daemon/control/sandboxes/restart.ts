@@ -9,7 +9,7 @@ import {
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import { takeVolumes } from "../volumes/volume-use.ts";
+import { beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
 import { running } from "./observed-state.ts";
 import type { SandboxAdmission } from "./sandbox-admission.ts";
 import type { SandboxRows } from "./sandbox-rows.ts";
@@ -19,7 +19,7 @@ export interface RestartDeps {
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
   readonly admission: Pick<SandboxAdmission, "reserve">;
-  readonly volumes: Pick<Volumes, "has" | "imagePath" | "assertNotMoving">;
+  readonly volumes: Pick<Volumes, "has" | "get" | "imagePath" | "assertNotHeld" | "copies">;
   readonly isolateGuests: boolean;
 }
 
@@ -55,6 +55,7 @@ export async function restartSandbox(
   const finish = rows.beginRestart(sandboxId);
   try {
     await rows.durability.of(info)?.beforeRun(info);
+    await beforeMounting(info, deps.volumes);
     const { diskBytes = 0 } = (await driver.measure?.(sandboxId)) ?? {};
     // The disk is copied, and the memory of the booted guest is saved beside it.
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");

@@ -57,7 +57,7 @@ import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
 import type { TokenHolder } from "./sandbox-tokens.ts";
 import { findSigner, type SignedFile } from "./signed-files.ts";
-import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
+import { assertNoVolumes, beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
 import {
   asleep,
   endSeen,
@@ -79,7 +79,7 @@ interface SandboxDeps extends RowDeps {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;
   readonly space: Pick<Space, "reserve">;
-  readonly volumes: Pick<Volumes, "has" | "imagePath" | "assertNotMoving">;
+  readonly volumes: Pick<Volumes, "has" | "get" | "imagePath" | "assertNotHeld" | "copies">;
   readonly memory: MemoryAdmission;
   readonly quotas?: AdmissionDeps["quotas"];
   readonly clock: Clock;
@@ -298,6 +298,7 @@ export class Sandboxes {
       assertNoDurableSharing(initial, others);
       const begun = await this.#rows.begin(initial, effective);
       try {
+        if (volumes.length > 0) await beforeMounting(begun, this.#deps.volumes);
         const guest = toGuestSpec(effective, isolateGuests);
         const wanted = {
           sandboxId,

@@ -44,7 +44,10 @@ export interface SchedulerDeps {
   readonly findTemplate: (idOrName: string, context: CallContext) => string;
   /** @throws AppError as `TemplateService.resolve`, if no node can run the template */
   readonly assertUsable: (templateId: string) => void;
-  /** Returns this node for a volume that no node has. `named` decides between duplicates. */
+  /**
+   * Returns this node for a volume that no node has. `named` decides between duplicates, and takes
+   * a lost volume over.
+   */
   readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
@@ -258,7 +261,7 @@ export class Scheduler {
   ): Promise<string | undefined> {
     let wanted = named;
     for (const { name } of volumes) {
-      const node_id = await this.#deps.findVolumeNode(name, context, named);
+      const node_id = await this.#deps.findVolumeNode(name, context, wanted);
       wanted ??= node_id;
       if (node_id === wanted) continue;
       const why = named === undefined ? `${volumes[0]?.name} is on` : "the request names";

@@ -1,4 +1,4 @@
-/** Resizes this node's volumes, and takes, restores and deletes their snapshots. */
+/** Changes this node's volumes: their sizes, their snapshots, and their numbers of copies. */
 import {
   AppError,
   MAX_VOLUME_SNAPSHOTS,
@@ -16,7 +16,8 @@ import type { Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
 import type { Quotas } from "../quotas/quotas.ts";
-import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
+import type { VolumeCopyHooks } from "./copy-hooks.ts";
+import { snapshotImageName, withCopies, type StoredVolume } from "./volume-record.ts";
 import type { Volumes } from "./volume-store.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
 
@@ -27,8 +28,8 @@ export interface VolumeChangesDeps {
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly sandboxes: {
     list(): readonly SandboxInfo[];
-    /** Keeps all other operations from the sandbox. */
-    lock<T>(sandboxId: string, work: () => Promise<T>): Promise<T>;
+    /** `lock` keeps all other operations from the sandbox. */
+    readonly handOver: { lock<T>(sandboxId: string, work: () => Promise<T>): Promise<T> };
   };
   readonly driver: Pick<RuntimeDriver, "volumes">;
   readonly space: Pick<Space, "assertWritable" | "reserve">;
@@ -36,7 +37,7 @@ export interface VolumeChangesDeps {
 
 export type VolumeChanges = Pick<
   VolumeService,
-  "resize" | "createSnapshot" | "deleteSnapshot" | "rollback"
+  "resize" | "createSnapshot" | "deleteSnapshot" | "rollback" | "setCopies"
 >;
 
 /** Runs work that writes that many bytes. @throws AppError as `Space.reserve` */
@@ -50,18 +51,22 @@ export async function withSpace<T>(
 }
 
 /**
- * Runs work while no guest begins or stops to write to the volume, which the caller holds.
+ * Runs work under the lock of the sandbox that has the volume to write, if there is one.
  * @param work gets the sandbox whose guest is writing, if there is one
  * @throws AppError volume_busy
  */
-function withWriter<T>(
-  { sandboxes }: VolumeChangesDeps,
+export function withWriter<T>(
+  sandboxes: VolumeChangesDeps["sandboxes"],
   key: string,
   work: (sandboxId: string | undefined) => Promise<T>,
 ): Promise<T> {
+  const writer = volumeUsers(sandboxes.list(), key).find((user) => !user.read_only);
   const run = (): Promise<T> => {
     const having = sandboxes.list().filter((one) => volumeUsers([one], key).length > 0);
-    const starting = having.find(({ status }) => status === "STARTING");
+    // Also a sandbox that has got the volume during the wait for the lock.
+    const isNew = (one: SandboxInfo) =>
+      one.sandbox_id !== writer?.sandbox_id && volumeUsers([one], key)[0]?.read_only === false;
+    const starting = having.find((one) => one.status === "STARTING" || isNew(one));
     if (starting !== undefined) {
       const what = `sandbox ${starting.sandbox_id} is starting with the volume ${key}: try again`;
       throw new AppError("volume_busy", what);
@@ -69,39 +74,51 @@ function withWriter<T>(
     const awake = having.filter((one) => one.status === "RUNNING" && !one.asleep_since);
     return work(volumeUsers(awake, key).find((user) => !user.read_only)?.sandbox_id);
   };
-  const writer = volumeUsers(sandboxes.list(), key).find((user) => !user.read_only);
-  return writer === undefined ? run() : sandboxes.lock(writer.sandbox_id, run);
+  return writer === undefined ? run() : sandboxes.handOver.lock(writer.sandbox_id, run);
 }
 
-/** Copies the image of a volume that the caller holds, as of one moment. */
-const copyVolume = (deps: VolumeChangesDeps, volume: StoredVolume, to: string): Promise<void> =>
-  withWriter(deps, volumeKey(volume), async (writer) => {
-    const copy = () => deps.volumes.copyImage(volumeKey(volume), to);
-    if (writer === undefined || deps.driver.volumes === undefined) return copy();
-    return deps.driver.volumes.capture(writer, { name: volume.name, to, copy });
-  });
+/** Copies a volume's image as of one moment, within `withWriter`. */
+export function copyImage(
+  { volumes, driver }: Pick<VolumeChangesDeps, "volumes" | "driver">,
+  volume: StoredVolume,
+  writer: string | undefined,
+  to: string,
+): Promise<void> {
+  const copy = () => volumes.copyImage(volumeKey(volume), to);
+  if (writer === undefined || driver.volumes === undefined) return copy();
+  return driver.volumes.capture(writer, { name: volume.name, to, copy });
+}
 
 export function createVolumeChanges(
   deps: VolumeChangesDeps,
   describe: (volume: StoredVolume) => Promise<VolumeInfo>,
 ): VolumeChanges {
   const { volumes, quotas, inventory, sandboxes, driver, space } = deps;
-  /** @param activity completes "volume data is being …" */
+  /**
+   * @param activity completes "volume data is being …"
+   * @param save copies the changed volume. Default: that is done in the background
+   */
   const change = async (
     reference: string,
     activity: string,
     work: (volume: StoredVolume, key: string) => Promise<unknown>,
+    save?: (copies: VolumeCopyHooks, key: string) => Promise<void>,
   ): Promise<VolumeInfo> => {
     const { key, nodeId = deps.nodeId } = parseReference(reference);
     const before = volumes.require(nodeId === deps.nodeId ? key : reference);
     const release = volumes.hold([key], activity);
     try {
+      await volumes.copies.beforeEdit(before);
       // After a failure, too: the size may have changed although the guest has not grown.
       await work(before, key).finally(() => inventory.updateVolume(volumes.require(key), true));
-      return await describe(volumes.require(key));
     } finally {
       release();
     }
+    const after = volumes.require(key);
+    const copies = volumes.copies.of(after);
+    if (copies !== undefined && save !== undefined) await save(copies, key);
+    else copies?.saveSoon(after);
+    return describe(after);
   };
   return {
     resize: (reference, { size_bytes }) =>
@@ -112,7 +129,7 @@ export function createVolumeChanges(
         }
         await space.assertWritable();
         const demand = { holdings: [volumeHolding({ ...volume, size_bytes })] };
-        await withWriter(deps, key, async (writer) => {
+        await withWriter(sandboxes, key, async (writer) => {
           await quotas.within(volume.project, demand, () => volumes.grow(key, size_bytes));
           if (writer === undefined) return;
           await driver.volumes?.grow(writer).catch((error: unknown) => {
@@ -124,15 +141,22 @@ export function createVolumeChanges(
       }),
     async createSnapshot(reference, request, { actor }) {
       let name = "";
-      const changed = await change(reference, "snapshotted", async (volume, key) => {
-        name = chooseSnapshotName(volume, request.name);
-        const used_bytes = await volumes.usedBytes(key);
-        const snapshots = [...(volume.snapshots ?? []), { used_bytes }];
-        const demand = { holdings: [volumeHolding({ ...volume, snapshots })] };
-        const add = () =>
-          volumes.addSnapshot(key, name, actor, (to) => copyVolume(deps, volume, to));
-        await quotas.within(volume.project, demand, () => withSpace(space, used_bytes, add));
-      });
+      const changed = await change(
+        reference,
+        "snapshotted",
+        async (volume, key) => {
+          name = chooseSnapshotName(volume, request.name);
+          const used_bytes = await volumes.usedBytes(key);
+          const snapshots = [...(volume.snapshots ?? []), { used_bytes }];
+          const demand = { holdings: [volumeHolding({ ...volume, snapshots })] };
+          const add = () =>
+            volumes.addSnapshot(key, name, actor, (to) =>
+              withWriter(sandboxes, key, (writer) => copyImage(deps, volume, writer, to)),
+            );
+          await quotas.within(volume.project, demand, () => withSpace(space, used_bytes, add));
+        },
+        (copies, key) => copies.save(key, name),
+      );
       return findVolumeSnapshot(changed, name);
     },
     async deleteSnapshot(reference, name) {
@@ -140,6 +164,18 @@ export function createVolumeChanges(
         volumes.removeSnapshot(key, findVolumeSnapshot(volume, name).name),
       );
     },
+    setCopies: (reference, { copies }) =>
+      change(
+        reference,
+        "changed",
+        async (volume) => {
+          volumes.copies.of({ copies })?.assertPossible();
+          // The copies go first: a volume that says it has none would change behind their back.
+          if (copies === 1) await volumes.copies.of(volume)?.drop(volume);
+          await volumes.accept(withCopies(volume, copies));
+        },
+        (hooks, key) => hooks.save(key),
+      ),
     rollback: (reference, { snapshot }) =>
       change(reference, "rolled back", async (volume, key) => {
         const { used_bytes } = findVolumeSnapshot(volume, snapshot);

@@ -19,6 +19,8 @@ export const recordSchema = z.object({
   created_at: text,
   created_by: text.optional(),
   move_count: count.optional(),
+  /** Nodes that should hold it, with this one. Absent if 1. */
+  copies: count.min(2).optional(),
   /** Oldest first. */
   snapshots: z.array(snapshotSchema).max(MAX_VOLUME_SNAPSHOTS).optional(),
 });
@@ -37,3 +39,8 @@ export const imageNames = (volume: StoredVolume): string[] => [
   volumeKey(volume),
   ...(volume.snapshots ?? []).map(({ name }) => snapshotImageName(volumeKey(volume), name)),
 ];
+
+export function withCopies(volume: StoredVolume, copies: number): StoredVolume {
+  const { copies: _earlier, ...rest } = volume;
+  return copies === 1 ? rest : { ...rest, copies };
+}

@@ -43,7 +43,7 @@ export interface VolumeServiceDeps extends VolumeChangesDeps {
   readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
 
-export interface NodeVolumes extends Omit<VolumeService, "move"> {
+export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
   /** Those of this node, or only the one of that name. */
   own(key?: string): Promise<readonly VolumeInfo[]>;
   /**
@@ -61,12 +61,13 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const describe = async (
     volume: StoredVolume,
     all: readonly SandboxInfo[] = sandboxes.list(),
-  ): Promise<VolumeInfo> => ({
-    ...volume,
-    node_id: self,
-    used_bytes: await volumes.usedBytes(volumeKey(volume)),
-    used_by: volumeUsers(all, volumeKey(volume)),
-  });
+  ): Promise<VolumeInfo> =>
+    volumes.copies.withCheckpoint({
+      ...volume,
+      node_id: self,
+      used_bytes: await volumes.usedBytes(volumeKey(volume)),
+      used_by: volumeUsers(all, volumeKey(volume)),
+    });
   /** @param from `VOLUME:SNAPSHOT` @throws AppError volume_not_found, snapshot_not_found */
   const findSource = (project: string | undefined, from: string) => {
     const [name = "", snapshot = ""] = from.split(":");
@@ -88,7 +89,9 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         return await deps.fetchVolumes(node_id, key);
       } catch (error) {
         unanswered.push({ node_id, reason: errorText(error) });
-        return inventory.volumes(node_id).map(toUnreachableVolume);
+        return inventory
+          .volumes(node_id)
+          .map((one) => volumes.copies.withCheckpoint(toUnreachableVolume(one)));
       }
     });
     const all = withoutMoved((await Promise.all(lists)).flat(), volumeKey);
@@ -96,6 +99,18 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const order = (one: VolumeInfo) => `${volumeKey(one)} ${one.node_id}`;
     items.sort((a, b) => (order(a) < order(b) ? -1 : 1));
     return unanswered.length === 0 ? { items } : { items, unanswered };
+  };
+  /** Adds the volumes of which only copies are left, and which no inventory has. */
+  const withLost = (list: VolumeList, key?: string): VolumeList => {
+    const isListed = (lost: VolumeInfo): boolean =>
+      list.items.some(
+        (one) => volumeKey(one) === volumeKey(lost) && one.created_at === lost.created_at,
+      );
+    const lost = volumes.copies.listLost(key).filter((one) => !isListed(one));
+    return {
+      ...list,
+      items: [...list.items, ...lost.map((one) => volumes.copies.withCheckpoint(one))],
+    };
   };
   /** Asks the nodes that the inventory names, and the others only if those have no such volume. */
   const search = async (reference: string): Promise<VolumeList> => {
@@ -107,10 +122,11 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       key,
     );
     if (first.items.length > 0) return first;
-    return listOn(
+    const rest = await listOn(
       nodeIds.filter((one) => !likely.has(one)),
       key,
     );
+    return named === undefined && rest.items.length === 0 ? withLost(rest, key) : rest;
   };
   const get = async (reference: string): Promise<VolumeInfo> => {
     const { items, unanswered = [] } = await search(reference);
@@ -124,7 +140,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     ...createVolumeChanges(deps, describe),
     own,
     get,
-    list: () => listOn([self, ...deps.others()]),
+    list: async () => withLost(await listOn([self, ...deps.others()])),
     async findNode(reference, preferred) {
       const { items } = await search(reference);
       const chosen = items.find(({ node_id }) => node_id === preferred);
@@ -142,7 +158,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async create({ name, from, ...request }, { actor, caller }) {
+    async create({ name, from, copies, ...request }, { actor, caller }) {
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
       const source = from === undefined ? undefined : findSource(caller?.project, from);
@@ -151,23 +167,38 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const what = `a volume from ${from} needs at least ${formatBytes(source.size_bytes)}`;
         throw new AppError("invalid_request", what);
       }
-      const make = () => volumes.create(key, size_bytes, actor, source?.image);
-      return deps.claimName(key, async () => {
+      const make = () => volumes.create(key, size_bytes, actor, { from: source?.image, copies });
+      const hooks = volumes.copies.of({ copies });
+      hooks?.assertPossible();
+      if (volumes.copies.listLost(key).length > 0) {
+        const what = `volume ${name} exists: its node is lost, and other nodes have copies`;
+        throw new AppError("volume_already_exists", what);
+      }
+      const created = await deps.claimName(key, async () => {
         await deps.space.assertWritable();
         const demand = { holdings: [volumeHolding({ name, size_bytes })] };
         const made = await deps.quotas.within(caller?.project, demand, () =>
           source === undefined ? make() : withSpace(deps.space, source.used_bytes, make),
         );
         await inventory.updateVolume(made, true);
-        return describe(made, []);
+        return made;
       });
+      await hooks?.save(key);
+      return describe(created, []);
     },
     async delete(reference) {
       const { key, nodeId = self } = parseReference(reference);
       if (nodeId !== self) throw new AppError("volume_not_found", `volume ${reference} not found`);
-      volumes.assertNotMoving(key);
-      assertUnused(sandboxes.list(), key, "delete that first");
-      await inventory.updateVolume(await volumes.remove(key), false);
+      const volume = volumes.require(key);
+      const release = volumes.hold([key], "deleted");
+      try {
+        assertUnused(sandboxes.list(), key, "delete that first");
+        // Otherwise the volume would come back from its copies.
+        await volumes.copies.of(volume)?.drop(volume);
+        await inventory.updateVolume(await volumes.remove(key), false);
+      } finally {
+        release();
+      }
     },
   };
 }

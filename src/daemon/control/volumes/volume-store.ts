@@ -15,10 +15,12 @@ import {
   type Folders,
   type Log,
 } from "../../../domain/index.ts";
+import { VolumeCopies } from "./copy-hooks.ts";
 import {
   imageNames,
   recordSchema,
   snapshotImageName,
+  withCopies,
   type StoredSnapshot,
   type StoredVolume,
 } from "./volume-record.ts";
@@ -57,6 +59,7 @@ const MOVED = "moved";
 const toName = (file: string): string => file.slice(0, -IMAGE.length).replace(".", "/");
 
 export class Volumes {
+  readonly copies = new VolumeCopies();
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   readonly #making = new Set<string>();
@@ -149,10 +152,18 @@ export class Volumes {
     );
 
   /**
-   * @param from the image of a snapshot to begin with
+   * @param options.from the image of a snapshot to begin with
    * @throws AppError volume_already_exists, driver_unsupported
    */
-  async create(name: string, sizeBytes: number, by: string, from?: string): Promise<StoredVolume> {
+  async create(
+    name: string,
+    sizeBytes: number,
+    by: string,
+    {
+      from,
+      copies = 1,
+    }: { readonly from?: string | undefined; readonly copies?: number | undefined } = {},
+  ): Promise<StoredVolume> {
     const { folders, clock } = this.#deps;
     const images = this.#images;
     if (this.#known.has(name) || this.#making.has(name) || this.#held.has(name)) {
@@ -161,7 +172,8 @@ export class Volumes {
     this.#making.add(name);
     try {
       const created_at = timestampNow(clock);
-      const made = { ...splitName(name), size_bytes: sizeBytes, created_at, created_by: by };
+      const record = { size_bytes: sizeBytes, created_at, created_by: by };
+      const made = withCopies({ ...splitName(name), ...record }, copies);
       await this.#removeSnapshots(name);
       await this.#writeRecord(made);
       if (from === undefined) await images.make(this.imagePath(name), sizeBytes);
@@ -242,8 +254,10 @@ export class Volumes {
     return gone;
   }
 
+  isHeld = (name: string): boolean => this.#held.has(name);
+
   /** @throws AppError move_in_progress, volume_busy */
-  assertNotMoving = (name: string): void => {
+  assertNotHeld = (name: string): void => {
     const activity = this.#held.get(name);
     if (activity === undefined) return;
     const code = activity === MOVED ? "move_in_progress" : "volume_busy";
@@ -258,7 +272,7 @@ export class Volumes {
    */
   hold(names: readonly string[], activity = MOVED): () => void {
     for (const name of names) {
-      this.assertNotMoving(name);
+      this.assertNotHeld(name);
       if (!this.#making.has(name)) continue;
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
     }

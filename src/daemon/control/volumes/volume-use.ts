@@ -36,7 +36,7 @@ export function assertUnused(sandboxes: Iterable<SandboxInfo>, key: string, advi
  */
 export function takeVolumes(
   wanted: readonly VolumeMount[],
-  volumes: Pick<Volumes, "has" | "imagePath" | "assertNotMoving">,
+  volumes: Pick<Volumes, "has" | "imagePath" | "assertNotHeld">,
   sandboxes: Iterable<SandboxInfo>,
   project?: string,
 ): DriverVolume[] {
@@ -45,10 +45,26 @@ export function takeVolumes(
     const { name, path, read_only = false } = mount;
     const key = qualifiedName(project, name);
     if (!volumes.has(key)) throw new AppError("volume_not_found", `volume ${name} not found`);
-    volumes.assertNotMoving(key);
+    volumes.assertNotHeld(key);
     assertVolumeFree(mount, volumeUsers(others, key));
     return { name, path: volumes.imagePath(key), mountPath: path, readOnly: read_only };
   });
+}
+
+/**
+ * Call this when the sandbox is among the others, before its guest gets the volumes.
+ * @throws AppError fenced, no_quorum
+ */
+export async function beforeMounting(
+  { project, durable, volumes: mounts = [] }: SandboxInfo,
+  volumes: Pick<Volumes, "get" | "copies">,
+): Promise<void> {
+  for (const { name, read_only } of mounts) {
+    const volume = volumes.get(qualifiedName(project, name));
+    // A durable sandbox takes its volumes to another node, also those that it only reads.
+    if (volume === undefined || (read_only === true && durable !== true)) continue;
+    await volumes.copies.of(volume)?.beforeChange(volume);
+  }
 }
 
 /**

@@ -54,6 +54,7 @@ export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
     resize: (name, ...rest) => volumes.resize(own(name), ...rest),
     createSnapshot: (name, ...rest) => volumes.createSnapshot(own(name), ...rest),
     deleteSnapshot: (name, ...rest) => volumes.deleteSnapshot(own(name), ...rest),
+    setCopies: (name, ...rest) => volumes.setCopies(own(name), ...rest),
     rollback: (name, ...rest) => volumes.rollback(own(name), ...rest),
     delete: (name, context) => volumes.delete(own(name), context),
   };

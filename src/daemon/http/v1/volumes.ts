@@ -2,8 +2,10 @@
 import { z } from "zod";
 import {
   createVolumeSnapshotSchema,
+  recoverRequestSchema,
   resizeVolumeSchema,
   rollbackVolumeSchema,
+  volumeCopiesSchema,
   volumeSnapshotSchema,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
@@ -157,7 +159,38 @@ const rollback = route(
     json(await services.volumes.rollback(param(c, "name"), body, callContext(c))),
 );
 
+const setCopies = route(
+  {
+    ...change,
+    method: "put",
+    path: "/v1/volumes/{name}/copies",
+    summary: "Keep a volume on a number of nodes. Responds when another one has its present state",
+    body: named("VolumeCopiesRequest", volumeCopiesSchema),
+    responses: { 200: { description: "the volume", schema: Volume } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.setCopies(param(c, "name"), body, callContext(c))),
+);
+
+const recover = route(
+  {
+    method: "post",
+    path: "/v1/volumes/{name}/recover",
+    role: "admin",
+    // The volume's node is lost.
+    target: "local",
+    ownership: "none",
+    summary: "Give a volume of a lost node to another node, as of its last copy",
+    tag,
+    body: recoverRequestSchema,
+    mayOmitBody: true,
+    responses: { 200: { description: "the volume on its new node", schema: Volume } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.recover(param(c, "name"), body, callContext(c))),
+);
+
 export const volumeRoutes: readonly Route[] = [
-  ...[create, list, info, remove, resize],
+  ...[create, list, info, remove, resize, setCopies, recover],
   ...[createSnapshot, listSnapshots, removeSnapshot, rollback],
 ];

@@ -66,7 +66,7 @@ const serve = async ({
     inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
     quotas: { within: (_project, _demand, work) => work() },
     claimName: (_key, create) => create(),
-    sandboxes: { list: () => [], lock: (_id, work) => work() },
+    sandboxes: { list: () => [], handOver: { lock: (_id, work) => work() } },
     driver,
     space: {
       assertWritable: () => Promise.resolve(),
