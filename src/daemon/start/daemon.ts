@@ -135,8 +135,9 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   http.listening = listening;
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
-  limitHeapGrowth(catalog);
+  const limitHeap = limitHeapGrowth(catalog);
   const timers = [
+    every(deps, 30_000, () => limitHeap(runtime.sandboxes.list().length)),
     every(deps, 30_000, () => disk.evictions.relieve()),
     every(deps, SWEEP_MS, () => disk.orphans.sweep()),
     every(deps, SWEEP_MS, () => work.uploads?.sweep()),
