@@ -20,11 +20,24 @@ export interface OutgoingRequest {
   readonly body?: string | Readable | undefined;
 }
 
+/**
+ * Writes names as `Content-Type`. Node.js and HTTP/2 give them in lower case, but simple servers in
+ * guests compare them literally.
+ */
+const capitalize = (headers: OutgoingHttpHeaders): OutgoingHttpHeaders =>
+  Object.fromEntries(
+    Object.entries(headers).map(([name, value]) => [
+      name.replaceAll(/(?<=^|-)[a-z]/g, (letter) => letter.toUpperCase()),
+      value,
+    ]),
+  );
+
 /** Starts a request. The caller listens for its response, upgrade and errors. */
 export function startRequest(
   connection: Duplex,
-  { method, path, headers, body }: OutgoingRequest,
+  { method, path, headers: given = {}, body }: OutgoingRequest,
 ): ClientRequest {
+  const headers = capitalize(given);
   const outgoing = request({ createConnection: () => connection, method, path, headers });
   // The response may come before the end of the request's body.
   if (typeof body === "object") pipeline(body, outgoing).catch(() => undefined);

@@ -99,3 +99,9 @@ test("a request that was aborted while connecting is not sent", async () => {
   await closed();
   expect(listener).not.toHaveBeenCalled();
 });
+
+test("the names of headers are sent capitalized", async () => {
+  const { send } = await startMember(({ rawHeaders }, response) => response.end(rawHeaders.join()));
+  const response = await send({ headers: { "x-forwarded-host": "a-b" } });
+  expect(await text(response)).toContain("X-Forwarded-Host,a-b,Host,localhost,");
+});
