@@ -4,10 +4,11 @@ import { chmodSync, copyFileSync, mkdirSync, symlinkSync, writeFileSync } from "
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";
-import { createDriver, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
+import { createDriver, listExtents, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 
@@ -145,7 +146,7 @@ export async function openDriver(
     clock: realClock,
     random: realRandom,
     log: options.log ?? quiet,
-    readManifest,
+    readManifest: skipHoles(readManifest, listExtents),
     ...(options.nodeNetwork === undefined ? {} : { nodeNetwork: options.nodeNetwork }),
     ...(options.disks === undefined ? {} : { disks: options.disks }),
     ...(options.kvmDevice === undefined ? {} : { kvmDevice: options.kvmDevice }),

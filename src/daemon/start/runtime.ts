@@ -17,7 +17,7 @@ import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
-import { listExtents, createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
+import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import { MemoryAdmission } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
@@ -131,7 +131,7 @@ export async function openRuntime(
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
   const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
-  const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest, listExtents };
+  const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
   return createRuntime(deps, state, { ...made, ...own, ...moving });
 }

@@ -11,6 +11,7 @@ import {
   type Random,
 } from "../../domain/index.ts";
 import { createBulk } from "../host/bulk/bulk.ts";
+import { skipHoles } from "../host/bulk/skip-holes.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { watchProcess, within } from "../host/lifecycle.ts";
 import { chooseFormat, createLog, type LevelledLog } from "../host/log.ts";
@@ -18,6 +19,7 @@ import { createLogOutput, standardSink } from "../host/log-output.ts";
 import { createMetrics } from "../host/metrics.ts";
 import { createRecentLog } from "../host/recent-log.ts";
 import { createNotifier } from "../host/systemd.ts";
+import { listExtents } from "../runtime/drivers.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
 import { createHealth, watchLoopLag } from "./health.ts";
@@ -75,7 +77,8 @@ export async function serve(
   });
   let metrics = createMetrics(version, process.version);
   const lag = watchLoopLag(clock, (lagMs) => metrics.loopDelay(lagMs));
-  const bulk = createBulk(clock);
+  const reader = createBulk(clock);
+  const bulk = { ...reader, readManifest: skipHoles(reader.readManifest, listExtents) };
   const tracer = await openTracer({ config, version, clock, log }, env);
   const begin = async (running: Config) => {
     const health = createHealth(lag);

@@ -7,7 +7,6 @@ import {
   noneIfMissing,
   type CheckpointFiles,
   type Clock,
-  type Extent,
   type FileManifest,
   type ReadManifest,
 } from "../../../domain/index.ts";
@@ -20,20 +19,13 @@ const MAX_CACHED_BYTES = 64 * 1024 ** 2;
 const SETTLED_MS = 2_000;
 /** Hashing a file of this size takes less time than handing it to another thread. */
 const SMALL_BYTES = 4 * 1024 ** 2;
-/** Reading so many zeros takes longer than starting the program that finds the holes. */
-const SPARSE_BYTES = 16 * 1024 ** 2;
 
 async function withFile<T>(path: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
   const file = await open(path, "r");
   return use(file).finally(() => file.close());
 }
 
-function cacheManifests({
-  clock,
-  readLarge,
-  readSmall,
-  listExtents,
-}: Deps): CheckpointFiles["manifest"] {
+function cacheManifests({ clock, readLarge, readSmall }: Deps): CheckpointFiles["manifest"] {
   /** Least recently used first. */
   const cache = new Map<string, FileManifest>();
   let cachedBytes = 0;
@@ -47,14 +39,12 @@ function cacheManifests({
     }
   };
   return async (path, { chunkBytes, isConstant, signal }) => {
-    const { dev, ino, size, blocks, mtimeMs, mtimeNs } = await stat(path, { bigint: true });
+    const { dev, ino, size, mtimeMs, mtimeNs } = await stat(path, { bigint: true });
     if (size <= SMALL_BYTES) return readSmall(path, { chunkBytes, signal });
     const key = [dev, ino, size, mtimeNs, chunkBytes].join();
     const known = cache.get(key);
     const isSettled = isConstant || clock.now() - Number(mtimeMs) > SETTLED_MS;
-    const isSparse = known === undefined && size - blocks * 512n > SPARSE_BYTES;
-    const extents = isSparse ? await listExtents(path).catch(() => undefined) : undefined;
-    const found = known ?? (await readLarge(path, { chunkBytes, extents, signal }));
+    const found = known ?? (await readLarge(path, { chunkBytes, signal }));
     if (isSettled) remember(key, found);
     return found;
   };
@@ -80,8 +70,6 @@ interface Deps {
   /** Reads in another thread. */
   readonly readLarge: ReadManifest;
   readonly readSmall: ReadManifest;
-  /** If this fails, the whole file is read. */
-  readonly listExtents: (path: string) => Promise<Extent[]>;
 }
 
 export const createCheckpointFiles = (deps: Deps): CheckpointFiles => ({

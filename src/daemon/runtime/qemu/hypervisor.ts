@@ -37,7 +37,7 @@ import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
-import { listExtents, type KernelSupport } from "./launcher.ts";
+import type { KernelSupport } from "./launcher.ts";
 import { assertLayerMapped, writePlan } from "./layer-plan.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
 import { toVmNetwork } from "./network.ts";
@@ -81,11 +81,7 @@ export class QemuHypervisor implements Hypervisor {
   /** @param found QEMU and the guest assets, or why no guest can be started now */
   constructor(deps: QemuDeps, found: FoundQemu | AppError) {
     this.#deps = deps;
-    this.memoryDigests = new MemoryDigests(async (path) => {
-      // A base snapshot's memory is gigabytes of holes. Without the list they are read too.
-      const extents = await listExtents(path).catch(() => undefined);
-      return deps.readManifest(path, { extents });
-    }, deps.clock);
+    this.memoryDigests = new MemoryDigests(deps.readManifest, deps.clock);
     this.#nodeRules = new NodeRules(deps.nodeNetwork);
     this.#host = new QemuHost(deps, found, this.#closing.signal);
   }

@@ -10,7 +10,6 @@ import {
 } from "../../../../../src/daemon/control/migration/fetch-file.ts";
 import { readManifest } from "../../../../../src/daemon/host/bulk/file-manifest.ts";
 import { createCheckpointFiles } from "../../../../../src/daemon/host/effects/checkpoint-files.ts";
-import { listExtents } from "../../../../../src/daemon/runtime/qemu/launcher.ts";
 
 const PAGE = 4_096;
 const { signal } = new AbortController();
@@ -18,7 +17,6 @@ const files = createCheckpointFiles({
   clock: Date,
   readLarge: readManifest,
   readSmall: readManifest,
-  listExtents,
 });
 let dir = "";
 let count = 0;
@@ -80,17 +78,4 @@ it("refuses a chunk that differs from the manifest", async () => {
 it("repairs a chunk that a running guest has changed and then changed back", async () => {
   const { file: earlier } = await send("ab", { changed: "ax", isChanging: true });
   expect((await send("ab", { earlier })).fetched).toEqual([1]);
-});
-
-it("describes a sparse file without reading its holes", async () => {
-  const [path, size] = [join(dir, "sparse"), 64 * 1024 ** 2];
-  const file = await files.open(path, size);
-  for (const start of [5_000_000, 20 * 1024 ** 2 - 1, size - 2])
-    await file.write(start, Buffer.from("ab"));
-  await file.close();
-  const bytes = (await listExtents(path)).reduce((sum, { start, end }) => sum + end - start, 0);
-  expect(bytes).toBeGreaterThan(0);
-  expect(bytes).toBeLessThan(size / 4);
-  const { digest } = await files.manifest(path, { chunkBytes: 65_536, isConstant: false, signal });
-  expect(digest).toBe((await readManifest(path)).digest);
 });
