@@ -60,6 +60,10 @@ export const sandboxLifecycleFields = {
     .boolean()
     .optional()
     .describe("resumes it when it is paused and somebody uses its processes, files or ports"),
+  auto_resume_timeout_s: sandboxTimeoutS
+    .min(1)
+    .optional()
+    .describe("its timeout from such a resume on; default: timeout_s"),
   sleep_after_s: sleepAfterS
     .optional()
     .describe(
@@ -149,6 +153,7 @@ export const sandboxSchema = z.looseObject({
   end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
   on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
   auto_resume: z.boolean().optional(),
+  auto_resume_timeout_s: sandboxTimeoutS.optional(),
   delete_when: z.enum(DELETE_CONDITIONS).optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
   paused_at: z.string().optional(),

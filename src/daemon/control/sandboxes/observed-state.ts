@@ -45,7 +45,7 @@ export function starting(
   { nodeId, at }: { readonly nodeId: string; readonly at: string },
 ): SandboxInfo {
   const { name, timeout_s, on_timeout, auto_resume, public_ports } = request;
-  const { timeout_pause_mode, request_host, https_ports } = request;
+  const { auto_resume_timeout_s, timeout_pause_mode, request_host, https_ports } = request;
   const { cpus, memoryMib } = toGuestSize(toGuestSpec(effective));
   return {
     sandbox_id: sandboxId,
@@ -64,6 +64,7 @@ export function starting(
     ...(timeout_s === undefined ? {} : { timeout_s }),
     ...(on_timeout === undefined ? {} : { on_timeout }),
     ...(auto_resume === undefined ? {} : { auto_resume }),
+    ...(auto_resume_timeout_s === undefined ? {} : { auto_resume_timeout_s }),
     ...(request.delete_when === undefined ? {} : { delete_when: request.delete_when }),
     ...(timeout_pause_mode === undefined ? {} : { timeout_pause_mode }),
     ...(public_ports === undefined ? {} : { public_ports }),

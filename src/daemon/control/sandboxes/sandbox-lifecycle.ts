@@ -165,7 +165,8 @@ export class SandboxLifecycle {
     const isPaused = info.status === "PAUSED" || this.#pausing.has(sandboxId);
     // A boot takes too long for a waiting request, and would not bring back the processes.
     const resumes = info.auto_resume === true && info.pause_mode !== "filesystem";
-    if (isPaused && resumes) await this.operations.resume(sandboxId);
+    if (!isPaused || !resumes) return;
+    await this.operations.resume(sandboxId, { timeout_s: info.auto_resume_timeout_s });
   }
 
   /** Aborts a pause or a start from the disk that is in progress. The sandbox stays as it was. */

@@ -17,6 +17,8 @@ import { notOffered, rejectUnknownFields } from "./body.ts";
 export const DEFAULT_TIMEOUT_S = 300;
 /** Default timeout of the unversioned route. */
 export const UNVERSIONED_TIMEOUT_S = 15;
+/** As at E2B. With a short timeout, the next pause would cut the request that has resumed it. */
+const MIN_AUTO_RESUME_TIMEOUT_S = 300;
 
 const rules = z.array(z.string());
 const networkSchema = z.looseObject({
@@ -94,11 +96,14 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
   rejectUnknownFields(network, Object.keys(networkSchema.shape), "network/");
   const config = toNetworkConfig(network, body.allow_internet_access, "/network");
   const env = body.envVars ?? body.envs;
+  const timeoutS = Math.max(1, body.timeout ?? DEFAULT_TIMEOUT_S);
+  const resumes = body.autoResume?.enabled === true;
   return {
     template_id: templateId,
-    timeout_s: Math.max(1, body.timeout ?? DEFAULT_TIMEOUT_S),
+    timeout_s: timeoutS,
     on_timeout: autoPause ? "pause" : "stop",
-    auto_resume: body.autoResume?.enabled === true,
+    auto_resume: resumes,
+    ...(resumes ? { auto_resume_timeout_s: Math.max(timeoutS, MIN_AUTO_RESUME_TIMEOUT_S) } : {}),
     ...(isDiskOnly ? { timeout_pause_mode: "filesystem" } : {}),
     public_ports: network.allowPublicTraffic !== false,
     ...(network.maskRequestHost ? { request_host: network.maskRequestHost } : {}),

@@ -1,6 +1,7 @@
 /** How long sandboxes live, and what stays of them. */
 import { rm } from "node:fs/promises";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
+import { toRunRequest } from "../../../../../src/daemon/http/e2b/create-request.ts";
 import { Deadlines } from "../../../../../src/daemon/control/sandboxes/deadlines.ts";
 import type {
   AppError,
@@ -118,6 +119,18 @@ describe("a paused sandbox", () => {
     await sandboxes.wake("short");
     const next = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
     expect(Date.parse(next.end_at!) - Date.now()).toBeGreaterThan(590_000);
+  });
+
+  it("runs for at least five minutes after a request has resumed it for E2B", async () => {
+    const { sandboxes } = setup.node;
+    const body = { templateID: "web", autoPause: true, autoResume: { enabled: true } };
+    const { template_id: _id, ...request } = toRunRequest({ ...body, timeout: 1 }, "web");
+    await run({ ...request, sandbox_id: "short" });
+    await expect.poll(() => getStatus(setup.node, "short")).toBe("PAUSED");
+    await sandboxes.wake("short");
+    const { end_at = "" } = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
+    expect(Date.parse(end_at) - Date.now()).toBeGreaterThan(280_000);
+    expect(toRunRequest({ ...body, timeout: 900 }, "web").auto_resume_timeout_s).toBe(900);
   });
 
   it("refuses what needs a running one, and wakes by itself only if it may", async () => {
