@@ -351,6 +351,7 @@ const NOUNS: Readonly<Record<string, string>> = {
   ),
   sandboxes: "$sandbox",
   aliases: "$template",
+  "volume-snapshots": "$volume:first",
   build: "$job",
   builds: "$job",
   "snapshot-operations": "$operation",

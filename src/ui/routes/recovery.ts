@@ -1,7 +1,8 @@
 /** Forms that give a sandbox or a volume of a lost node to another node. */
 import type { Hono } from "hono";
+import { AppError } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { act, showConfirmation, withNotice } from "./actions.ts";
+import { act, callContext, showConfirmation, withNotice } from "./actions.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { createSubmissions } from "./submissions.ts";
 
@@ -15,6 +16,9 @@ export function registerRecovery(app: Hono<UiEnv>, ui: Ui): void {
   for (const [kind, section] of KINDS) {
     const list = `/ui/${section}`;
     app.get(`/${section}/:id/recover`, (c) => {
+      if (callContext(c).caller?.project !== undefined) {
+        throw new AppError("forbidden", "only the cluster's operator knows whether a node is off");
+      }
       const id = c.req.param("id");
       return showConfirmation(ui, c, section, {
         title: `Recover ${kind} ${id} from its last copy?`,
