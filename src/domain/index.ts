@@ -188,6 +188,7 @@ export * from "./template/resolve.ts";
 export * from "./template/retention.ts";
 export * from "./template/storage-options.ts";
 export * from "./transfer/backup.ts";
+export * from "./transfer/bucket.ts";
 export * from "./transfer/bundle.ts";
 export * from "./transfer/restore.ts";
 export * from "./webhook/lifecycle-events.ts";

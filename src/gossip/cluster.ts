@@ -39,6 +39,7 @@ export interface ClusterOptions {
   readonly sessionTermMs: number;
   readonly store: SwarmStore;
   readonly chunks?: SwarmDeps["chunks"];
+  readonly bucket?: SwarmDeps["bucket"];
   /** If absent, chunks are sent uncompressed. */
   readonly compress?: Compressor;
   /** If absent, chunks are sent over the transport. */
@@ -117,6 +118,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     liveness,
     store: options.store,
     ...(options.chunks === undefined ? {} : { chunks: options.chunks }),
+    ...(options.bucket === undefined ? {} : { bucket: options.bucket }),
     ...(options.compress === undefined ? {} : { compress: options.compress }),
     ...(options.dataChannels === undefined ? {} : { dataChannels: options.dataChannels }),
     uploadLimitBps: options.uploadLimitBps,

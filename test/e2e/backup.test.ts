@@ -127,6 +127,20 @@ it("restores a whole new cluster without the registry", async () => {
   expect(stdout).toContain("it is limited to a, which the cluster lacks");
 });
 
+longTest("restores on-demand templates with their number of copies", async () => {
+  const [from, a, b] = await Promise.all([site.start("src"), site.start("c"), site.start("d")]);
+  const id = await site.build(from, { on_demand: true, copies: 1 });
+  await documented(from, "backup FILE --artifacts", file("on-demand"));
+  await grow([a], [b]);
+  const pulls = site.registry.blobRequests;
+  expect((await documented(a, "restore FILE", file("on-demand"))).stdout).toContain("ready: 1\n");
+  for (const node of [a, b]) await runs(node, id);
+  await expect
+    .poll(() => b.get(`/v1/templates/${id}`))
+    .toMatchObject({ on_demand: true, copies: 1, desired_nodes: [expect.any(String)] });
+  expect(site.registry.blobRequests).toBe(pulls);
+});
+
 longTest("continues after a crash, also with templates whose jobs are no longer kept", async () => {
   const backup = await readBackup(createReadStream(file("plain").FILE));
   const { job, template } = backup.records;

@@ -248,6 +248,11 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/backup", 200, { query: { files: "none" }, keep: { backup: "" } }),
   post("/v1/restore", 202, { query: { merge: true }, body: "$backup" }),
   get("/v1/restore", 200),
+  get("/v1/bucket", 200),
+  remove("/v1/bucket/clusters/{id}", 404, {
+    path: { id: "0123456789abcdef" },
+    query: { accept_data_loss: false },
+  }),
   get("/v1/templates/{id}/export", 200, { path: web, keep: { bundle: "" } }),
   post("/v1/import", 202, {
     query: { new_id: true, display_name: "imported" },

@@ -187,6 +187,8 @@ const CLUSTER = {
   "POST /v1/gc": refused(),
   "POST /v1/retention": refused(json({ dry_run: true })),
   "POST /v1/backup": refused(),
+  "GET /v1/bucket": refused(),
+  "DELETE /v1/bucket/clusters/{id}": refused(),
   "POST /v1/restore": refused(),
   "GET /v1/restore": refused(),
 

@@ -54,7 +54,7 @@ export class SwarmNet {
     options: Partial<
       Pick<
         SwarmDeps,
-        "uploadLimitBps" | "downloadLimitBps" | "compress" | "dataChannels" | "chunks"
+        "uploadLimitBps" | "downloadLimitBps" | "compress" | "dataChannels" | "chunks" | "bucket"
       >
     > = {},
   ): Promise<SwarmNode> {

@@ -4,6 +4,7 @@ import { ERRORS, isAppError } from "../../domain/core.ts";
 import { registerArtifact } from "./templates/artifact.ts";
 import { registerAudit } from "./access/audit.ts";
 import { registerBackup } from "./cluster/backup.ts";
+import { registerBucket } from "./cluster/bucket.ts";
 import { registerImport } from "./templates/bundle.ts";
 import { registerCluster } from "./cluster/cluster.ts";
 import { registerOldCommands } from "./cubemastercli/own.ts";
@@ -136,6 +137,7 @@ function createProgram(io: CliIo, options: CliOptions): Command {
   registerSnapshot(program, context);
   registerImport(program, context);
   registerBackup(program, context);
+  registerBucket(program, context);
   registerNode(program, context);
   registerCluster(program, context);
   registerToken(program, context);

@@ -23,6 +23,8 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
     "storage_thresholds",
   ],
   ...["retention_unused_ttl", "retention_grace", "resnapshot_interval", "node_labels"],
+  ...["bucket_url", "bucket_prefix", "bucket_region", "bucket_grace"],
+  ...["bucket_credentials_file", "bucket_key_file"],
 ]);
 
 const secretSettings = ({ config, sources }: LoadedConfig) =>

@@ -345,6 +345,35 @@ export const configSchema = z.strictObject({
   durable_repair_after: duration("0s, 30s or 5m")
     .default("5m")
     .describe("other nodes replace a node that is down for this long as owner or holder of copies"),
+  bucket_url: z
+    .string()
+    .refine(
+      (url) => url === "" || (isHttpUrl(url) && /^https?:\/\/[^/@?#]+(\/[\w.-]+)?\/?$/.test(url)),
+      "must be https://HOST/BUCKET or https://BUCKET.HOST, without a login or a further path",
+    )
+    .default("")
+    .describe("URL of an S3 bucket that also holds the data; see docs/operate/bucket.md"),
+  bucket_prefix: z
+    .string()
+    .regex(/^\w[\w.-]*(\/\w[\w.-]*)*$/, "must be a path such as templatecenter/prod")
+    .default("templatecenter")
+    .describe("folder in the bucket; each key needs its own"),
+  bucket_region: z
+    .string()
+    .regex(/^[\w-]+$/, "must be a region such as eu-west-1")
+    .default("us-east-1")
+    .describe("the bucket's region"),
+  bucket_credentials_file: z
+    .string()
+    .default("")
+    .describe("file that sets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; blank: the environment"),
+  bucket_key_file: z
+    .string()
+    .default("")
+    .describe("file with the key that encrypts the bucket's data: 64 hexadecimal digits"),
+  bucket_grace: duration("24h or 168h", 1)
+    .default("168h")
+    .describe("how long the bucket keeps deleted images and snapshots for older backups"),
   resnapshot_interval: duration("0s, 15m or 2h")
     .default("0s")
     .describe("pause between automatic rebuilds of stale replicas: 0s (never), 15m, 2h"),
@@ -366,6 +395,7 @@ export type Config = z.output<typeof configSchema> & {
   readonly orphan_grace_ms: number;
   readonly on_demand_repair_after_ms: number;
   readonly durable_repair_after_ms: number;
+  readonly bucket_grace_ms: number;
   readonly resnapshot_interval_ms: number;
   readonly retention_unused_ttl_ms: number;
   readonly retention_grace_ms: number;
@@ -463,6 +493,9 @@ export function loadConfig(input: {
   if (parsed.data?.driver === "exec" && parsed.data.exec_driver === "") {
     problems.push(`${origin("driver")}: driver = "exec" needs exec_driver, the executable's path`);
   }
+  if (parsed.data !== undefined && parsed.data.bucket_url !== "" && !parsed.data.bucket_key_file) {
+    problems.push(`${origin("bucket_url")}: bucket_url needs bucket_key_file`);
+  }
   if (parsed.data?.driver === "exec") {
     const { guest_network: mode, guest_network_deny: deny } = parsed.data;
     const key = mode === "internet" ? "guest_network" : "guest_network_deny";
@@ -498,6 +531,7 @@ export function loadConfig(input: {
       orphan_grace_ms,
       on_demand_repair_after_ms: durationMs(parsed.data.on_demand_repair_after),
       durable_repair_after_ms: durationMs(parsed.data.durable_repair_after),
+      bucket_grace_ms: durationMs(parsed.data.bucket_grace),
       resnapshot_interval_ms,
       retention_unused_ttl_ms,
       retention_grace_ms,

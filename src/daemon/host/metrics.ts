@@ -14,6 +14,7 @@ import {
   type JobRecord,
   type Services,
 } from "../../domain/index.ts";
+import { countBucket, type BucketMetrics } from "./bucket-metrics.ts";
 import { countChunks, type ChunkMetrics } from "./chunk-metrics.ts";
 import { watchCluster, type ClusterMeters } from "./cluster-metrics.ts";
 import { countWebhooks, type WebhookMetrics } from "./webhook-metrics.ts";
@@ -31,6 +32,7 @@ export interface Metrics {
   readonly registry: Registry;
   readonly webhooks: WebhookMetrics;
   readonly chunks: ChunkMetrics;
+  readonly bucket: BucketMetrics;
   resolveStage(stage: string, milliseconds: number): void;
   sandboxStarted(milliseconds: number): void;
   sandboxWoken(milliseconds: number): void;
@@ -154,6 +156,7 @@ export function createMetrics(version: string, node: string): Metrics {
     ...countReclaimable(registry),
     webhooks: countWebhooks(registry, PREFIX),
     chunks: countChunks(registry, PREFIX),
+    bucket: countBucket(registry, PREFIX),
     watchLog: (lost) => void (lostLines = lost),
     writeRefused: (what) => refused.inc({ what }),
     provenanceRefused: () => forged.inc(),

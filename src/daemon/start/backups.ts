@@ -4,6 +4,7 @@ import {
   AppError,
   BACKUP_FORMAT,
   BACKUP_VERSION,
+  errorText,
   timestampNow,
   type BackupFiles,
   type BackupHeader,
@@ -11,9 +12,11 @@ import {
   type Services,
 } from "../../domain/index.ts";
 import { Rebuilder } from "../control/backups/rebuild.ts";
+import type { BucketRestore } from "../control/backups/restore.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
+import { readBucketKey } from "./bucket-secrets.ts";
 import type { Work } from "./builds.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
@@ -35,7 +38,21 @@ function changedSettings(config: Config): Settings {
   return settings;
 }
 
-function createHeader(deps: DaemonDeps, state: State, files: BackupFiles): BackupHeader {
+/** @returns the key, or a warning if it cannot be read */
+async function saveBucketKey({ bucket_url, bucket_key_file }: Config) {
+  try {
+    return bucket_url === "" ? {} : { key: await readBucketKey(bucket_key_file) };
+  } catch (error) {
+    return { warning: `the bucket's key is missing: ${errorText(error)}` };
+  }
+}
+
+async function createHeader(
+  deps: DaemonDeps,
+  state: State,
+  files: BackupFiles,
+): Promise<BackupHeader> {
+  const { key, warning } = await saveBucketKey(deps.config);
   const unread = state.catalog.quarantinedRows().length;
   const doubts = [
     whyOutOfTouch(state),
@@ -51,19 +68,24 @@ function createHeader(deps: DaemonDeps, state: State, files: BackupFiles): Backu
     program: `templatecenter ${deps.version}`,
     files,
     settings: changedSettings(deps.config),
-    warnings: doubts.filter(Boolean).map((doubt) => `records may be missing: ${doubt}`),
+    ...(key !== undefined && { bucket_key: key }),
+    warnings: [
+      ...doubts.filter(Boolean).map((doubt) => `records may be missing: ${doubt}`),
+      ...(warning === undefined ? [] : [warning]),
+    ],
   };
 }
 
 type BackupDeps = Pick<Runtime, "driver" | "replicas"> &
   Pick<Work, "files" | "artifacts"> & {
     readonly services: Pick<Services, "templates" | "bundles">;
+    readonly bucket: BucketRestore | undefined;
   };
 
 export function openBackups(
   deps: DaemonDeps,
   state: State,
-  { services, driver, replicas, files, artifacts }: BackupDeps,
+  { services, driver, replicas, files, artifacts, bucket }: BackupDeps,
   opened: Closers,
 ): Backups {
   const { config, clock, random } = deps;
@@ -87,7 +109,7 @@ export function openBackups(
     async *write(wanted, context) {
       const { captureRecords, writeBackup } = await import("../control/backups/write.ts");
       yield* writeBackup({
-        header: createHeader(deps, state, wanted),
+        header: await createHeader(deps, state, wanted),
         records: captureRecords(state.catalog),
         async open(id) {
           await clock.sleep(0);
@@ -100,7 +122,7 @@ export function openBackups(
       isRestoring = true;
       try {
         const { restoreBackup } = await import("../control/backups/restore.ts");
-        const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing };
+        const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing, bucket };
         return await restoreBackup(all, source, options);
       } finally {
         isRestoring = false;

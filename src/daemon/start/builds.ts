@@ -167,8 +167,7 @@ export function createBuilds(
         await state.records.read("session", builder.node_id),
         builder,
       ),
-    isHeldElsewhere: (artifact) =>
-      isHeldElsewhere({ catalog, nodes, clock }, config.node_id, artifact),
+    isHeldElsewhere: (artifact) => isHeldElsewhere({ ...state, clock }, config.node_id, artifact),
   });
   const builds = new BuildsWorker({
     ...sourceDeps,

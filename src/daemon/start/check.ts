@@ -11,6 +11,7 @@ import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { readBytes, readTextFile } from "../host/text-file.ts";
 import { assertDriver } from "../runtime/drivers.ts";
+import { readBucketCredentials, readBucketKey } from "./bucket-secrets.ts";
 import { readTokens, sourceOptions } from "./secrets.ts";
 
 async function checkDataDir({ data_dir: path }: Config): Promise<void> {
@@ -72,6 +73,8 @@ export async function unusableFiles({ config, sources }: LoadedConfig): Promise<
     ["ca_file", (path) => readCertificates("ca_file", path)],
     ["envd_path", (path) => readBytes(path, "envd_path:", "config_invalid")],
     ["registry_auth_file", (path) => readTextFile(path, "registry_auth_file:", "config_invalid")],
+    ["bucket_key_file", readBucketKey],
+    ["bucket_credentials_file", (path) => readBucketCredentials(path, {})],
   ];
   const notes: string[] = [];
   for (const [key, check] of checks) {

@@ -11,6 +11,7 @@ import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createLostImages } from "../control/templates/lost-images.ts";
+import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { isolatesGuests } from "./guest-network.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -36,6 +37,7 @@ export interface HostDeps extends HostLoad, HistoryHost {
   /** URL of the API; blank until it listens. */
   readonly address: () => string;
   readonly certificateEnd: () => number | undefined;
+  readonly bucket?: BucketWork | undefined;
 }
 
 export interface Core extends Control {
@@ -73,6 +75,7 @@ export function createCore(
     nodeIp: runtime.nodeIp,
     address: host.address,
     certificateEnd: host.certificateEnd,
+    bucket: host.bucket?.fact,
     labels: Object.fromEntries(config.node_labels.map(parseNodeLabel)),
     cpuCount: host.cpuCount,
     memoryBytes: host.memoryBytes,

@@ -80,7 +80,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const restartWanted = new Promise<string>((resolve) => (restart = resolve));
   state.mounts.onMoved(restart);
   const http: { listening?: Listening } = {};
+  const bucket =
+    state.openedBucket &&
+    (await import("./bucket.ts")).createBucketWork(deps, state, runtime, state.openedBucket);
   const core = createCore(deps, state, runtime, work, {
+    bucket,
     isDraining: () => draining,
     restart,
     address: () => http.listening?.url ?? "",
@@ -107,6 +111,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const hasQuorum = () => quorumView({ cluster }).available;
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   await core.work(opened);
+  bucket?.start(opened);
   const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, clock, log: deps.log });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({ ...runtime, autoDelete });
@@ -115,7 +120,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   let apiTokens = await readTokens(config);
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const backups = openBackups(deps, state, { ...runtime, ...work, services }, opened);
+  const restoring = { ...runtime, ...work, services, bucket: bucket?.restore };
+  const backups = openBackups(deps, state, restoring, opened);
   const served = {
     catalog,
     services,
@@ -124,6 +130,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     webhooks,
     sandboxHistory,
     backups,
+    bucket: bucket?.service,
     ...uploads,
   };
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);

@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { Durability } from "../control/durability/durability.ts";
 import type { Moves } from "../control/migration/moves.ts";
+import type { BucketWork } from "./bucket.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { State } from "./state.ts";
 
@@ -9,6 +10,7 @@ export function createDurability(
   { config, log }: DaemonDeps,
   { inventory, folders, hub }: State,
   { shared }: Moves,
+  bucket: BucketWork | undefined,
 ): Durability {
   const deps = {
     ...shared.moveDeps,
@@ -16,9 +18,11 @@ export function createDurability(
     inventory,
     folders,
     copiesDir: join(config.data_dir, "copies"),
-    externalHolders: () => [],
+    externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
     repairAfterMs: config.durable_repair_after_ms,
     log: log.child({ module: "durability" }),
   };
-  return new Durability(deps, hub);
+  const durability = new Durability(deps, hub);
+  bucket?.attach(durability.copies);
+  return durability;
 }

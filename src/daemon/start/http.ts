@@ -4,6 +4,7 @@ import {
   LIMITS,
   type ArtifactStore,
   type Backups,
+  type BucketService,
   type Catalog,
   type Clock,
   type Services,
@@ -61,6 +62,7 @@ type ListenerDeps = RelayDeps & {
   guests: SandboxGuests;
   awaitResponse?: AwaitResponse;
   backups: Backups;
+  bucket: BucketService | undefined;
   debugReport: AppDeps["debugReport"];
   driver: RuntimeDriver;
   accessTokens: IssuedTokens;
@@ -132,6 +134,7 @@ export async function openListeners(
     webhooks: core.webhooks,
     sandboxHistory: core.sandboxHistory,
     backups: core.backups,
+    bucket: core.bucket,
     ...createFileDeps(deps, core.store),
     metrics: metrics.registry,
     ui,

@@ -211,8 +211,7 @@ export async function createRuntime(
     templatesDir: dirs.templates,
     concurrency: config.concurrent_boots,
     isolateGuests,
-    isHeldElsewhere: (artifact) =>
-      isHeldElsewhere({ catalog, nodes, clock }, config.node_id, artifact),
+    isHeldElsewhere: (artifact) => isHeldElsewhere({ ...state, clock }, config.node_id, artifact),
     inUse: (templateId, generation) =>
       // When the folders have moved or the record is unreadable, sandboxes may use it unseen.
       mounts.changed() !== undefined ||

@@ -21,6 +21,7 @@ import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import { createLegacyStart } from "../http/forward/legacy-start.ts";
+import type { BucketWork } from "./bucket.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { createDurability } from "./durability.ts";
 import { createMoves } from "./moves.ts";
@@ -29,6 +30,7 @@ import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
 interface SchedulingDeps {
+  readonly bucket: BucketWork | undefined;
   readonly local: LocalSandboxService;
   readonly templates: Pick<TemplateService, "get" | "resolve">;
   readonly host: HostLoad;
@@ -49,7 +51,7 @@ export function createScheduling(
   deps: DaemonDeps,
   state: State,
   runtime: Runtime,
-  { local: untraced, templates, host, refuseWhenDraining }: SchedulingDeps,
+  { local: untraced, templates, host, refuseWhenDraining, bucket }: SchedulingDeps,
 ): Scheduling {
   const { clock, random, log, tracer } = deps;
   const { catalog, cluster, nodes, inventory } = state;
@@ -110,7 +112,7 @@ export function createScheduling(
     log: log.child({ module: "scheduler" }),
   });
   const moves = createMoves(deps, state, runtime, { starts, fetchLoad: rpc.load });
-  const durability = createDurability(deps, state, moves);
+  const durability = createDurability(deps, state, moves, bucket);
   const sandboxes: SandboxService = {
     ...local,
     run: async (request, context, options = {}) =>

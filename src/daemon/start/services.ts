@@ -42,6 +42,7 @@ import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
 import { normalizedReference, parseReference } from "../images/source/reference.ts";
 import { checkReference } from "../images/source/source.ts";
+import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -73,6 +74,7 @@ interface Lifecycle extends HostLoad, HistoryHost {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   readonly publishNode: () => Promise<unknown>;
+  readonly bucket?: BucketWork | undefined;
 }
 
 /** Renews outdated snapshots. Each one is a redo such as an operator would request. */
@@ -99,6 +101,7 @@ const createCluster = (
   { config, clock, random, log }: DaemonDeps,
   { catalog, records, nodes, cluster, membership }: State,
   actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view" | "contents" | "evacuate">,
+  bucket: BucketWork | undefined,
 ) =>
   createClusterService({
     catalog,
@@ -112,7 +115,11 @@ const createCluster = (
     nodeId: config.node_id,
     catalogId: membership.catalogId,
     renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
-    onlyCopies: (nodeId) => onlyCopies({ catalog, records, nodes }, nodeId),
+    onlyCopies: (nodeId) =>
+      onlyCopies({ catalog, records, nodes }, nodeId).filter(
+        // The bucket helps only while other nodes keep the records.
+        (one) => cluster.members.others().length === 0 || bucket?.holds(one.template_id) !== true,
+      ),
   });
 
 export function createControl(
@@ -120,7 +127,7 @@ export function createControl(
   state: State,
   runtime: Runtime,
   { artifacts, builds, cleanup, files, inspectImage }: Work,
-  { isDraining, restart, publishNode, ...host }: Lifecycle,
+  { isDraining, restart, publishNode, bucket, ...host }: Lifecycle,
 ): Control {
   const { config, log, clock, random, metrics } = deps;
   const { catalog, records, hub, jobLog, store, mounts, storage } = state;
@@ -263,6 +270,7 @@ export function createControl(
     templates: templateService,
     host,
     refuseWhenDraining,
+    bucket,
   });
   const usage = createUsage(deps, state, runtime);
   const history = createHistory(deps, state, runtime, host, {
@@ -298,13 +306,18 @@ export function createControl(
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
     storage,
     nodes: nodeService,
-    cluster: createCluster(deps, state, {
-      connect,
-      restart,
-      view,
-      contents: scheduling.contents,
-      evacuate: (id) => scheduling.moves.evacuate(id),
-    }),
+    cluster: createCluster(
+      deps,
+      state,
+      {
+        connect,
+        restart,
+        view,
+        contents: scheduling.contents,
+        evacuate: (id) => scheduling.moves.evacuate(id),
+      },
+      bucket,
+    ),
     accessTokens,
     projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
     usage: usage.service,

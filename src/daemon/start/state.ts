@@ -59,6 +59,7 @@ import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
+import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
 import { markNewDataFolder } from "./guest-network.ts";
@@ -138,6 +139,10 @@ export interface ClusterState {
   readonly chunks: ChunkStore;
   /** What serves them. Absent on a host without chunk files. */
   readonly chunkServices?: Chunks;
+  /** Absent unless one is configured. */
+  readonly openedBucket?: OpenedBucket;
+  /** Reports whether the bucket works, and has these bytes. */
+  readonly isInBucket: (digest: string) => boolean;
   readonly provenances: Provenances;
   readonly packageLists: PackageLists;
   readonly membership: Membership;
@@ -205,6 +210,7 @@ export interface HostDeps {
   /** Used where there are no `chunkFiles`. */
   readonly chunks?: ChunkStore;
   readonly chunkFiles?: OpenedChunkFiles;
+  readonly bucket?: OpenedBucket | undefined;
   readonly pins?: Pins;
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
@@ -276,7 +282,11 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
   });
   const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, holders };
   const chunkFiles = await openChunkFiles(deps, dirs.artifacts);
-  const own = { dirs, catalog, membership, chunkFiles, ...disk };
+  const bucket =
+    config.bucket_url === ""
+      ? undefined
+      : (await import("./bucket-files.ts")).openBucket(deps, opened);
+  const own = { dirs, catalog, membership, chunkFiles, bucket, ...disk };
   const state: State = createState(
     deps,
     { ...own, compress: zlibCompressor, dataChannels },
@@ -313,6 +323,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     sessionTermMs: config.session_term * 1_000,
     store: swarmStore(store, space),
     ...(host.chunkFiles && { chunks: host.chunkFiles }),
+    ...(host.bucket && { bucket: host.bucket.files }),
     ...(compress === undefined ? {} : { compress }),
     ...(dataChannels === undefined ? {} : { dataChannels }),
     presharedKey: () => membership.presharedKey(),
@@ -403,6 +414,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     ...provenanceServices,
     chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
     ...(chunkServices && { chunkServices }),
+    ...(host.bucket && { openedBucket: host.bucket }),
+    isInBucket: (digest) => host.bucket?.files.isAvailable(digest) === true,
     accessTokens,
     projects,
     ...createQuotas({ catalog, cluster, nodes, projects, inventory }, clock),

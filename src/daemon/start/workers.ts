@@ -76,6 +76,7 @@ export async function startWorkers(
     nodes,
     leases,
     onDemand: state.onDemand,
+    isInBucket: state.isInBucket,
     repairAfterMs: config.on_demand_repair_after_ms,
     isInTouch,
     clock,
@@ -87,6 +88,7 @@ export async function startWorkers(
     facts,
     store,
     swarm,
+    isInBucket: state.isInBucket,
     clock,
     log: log.child({ module: "scrub" }),
   });

@@ -171,6 +171,7 @@ export const ERRORS = {
   wire_invalid: row(502, 75, "a message from a peer is not valid", "warn"),
   chunk_mismatch: row(502, 75, "a chunk does not match its hash", "warn", true),
   fetch_failed: row(502, 75, "the artifact could not be fetched from any holder", "warn", true),
+  bucket_unavailable: row(502, 75, "the S3 bucket cannot be used", "warn", true),
   payload_too_large: row(413, 2, "the request body is too large"),
   unsupported_media_type: row(415, 2, "the media type of the request body is not supported"),
   range_not_satisfiable: row(416, 2, "the range lies outside the content"),

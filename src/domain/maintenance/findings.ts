@@ -17,6 +17,7 @@ import {
   storageDetail,
 } from "./attention.ts";
 import type { GcReport } from "./collection.ts";
+import { bucketFindings } from "./bucket-findings.ts";
 import type { Finding } from "./finding.ts";
 import { isolationFindings } from "./isolation-findings.ts";
 
@@ -54,7 +55,8 @@ export async function runChecks(source: DoctorSource, now: number): Promise<Find
   try {
     findings.push(...hostFindings(await source.self(), await source.storage()));
     findings.push(...clusterFindings(await source.cluster()));
-    findings.push(...certificateFindings(await source.nodes(), now));
+    const nodes = await source.nodes();
+    findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
     findings.push(jobFinding(await source.jobs(), now));
     findings.push(keptFinding(await source.failedSnapshots()));
     findings.push(clockFinding(await source.sandboxes()));

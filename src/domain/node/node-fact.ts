@@ -5,6 +5,14 @@ import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { hostIsolationSchema } from "./isolation.ts";
 import { storageSchema } from "./storage-status.ts";
 
+const bucketFactSchema = z.looseObject({
+  key_id: shortTextSchema.describe("blank until the bucket has accepted the node's key"),
+  pending_count: z.number().int().nonnegative().describe("uploads that the node has yet to make"),
+  problem: textSchema.optional().describe("why the node cannot use the bucket"),
+  error: textSchema.optional().describe("why an upload or the collection fails"),
+});
+export type BucketFact = z.infer<typeof bucketFactSchema>;
+
 export const nodeFactSchema = z.looseObject({
   node_id: shortTextSchema,
   node_ip: shortTextSchema,
@@ -52,6 +60,7 @@ export const nodeFactSchema = z.looseObject({
   cpu_count: z.number().int().positive(),
   memory_bytes: z.number().nonnegative(),
   storage: storageSchema,
+  bucket: bucketFactSchema.optional().describe("absent without bucket_url"),
   /** The configured retention; absent when it is off. */
   retention: z.object({ keep_last: z.number(), unused_ttl_ms: z.number() }).optional(),
   /**

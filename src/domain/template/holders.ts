@@ -20,6 +20,8 @@ export interface HolderSight {
   readonly isMember: (nodeId: string) => boolean;
   /** Reports whether the node has published that it has the whole image. */
   readonly isWhole: (nodeId: string) => boolean;
+  /** Reports whether the bucket can deliver the image. */
+  readonly isInBucket?: () => boolean;
   /** Reports whether a member that is not up has been away too briefly to be replaced. */
   readonly isAwaited: (nodeId: string) => boolean;
 }
@@ -82,7 +84,7 @@ export function statusFromHolders(
   const { nodes, isWhole, isAwaited } = sight;
   const up = nodes.filter(({ healthy }) => healthy).map(({ node_id }) => node_id);
   const mayReturn = holders.some((id) => !up.includes(id) && isAwaited(id) && isWhole(id));
-  if (!mayReturn && !up.some(isWhole)) {
+  if (!mayReturn && !up.some(isWhole) && sight.isInBucket?.() !== true) {
     return { status: "PARTIALLY_READY", last_error: IMAGE_IS_LOST };
   }
   const lacking = holders.find(

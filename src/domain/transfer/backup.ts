@@ -47,6 +47,11 @@ export const backupHeaderSchema = z.object({
     z.string().regex(/^\w{1,64}$/),
     z.union([z.string(), z.number(), z.boolean(), z.array(z.string())]),
   ),
+  /** The content of the node's `bucket_key_file`. */
+  bucket_key: z
+    .string()
+    .regex(/^[0-9a-f]{64}$/)
+    .optional(),
   /** Reasons why the node may have lacked records. */
   warnings: z.array(z.string()),
 });

@@ -16,6 +16,8 @@ export const AWAITS_RESTORE = "restored from a backup: its replicas are not made
 export const NOT_IN_BACKUP =
   "its files were not in the backup: restore one with files (--merge), or let a node join that has them";
 
+export const FETCHED_FROM_BUCKET = "its files are being fetched from the bucket";
+
 export const awaitsRestore = (template: TemplateRecord | undefined): boolean =>
   template?.status === "FAILED" && template.last_error === AWAITS_RESTORE;
 

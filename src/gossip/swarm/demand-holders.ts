@@ -1,7 +1,7 @@
 /** Chooses the holders that are asked for chunks on demand, by how they have responded lately. */
 import type { PreparedImage } from "../../domain/index.ts";
 import type { PeerId } from "../ports/ports.ts";
-import type { HolderDeps } from "./holders.ts";
+import { BUCKET_SOURCE, type HolderDeps } from "./holders.ts";
 
 /** A holder is slow when it has responded to no request for this long, */
 const SILENT_MS = 250;
@@ -39,6 +39,12 @@ export class DemandHolders {
   constructor(deps: HolderDeps, random: () => number) {
     this.#deps = deps;
     this.#random = random;
+  }
+
+  /** The live nodes that hold the whole artifact, best first, and then the bucket. */
+  findSources(image: Image): Holder[] {
+    const isInBucket = this.#deps.bucket?.has(image.digest) === true;
+    return [...this.find(image), ...(isInBucket ? [{ nodeId: BUCKET_SOURCE, peerId: "" }] : [])];
   }
 
   /** The live nodes that hold the whole artifact, best first. */

@@ -14,6 +14,7 @@ import {
   isAppError,
   isHole,
   slices,
+  type BucketChunks,
   type ChunkCache,
   type ChunkFetcher,
   type ChunkReservation,
@@ -25,6 +26,7 @@ import { DiskFault, type ChunkSink, type DataChannels } from "../channels/data-c
 import type { Deps } from "../ports/ports.ts";
 import { fetchChunks } from "./arrival.ts";
 import type { DemandHolders, Holder } from "./demand-holders.ts";
+import { BUCKET_SOURCE } from "./holders.ts";
 import { createRequester, type Requester } from "./manifest.ts";
 import { decodeMessage, startListResponseSchema } from "./messages.ts";
 
@@ -42,6 +44,7 @@ const FREED_BYTES = 16 * 1024 * 1024;
 export interface DemandDeps extends Pick<Deps, "transport" | "clock" | "log"> {
   readonly cache: ChunkCache;
   readonly holders: DemandHolders;
+  readonly bucket?: BucketChunks;
   readonly compress: Compressor | undefined;
   readonly dataChannels?: Pick<DataChannels, "open">;
   /** Urgent chunks have data channels of their own, so that they queue behind no others. */
@@ -126,7 +129,7 @@ export class DemandFetcher implements ChunkFetcher {
   async #run(batch: Batch): Promise<void> {
     const { cache, clock, holders } = this.#deps;
     for (let round = 1; ; round++) {
-      const found = holders.find(this.#image);
+      const found = holders.findSources(this.#image);
       if (found.length === 0) this.#problem = holders.explainAbsence(this.#image);
       else {
         try {
@@ -151,7 +154,11 @@ export class DemandFetcher implements ChunkFetcher {
     for (const holder of [...found].sort((a, b) => rank(a) - rank(b))) {
       if (batch.missing.size === 0 || this.#closed.signal.aborted) return;
       const request = this.#deps.holders.track(holder, patience);
-      const attempt = this.#ask(holder, batch, reservation).then((hasDelivered) => {
+      const asked =
+        holder.nodeId === BUCKET_SOURCE
+          ? this.#askBucket(holder, batch, reservation)
+          : this.#ask(holder, batch, reservation);
+      const attempt = asked.then((hasDelivered) => {
         request.end(hasDelivered);
         if (batch.missing.size === 0) onComplete();
       });
@@ -200,6 +207,28 @@ export class DemandFetcher implements ChunkFetcher {
       return true;
     } catch (error) {
       await this.#failed(holder, error);
+      return error instanceof DiskFault;
+    }
+  }
+
+  /** The bucket verifies its chunks. @returns false when it has failed */
+  async #askBucket(holder: Holder, { missing }: Batch, reservation: ChunkReservation) {
+    const { bucket, onReceived } = this.#deps;
+    const indexes = [...missing.keys()];
+    try {
+      const chunks = (await bucket?.read(this.#image.digest, indexes)) ?? [];
+      for (const [n, index] of indexes.entries()) {
+        const [name, bytes] = [missing.get(index), chunks[n]];
+        if (name === undefined || bytes === undefined) continue;
+        onReceived(holder.nodeId, bytes.length);
+        await reservation.write(name, bytes).catch(toDiskFault);
+        missing.delete(index);
+      }
+      this.#problem = undefined;
+      return true;
+    } catch (error) {
+      if (error instanceof DiskFault) await this.#failed(holder, error);
+      else this.#problem = errorText(error);
       return error instanceof DiskFault;
     }
   }

@@ -15,6 +15,7 @@ import {
   LackingChunks,
   pickRarest,
   type ArtifactRecord,
+  type BucketChunks,
   type ChunkCache,
   type ChunkManifest,
   type PartialArtifact,
@@ -23,9 +24,10 @@ import type { ConnectionPool } from "../channels/connection-pool.ts";
 import { DiskFault, type ChunkSink, type DataChannels } from "../channels/data-channels.ts";
 import type { Liveness, Deps } from "../ports/ports.ts";
 import { fetchChunks, type Arrival } from "./arrival.ts";
+import { BucketReads } from "./bucket-reads.ts";
 import type { Compressor } from "../channels/compression.ts";
 import type { Limiter } from "./limiter.ts";
-import { Holders } from "./holders.ts";
+import { BUCKET_SOURCE, Holders } from "./holders.ts";
 import { createRequester, findManifest, type Requester } from "./manifest.ts";
 import { decodeMessage, haveResponseSchema } from "./messages.ts";
 import { excludeSharesOfOthers, type Neighbour } from "./neighbour.ts";
@@ -46,6 +48,7 @@ const RESCUE_MS = 2_000;
 export interface FetchDeps extends Deps {
   readonly store: SwarmStore;
   readonly cache: ChunkCache | undefined;
+  readonly bucket?: BucketChunks;
   readonly liveness: Pick<Liveness, "isUp">;
   readonly compress: Compressor | undefined;
   /** Absent: chunks travel over the transport. */
@@ -83,6 +86,7 @@ export class FetchTask {
   #limited = false;
   #reservation: SpaceReservation | undefined;
   #sink: ChunkSink | undefined;
+  #bucket: BucketReads | undefined;
   manifest: ChunkManifest | undefined;
   partial: PartialArtifact | undefined;
   /** Identifies this run's log of received chunks, which is `order`. */
@@ -153,6 +157,7 @@ export class FetchTask {
         ?.open(partial.path, manifest)
         .catch(() => undefined);
       await this.#reuse(partial);
+      this.#bucket = this.#openBucket(partial);
       if (!partial.have.isFull) await this.#exchange();
       await this.#sink?.close();
       await partial.finish();
@@ -208,6 +213,28 @@ export class FetchTask {
 
   /* ---- requests ------------------------------------------------------------------------------ */
 
+  #openBucket({ have }: PartialArtifact): BucketReads | undefined {
+    const { bucket, clock, rng, onReceived } = this.#deps;
+    if (bucket === undefined) return undefined;
+    const { digest } = this.artifact;
+    return new BucketReads({
+      bucket,
+      digest,
+      have,
+      hasLiveHolder: () => this.#holders.hasLiveHolder(),
+      isAtNeighbour: (index) => (this.#neighbours.availability[index] ?? 0) > 0,
+      onChunk: async (index, chunk) => {
+        onReceived(digest, BUCKET_SOURCE, chunk.length);
+        this.#holders.saw();
+        await this.#put(index, chunk).catch((error: unknown) => this.#settle?.reject(error));
+        if (this.#chunksLeft === 0) this.#pump();
+      },
+      signal: this.signal,
+      clock,
+      rng,
+    });
+  }
+
   async #exchange(): Promise<void> {
     const { clock } = this.#deps;
     let timer: { cancel(): void } | undefined;
@@ -236,7 +263,7 @@ export class FetchTask {
   #tick(): void {
     const missing = this.#missing;
     if (missing.size === 0 || this.#neighbours.isAnyWithin(missing)) this.#holders.saw();
-    this.#holders.assertAny(() => missing.indexes());
+    this.#holders.assertAny(() => missing.indexes(), this.#bucket?.problem);
     this.#neighbours.meet(missing);
     this.#rescan();
     const now = this.#deps.clock.monotonic();
@@ -245,6 +272,7 @@ export class FetchTask {
       this.partial?.checkpoint().catch((error: unknown) => this.#settle?.reject(error));
     }
     this.#pump();
+    this.#bucket?.pump();
   }
 
   #pump(): void {
@@ -346,6 +374,7 @@ export class FetchTask {
       if (plan.fresh && head.exhausted) neighbour.exhausted();
       const requested = plan.fresh ? undefined : new Set(plan.indexes);
       bytes = await this.#take(neighbour, arrival, requested);
+      if (bytes > 0) this.#bucket?.onPeerDelivered();
       neighbour.failures = 0;
       neighbour.learn(head, this.#neighbours.availability.length);
       for (const index of head.missing) neighbour.lacks(index);

@@ -1,7 +1,7 @@
 /**
  * Finds nodes that may have chunks of an artifact, by the catalog's facts and by what peers report.
  */
-import { AppError, type ArtifactRecord } from "../../domain/index.ts";
+import { AppError, type ArtifactRecord, type BucketChunks } from "../../domain/index.ts";
 import type { Liveness, Deps, PeerId } from "../ports/ports.ts";
 
 /** A fetch ends when no live node was known to have any missing chunk for this long. */
@@ -17,7 +17,11 @@ export interface Candidate {
 
 export interface HolderDeps extends Pick<Deps, "catalog" | "members" | "clock"> {
   readonly liveness: Pick<Liveness, "isUp">;
+  readonly bucket?: BucketChunks;
 }
+
+/** Stands for the bucket among the ids of nodes, which have no colon. */
+export const BUCKET_SOURCE = "s3:";
 
 export class Holders {
   readonly #deps: HolderDeps;
@@ -47,6 +51,14 @@ export class Holders {
     return this.#deps.liveness.isUp(nodeId);
   }
 
+  /** Reports whether another node that is up says that it has the whole artifact. */
+  hasLiveHolder(): boolean {
+    const { self } = this.#deps.members;
+    return [...this.#facts()].some(
+      ([id, complete]) => complete && id !== self && this.isUp(id) && !this.isBanned(id),
+    );
+  }
+
   addReported(nodeIds: readonly string[]): void {
     for (const nodeId of nodeIds) this.#reported.add(nodeId);
   }
@@ -58,9 +70,10 @@ export class Holders {
 
   /**
    * @param lacking returns the missing chunks; none means that the chunk manifest is missing
+   * @param bucketProblem why the bucket, which has the artifact, did not deliver
    * @throws AppError fetch_failed when `saw` was not called for a minute
    */
-  assertAny(lacking: () => readonly number[]): void {
+  assertAny(lacking: () => readonly number[], bucketProblem?: string): void {
     const { clock, members } = this.#deps;
     if (clock.monotonic() - this.#lastSeenAt < NO_HOLDER_MS) return;
     const { artifact_id } = this.#artifact;
@@ -72,9 +85,10 @@ export class Holders {
     const what = chunks.length === 0 ? "the chunk manifest" : describeChunks(chunks);
     const hint =
       away.length === 0 ? "" : `; it may be on ${away.join(", ")}, which cannot be reached`;
+    const bucket = bucketProblem === undefined ? "" : `; ${bucketProblem}`;
     throw new AppError(
       "fetch_failed",
-      `no node that is up has ${what} of artifact ${artifact_id}${hint}`,
+      `no node that is up has ${what} of artifact ${artifact_id}${hint}${bucket}`,
       {
         meta: {
           artifact_id,

@@ -7,7 +7,9 @@ import {
   decodeChunkManifest,
   errorText,
   isAppError,
+  untilAborted,
   type ArtifactRecord,
+  type BucketChunks,
   type ChunkManifest,
 } from "../../domain/index.ts";
 import type { Deps, Transport } from "../ports/ports.ts";
@@ -39,19 +41,24 @@ export const createRequester = (transport: Transport, signal: AbortSignal): Requ
 });
 
 /**
- * Asks the holders in turn until one has sent the manifest. Bans those that send a wrong one.
+ * Asks the holders in turn, and then the bucket, until one has sent the manifest. Bans holders that
+ * send a wrong one.
  * @throws AppError fetch_failed; the signal's reason
  */
 export async function findManifest(
-  { transport, clock, log, rng }: Pick<Deps, "transport" | "clock" | "log"> & { rng: () => number },
+  deps: Pick<Deps, "transport" | "clock" | "log"> & { rng: () => number; bucket?: BucketChunks },
   holders: Holders,
   artifact: ArtifactRecord,
   signal: AbortSignal,
 ): Promise<ChunkManifest> {
+  const { transport, bucket, clock, log, rng } = deps;
   const requester = createRequester(transport, signal);
+  let bucketProblem: string | undefined;
   for (let round = 1; ; round++) {
-    holders.assertAny(() => []);
+    holders.assertAny(() => [], bucketProblem);
     for (const { nodeId, peerId } of holders.candidates()) {
+      // A request to a node that is down may take until its timeout.
+      if (round === 1 && !holders.isUp(nodeId) && bucket?.has(artifact.digest) === true) continue;
       try {
         const manifest = await fetchManifest(requester, { peerId }, artifact);
         holders.saw();
@@ -60,6 +67,16 @@ export async function findManifest(
         signal.throwIfAborted();
         if (isAppError(error, "artifact_corrupt")) holders.ban(nodeId);
         log.debug("no manifest from a peer", { node_id: nodeId, reason: errorText(error) });
+      }
+    }
+    if (bucket?.has(artifact.digest) === true) {
+      try {
+        const manifest = await untilAborted(bucket.manifest(artifact.digest), signal);
+        holders.saw();
+        return manifest;
+      } catch (error) {
+        signal.throwIfAborted();
+        bucketProblem = errorText(error);
       }
     }
     await clock.sleep(Math.min(5_000, chunkRetryPauseMs(round, rng)), { signal });

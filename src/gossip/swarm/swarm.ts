@@ -19,6 +19,7 @@ import {
   timestampNow,
   untilTick,
   type ArtifactRecord,
+  type BucketChunks,
   type ChunkCache,
   type ChunkFetcher,
   type ChunkImageStore,
@@ -56,6 +57,8 @@ export interface SwarmDeps extends Deps {
   readonly store: SwarmStore;
   /** Absent: no chunks are fetched on demand. */
   readonly chunks?: { readonly cache: ChunkCache; readonly images: ChunkImageStore };
+  /** One more holder, which is asked after the nodes. */
+  readonly bucket?: BucketChunks;
   /** Bytes per second; 0: no limit. */
   readonly uploadLimitBps: number;
   readonly downloadLimitBps?: number;

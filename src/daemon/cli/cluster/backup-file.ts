@@ -87,13 +87,18 @@ export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: t
   );
 }
 
-/** Verifies a backup, and prints its summary or its settings. */
+/** Verifies a backup, and prints its summary, its settings or its key. */
 export async function inspectBackup(
   io: CliIo,
   input: Readable,
-  flags: { readonly json?: true; readonly settings?: true },
+  flags: { readonly json?: true; readonly settings?: true; readonly bucketKey?: true },
 ): Promise<void> {
   const backup = await readBackup(addAbortSignal(io.interrupted, input));
+  if (flags.bucketKey) {
+    const { bucket_key } = backup.header;
+    if (bucket_key === undefined) throw new AppError("not_found", "the backup has no bucket key");
+    return io.out(flags.json ? json({ bucket_key }) : `${bucket_key}\n`);
+  }
   if (!flags.settings) return showBackup(io, backup, flags);
   io.out((flags.json ? json : stringify)(backup.header.settings));
 }

@@ -32,6 +32,7 @@ interface RestoreFlags {
   detach?: true;
   check?: true;
   settings?: true;
+  bucketKey?: true;
   json?: true;
 }
 
@@ -108,9 +109,10 @@ export function registerBackup(program: Command, context: CliContext): void {
     .option("--detach", "don't wait until the templates are ready")
     .addOption(only("--check", "verify the file and show what it has"))
     .addOption(only("--settings", "print its settings as a configuration file"))
+    .addOption(only("--bucket-key", "print the key of the S3 bucket, for bucket_key_file"))
     .addHelpText("before", EXAMPLES)
     .action(async (file: string, flags: RestoreFlags, command: Command) => {
-      if (!flags.check && !flags.settings) {
+      if (!flags.check && !flags.settings && !flags.bucketKey) {
         return context.withClient(command, (client) => restore(context, client, file, flags));
       }
       const { inspectBackup } = await backupFile();

@@ -48,12 +48,13 @@ export function isHeldByPeer(
   );
 }
 
-/** Like `isHeldByPeer`, for all nodes except this one. */
+/** Like `isHeldByPeer`, for all nodes except this one, and for the bucket. */
 export const isHeldElsewhere = (
   at: {
     readonly catalog: Pick<Catalog, "get" | "list">;
     readonly nodes: Pick<Nodes, "get">;
     readonly clock: Pick<Clock, "now">;
+    readonly isInBucket: (digest: string) => boolean;
   },
   self: string,
   artifact: ArtifactRecord,
@@ -62,4 +63,4 @@ export const isHeldElsewhere = (
     catalog: at.catalog,
     nowMs: at.clock.now(),
     isUp: (id) => id !== self && at.nodes.get(id)?.healthy === true,
-  });
+  }) || at.isInBucket(artifact.digest);

@@ -53,35 +53,15 @@ export async function scratchFor(
   return path;
 }
 
-/**
- * Makes the file a READY artifact on this node. May be called again for the same bytes.
- * @throws AppError artifact_corrupt when the file differs from its manifest, no_quorum
- */
-export async function publishFile(
-  deps: PublisherDeps,
-  file: PublishedFile,
+/** Returns the record of a READY artifact with these bytes. */
+export function describeFile(
+  { clock, random }: Pick<PublisherDeps, "clock" | "random">,
+  { digest, manifest }: Pick<PublishedFile, "digest" | "manifest">,
   about: About,
-  origin: Readonly<Record<string, string>> = { made_from: "sandbox" },
-): Promise<ArtifactRecord> {
-  const { store, folders, records, facts, clock, random } = deps;
-  const { artifact_id: id } = about;
-  const { manifest, digest, packages } = file;
-  const scratch = store.scratchPath(id);
-  if (scratch !== file.path) {
-    await folders.remove(scratch);
-    await folders.link(file.path, scratch);
-  }
+): ArtifactRecord {
   const at = timestampNow(clock);
   const holes = findHoles(manifest).count * manifest.chunkSizeBytes;
-  const provenance = await deps.provenances.sign({
-    image_ref: about.source_image_ref ?? "",
-    image_digest: "",
-    artifact_digest: digest,
-    options: origin,
-    ...(packages === undefined ? {} : { packages_digest: packages.digest }),
-  });
-  const artifact: ArtifactRecord = {
-    ...(provenance === undefined ? {} : { provenance }),
+  return {
     template_spec_fingerprint: "",
     source_image_ref: "",
     source_image_digest: "",
@@ -97,11 +77,40 @@ export async function publishFile(
     cube_egress_ca_fingerprint: "",
     cube_egress_ca_targets_written: 0,
     download_token: random.uuid(),
-    built_on: facts.nodeId,
     created_at: at,
     updated_at: at,
     ...about,
   };
+}
+
+/**
+ * Makes the file a READY artifact on this node. May be called again for the same bytes.
+ * @throws AppError artifact_corrupt when the file differs from its manifest, no_quorum
+ */
+export async function publishFile(
+  deps: PublisherDeps,
+  file: PublishedFile,
+  about: About,
+  origin: Readonly<Record<string, string>> = { made_from: "sandbox" },
+): Promise<ArtifactRecord> {
+  const { store, folders, records, facts, clock } = deps;
+  const { artifact_id: id } = about;
+  const { manifest, digest, packages } = file;
+  const scratch = store.scratchPath(id);
+  if (scratch !== file.path) {
+    await folders.remove(scratch);
+    await folders.link(file.path, scratch);
+  }
+  const at = timestampNow(clock);
+  const provenance = await deps.provenances.sign({
+    image_ref: about.source_image_ref ?? "",
+    image_digest: "",
+    artifact_digest: digest,
+    options: origin,
+    ...(packages === undefined ? {} : { packages_digest: packages.digest }),
+  });
+  const made = { ...(provenance === undefined ? {} : { provenance }), built_on: facts.nodeId };
+  const artifact = describeFile(deps, file, { ...made, ...about });
   await store.publish(scratch, manifest, { artifact }, packages?.bytes);
   const written = await records.update("artifact", id, (current) =>
     current?.status === "READY" && current.digest === digest ? undefined : artifact,

@@ -32,6 +32,7 @@ export interface ScrubDeps {
   readonly facts: Pick<Facts, "nodeId" | "get" | "put">;
   readonly store: Pick<ArtifactStore, "inventory" | "verify">;
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
+  readonly isInBucket?: (digest: string) => boolean;
   readonly clock: Clock;
   readonly log: Log;
   /** Called after each artifact, for metrics and the status page. */
@@ -208,6 +209,6 @@ export class ScrubWorker {
     for (const { owner, value } of catalog.list("holding", { id })) {
       if (owner !== facts.nodeId && value?.digest === digest && value.complete) return true;
     }
-    return false;
+    return this.#deps.isInBucket?.(digest) === true;
   }
 }

@@ -3,6 +3,7 @@
  * this node, so the work continues after a restart.
  */
 import {
+  FETCHED_FROM_BUCKET,
   awaitsRestore,
   errorText,
   isActiveJob,
@@ -12,10 +13,11 @@ import {
   type Clock,
   type Log,
   type RestoreProgress,
+  type TemplateRecord,
 } from "../../../domain/index.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
-import type { Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 
 export interface RebuilderDeps {
   readonly catalog: Catalog;
@@ -72,9 +74,22 @@ export class Rebuilder {
       if (template === undefined || template.status === "DELETING") continue;
       if (isInService(template)) progress.ready++;
       else if (template.status !== "FAILED" || awaitsRestore(template)) progress.waiting++;
-      else progress.failed.push({ template_id, reason: template.last_error });
+      else {
+        const reason = this.#whyFailed(template);
+        if (reason === undefined) progress.waiting++;
+        else progress.failed.push({ template_id, reason });
+      }
     }
     return progress;
+  }
+
+  /** @returns undefined while a snapshot is being fetched from the bucket */
+  #whyFailed({ template_id, last_error }: TemplateRecord): string | undefined {
+    if (last_error !== FETCHED_FROM_BUCKET) return last_error;
+    const replicas = listReplicas(this.#deps.catalog, template_id);
+    return replicas.every(({ phase }) => phase === "FAILED")
+      ? replicas[0]?.error_message
+      : undefined;
   }
 
   async #ids(): Promise<string[]> {

@@ -3,6 +3,8 @@
  * restore that was cut off can be repeated.
  */
 import {
+  BUCKET_FOLDER_RECORD,
+  OWNER_PREFIX,
   assertAllReadBuilds,
   assertAllReadCopyOptions,
   hasCopyOptions,
@@ -89,6 +91,10 @@ async function restoreTokens(deps: RecordDeps, saved: BackupRecords, isInUse: bo
   return mayAdd ? { added: lacking, left: 0 } : { added: 0, left: lacking };
 }
 
+/** Owners are nodes of the saved cluster, and its folder in the bucket may still be in use. */
+const isOfOldCluster = (id: string): boolean =>
+  id === BUCKET_FOLDER_RECORD || id.startsWith(OWNER_PREFIX);
+
 /** @param isInUse the cluster has templates already */
 export async function restoreRecords(
   deps: RecordDeps,
@@ -123,7 +129,9 @@ export async function restoreRecords(
   const used = new Set(whole.map(([, { artifact_id }]) => artifact_id));
   const artifacts = [...saved.artifact].filter(([id]) => used.has(id));
   await writeAll(deps, "artifact", artifacts, ifMissing(restoredArtifact));
-  const settings = [...saved.cluster].filter(([id]) => !isAccessTokenKey(id));
+  const settings = [...saved.cluster].filter(
+    ([id]) => !isAccessTokenKey(id) && !isOfOldCluster(id),
+  );
   const others = await writeAll(deps, "cluster", settings, ifMissing(restoredOutbox));
 
   const warnings = added

@@ -2,11 +2,14 @@
 import {
   AWAITS_RESTORE,
   AppError,
+  BUCKET_FOLDER_RECORD,
   awaitsRestore,
   errorText,
   isAppError,
   isOutOfScope,
   needsRebuild,
+  parseBucketFolder,
+  type ArtifactRecord,
   type BackupHeader,
   type Restored,
   type TemplateRecord,
@@ -18,9 +21,20 @@ import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { restoreRecords, type RecordDeps } from "./restore-records.ts";
 import type { Rebuilder } from "./rebuild.ts";
 
+/** Takes from the S3 bucket what the backup has no files of. */
+export interface BucketRestore {
+  /** Learns what the bucket has. @throws AppError bucket_unavailable */
+  list(): Promise<void>;
+  image(saved: ArtifactRecord): Promise<unknown>;
+  snapshot(snapshot: TemplateRecord): Promise<void>;
+  /** @param folder that of the saved cluster @returns warnings */
+  checkpoints(folder: string): Promise<string[]>;
+}
+
 export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly rebuilder: Pick<Rebuilder, "begin">;
+  readonly bucket: BucketRestore | undefined;
   /** Names the saved settings that are not in force here. */
   readonly differing: (saved: BackupHeader["settings"]) => readonly string[];
 }
@@ -54,7 +68,7 @@ async function installFiles(
   files: RestoredFiles,
   lost: readonly TemplateRecord[],
 ): Promise<void> {
-  const { records, artifacts, clock } = deps;
+  const { records, artifacts, bucket, clock } = deps;
   const nodes = deps.nodes.all();
   const manifests = new Map(backup.manifests.map((one) => [one.template.template_id, one]));
   for (const [index, record] of lost.entries()) {
@@ -73,8 +87,10 @@ async function installFiles(
       const isNeeded =
         kind === "snapshot" || !artifacts.isAvailable(records.get("artifact", artifact_id));
       if (artifact !== undefined && isNeeded) await files.installArtifact(artifact);
-      if (kind === "snapshot" && manifest !== undefined)
-        await files.installSnapshot(record, manifest);
+      if (artifact !== undefined) await bucket?.image(artifact);
+      if (kind === "snapshot") {
+        await (manifest ? files.installSnapshot(record, manifest) : bucket?.snapshot(record));
+      }
       if (isOutOfScope(record, nodes)) await fail(withoutNodes(record));
       else if (kind === "template" && !awaitsRestore(record)) await fail(AWAITS_RESTORE);
     } catch (error) {
@@ -115,8 +131,17 @@ export async function restoreBackup(
     await files.finish();
     const { warnings, ...counts } = await restoreRecords(deps, backup.records, isInUse);
     const lost = await findLost(deps, backup);
-    await installFiles(deps, backup, files, lost);
+    const bucket = await deps.bucket?.list().then(
+      () => deps.bucket,
+      (error: unknown) => {
+        warnings.push(`${errorText(error)}; repeat the restore with --merge when it works`);
+        return undefined;
+      },
+    );
+    await installFiles({ ...deps, bucket }, backup, files, lost);
     await deps.rebuilder.begin(inOrder(lost, backup));
+    const folder = parseBucketFolder(backup.records.cluster.get(BUCKET_FOLDER_RECORD));
+    if (bucket && folder) warnings.push(...(await bucket.checkpoints(folder.id)));
     const { created_at, node_id, settings } = backup.header;
     deps.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });
     const keys = deps.differing(settings).join(", ");

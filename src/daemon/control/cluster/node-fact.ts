@@ -8,6 +8,7 @@ import {
   timestampNow,
   sortKeys,
   type AuditHead,
+  type BucketFact,
   type Clock,
   type Log,
   type NodeFact,
@@ -35,6 +36,7 @@ export interface NodeFactDeps {
   readonly address: () => string;
   /** When the certificate of the API expires, if it has one. */
   readonly certificateEnd?: () => number | undefined;
+  readonly bucket?: (() => BucketFact) | undefined;
   readonly labels?: Readonly<Record<string, string>>;
   readonly cpuCount: number;
   readonly memoryBytes: number;
@@ -110,6 +112,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       ...(p2p_addresses.length === 0 ? {} : { p2p_addresses }),
       ...(end === undefined ? {} : { certificate_ends_at: new Date(end).toISOString() }),
       ...(audit_head === undefined ? {} : { audit_head }),
+      ...(deps.bucket && { bucket: deps.bucket() }),
       wire: WIRE,
       record_level: RECORD_LEVEL,
       // Once a node has had all templates, it does not count as new again when it lacks one.

@@ -11,6 +11,7 @@ import {
   isNodeHolder,
   needsCheckpoint,
   timestampNow,
+  withoutHolder,
   type OwnerClaim,
   type SandboxExport,
   type SavedMark,
@@ -142,6 +143,15 @@ export class Copies {
     const mark = toMark(saved, [holderId], false);
     const record = { node_id: NO_OWNER, epoch: saved.epoch, stale: [], saved: mark };
     await this.#deps.owners.update(saved.record_id, (now) => (now ? undefined : record));
+  }
+
+  /** Notes that a holder has lost the checkpoint, so that the owner saves its subject again. */
+  async forgetHolder({ record_id, checkpoint_id }: CheckpointRef, holderId: string): Promise<void> {
+    await this.#deps.owners.update(record_id, (now) =>
+      now?.saved?.checkpoint_id === checkpoint_id
+        ? { ...now, saved: withoutHolder(now.saved, holderId) }
+        : undefined,
+    );
   }
 
   #toClaim = ({ epoch, label }: Identity): OwnerClaim => ({

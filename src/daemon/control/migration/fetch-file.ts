@@ -53,7 +53,11 @@ export interface WantedFile {
 /** Requests under way for one file, which hide the round trips. */
 const PARALLEL_REQUESTS = 3;
 
-async function fetchManifest({ source }: FetchFileDeps, { digest, sizeBytes }: WantedFile) {
+/** @throws AppError artifact_corrupt, and what the source throws */
+export async function fetchManifest(
+  { source }: Pick<FetchFileDeps, "source">,
+  { digest, sizeBytes }: Pick<WantedFile, "digest" | "sizeBytes">,
+): Promise<ChunkManifest> {
   const parts: Uint8Array[] = [];
   const maxParts = 1 + ((sizeBytes / MIN_CHUNK_BYTES + 2) * CHUNK_HASH_BYTES) / RESPONSE_BYTES;
   do parts.push(await source.manifest(digest, parts.length * RESPONSE_BYTES));

@@ -14,6 +14,7 @@ export interface HolderSightDeps {
   readonly records: Pick<Records, "get">;
   readonly nodes: Pick<Nodes, "get" | "isMember">;
   readonly clock: Pick<Clock, "monotonic" | "after">;
+  readonly isInBucket?: (digest: string) => boolean;
   /** A holder that is down for this long is replaced. */
   readonly repairAfterMs: number;
 }
@@ -49,6 +50,7 @@ export class HolderSights {
       artifact,
       isMember: (nodeId) => this.#deps.nodes.isMember(nodeId),
       isAwaited: this.isAwaited,
+      isInBucket: () => this.#deps.isInBucket?.(artifact?.digest ?? "") === true,
       isWhole(nodeId) {
         const held = catalog.get(nodeId, "holding", id)?.value;
         const isLeaving = artifact?.cleaned_by?.includes(nodeId) === true;

@@ -34,6 +34,7 @@ export interface PlacementDeps {
   readonly nodes: Nodes;
   readonly leases: Leases;
   readonly onDemand: Pick<OnDemandIndex, "templates">;
+  readonly isInBucket?: (digest: string) => boolean;
   /** A holder of an on-demand template that is down for this long is replaced. */
   readonly repairAfterMs: number;
   /**

@@ -14,6 +14,7 @@ import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
 import type {
   AccessToken,
   Backups,
+  BucketService,
   Caller,
   Clock,
   Log,
@@ -154,6 +155,8 @@ export interface AppDeps {
   readonly webhooks?: WebhookService;
   readonly sandboxHistory?: Pick<SandboxHistory, "find">;
   readonly backups?: Backups;
+  /** Absent unless one is configured. */
+  readonly bucket?: BucketService | undefined;
   /** Archives for builds. Absent where no steps run. */
   readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read"> | undefined;
   /** Makes the daemon's part of a debug bundle. */

@@ -48,6 +48,7 @@ export function scopeDeps<Deps extends RouteDeps>(deps: Deps, c: AppContext): De
     uploads: deps.uploads && projectUploads(deps.uploads, project),
     webhooks: deps.webhooks && projectWebhooks(deps.webhooks, project),
     backups: undefined,
+    bucket: undefined,
     debugReport: undefined,
   };
 }

@@ -4,6 +4,7 @@ import { accessRoutes } from "./tokens.ts";
 import { artifactRoutes } from "./artifacts.ts";
 import { auditRoutes } from "./audit.ts";
 import { backupRoutes } from "./backups.ts";
+import { bucketRoutes } from "./bucket.ts";
 import { bundleRoutes } from "./bundles.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { compatRoutes } from "./compat.ts";
@@ -43,6 +44,7 @@ export const ROUTES: readonly Route[] = [
   ...artifactRoutes,
   ...bundleRoutes,
   ...backupRoutes,
+  ...bucketRoutes,
   ...gcRoutes,
   ...retentionRoutes,
   ...compatRoutes,

@@ -26,6 +26,7 @@ import {
   gcReportSchema,
   importedSchema,
   restoreProgressSchema,
+  bucketStatusSchema,
   restoredSchema,
   jobInfoSchema,
   connectSchema,
@@ -189,6 +190,7 @@ export const CompatScanView = named("CompatScan", compatScanSchema);
 export const ResnapshotState = named("Resnapshot", resnapshotViewSchema);
 export const AdoptedCompatView = named("AdoptedCompat", adoptedCompatSchema);
 export const ImportedView = named("Imported", importedSchema);
+export const BucketView = named("Bucket", bucketStatusSchema);
 export const RestoredView = named("Restored", restoredSchema);
 export const RestoreProgressView = named("RestoreProgress", restoreProgressSchema);
 export const Swarm = named("Swarm", swarmViewSchema);

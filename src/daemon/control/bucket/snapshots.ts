@@ -1,0 +1,132 @@
+/** Keeps the files of snapshots in the bucket. */
+import { z } from "zod";
+import {
+  AppError,
+  chunkLength,
+  digestSchema,
+  frozenArtifactId,
+  frozenSchema,
+  type Catalog,
+  type CheckpointFiles,
+  type RuntimeDriver,
+  type SnapshotFile,
+  type TemplateRecord,
+} from "../../../domain/index.ts";
+import { listReplicas, type Records } from "../records/records.ts";
+import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import type { ReplicasWorker } from "../replicas/replicas.ts";
+import type { BucketFiles } from "./bucket-files.ts";
+import type { Entries } from "./entries.ts";
+import { keptForBackups, type BucketItem, type ItemSource } from "./items.ts";
+import { DAMAGED, type BucketEntry, type EntryKey } from "./layout.ts";
+import type { LocalFile } from "./upload-file.ts";
+
+export interface SnapshotDeps {
+  readonly catalog: Catalog;
+  readonly records: Pick<Records, "list" | "get">;
+  readonly replicas: Pick<ReplicasWorker, "snapshot">;
+  readonly driver: Pick<RuntimeDriver, "exportSnapshot">;
+  readonly localFiles: Pick<CheckpointFiles, "read">;
+  readonly entries: Entries;
+  readonly files: Pick<BucketFiles, "listing">;
+  readonly graceMs: number;
+}
+
+export const snapshotDetailsSchema = z.object({
+  frozen: frozenSchema,
+  /** By the file's name. */
+  digests: z.record(z.string(), digestSchema),
+});
+type SnapshotDetails = z.infer<typeof snapshotDetailsSchema>;
+
+/** An import may use the id of a deleted snapshot again. */
+export const snapshotKey = ({ template_id, created_at }: TemplateRecord): EntryKey => ({
+  kind: "snapshot",
+  subject: template_id,
+  version: created_at,
+});
+
+export class BucketSnapshots implements ItemSource {
+  readonly kind = "snapshot";
+  readonly #deps: SnapshotDeps;
+  /**
+   * By artifact id: the files of the last upload. Snapshots of one image share much of their
+   * memory.
+   */
+  readonly #latest = new Map<string, SnapshotDetails["digests"]>();
+
+  constructor(deps: SnapshotDeps) {
+    this.#deps = deps;
+  }
+
+  list(): BucketItem[] {
+    const { catalog, records } = this.#deps;
+    for (const id of this.#latest.keys()) {
+      if (records.get("artifact", id) === undefined) this.#latest.delete(id);
+    }
+    return [...records.list("template")]
+      .filter(({ kind, status }) => kind === "snapshot" && status !== "CREATING")
+      .map((snapshot) => ({
+        kind: this.kind,
+        subject: snapshot.template_id,
+        version: snapshotKey(snapshot).version,
+        id: snapshot.template_id,
+        holders: () =>
+          listReplicas(catalog, snapshot.template_id)
+            .filter(({ status }) => status === "READY")
+            .map(({ node_id }) => node_id),
+        upload: (signal) => this.#upload(snapshot, signal),
+      }));
+  }
+
+  findUnused = async (entries: readonly BucketEntry[]) =>
+    keptForBackups(this.list(), entries, this.#deps.graceMs);
+
+  /** Sends no request, and so takes any damaged file for one of the snapshot. */
+  isKnownIntact(snapshot: TemplateRecord): boolean {
+    const { entries, files } = this.#deps;
+    if (entries.findName(snapshotKey(snapshot)) === undefined) return false;
+    return !files.listing.all().some((name) => name.endsWith(DAMAGED));
+  }
+
+  async #upload(snapshot: TemplateRecord, signal: AbortSignal): Promise<void> {
+    const { replicas, driver, entries } = this.#deps;
+    const { template_id: id, generation, artifact_id: image = "" } = snapshot;
+    const made = replicas.snapshot(id);
+    if (made === undefined) {
+      throw new AppError(
+        "template_has_no_ready_replica",
+        `the files of ${id} are not on this node`,
+      );
+    }
+    const { files, description, release } = await driver.exportSnapshot(made, { signal });
+    try {
+      const named = files.map(({ name }) => ({ name, artifact_id: frozenArtifactId(id, name) }));
+      const of = { generation, templateId: made.templateId };
+      const details: SnapshotDetails = {
+        frozen: describeFrozen(made, of, description, named),
+        digests: Object.fromEntries(files.map(({ name, digest }) => [name, digest])),
+      };
+      const local = files.map((file) => this.#open(file, this.#latest.get(image)?.[file.name]));
+      await entries.write({ ...snapshotKey(snapshot), details }, local, signal);
+      this.#latest.set(image, details.digests);
+    } finally {
+      await release?.();
+    }
+  }
+
+  #open({ path, digest, manifest }: SnapshotFile, similar: string | undefined): LocalFile {
+    const readChunk = (index: number) =>
+      this.#deps.localFiles.read(
+        path,
+        index * manifest.chunkSizeBytes,
+        chunkLength(manifest, index),
+      );
+    return {
+      digest,
+      similar,
+      manifest: async () => manifest,
+      read: (indexes) => Promise.all(indexes.map(readChunk)),
+    };
+  }
+}

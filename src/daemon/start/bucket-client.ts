@@ -1,0 +1,164 @@
+/** Speaks S3, with the proxies and the CAs of pulls. Follows no redirect. */
+import { S3mini } from "s3mini";
+import { fetch as fetchWith, type Dispatcher, type RequestInit } from "undici";
+import { backoffMs, errorText, untilAborted, type Clock, type Log } from "../../domain/index.ts";
+import type { ObjectStore } from "../control/bucket/object-store.ts";
+import type { Config } from "../host/config.ts";
+import { CERTIFICATE_ERRORS, errorCode } from "../images/source/http.ts";
+import { readProxies } from "../images/source/proxies.ts";
+import { createRoute } from "../images/source/proxy-route.ts";
+import { trustPaths } from "../images/source/search-paths.ts";
+import { TrustStore } from "../images/source/trust.ts";
+import { readBucketCredentials } from "./bucket-secrets.ts";
+
+const CONNECT_MS = 5_000;
+const SILENCE_MS = 20_000;
+const ATTEMPTS = 3;
+const RETRY = { firstMs: 100, maxMs: 1_000 };
+
+const ADVICE: Readonly<Record<string, string>> = {
+  AccessDenied: "the credentials must allow listing, reading, writing and deleting",
+  InvalidAccessKeyId: "check the credentials",
+  SignatureDoesNotMatch: "check the credentials and bucket_region",
+  AuthorizationHeaderMalformed: "check bucket_region",
+  PermanentRedirect: "check bucket_url and bucket_region",
+  RequestTimeTooSkewed: "check this host's clock",
+  NoSuchBucket: "create the bucket, or check bucket_url",
+};
+
+export interface BucketClientDeps {
+  readonly config: Pick<
+    Config,
+    | "bucket_url"
+    | "bucket_prefix"
+    | "bucket_region"
+    | "bucket_credentials_file"
+    | "registry_ca_file"
+  >;
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  /** Ends all requests. */
+  readonly signal: AbortSignal;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+/** The library does not export the class of its errors. */
+const statusOf = (error: unknown): number | undefined =>
+  error instanceof Error && "status" in error ? Number(error.status) : undefined;
+
+const serviceCodeOf = (error: unknown): string =>
+  error instanceof Error && "body" in error
+    ? (/<Code>(\w{1,64})</.exec(String(error.body))?.[1] ?? "")
+    : "";
+
+function rootCause(error: unknown): unknown {
+  return error instanceof Error && error.cause !== undefined ? rootCause(error.cause) : error;
+}
+
+/** A timeout is not repeated, because callers would wait for minutes. */
+function isTransient(error: unknown): boolean {
+  const status = statusOf(error);
+  if (status !== undefined) return status >= 500 || status === 429;
+  return /^(ECONNRESET|EPIPE|EAI_AGAIN|UND_ERR_SOCKET)$/.test(errorCode(rootCause(error)));
+}
+
+function describeFailure(url: string, error: unknown): string {
+  const status = statusOf(error);
+  if (status !== undefined) {
+    const code = serviceCodeOf(error);
+    const advice = ADVICE[code] === undefined ? "" : `: ${ADVICE[code]}`;
+    return `${`${url} responded with ${status} ${code}`.trimEnd()}${advice}`;
+  }
+  const cause = rootCause(error);
+  const code = errorCode(cause);
+  if (CERTIFICATE_ERRORS.test(code)) {
+    const advice = "its CA must be known to the system, or be in registry_ca_file";
+    return `the certificate of ${url} is not trusted (${code}): ${advice}`;
+  }
+  return code === "" ? `${url}: ${errorText(cause)}` : `${url} cannot be reached (${code})`;
+}
+
+async function openRoute({ config, environment, signal, log }: BucketClientDeps) {
+  const { protocol, host } = new URL(config.bucket_url);
+  const paths = { ...trustPaths(environment, config.registry_ca_file), hostDirs: [] };
+  const secureContext =
+    protocol === "https:" ? await new TrustStore(paths, log).contextFor(host) : undefined;
+  const connect = { timeout: CONNECT_MS, ...(secureContext && { secureContext }) };
+  const options = { connect, headersTimeout: SILENCE_MS, bodyTimeout: SILENCE_MS, allowH2: false };
+  const dispatcher = createRoute(options, readProxies(environment))(protocol);
+  signal.addEventListener("abort", () => void dispatcher.destroy().catch(() => undefined));
+  return dispatcher;
+}
+
+/** Drops the library's `content-length`: `fetch` adds its own, and undici refuses a second one. */
+export function fetchThrough(dispatcher: Dispatcher): typeof fetch {
+  const send = (to: string, init: RequestInit & { readonly headers: Record<string, string> }) => {
+    const { "content-length": _length, ...headers } = init.headers;
+    return fetchWith(to, { ...init, headers, dispatcher, redirect: "manual" });
+  };
+  return send as unknown as typeof fetch;
+}
+
+/** @returns a function that reads the credentials anew. Its results share their connections. */
+export function createBucketClient(deps: BucketClientDeps): () => Promise<ObjectStore> {
+  const { config, environment, signal, clock } = deps;
+  const { bucket_url: url, bucket_region: region } = config;
+  const root = `${config.bucket_prefix}/`;
+  let route: Awaited<ReturnType<typeof openRoute>> | undefined;
+
+  const retrying = async <T>(request: () => Promise<T>): Promise<T> => {
+    for (let attempt = 1; ; attempt++) {
+      signal.throwIfAborted();
+      try {
+        return await untilAborted(request(), signal);
+      } catch (error) {
+        signal.throwIfAborted();
+        if (attempt === ATTEMPTS || !isTransient(error))
+          throw new Error(describeFailure(url, error));
+        await clock.sleep(backoffMs(RETRY, attempt), { signal });
+      }
+    }
+  };
+
+  return async () => {
+    const credentials = await readBucketCredentials(config.bucket_credentials_file, environment);
+    const dispatcher = (route ??= await openRoute(deps));
+    const s3 = new S3mini({
+      ...credentials,
+      endpoint: url,
+      region,
+      fetch: fetchThrough(dispatcher),
+    });
+    return {
+      put: (name, bytes) =>
+        retrying(async () => {
+          const response = await s3.putObject(root + name, bytes);
+          // Frees the connection.
+          await response.arrayBuffer();
+        }),
+      get: (name, range) =>
+        retrying(async () => {
+          const { start = 0, length = 0 } = range ?? {};
+          try {
+            const response = await s3.getObjectRaw(root + name, !range, start, start + length);
+            return new Uint8Array(await response.arrayBuffer());
+          } catch (error) {
+            // The range lies beyond the end of an object that was cut short.
+            if (statusOf(error) === 416) return new Uint8Array();
+            if (statusOf(error) === 404 && serviceCodeOf(error) === "NoSuchKey") return undefined;
+            throw error;
+          }
+        }),
+      list: (prefix) =>
+        retrying(async () => {
+          const objects = await s3.listObjects("/", root + prefix);
+          if (objects === null) throw new Error(`no such bucket: ${ADVICE["NoSuchBucket"] ?? ""}`);
+          // Some servers list folders as objects.
+          return objects.flatMap(({ Key }) => (Key.endsWith("/") ? [] : Key.slice(root.length)));
+        }),
+      async remove(name) {
+        await retrying(() => s3.deleteObject(root + name));
+      },
+    };
+  };
+}

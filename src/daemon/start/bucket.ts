@@ -1,0 +1,120 @@
+/** The part of the composition root for the S3 bucket, loaded only when one is configured. */
+import {
+  AppError,
+  type BucketFact,
+  type BucketService,
+  type NodeFact,
+} from "../../domain/index.ts";
+import { zlibCompressor as compress } from "../../gossip/index.ts";
+import type { BucketRestore } from "../control/backups/restore.ts";
+import { createBucketService } from "../control/bucket/bucket-service.ts";
+import { BucketCheckpoints } from "../control/bucket/checkpoints.ts";
+import { Collector } from "../control/bucket/collector.ts";
+import { Entries } from "../control/bucket/entries.ts";
+import { BucketImages } from "../control/bucket/images.ts";
+import type { ItemSource } from "../control/bucket/items.ts";
+import type { BucketEntry } from "../control/bucket/layout.ts";
+import { LostSnapshots } from "../control/bucket/lost-snapshots.ts";
+import { findOwnFolder } from "../control/bucket/own-folder.ts";
+import { BucketSnapshots } from "../control/bucket/snapshots.ts";
+import { Uploads } from "../control/bucket/uploads.ts";
+import { BucketWorker } from "../control/bucket/worker.ts";
+import { quorumView } from "../control/cluster/cluster-view.ts";
+import type { Copies } from "../control/durability/copies.ts";
+import type { CheckpointHolder } from "../control/durability/holder.ts";
+import { whyOutOfTouch } from "../control/records/agreement.ts";
+import type { OpenedBucket } from "./bucket-files.ts";
+import type { DaemonDeps } from "./deps.ts";
+import type { Runtime } from "./runtime.ts";
+import type { Closers, State } from "./state.ts";
+
+export interface BucketWork {
+  readonly service: BucketService;
+  readonly restore: BucketRestore;
+  readonly holder: CheckpointHolder;
+  /** Call this before `start`. */
+  attach(copies: Copies): void;
+  readonly fact: () => BucketFact;
+  /** Reports whether the bucket can bring back all files of the template or snapshot. */
+  readonly holds: (templateId: string) => boolean;
+  start(opened: Closers): void;
+}
+
+export function createBucketWork(
+  { config, clock, random, metrics }: DaemonDeps,
+  state: State,
+  { driver, replicas, checkpointFiles: localFiles }: Runtime,
+  { close, ...own }: OpenedBucket,
+): BucketWork {
+  const { catalog, records, nodes, cluster, store, provenances } = state;
+  const isUser = ({ node_id, healthy, bucket }: NodeFact): boolean =>
+    node_id === nodes.self ||
+    (healthy && bucket?.key_id === own.bucket.key?.id && bucket?.problem === undefined);
+  const base = {
+    ...own,
+    catalog,
+    records,
+    nodes,
+    compress,
+    clock,
+    random,
+    graceMs: config.bucket_grace_ms,
+    ownFolder: () => findOwnFolder({ records, members: cluster.members, random }),
+    listUsers: () => nodes.all().filter(isUser),
+  };
+  const entries = new Entries(base);
+  const shared = { ...base, entries };
+  const images = new BucketImages({ ...shared, store, provenances });
+  const snapshots = new BucketSnapshots({ ...shared, driver, replicas, localFiles });
+  let attached: Copies | undefined;
+  const copies = (): Copies => {
+    if (attached === undefined) throw new AppError("internal", "the bucket is not attached yet");
+    return attached;
+  };
+  const checkpoints = new BucketCheckpoints({ ...shared, saved: state.inventory.saved, copies });
+  const sources: ItemSource[] = [images, snapshots, checkpoints];
+  const uploads = new Uploads({ ...shared, self: nodes.self, sources });
+  const repairAfterMs = config.on_demand_repair_after_ms;
+  const lostSnapshots = new LostSnapshots({ ...shared, images, repairAfterMs });
+  const findUnused = async (all: readonly BucketEntry[]) => {
+    const found = sources.map((one) => one.findUnused(all.filter(({ kind }) => kind === one.kind)));
+    return new Map((await Promise.all(found)).flat());
+  };
+  const worker = new BucketWorker({
+    ...shared,
+    uploads,
+    lostSnapshots,
+    collector: new Collector({ ...shared, findUnused }),
+    isInTouch: () =>
+      whyOutOfTouch(state) === "" &&
+      quorumView(state).available &&
+      catalog.quarantinedRows().length === 0,
+  });
+  const url = `${config.bucket_url.replace(/\/+$/, "")}/${config.bucket_prefix}`;
+  metrics.bucket.watch(() => worker.fact());
+  return {
+    service: createBucketService({ ...shared, url, uploads }),
+    restore: {
+      list: () => entries.refresh(),
+      image: (saved) => images.restore(saved),
+      snapshot: (snapshot) => lostSnapshots.fetch(snapshot),
+      checkpoints: (folder) => checkpoints.restore(folder),
+    },
+    holder: checkpoints,
+    attach: (given) => void (attached = given),
+    fact: () => worker.fact(),
+    holds(templateId) {
+      const template = records.get("template", templateId);
+      const image = records.get("artifact", template?.artifact_id ?? "");
+      if (template === undefined || !own.files.isAvailable(image?.digest ?? "")) return false;
+      return template.kind === "template" || snapshots.isKnownIntact(template);
+    },
+    start(opened) {
+      const done = worker.run();
+      opened.push(() => {
+        close();
+        return done;
+      });
+    },
+  };
+}

@@ -1,0 +1,100 @@
+/** Real guests and a real S3 server: disks on demand, and the loss of every node. */
+import { createHash, randomBytes } from "node:crypto";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import type { TestDaemon } from "../support/daemon.ts";
+import { guestDaemon } from "../support/guest-daemon.ts";
+import { change, grow, runs } from "../support/recovery.ts";
+import { bucketStatus, startS3, succeeds, uploaded, type S3 } from "./server.ts";
+
+/** No start reads this file, and so no node caches the whole image. */
+const UNREAD = randomBytes(12 * 1024 ** 2).toString("hex");
+const READ_BYTES = 500_000;
+const COUNTER = "(n=0; while :; do n=$((n+1)); echo $n > /dev/shm/n; busybox usleep 50000; done)";
+const nodes: TestDaemon[] = [];
+let s3: S3;
+let dir: string;
+
+async function start(name: string): Promise<TestDaemon> {
+  const own = ["--node-id", name, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+  const node = await guestDaemon([...own, ...s3.flags("guests")]);
+  nodes.push(node);
+  await node.start();
+  await expect.poll(async () => (await bucketStatus(node)).key_id).not.toBe("");
+  return node;
+}
+
+const shell = (node: TestDaemon, sandbox: string, script: string) =>
+  succeeds(node, "sandbox", "exec", sandbox, "--", "/bin/sh", "-c", script);
+
+async function expectCounting(node: TestDaemon, sandbox: string): Promise<void> {
+  const read = async () => Number(await shell(node, sandbox, "busybox cat /dev/shm/n"));
+  await expect.poll(read).toBeGreaterThan(0);
+  await expect.poll(read).toBeGreaterThan(await read());
+}
+
+beforeAll(async () => {
+  dir = await mkdtemp(join(tmpdir(), "tc-bucket-"));
+  s3 = await startS3();
+});
+afterAll(async () => {
+  for (const node of nodes) await node.remove();
+  await Promise.all([s3.remove(), rm(dir, { recursive: true, force: true })]);
+});
+
+it("serves a guest's disk, and brings snapshots and durable sandboxes back with their processes", async () => {
+  const { reference } = await assembleDemoImage(join(dir, "image"), { pages: { unread: UNREAD } });
+  const a = await start("a");
+  const create = ["tpl", "create-from-image", "--image", reference, "--name", "web", "--wait"];
+  create.push("--writable-layer-size", "64Mi", "--cpu", "1000", "--memory", "128");
+  await succeeds(a, ...create, "--on-demand", "--copies", "1");
+  const b = await start("b");
+  await grow([a], [b]);
+  const reader = await runs(b, "web");
+  const background = `busybox mkdir -p /dev/shm; ${COUNTER} >/dev/null 2>&1 &`;
+  await shell(b, reader, background);
+  const { snapshot_id } = await change(b, "POST", `/v1/sandboxes/${reader}/snapshots`, {});
+  await uploaded(b, 2);
+  const backup = join(dir, "backup");
+  await succeeds(a, "backup", backup);
+
+  // The sandbox is newer than the backup, and its second pause replaces its first checkpoint.
+  await change(a, "POST", "/v1/volumes", { name: "data", size_bytes: 32 * 1024 ** 2, node: "a" });
+  const volumes = [{ name: "data", path: "/data" }];
+  const request = { template_id: "web", node: "a", name: "kept", durable: true, volumes };
+  await change(a, "POST", "/v1/sandboxes", request);
+  await shell(a, "kept", `echo first > /note; ${background}`);
+  await succeeds(a, "sandbox", "pause", "kept");
+  await succeeds(a, "sandbox", "resume", "kept");
+  await shell(a, "kept", "echo second | busybox tee /note /data/note");
+  await succeeds(a, "sandbox", "pause", "kept");
+  expect(await bucketStatus(a)).toMatchObject({ stored_count: 3, pending_count: 0 });
+
+  await a.remove();
+  const before = s3.state.requests.length;
+  const sum = createHash("md5")
+    .update(`${UNREAD.slice(-READ_BYTES + 1)}\n`)
+    .digest("hex");
+  const read = `busybox tail -c ${READ_BYTES} /www/cgi-bin/unread | busybox md5sum`;
+  expect(await shell(b, reader, read)).toContain(sum);
+  expect
+    .soft(s3.state.requests.slice(before))
+    .toContainEqual(expect.stringMatching(/^GET .*\/packs\//));
+  await b.remove();
+  await rm(join(dir, "image"), { recursive: true });
+
+  const c = await start("c");
+  expect(await succeeds(c, "restore", backup)).toContain("ready: 2\n");
+  expect(await shell(c, await runs(c, "web"), read)).toContain(sum);
+  await expectCounting(c, await runs(c, String(snapshot_id)));
+  await succeeds(c, "sandbox", "resume", "kept");
+  await expectCounting(c, "kept");
+  expect(await shell(c, "kept", "busybox cat /note /data/note")).toBe("second\nsecond\n");
+
+  // The bucket is the only other holder of a node that is alone.
+  await succeeds(c, "sandbox", "pause", "kept");
+  await uploaded(c, 3);
+});
