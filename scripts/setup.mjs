@@ -53,7 +53,7 @@ const PACKAGES = {
   demo: DEMO,
   test: TEST,
   chaos: {
-    e2fsprogs: "/sbin/mkfs.ext4",
+    ...DEMO,
     curl: TEST.curl,
     iproute2: TEST.iproute2,
     faketime: TEST.faketime,
@@ -143,6 +143,6 @@ installModules();
 build();
 if (goal !== "build") {
   installPackages();
-  if (goal !== "chaos") installGuest();
+  installGuest();
 }
 if (goal === "test") installPromtool();

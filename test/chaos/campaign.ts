@@ -1,17 +1,16 @@
 /** Runs rounds of faults under load, and checks the cluster after each. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { waitFor } from "../support/daemon.ts";
-import { sandboxBase, growth, violations, type Use } from "./checks.ts";
+import { sandboxBase, growth, type Use } from "./checks.ts";
 import { Dice } from "./dice.ts";
 import { FAULTS, type FaultName } from "./faults.ts";
 import { weigh, type Fleet, type Host } from "./fleet.ts";
 import { ABSENT, Ledger, PRESENT } from "./ledger.ts";
+import type { Load, LoadDeps } from "./load.ts";
 import { planRounds } from "./plan.ts";
+import { Requests } from "./requests.ts";
 import { inspectNode, type Sight } from "./sight.ts";
-import { Users } from "./users.ts";
 
-/** The first round lasts until these have succeeded: an empty cluster would pass every check. */
-const BASICS = ["build", "tag", "label", "resolve", "sandbox", "snapshot", "gc"];
 /** Time for the cluster to recover. It is generous, because speed is not what is checked. */
 const SETTLE_MS = 180_000;
 const CHECK_MS = 3_000;
@@ -29,25 +28,29 @@ export class Campaign {
   readonly faults: Record<string, number> = {};
   /** For each round: the time until all checks held, and the most that any daemon used. */
   readonly rounds: (Use & { readonly settledMs: number })[] = [];
-  readonly users: Users;
+  readonly requests: Requests;
   sights: readonly Sight[] = [];
   readonly #fleet: Fleet;
+  readonly #load: Load;
   readonly #dice: Dice;
   readonly #output: Output;
   readonly #ledger = new Ledger();
 
-  constructor(fleet: Fleet, seed: number, output: Output) {
+  constructor(fleet: Fleet, seed: number, output: Output, createLoad: (deps: LoadDeps) => Load) {
     this.#fleet = fleet;
     this.#dice = new Dice(seed);
     this.#output = output;
-    this.users = new Users(fleet, this.#ledger, this.#dice.fork(), (line) => output.note(line));
+    const dice = this.#dice.fork();
+    const requests = (this.requests = new Requests(fleet, dice, (line) => output.note(line)));
+    this.#load = createLoad({ fleet, ledger: this.#ledger, dice, requests });
   }
 
   /** @throws at the first round with violations, which are the lines of the message */
   async run(minutes: number, names: readonly FaultName[]): Promise<void> {
     const until = performance.now() + minutes * 60_000;
-    await this.users.makeImages();
-    const isWarm = () => BASICS.every((name) => this.users.responses[name]?.["done"] !== undefined);
+    await this.#load.prepare();
+    const isWarm = () =>
+      this.#load.basics.every((name) => this.requests.responses[name]?.["done"] !== undefined);
     await this.#round("no faults", () => waitFor("the first successes", isWarm, 2 * SETTLE_MS));
     for (const planned of planRounds(this.#dice, names)) {
       const title = planned.map(({ name, host }) => `${name} on node-${host}`).join(", ");
@@ -66,8 +69,8 @@ export class Campaign {
     );
     this.#ledger.flipped.clear();
     await this.#settle();
-    await this.users.useAll();
-    await this.users.deleteAll();
+    await this.#load.useAll();
+    await this.#load.deleteAll();
     await this.#settle();
   }
 
@@ -90,16 +93,16 @@ export class Campaign {
   async #round(title: string, trouble: () => Promise<unknown>): Promise<void> {
     this.#output.say(`round ${this.rounds.length}: ${title}`);
     const over = new AbortController();
-    const work = this.users.work(over.signal);
+    const work = this.#load.work(over.signal);
     await trouble().finally(() => over.abort());
     const began = performance.now();
     this.#assert([]);
     await Promise.race([work, sleep(SETTLE_MS)]);
-    this.#assert([...this.users.waiting].map(({ what }) => `stuck: no response from ${what}`));
+    this.#assert([...this.requests.waiting].map(({ what }) => `stuck: no response from ${what}`));
     const use = await this.#settle();
     const settledMs = Math.round(performance.now() - began);
     this.#learn();
-    await this.users.useAll();
+    await this.#load.useAll();
     this.#assert([]);
     this.rounds.push({ settledMs, ...use });
     const mib = (bytes: number) => Math.round(bytes / 1024 ** 2);
@@ -136,7 +139,7 @@ export class Campaign {
   async #check(): Promise<string[] | Use> {
     const { hosts, dir } = this.#fleet;
     this.sights = await Promise.all(hosts.map(({ daemon }) => inspectNode(daemon)));
-    const found = violations(this.sights, this.#ledger);
+    const found = this.#load.check(this.sights);
     // Daemons sweep orphaned files only every ten minutes.
     if (found[0]?.startsWith("leaked") === true) await hosts[0]?.daemon.request("POST", "/v1/gc");
     if (found.length > 0) return found;

@@ -149,14 +149,18 @@ const leaked: Check = function* ({ templates, artifacts, sandboxes, files, pids,
   for (const target of descriptors) if (target.endsWith("(deleted)")) yield `descriptor ${target}`;
 };
 
-export function violations(sights: readonly Sight[], ledger: Ledger): string[] {
-  const checks = Object.entries({ lost, deleted, unrepaired, damaged, stuck, unequal, leaked });
-  return checks.flatMap(([name, check]) =>
-    sights.flatMap((sight) =>
-      [...check(sight, ledger, sights)].map((what) => `${name}: ${sight.node}: ${what}`),
-    ),
-  );
-}
+const applying =
+  (checks: Record<string, Check>) =>
+  (sights: readonly Sight[], ledger: Ledger): string[] =>
+    Object.entries(checks).flatMap(([name, check]) =>
+      sights.flatMap((sight) =>
+        [...check(sight, ledger, sights)].map((what) => `${name}: ${sight.node}: ${what}`),
+      ),
+    );
+
+export const violations = applying({ lost, deleted, unrepaired, damaged, stuck, unequal, leaked });
+/** Applies only the checks that hold with any driver and any load. */
+export const clusterViolations = applying({ unrepaired, damaged, stuck, unequal });
 
 /** Compares what a daemon uses with what daemons used after a round without faults. */
 export function growth(node: string, before: Use, now: Use): string[] {

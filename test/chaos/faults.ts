@@ -1,5 +1,5 @@
 /** The faults that a host can have. Each begins when it is called, and returns its remedy. */
-import { open, readdir, stat } from "node:fs/promises";
+import { open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import { processesBelow, waitFor } from "../support/daemon.ts";
@@ -75,8 +75,12 @@ const SURVIVED = {
     return () => host.disk.free();
   },
   async "refusing-disk"({ host }) {
+    host.isDiskFailing = true;
     host.disk.refuseWrites(true);
-    return () => host.disk.refuseWrites(false);
+    return () => {
+      host.disk.refuseWrites(false);
+      host.isDiskFailing = false;
+    };
   },
   async "clock-jump"({ host, dice, say }) {
     const offset = dice.pick(["+", "-"]) + dice.pick(["30", "10m", "2h", "20h"]);
@@ -86,6 +90,24 @@ const SURVIVED = {
   },
 } satisfies Record<string, Fault>;
 
+/** Ends all processes of a host whose disk has failed, and starts its daemon again. */
+async function reboot({ host, ledger }: Scene, whileDown?: () => Promise<void>): Promise<void> {
+  await host.kill();
+  await waitFor(`the disk of ${host.name} to be unused`, async () => {
+    try {
+      for (const pid of await processesBelow(host.disk.path)) process.kill(pid, "SIGKILL");
+      host.disk.remount();
+      return true;
+    } catch {
+      return false;
+    }
+  });
+  await whileDown?.();
+  ledger.rebooted(host.name);
+  host.isDiskFailing = false;
+  await host.start();
+}
+
 /** Faults that include a new start of the daemon. */
 const FATAL = {
   async kill({ host }) {
@@ -93,22 +115,10 @@ const FATAL = {
     return () => host.start();
   },
   /** The daemon runs on a dead file system, until the host is rebooted. */
-  async "dead-disk"({ host, ledger }) {
-    host.disk.fail();
-    return async () => {
-      await host.kill();
-      await waitFor(`the disk of ${host.name} to be unused`, async () => {
-        try {
-          for (const pid of await processesBelow(host.disk.path)) process.kill(pid, "SIGKILL");
-          host.disk.remount();
-          return true;
-        } catch {
-          return false;
-        }
-      });
-      ledger.rebooted(host.name);
-      await host.start();
-    };
+  async "dead-disk"(scene) {
+    scene.host.isDiskFailing = true;
+    scene.host.disk.fail();
+    return () => reboot(scene);
   },
   /** Damages a copy that the daemon serves. The restart brings its hourly check forward. */
   async "flipped-chunk"(scene) {
@@ -158,7 +168,20 @@ const FATAL = {
   },
 } satisfies Record<string, Fault>;
 
-export const FAULTS: Record<FaultName, Fault> = { ...SURVIVED, ...FATAL };
-export type FaultName = keyof typeof SURVIVED | keyof typeof FATAL;
-export const FAULT_NAMES = Object.keys(FAULTS) as FaultName[];
-export const isFatal = (name: FaultName): boolean => name in FATAL;
+/** Only a durable sandbox survives this, so it needs real guests. */
+const lostSandboxes: Fault = async (scene) => {
+  const { host } = scene;
+  host.isDiskFailing = true;
+  await host.kill();
+  const dir = join(host.daemon.dataDir, "sandboxes");
+  return () => reboot(scene, () => rm(dir, { recursive: true }));
+};
+
+export const FAULTS = { ...SURVIVED, ...FATAL, "lost-sandboxes": lostSandboxes };
+export type FaultName = keyof typeof FAULTS;
+const allExcept = (left: FaultName) =>
+  (Object.keys(FAULTS) as FaultName[]).filter((name) => name !== left);
+export const FAULT_NAMES = allExcept("lost-sandboxes");
+/** A guest that has the damaged file as its image would rightly read wrong bytes. */
+export const GUEST_FAULT_NAMES = allExcept("flipped-chunk");
+export const isFatal = (name: FaultName): boolean => !(name in SURVIVED);

@@ -1,6 +1,6 @@
 /** Five hosts, each with a real daemon, a disk, a clock and a network interface of its own. */
 import { execFile } from "node:child_process";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -8,11 +8,12 @@ import { buildExecutable } from "../support/build.ts";
 import { TestCluster } from "../support/cluster.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
+import { skipTrial } from "../support/guest-daemon.ts";
 import { SmallDisk } from "../support/small-disk.ts";
 import { WrongClock } from "../support/wrong-clock.ts";
 
 export const HOSTS = 5;
-const DISK_BYTES = 600 * 1024 ** 2;
+const DISK_BYTES = { exec: 600 * 1024 ** 2, qemu: 3 * 1024 ** 3 } as const;
 
 const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args)).stdout;
@@ -88,6 +89,8 @@ export class Host extends WatchedDaemon {
   readonly name: string;
   readonly disk: SmallDisk;
   readonly clock: WrongClock;
+  /** The disk refuses writes, or is about to lose what guests have on it. */
+  isDiskFailing = false;
   readonly #namespace: string;
 
   constructor(cluster: TestCluster, index: number, { disk, clock }: Hardware) {
@@ -113,16 +116,27 @@ export interface Fleet {
 }
 
 /** Starts the fleet. It needs the namespaces of scripts/chaos.mjs, and goes with them. */
-export async function startFleet(): Promise<Fleet> {
+export async function startFleet(driver: keyof typeof DISK_BYTES): Promise<Fleet> {
   const dir = await mkdtemp(join(tmpdir(), "tc-chaos-"));
   // Each of the many short processes would load these certificates.
   delete process.env["NODE_EXTRA_CA_CERTS"];
   const main = await weighedExecutable(dir);
   const hardware: Hardware[] = [];
   while (hardware.length < HOSTS) {
-    hardware.push({ disk: await SmallDisk.make(DISK_BYTES), clock: await WrongClock.make() });
+    hardware.push({
+      disk: await SmallDisk.make(DISK_BYTES[driver]),
+      clock: await WrongClock.make(),
+    });
   }
-  const flags = ["--driver", "exec", "--exec-driver", await referenceDriver(dir)];
+  const flags = ["--driver", driver];
+  if (driver === "exec") flags.push("--exec-driver", await referenceDriver(dir));
+  else {
+    process.env["TEST_SHARED_DIR"] = dir;
+    for (const { disk } of hardware) {
+      await mkdir(join(disk.path, "data"), { mode: 0o700 });
+      await skipTrial(join(disk.path, "data"));
+    }
+  }
   flags.push("--artifact-grace", "5s", "--orphan-grace", "10s", "--storage-thresholds", "70,85,95");
   flags.push("--on-demand-repair-after", "5s");
   const cluster = await TestCluster.make(HOSTS, flags, (index) => {

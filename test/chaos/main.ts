@@ -6,39 +6,45 @@ import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { errorText } from "../../src/domain/index.ts";
 import { Campaign } from "./campaign.ts";
-import { FAULT_NAMES, type FaultName } from "./faults.ts";
+import { FAULT_NAMES, GUEST_FAULT_NAMES, type FaultName } from "./faults.ts";
 import { startFleet } from "./fleet.ts";
+import { GuestUsers } from "./guest-users.ts";
+import { Users } from "./users.ts";
 
 const USAGE = `npm run chaos -- [options]: five real daemons under load and faults
   --minutes N    begin new rounds for so long (default: 5)
   --seed S       a whole number that decides the faults (default: a random one)
-  --faults A,B   only these of ${FAULT_NAMES.join(", ")}`;
+  --faults A,B   only these of ${FAULT_NAMES.join(", ")}
+  --guests       real guests, which move, pause durably and read their images on demand;
+                 with the fault lost-sandboxes instead of flipped-chunk`;
 
 function readOptions() {
   const text = { type: "string" } as const;
-  const options = { minutes: text, seed: text, faults: text, help: { type: "boolean" } } as const;
+  const flag = { type: "boolean", default: false } as const;
+  const options = { minutes: text, seed: text, faults: text, guests: flag, help: flag };
   try {
     const { values } = parseArgs({ options });
-    const { minutes = "5", seed = String(randomInt(1_000_000)), faults, help } = values;
-    if (help === true) {
+    const { minutes = "5", seed = String(randomInt(1_000_000)), faults, guests, help } = values;
+    if (help) {
       console.log(USAGE);
       process.exit(0);
     }
     if (!(Number(minutes) > 0)) throw new Error(`--minutes takes a number above 0, not ${minutes}`);
     if (!/^\d{1,15}$/.test(seed)) throw new Error(`--seed takes a whole number, not ${seed}`);
-    const names = (faults?.split(",") ?? FAULT_NAMES) as FaultName[];
-    const unknown = names.find((name) => !FAULT_NAMES.includes(name));
+    const known = guests ? GUEST_FAULT_NAMES : FAULT_NAMES;
+    const names = (faults?.split(",") ?? known) as FaultName[];
+    const unknown = names.find((name) => !known.includes(name));
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
-    const only = faults === undefined ? "" : ` --faults ${faults}`;
+    const only = (guests ? " --guests" : "") + (faults === undefined ? "" : ` --faults ${faults}`);
     const command = `npm run chaos -- --minutes ${minutes} --seed ${seed}${only}`;
-    return { minutes: Number(minutes), seed: Number(seed), names, command };
+    return { minutes: Number(minutes), seed: Number(seed), names, guests, command };
   } catch (error) {
     console.error(`${errorText(error)}\n\n${USAGE}`);
     process.exit(2);
   }
 }
 
-const { minutes, seed, names, command } = readOptions();
+const { minutes, seed, names, guests, command } = readOptions();
 mkdirSync(".cache/chaos", { recursive: true });
 const dir = mkdtempSync(resolve(`.cache/chaos/seed-${seed}-`));
 const keep = (name: string, value: unknown) =>
@@ -54,14 +60,16 @@ function say(line: string): void {
 }
 
 say(`seed ${seed}: starting five daemons; logs go to ${dir}`);
-const fleet = await startFleet();
-const campaign = new Campaign(fleet, seed, { say, note });
+const fleet = await startFleet(guests ? "qemu" : "exec");
+const campaign = new Campaign(fleet, seed, { say, note }, (deps) =>
+  guests ? new GuestUsers(deps) : new Users(deps),
+);
 
 function keepLogs(): void {
-  const { rounds, faults, users, sights } = campaign;
+  const { rounds, faults, requests, sights } = campaign;
   for (const { name, daemon } of fleet.hosts)
     writeFileSync(join(dir, `${name}.log`), daemon.output);
-  keep("report.json", { command, rounds, faults, responses: users.responses });
+  keep("report.json", { command, rounds, faults, responses: requests.responses });
   keep("sights.json", sights);
 }
 
@@ -82,7 +90,7 @@ setInterval(keepLogs, 10_000);
 await campaign.run(minutes, names).catch(fail);
 keepLogs();
 const sum = (counts: number[]) => counts.reduce((a, b) => a + b, 0);
-const responses = Object.values(campaign.users.responses);
+const responses = Object.values(campaign.requests.responses);
 say(
   `seed ${seed} holds: ${campaign.rounds.length - 1} rounds, ` +
     `${sum(Object.values(campaign.faults))} faults, ` +

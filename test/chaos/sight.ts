@@ -23,6 +23,7 @@ interface SeenSandbox {
   readonly snapshot_id?: string;
   readonly status: string;
   readonly pid?: number;
+  readonly note?: string;
 }
 
 export interface Sight {

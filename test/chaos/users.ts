@@ -1,15 +1,15 @@
 /** Users who work with any node, whatever state it is in, and record the responses. */
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import type { Row } from "../support/daemon.ts";
 import { assembleOciLayout } from "../support/oci-image.ts";
+import { violations } from "./checks.ts";
 import type { Dice } from "./dice.ts";
 import type { Fleet, Host } from "./fleet.ts";
 import { ABSENT, PRESENT, type Ledger, type Outcome } from "./ledger.ts";
+import type { Load, LoadDeps } from "./load.ts";
+import type { Operations, Reply, Requests } from "./requests.ts";
+import type { Sight } from "./sight.ts";
 
 const PACE_MS = 150;
-/** Requests in progress per node. A node that hangs must not keep users from the others. */
-const AT_ONCE = 3;
 const MAX_OBJECTS = {
   templates: 6,
   snapshots: 4,
@@ -21,25 +21,15 @@ const MAX_OBJECTS = {
 const PORT = 8080;
 /** The word of a guest that was started from damaged memory. */
 const ANY_WORD = "any word";
-/** Errors that promise that nothing was changed. */
-const NO_EFFECT_ERRORS = /_in_use$|_not_found$|^template_has_no_ready_replica$|^ECONNREFUSED$/;
-
-interface Reply {
-  readonly outcome: Outcome;
-  readonly body: Row;
-}
 
 const isSnapshot = (id: string) => id.startsWith("snap-");
 
-export class Users {
-  /** Responses by operation and result. */
-  readonly responses: Record<string, Record<string, number>> = {};
-  /** Requests without a response so far. */
-  readonly waiting = new Set<{ readonly host: Host; readonly what: string }>();
+export class Users implements Load {
+  readonly basics = ["build", "tag", "label", "resolve", "sandbox", "snapshot", "gc"];
   readonly #fleet: Fleet;
   readonly #ledger: Ledger;
   readonly #dice: Dice;
-  readonly #say: (line: string) => void;
+  readonly #requests: Requests;
   readonly #busy = new Set<string>();
   /** Jobs whose end nobody has seen yet. */
   readonly #building = new Set<string>();
@@ -47,14 +37,14 @@ export class Users {
   readonly #origins = new Map<string, string>();
   #count = 0;
 
-  constructor(fleet: Fleet, ledger: Ledger, dice: Dice, say: (line: string) => void) {
+  constructor({ fleet, ledger, dice, requests }: LoadDeps) {
     this.#fleet = fleet;
     this.#ledger = ledger;
     this.#dice = dice;
-    this.#say = say;
+    this.#requests = requests;
   }
 
-  async makeImages(): Promise<void> {
+  async prepare(): Promise<void> {
     for (let index = 0; index < MAX_OBJECTS.images; index++) {
       const file = { path: "data", type: "file" as const, content: this.#dice.bytes(150_000) };
       const image = { layers: [{ entries: [file] }], tag: "demo" };
@@ -62,9 +52,8 @@ export class Users {
     }
   }
 
-  /** Begins operations until the signal. Resolves when all have their responses. */
-  async work(signal: AbortSignal): Promise<void> {
-    const weights: [number, (host: Host) => Promise<unknown>][] = [
+  work(signal: AbortSignal): Promise<void> {
+    const operations: Operations = [
       [3, (host) => this.#build(host)],
       [8, (host) => this.#follow(host)],
       [1, (host) => this.#redo(host)],
@@ -79,16 +68,10 @@ export class Users {
       [5, (host) => this.#delete(host)],
       [1, (host) => this.#request("gc", host, "POST /v1/gc")],
     ];
-    const all = weights.flatMap(([weight, one]) => Array.from({ length: weight }, () => one));
-    const begun: unknown[] = [];
-    while (!signal.aborted) {
-      const host = this.#anyHost();
-      const open = [...this.waiting].filter((one) => one.host === host).length;
-      if (open < AT_ONCE) begun.push(this.#dice.pick(all)?.(host));
-      await sleep(PACE_MS);
-    }
-    await Promise.all(begun);
+    return this.#requests.repeat(operations, PACE_MS, signal);
   }
+
+  check = (sights: readonly Sight[]): string[] => violations(sights, this.#ledger);
 
   /**
    * Uses everything that was acknowledged: resolves templates, queries guests, starts snapshots.
@@ -111,7 +94,6 @@ export class Users {
     }
   }
 
-  /** Deletes everything, after which the disks have to be empty. */
   async deleteAll(): Promise<void> {
     const { templates, sandboxes, wrong } = this.#ledger;
     for (const id of sandboxes.living()) await this.#end(id);
@@ -122,30 +104,8 @@ export class Users {
     }
   }
 
-  async #request(name: string, host: Host, request: string, sent?: Row): Promise<Reply> {
-    const [method = "", path = ""] = request.split(" ");
-    const open = { host, what: `${host.name} ${request} ${JSON.stringify(sent ?? {})}` };
-    const began = performance.now();
-    this.waiting.add(open);
-    const { status, body } = await host.daemon
-      .request(method, path, sent)
-      .catch((error: unknown) => {
-        const { code = "no_answer" } = (error as { cause?: { code?: string } }).cause ?? {};
-        const body: Row = { code };
-        return { status: 599, body };
-      });
-    this.waiting.delete(open);
-    const result = status < 300 ? "done" : String(body["code"]);
-    const counts = (this.responses[name] ??= {});
-    counts[result] = (counts[result] ?? 0) + 1;
-    const details = [body["detail"] ?? body["status"], body["snapshot_id"] ?? body["template_id"]];
-    const ms = Math.round(performance.now() - began);
-    this.#say(`${open.what}: ${result} in ${ms} ms ${JSON.stringify(details)}`);
-    const outcome = status < 300 ? "done" : NO_EFFECT_ERRORS.test(result) ? "refused" : "unknown";
-    return { outcome, body };
-  }
-
-  #anyHost = (): Host => this.#dice.pick(this.#fleet.hosts) as Host;
+  #request: Requests["send"] = (...request) => this.#requests.send(...request);
+  #anyHost = (): Host => this.#requests.anyHost();
 
   #home(id: string): Host {
     const node = this.#ledger.homes.get(id);
@@ -165,7 +125,7 @@ export class Users {
   }
 
   get #mayBuild(): boolean {
-    const requests = [...this.waiting].filter(({ what }) => /from-image|redo/.test(what));
+    const requests = [...this.#requests.waiting].filter(({ what }) => /from-image|redo/.test(what));
     return requests.length + this.#building.size < MAX_OBJECTS.jobs;
   }
 
