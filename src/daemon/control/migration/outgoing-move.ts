@@ -173,6 +173,8 @@ export class OutgoingMove {
     // Removing the preview is no work for the time in which the guest stands still.
     await this.#exported?.release();
     this.#exported = undefined;
+    // Requests are not held back while an earlier operation, such as a checkpoint, has the lock.
+    await this.#locked(() => Promise.resolve());
     const gate = sandboxes.gate.close(sandbox === undefined ? [] : sandboxKeys(sandbox.info));
     // The caller does not wait for a quorum, but the lock is held until there is one.
     return new Promise((resolve, reject) => {
