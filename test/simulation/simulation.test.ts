@@ -37,11 +37,14 @@ describe("the simulation", () => {
   longTest(
     "moves sandboxes and volumes, which never have two owners and are not lost",
     async () => {
-      const { found, totals } = await runSeeds("moves", 1, 6);
-      expect(found, JSON.stringify(found)).toBeUndefined();
-      for (const what of ["RUNNING", "PAUSED", "with a volume", "a volume alone"]) {
-        expect(totals[`moved: ${what}`], what).toBeGreaterThan(0);
+      let missing = ["RUNNING", "PAUSED", "with a volume", "a volume alone"];
+      // In a seed with many faults, few moves succeed.
+      for (let from = 1; from < 40 && missing.length > 0; from += 4) {
+        const { found, totals } = await runSeeds("moves", from, 4);
+        expect(found, JSON.stringify(found)).toBeUndefined();
+        missing = missing.filter((what) => totals[`moved: ${what}`] === undefined);
       }
+      expect(missing).toEqual([]);
     },
   );
 
