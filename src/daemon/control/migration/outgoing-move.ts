@@ -97,6 +97,10 @@ export class OutgoingMove {
         } catch (error) {
           closing.throwIfAborted();
           client.call(to, "cancel", { move_id: move.move_id }).catch(() => undefined);
+          // The files that were offered are the guest's again, so no node can fetch them.
+          if (!this.#isRunning(preview.subject) && this.#isRunning(this.#read())) {
+            throw new AppError("move_failed", `${label} was resumed during its move: try again`);
+          }
           obstacles.unshift(toObstacle(to, error));
           break;
         }
