@@ -57,7 +57,7 @@ describe("the simulation", () => {
   longTest(
     "runs a durable sandbox on one node at most, and loses no acknowledged pause",
     async () => {
-      const { found, totals } = await runSeeds("durable", 1, 4);
+      const { found, totals } = await runSeeds("durable", 1, 6);
       expect(found, JSON.stringify(found)).toBeUndefined();
       expect(totals["resumed after a takeover"]).toBeGreaterThan(0);
     },

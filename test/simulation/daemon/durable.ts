@@ -190,11 +190,13 @@ export const durable: Scenario = {
     const { nodes } = getDrawn(sim);
     world.hasValidUuids = true;
     for (const node of nodes) node.machine.beforePowerOff = () => loseRunning(sim, node);
-    for (const from of [
-      world.chance.between(6_000, 12_000),
-      world.chance.between(22_000, 28_000),
-    ]) {
-      sim.away(world.chance.pick(nodes), from, from + 10_000);
+    const countPauses = (node: DaemonNode): number =>
+      [...getRun(sim).ledger.pauses.values()].filter(({ owner }) => owner === node).length;
+    for (const earliest of [10_000, 25_000]) {
+      world.after(world.chance.between(earliest, earliest + 4_000), () => {
+        const [busiest] = nodes.toSorted((a, b) => countPauses(b) - countPauses(a));
+        if (busiest !== undefined) sim.away(busiest, 0, 10_000);
+      });
     }
     const victim = world.chance.pick(nodes);
     world.after(world.chance.between(10_000, 60_000), () => {

@@ -48,6 +48,10 @@ const FLAGS: readonly [flags: string, description: string][] = [
     "--on-demand-repair-after <duration>",
     "replace a holder that is down for this long (default 5m)",
   ],
+  [
+    "--durable-repair-after <duration>",
+    "replace an owner or holder of checkpoints that is down for this long (default 5m)",
+  ],
   ["--orphan-grace <duration>", "delete files without a record after this (default 1h)"],
   [
     "--retention-keep-last <count>",
