@@ -47,7 +47,9 @@ const listCluster = (node: TestDaemon): Promise<Row[]> => node.items("/v1/sandbo
 beforeAll(async () => {
   a = await guestDaemon(["--node-id", "a", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
   const [image] = await Promise.all([
-    sharedFolder("demo-image", async (dir) => void (await assembleDemoImage(dir))),
+    sharedFolder("demo-image", async (dir) => {
+      await assembleDemoImage(dir);
+    }),
     installSdk(),
     a.start(),
   ]);

@@ -1,6 +1,7 @@
 /**
  * The scenario `durable`: three daemons pause, resume, move and delete durable sandboxes through
- * any node, with the faults of `operations`. Nodes stay away for long, and lose their sandboxes' files.
+ * any node, with the faults of `operations`. Nodes stay away for long, and lose their sandboxes'
+ * files.
  */
 import { createRelay } from "../../../src/daemon/start/relay.ts";
 import { OWNER_PREFIX, type CallContext, type Services } from "../../../src/domain/index.ts";

@@ -86,8 +86,8 @@ export class Copies {
   }
 
   /**
-   * Resolves when a holder has flushed the checkpoint and the owner record names it. Call this while
-   * nothing changes the subject. From the call on, `beforeChange` and a later save abort it.
+   * Resolves when a holder has flushed the checkpoint and the owner record names it. Call this
+   * while nothing changes the subject. From the call on, `beforeChange` and a later save abort it.
    * @throws AppError not_durable, no_quorum, fenced; the earlier checkpoint stays then
    */
   save(order: SaveOrder): Promise<SavedMark> {
@@ -130,7 +130,9 @@ export class Copies {
     await Promise.allSettled(holders.filter(outages.isUp).map(collect));
   }
 
-  /** Asks a quorum whether the holder must keep the checkpoint. False is final. @throws no_quorum */
+  /**
+   * Asks a quorum whether the holder must keep the checkpoint. False is final. @throws no_quorum
+   */
   async isNeeded({ record_id, checkpoint_id }: CheckpointRef, holderId: string): Promise<boolean> {
     return needsCheckpoint(await this.#deps.owners.read(record_id), checkpoint_id, holderId);
   }

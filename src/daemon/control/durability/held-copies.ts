@@ -1,6 +1,6 @@
 /**
- * The holder's side: keeps checkpoints of other nodes' subjects, and the templates below them, until
- * a quorum says that they are no longer needed.
+ * The holder's side: keeps checkpoints of other nodes' subjects, and the templates below them,
+ * until a quorum says that they are no longer needed.
  */
 import { AppError, KeyedLock, needsCheckpoint, withoutHolder } from "../../../domain/index.ts";
 import type { ChunkSource } from "../migration/fetch-file.ts";
@@ -27,7 +27,9 @@ export class HeldCopies implements WorkKind {
     this.#deps = deps;
   }
 
-  /** Call this before the sandboxes are recovered, which releases the refs that nothing explains. */
+  /**
+   * Call this before the sandboxes are recovered, which releases the refs that nothing explains.
+   */
   async load(): Promise<void> {
     const { catalog, folders, copiesDir } = this.#deps;
     for await (const [key, row] of catalog.table("setting").range({ prefix: PREFIX })) {
@@ -140,7 +142,9 @@ export class HeldCopies implements WorkKind {
     );
   }
 
-  /** Removes the copies that are no longer needed, and corrects a record that names a missing one. */
+  /**
+   * Removes the copies that are no longer needed, and corrects a record that names a missing one.
+   */
   run(record_id: string): Promise<void> {
     const { owners, nodes } = this.#deps;
     return this.exclusively(record_id, async () => {

@@ -1,4 +1,6 @@
-/** A place that keeps checkpoints for their owners: another node, or a store outside the cluster. */
+/**
+ * A place that keeps checkpoints for their owners: another node, or a store outside the cluster.
+ */
 import { hash } from "node:crypto";
 import { z } from "zod";
 import {

@@ -1,7 +1,8 @@
 /**
  * Brings what this node has into line with the owner records. A copy that another node has taken
- * over is removed if it equals the checkpoint. Otherwise its guest ends, and it is kept under another
- * name. A subject that this node should have but has lost is given up, so that another node takes it.
+ * over is removed if it equals the checkpoint. Otherwise its guest ends, and it is kept under
+ * another name. A subject that this node should have but has lost is given up, so that another node
+ * takes it.
  */
 import {
   NO_OWNER,

@@ -79,7 +79,9 @@ async function assertRoom(
   }
 }
 
-/** Describes the subject as its last owner would have handed it over. A guest that ran is paused. */
+/**
+ * Describes the subject as its last owner would have handed it over. A guest that ran is paused.
+ */
 function toSubject(
   { clock }: CopyDeps,
   { subject, epoch, taken_at }: SavedCheckpoint,

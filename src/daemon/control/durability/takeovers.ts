@@ -72,7 +72,9 @@ export class Takeovers implements WorkKind {
     for (const [id] of this.#deps.inventory.saved.list()) yield id;
   }
 
-  /** Without a new owner nobody would replace a lost holder. One node does this for each subject. */
+  /**
+   * Without a new owner nobody would replace a lost holder. One node does this for each subject.
+   */
   isDue(recordId: string): boolean {
     const { inventory, outages, nodes } = this.#deps;
     const record = inventory.saved.get(recordId);

@@ -62,8 +62,14 @@ describe("the record of a checkpoint", () => {
   const owner = { node_id: "a", epoch: 0, label: "volume data" };
   const item = { name: "data", size_bytes: 1, created_at: AT, node_id: "a" };
   const mark = (checkpoint_id: string): SavedMark => ({
-    ...{ checkpoint_id, epoch: 0, taken_at: AT, is_current: true },
-    ...{ holders: ["b", "c"], item, volumes: ["data"], rows: "" },
+    checkpoint_id,
+    epoch: 0,
+    taken_at: AT,
+    is_current: true,
+    holders: ["b", "c"],
+    item,
+    volumes: ["data"],
+    rows: "",
   });
   const saved = commitSave(beginSave(undefined, owner, "one"), mark("one")) as OwnerRecord;
   const move = { move_id: "move", record_id: "", epoch: 0, from: "a", to: "b" };
