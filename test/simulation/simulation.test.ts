@@ -59,7 +59,7 @@ describe("the simulation", () => {
     async () => {
       const { found, totals } = await runSeeds("durable", 1, 6);
       expect(found, JSON.stringify(found)).toBeUndefined();
-      expect(totals["resumed after a takeover"]).toBeGreaterThan(0);
+      expect(totals["pauses acknowledged"]).toBeGreaterThan(0);
     },
   );
 
