@@ -45,7 +45,7 @@ afterAll(async () => {
   await Promise.all([s3.remove(), rm(dir, { recursive: true, force: true })]);
 });
 
-it("serves a guest's disk, and brings snapshots and durable sandboxes back with their processes", async () => {
+it("serves a guest's disk, and brings back snapshots, durable sandboxes and volumes", async () => {
   const { reference } = await assembleDemoImage(join(dir, "image"), { pages: { unread: UNREAD } });
   const a = await start("a");
   const create = ["tpl", "create-from-image", "--image", reference, "--name", "web", "--wait"];
@@ -71,7 +71,17 @@ it("serves a guest's disk, and brings snapshots and durable sandboxes back with 
   await succeeds(a, "sandbox", "resume", "kept");
   await shell(a, "kept", "echo second | busybox tee /note /data/note");
   await succeeds(a, "sandbox", "pause", "kept");
-  expect(await bucketStatus(a)).toMatchObject({ stored_count: 3, pending_count: 0 });
+  await succeeds(a, "volume", "create", "spare", "--size", "32MiB", "--node", "a");
+  const mounting = {
+    template_id: "web",
+    name: "user",
+    volumes: [{ name: "spare", path: "/data" }],
+  };
+  await change(a, "POST", "/v1/sandboxes", mounting);
+  await shell(a, "user", "echo spare > /data/note; busybox sync");
+  await change(a, "DELETE", "/v1/sandboxes/user");
+  await succeeds(a, "volume", "copies", "spare", "2");
+  expect(await bucketStatus(a)).toMatchObject({ stored_count: 4, pending_count: 0 });
 
   await a.remove();
   const before = s3.state.requests.length;
@@ -93,8 +103,11 @@ it("serves a guest's disk, and brings snapshots and durable sandboxes back with 
   await succeeds(c, "sandbox", "resume", "kept");
   await expectCounting(c, "kept");
   expect(await shell(c, "kept", "busybox cat /note /data/note")).toBe("second\nsecond\n");
+  await change(c, "POST", "/v1/sandboxes", mounting);
+  expect(await shell(c, "user", "busybox cat /data/note")).toBe("spare\n");
+  await change(c, "DELETE", "/v1/sandboxes/user");
 
   // The bucket is the only other holder of a node that is alone.
   await succeeds(c, "sandbox", "pause", "kept");
-  await uploaded(c, 3);
+  await uploaded(c, 4);
 });
