@@ -10,6 +10,7 @@ import { moves } from "./daemon/moves.ts";
 import { operations } from "./daemon/operations.ts";
 import { ondemand } from "./daemon/on-demand.ts";
 import { scheduling } from "./daemon/scheduling.ts";
+import { volumeCopies } from "./daemon/volume-copies.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
   NAMES,
@@ -486,6 +487,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   ondemand,
   moves,
   durable,
+  volumes: volumeCopies,
   bases,
   disasters: { ...operations, start: disasters },
   identity,

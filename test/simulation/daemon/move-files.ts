@@ -65,6 +65,7 @@ function createFiles(machine: Machine): CheckpointFiles {
       return holder(from).has(from);
     },
     async remove(path) {
+      machine.volumeFiles.delete(path);
       for (const one of [...machine.moveFiles.keys()]) {
         if (one === path || one.startsWith(`${path}/`)) machine.moveFiles.delete(one);
       }
