@@ -115,7 +115,10 @@ export const api: Target = () => {
   const addresses = [...OTHER_ADDRESSES];
   for (const { method, url, query, body, isEndless } of apiCalls("web")) {
     // These need a guest, a file, or a part that the fixture lacks.
-    if (isEndless === true || /files|processes|import|backup|restore|webhooks|debug/.test(url))
+    if (
+      isEndless === true ||
+      /files|processes|import|backup|restore|webhooks|debug|bucket/.test(url)
+    )
       continue;
     const line = `${method} ${url.replace("{id}", TEMPLATE).replaceAll(/\{\w+\}/g, "web")}`;
     if (query) addresses.push(`${line}?${new URLSearchParams(query as never).toString()}`);

@@ -97,7 +97,7 @@ export class DaemonNode extends SimNode {
     const state = this.#state(deps);
     await state.volumes.load();
     const { cluster, catalog } = state;
-    const plain = simDriver(machine);
+    const plain = simDriver(machine, { hasVolumes: true });
     const { moves, checkpointFiles } = simMoves(machine);
     const capabilities = {
       ...plain.capabilities,

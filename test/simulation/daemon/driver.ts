@@ -45,7 +45,7 @@ async function step(
   }
 }
 
-export function simDriver(machine: Machine): RuntimeDriver {
+export function simDriver(machine: Machine, { hasVolumes = false } = {}): RuntimeDriver {
   const { vms, dirs, files } = machine;
   const getVm = (sandboxId: string) => {
     const vm = vms.get(sandboxId);
@@ -143,6 +143,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
       return dirs.get(dir) === undefined ? `${dir} is not there` : undefined;
     },
     async restore({ sandboxId, snapshot, volumes = [] }, options) {
+      if (volumes.length > 0 && !hasVolumes) throw unsupportedError("rootfs", "volumes");
       if (vms.has(sandboxId)) throw new AppError("sandbox_already_exists");
       const { templateId, snapshotId, dir } = snapshot;
       if (dirs.get(dir) === undefined) {
