@@ -4,6 +4,7 @@
  */
 import { hash } from "node:crypto";
 import {
+  CHUNK_HASH_BYTES,
   chunkCount,
   chunkHash,
   chunkLength,
@@ -29,6 +30,12 @@ export type Chunk = Uint8Array | "written";
 
 export const hashKey = (manifest: ChunkManifest, index: number): string =>
   String.fromCharCode(...chunkHash(manifest, index));
+
+/** The first three bytes of a chunk's hash, which takes no allocation. */
+function hashPrefix({ hashes }: ChunkManifest, index: number): number {
+  const at = index * CHUNK_HASH_BYTES;
+  return ((hashes[at] ?? 0) << 16) | ((hashes[at + 1] ?? 0) << 8) | (hashes[at + 2] ?? 0);
+}
 
 /** Maps each hash to the missing chunks that have it: several may be equal. */
 export function lackingByHash(partial: PartialArtifact): Map<string, number[]> {
@@ -105,7 +112,11 @@ async function copyFrom(
   if (other.chunkSizeBytes !== partial.manifest.chunkSizeBytes) return;
   const found: { from: number; to: number[] }[] = [];
   const seen = new Set<string>();
+  // A key for each chunk of a large sparse image would stall the thread for most of a second.
+  const prefixes = new Set<number>();
+  for (const [index = 0] of lacking.values()) prefixes.add(hashPrefix(partial.manifest, index));
   for (let i = 0; i < chunkCount(other); i++) {
+    if (!prefixes.has(hashPrefix(other, i))) continue;
     const key = hashKey(other, i);
     const to = lacking.get(key);
     if (to === undefined || seen.has(key)) continue;
