@@ -215,6 +215,8 @@ export class Users implements Load {
     const sent = { template_id: from, sandbox_id: id };
     const reply = await this.#request("sandbox", host, "POST /v1/sandboxes", sent);
     sandboxes.note(id, "RUNNING", reply.outcome);
+    // A node without a replica passes the start on.
+    if (reply.outcome === "done") homes.set(id, String(reply.body["node_id"]));
     if (isSnapshot(from)) this.#copyWord(from, id, "done");
     else words.note(id, "as built", "done");
     if (reply.outcome === "done") await this.#hear(id);
