@@ -56,6 +56,22 @@ it("a build finds an upload at the other node, and both nodes get the template",
   }
 });
 
+it("builds with equal results succeed at the same time", async () => {
+  const node = pair.node(0);
+  const { reference: image } = await assembleDemoImage(join(dir, "equal"));
+  const steps = [await upload("equal.txt", node, pair.node(1))];
+  const request = { stages: [{ image, steps }], memory: "128Mi", writable_layer_size: "64Mi" };
+  // Of three builds, one node leads at least two.
+  const builds = ["one", "two", "three"].map(async (display_name) => {
+    const { body } = await node.request("POST", "/v1/templates/build", {
+      ...request,
+      display_name,
+    });
+    return node.ended(String(body["job_id"]));
+  });
+  for (const job of await Promise.all(builds)) expect(job).toMatchObject({ status: "READY" });
+});
+
 it("an upload of E2B's clients reaches the node that gave its address", async () => {
   const [here, there] = [pair.node(0), pair.node(1)];
   const files = `/e2b/templates/tpl-1/files/${"a".repeat(64)}`;

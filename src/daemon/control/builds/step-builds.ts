@@ -293,36 +293,40 @@ class StepBuild {
     const fingerprint = sha256([bytes, config, size, ...this.#owner]);
     const id = toArtifactId(fingerprint);
     await enter("BUILDING_EXT4", { artifact_id: id, template_spec_fingerprint: fingerprint });
-    const known = await records.update("artifact", id, (current) => {
-      if (current?.status !== "READY") return undefined;
-      const { unreferenced_at: _since, ...used } = current;
-      return { ...used, gc_deadline: Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000) };
-    });
-    if (known?.status === "READY" && isAvailable(known)) {
-      say(`artifact ${id} exists already and is reused`);
-      return { artifact: known, fresh: false };
-    }
-    const about = {
-      artifact_id: id,
-      template_spec_fingerprint: fingerprint,
-      build_key: `${FROM_STEPS}${bytes}`,
-      source_image_ref: request?.source_image_ref ?? "",
-      writable_layer_size: size,
-      image_config: config as NonNullable<ArtifactRecord["image_config"]>,
+    const publish = async () => {
+      const known = await records.update("artifact", id, (current) => {
+        if (current?.status !== "READY") return undefined;
+        const { unreferenced_at: _since, ...used } = current;
+        return { ...used, gc_deadline: Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000) };
+      });
+      if (known?.status === "READY" && isAvailable(known)) {
+        say(`artifact ${id} exists already and is reused`);
+        return { artifact: known, fresh: false };
+      }
+      const about = {
+        artifact_id: id,
+        template_spec_fingerprint: fingerprint,
+        build_key: `${FROM_STEPS}${bytes}`,
+        source_image_ref: request?.source_image_ref ?? "",
+        writable_layer_size: size,
+        image_config: config as NonNullable<ArtifactRecord["image_config"]>,
+      };
+      const origin = { made_from: "steps" };
+      if (!("snapshot" in from)) {
+        const manifest = await store.manifest(from.digest);
+        const file = { ...from, manifest, packages: await this.#packages(from) };
+        return { artifact: await publishFile(this.#deps, file, about, origin), fresh: true };
+      }
+      const to = await scratchFor(this.#deps, id);
+      const flat = await this.#flatten(from, to);
+      const file = { path: to, ...flat.rootfs };
+      const packages = await this.#packages(file);
+      const artifact = await publishFile(this.#deps, { ...file, packages }, about, origin);
+      say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
+      return { artifact, fresh: true };
     };
-    const origin = { made_from: "steps" };
-    if (!("snapshot" in from)) {
-      const manifest = await store.manifest(from.digest);
-      const file = { ...from, manifest, packages: await this.#packages(from) };
-      return { artifact: await publishFile(this.#deps, file, about, origin), fresh: true };
-    }
-    const to = await scratchFor(this.#deps, id);
-    const flat = await this.#flatten(from, to);
-    const file = { path: to, ...flat.rootfs };
-    const packages = await this.#packages(file);
-    const artifact = await publishFile(this.#deps, { ...file, packages }, about, origin);
-    say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
-    return { artifact, fresh: true };
+    // Builds with equal results would write one scratch file. The later one reuses the artifact.
+    return publishing.run(id, publish, { signal: this.#hooks.signal });
   }
 
   /** Equal bytes share one list. A filesystem that can't be read does not fail the build. */
@@ -356,6 +360,7 @@ class StepBuild {
 }
 
 const flattening = new KeyedLock();
+const publishing = new KeyedLock();
 
 function requireImageConfig({ artifact_id: id, image_config }: ArtifactRecord): ImageConfig {
   if (image_config !== undefined) return image_config;
