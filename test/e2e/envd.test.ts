@@ -101,6 +101,7 @@ describe("commands.run", () => {
       let release;
       const gate = new Promise((resolve) => (release = resolve));
       const script = "while head -c 1000000 /dev/zero; do echo >> /tmp/passed; done";
+      await sandbox.files.write("/tmp/passed", "");
       const slow = await commands.run(script, { background: true, onStdout: () => gate });
       const all = Array.from({ length: 50 }, (_, n) => commands.run("echo " + n));
       const texts = (await Promise.all(all)).map(({ stdout }) => stdout.trim());
