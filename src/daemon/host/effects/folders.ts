@@ -1,8 +1,11 @@
 import { readFile, readdir, rm } from "node:fs/promises";
-import { isNoFile } from "../../../domain/core.ts";
+import { KeyedLock, isNoFile } from "../../../domain/core.ts";
 import type { Folders } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import { linkOrCopy } from "./file-copy.ts";
+
+/** Two writes of one file would share its scratch file. */
+const writing = new KeyedLock();
 
 /** The host's file system. */
 export const realFolders: Folders = {
@@ -14,5 +17,6 @@ export const realFolders: Folders = {
       if (isNoFile(error)) return undefined;
       throw error;
     }),
-  write: (path, text) => replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" }),
+  write: (path, text) =>
+    writing.run(path, () => replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" })),
 };

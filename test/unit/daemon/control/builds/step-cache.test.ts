@@ -59,6 +59,14 @@ test("the result of the most steps is found, also by the next daemon", async () 
   expect(await open().find(["other"])).toBeUndefined();
 });
 
+test("builds that start at the same time all find a result", async () => {
+  const cache = open();
+  const { id } = await keep(cache, "base");
+  const found = await Promise.all(Array.from({ length: 8 }, () => cache.find(["base"])));
+  expect(found.map((one) => one?.id)).toEqual(Array.from({ length: 8 }, () => id));
+  expect(await open().find(["base"])).toMatchObject({ id });
+});
+
 test("results of earlier releases, which may hold ignored files, are deleted", async () => {
   const made = await keep(open(), "base");
   writeFileSync(join(made.snapshot.dir, "step.json"), JSON.stringify(made));
