@@ -56,7 +56,7 @@ it("a build finds an upload at the other node, and both nodes get the template",
   }
 });
 
-it("builds with equal results succeed at the same time", async () => {
+it("builds of the same steps succeed at the same time", async () => {
   const node = pair.node(0);
   const { reference: image } = await assembleDemoImage(join(dir, "equal"));
   const steps = [await upload("equal.txt", node, pair.node(1))];
