@@ -1,7 +1,7 @@
 /** Routes for volumes. A volume's name is also its id. */
 import { createVolumeSchema, type VolumeInfo } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import type { AppContext } from "../kit/ports.ts";
+import { E2B_BASE, type AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { readE2bBody } from "./body.ts";
@@ -11,12 +11,20 @@ import type { E2bRoute } from "./route.ts";
 const volumeView = ({ name }: VolumeInfo) => ({ volumeID: name, name });
 
 /**
+ * The token grants nothing, but Python's SDK sends no request with an empty token, and so would
+ * never see the 501. Its version 2.34 ignores `domain`: for a client that uses an address, only the
+ * empty token keeps a volume's files from E2B's own service.
+ */
+const contentToken = (c: AppContext): string =>
+  new URL(c.req.url).pathname.startsWith(`${E2B_BASE}/`) ? "" : "unused";
+
+/**
  * Both fields are for the routes of a volume's content, which are not served. Without the domain,
  * clients that use an address would send a volume's files to E2B's own service.
  */
 const withToken = (c: AppContext, volume: VolumeInfo) => ({
   ...volumeView(volume),
-  token: "",
+  token: contentToken(c),
   domain: sandboxDomain(c),
 });
 
@@ -71,6 +79,7 @@ const content = (method: E2bRoute["method"]): E2bRoute => ({
   method,
   path: "/volumecontent/{name}/{kind}",
   role: "open",
+  ignoresToken: true,
   target: "local",
   ownership: "none",
   handle() {

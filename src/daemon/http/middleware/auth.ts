@@ -60,8 +60,9 @@ export const authenticate =
       c.set("from", passed.from);
       c.set("via", passed.via);
     }
-    const caller =
-      passed?.caller ?? identify(listenerKind(c), (name) => c.req.header(name), callerAddress(c));
+    const { ignoresToken = false } = routePolicy(c);
+    const header = (name: string) => (ignoresToken ? undefined : c.req.header(name));
+    const caller = passed?.caller ?? identify(listenerKind(c), header, callerAddress(c));
     c.set("actor", caller.actor);
     c.set("caller", caller);
     c.set("trusted", isTrusted(caller));
