@@ -17,6 +17,7 @@ const parts = {
   base: async () => (await import("./bench/base-snapshot.mjs")).benchBaseSnapshot(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
+  density: async () => (await import("./bench/density.mjs")).benchDensity(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
   guest: async () => (await import("./bench/guest.mjs")).benchGuest(),
   e2b: async () => (await import("./bench/e2b.mjs")).benchE2b(),

@@ -15,6 +15,7 @@ import {
   withVms,
 } from "./restores.mjs";
 import { median, printRow } from "./table.mjs";
+import { untilPoolIsIdle } from "./warm-pool.mjs";
 
 const RUNS = 21;
 const AT_ONCE = 50;
@@ -74,7 +75,9 @@ async function compare(work, reference, daemons) {
     sandboxStarter(daemon, templates[index]),
   );
   const qemu = await withVms(unpooled, 1, ([{ pid }]) => bareQemu(pid, work));
-  const [ours, fresh, bare] = await interleave([usual, unpooled, qemu], RUNS, timeOne);
+  const whenIdle = (time) => (prepare) => untilPoolIsIdle(daemons[0]).then(() => time(prepare));
+  const [ours, fresh, bare] = await interleave([usual, unpooled, qemu], RUNS, whenIdle(timeOne));
+  const bursts = () => interleave([usual, qemu], 3, whenIdle(timeMany(AT_ONCE)));
   return [
     againstBare("Sandbox of a template in demand: guest running, median", ours, bare),
     againstBare("Sandbox restored without the warm pool", fresh, bare),
@@ -88,8 +91,9 @@ async function compare(work, reference, daemons) {
     }),
     againstBare(
       `${AT_ONCE} sandboxes of one snapshot at once: the API's last response, median`,
-      ...(await interleave([usual, qemu], 3, timeMany(AT_ONCE))),
+      ...(await bursts()),
     ),
+    againstBare("The same from the fourth such burst on", ...(await bursts())),
     await sharedRow(unpooled),
   ];
 }

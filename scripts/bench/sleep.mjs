@@ -1,12 +1,13 @@
 // Measures what waiting sandboxes of Debian with Python cost: the memory that a guest gives back,
 // and a node full of sleeping sandboxes. SLEEPERS sets their number.
 import { execFileSync } from "node:child_process";
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { run, startDaemon } from "./daemon-process.mjs";
 import { debianImages } from "./image-inputs.mjs";
 import { median, printRow } from "./table.mjs";
+import { listProcesses, readCpuS } from "./warm-pool.mjs";
 
 const SLEEPERS = Number(process.env.SLEEPERS ?? 1_000);
 /** New sandboxes wait while this many are awake, so that any host has the memory. */
@@ -18,23 +19,8 @@ const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0
 const readMib = (path, name) =>
   Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(readFileSync(path, "utf8"))[1]) / 1_024;
 
-function readCpuS(pid) {
-  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / 100;
-}
-
 const diskMib = (dir) =>
   Number.parseInt(execFileSync("du", ["-sk", dir], { encoding: "utf8" })) / 1_024;
-
-function countProcesses(dir) {
-  return readdirSync("/proc").filter((name) => {
-    try {
-      return readlinkSync(`/proc/${name}/cwd`).startsWith(dir);
-    } catch {
-      return false;
-    }
-  }).length;
-}
 
 async function createTemplate(daemon, image) {
   const job = await daemon.call("POST", "/v1/templates/from-image", {
@@ -114,7 +100,7 @@ async function sleepersRows(daemon, start) {
   const cpuS = readCpuS(daemon.pid);
   await sleep(REST_S * 1_000);
   const restPct = ((readCpuS(daemon.pid) - cpuS) / REST_S) * 100;
-  const processes = countProcesses(join(daemon.dataDir, "sandboxes"));
+  const processes = listProcesses(join(daemon.dataDir, "sandboxes")).length;
   const eachMib = (diskMib(daemon.dataDir) - before) / SLEEPERS;
   const daemonMb = readMib(`/proc/${daemon.pid}/status`, "VmRSS") * 1.048576;
   const some = sandboxes.slice(0, WAKES);

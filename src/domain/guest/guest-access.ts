@@ -15,6 +15,8 @@ export interface GuestCommand {
   readonly env: readonly string[];
   /** Name or number, optionally with `:group`. Blank for root. */
   readonly user: string;
+  /** That user, if the caller has just found it in `accounts`. Saves a second lookup. */
+  readonly account?: GuestUser;
   readonly workingDir: string;
   /** Whether it reads input. Without this its input is empty. */
   readonly hasInput?: boolean;
@@ -102,6 +104,8 @@ export interface GuestUser {
   readonly name: string;
   readonly uid: number;
   readonly gid: number;
+  /** Further groups. */
+  readonly groups: readonly number[];
   readonly home: string;
 }
 

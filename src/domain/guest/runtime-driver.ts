@@ -474,7 +474,10 @@ export interface RuntimeDriver {
    */
   reap(known?: ReadonlySet<string>): Promise<readonly number[]>;
   usage(): Promise<{ sandboxes: number; processes: number; memoryBytes: number }>;
-  /** Keeps up to `size` processes ready for the snapshot, so that `restore` is faster. */
+  /**
+   * Keeps up to `size` processes ready for the snapshot, so that `restore` is faster. The last call
+   * counts. Resolves when the processes are ready.
+   */
   warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void>;
   /** Ends helpers and warm VMs. With `keepSandboxes` the sandboxes keep running. */
   close(options: { keepSandboxes: boolean }): Promise<void>;

@@ -157,6 +157,62 @@ describe("the pool", () => {
     expect(left.sort()).toEqual([sandbox.pid, other.pid].sort());
   });
 
+  /** Runs a script, whose first line of output is the shell's process id. */
+  async function runScript(sandboxId: string, script = "") {
+    const command = {
+      argv: ["/bin/sh", "-c", `echo $$; ${script}`],
+      env: [],
+      user: "",
+      workingDir: "/",
+    };
+    const output = (await (await on.driver.guest(sandboxId)).start(command)).output();
+    let text = "";
+    for (let next = await output.next(); next.done !== true; next = await output.next()) {
+      text += Buffer.from(next.value.bytes).toString();
+    }
+    const [pid, ...lines] = text.trimEnd().split("\n");
+    return { pid: Number(pid), lines };
+  }
+
+  test("gives a guest that has run ahead its own names, time and randomness", async () => {
+    await on.driver.warm(on.template, guest, 2);
+    const waiting = await processes();
+    const readAll = async (sandboxId: string) => {
+      const sandbox = await restore(sandboxId);
+      const asked = Date.now() / 1_000;
+      const script = "cat /etc/hostname /etc/machine-id";
+      const { pid, lines } = await runScript(sandboxId, script);
+      const { seconds, random } = await fetchState(sandbox);
+      expect(seconds).toBeGreaterThan(asked - 2);
+      const [name, machineId] = lines;
+      const isPooled = waiting.includes(sandbox.pid ?? 0);
+      return { isPooled, pid, name, machineId, random };
+    };
+    const [one, two] = [await readAll("one"), await readAll("two")];
+    await on.driver.warm(on.template, guest, 0);
+    const cold = await readAll("cold");
+    expect([one, two, cold]).toMatchObject([
+      { isPooled: true, name: "one" },
+      { isPooled: true, name: "two" },
+      { isPooled: false, name: "cold" },
+    ]);
+    expect(one.pid).toBeGreaterThan(cold.pid);
+    expect(one.machineId).not.toBe(two.machineId);
+    expect(one.random).not.toBe(two.random);
+  });
+
+  test("does not run the guest of a user's snapshot ahead", async () => {
+    await restore("source");
+    const input = { sandboxId: "source", snapshotId: "snap", dir: templateDir("snap") };
+    const snapshot = await on.driver.snapshotSandbox(input);
+    await restore("cold", snapshot);
+    await on.driver.warm(snapshot, guest, 1);
+    const waiting = await processes();
+    expect(waiting).toContain((await restore("pooled", snapshot)).pid);
+    expect(await runScript("pooled")).toEqual(await runScript("cold"));
+    await on.driver.removeSnapshot(snapshot);
+  });
+
   test("protects processes that are starting from the search for leftovers", async () => {
     let isWarm = false;
     const warming = on.driver.warm(on.template, guest, 2).finally(() => (isWarm = true));

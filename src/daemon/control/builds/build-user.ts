@@ -110,5 +110,5 @@ export async function ensureUser(
     await access.folders.make("/home", ROOT);
     await access.folders.make(home, { user: `${id}:${id}` });
   }
-  await fillHome(access, archives, { name, uid: id, gid: id, home });
+  await fillHome(access, archives, { name, uid: id, gid: id, groups: [], home });
 }

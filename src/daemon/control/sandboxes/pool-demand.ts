@@ -1,7 +1,7 @@
 /**
- * Sizes the warm pool of VM processes for each snapshot. Starting the process is most of a restore,
- * but a warm process takes memory, so by default the pool exists only while a snapshot is in
- * demand.
+ * Sizes the warm pool of VMs for each snapshot. Starting the process and its guest is most of the
+ * time to a first output, but a warm VM takes memory, so by default the pool exists only while a
+ * snapshot is in demand.
  */
 import type {
   Clock,
@@ -15,6 +15,11 @@ import type {
 const DEMAND_MS = 30_000;
 const STARTS_PER_PROCESS = 4;
 const MAX_POOL_SIZE = { perKind: 4, perNode: 16 } as const;
+/** At least `minStarts` within `withinMs` are a burst, which counts for `keptMs`. */
+const BURST = { minStarts: 8, withinMs: 2_000, keptMs: 120_000 } as const;
+/** Limits of a node's pools for bursts: VMs, and the free memory that each needs. */
+const MAX_BURST_SIZE = 64;
+const FREE_BYTES_PER_PROCESS = 256 * 1_048_576;
 /** Below this, free memory is left to sandboxes. */
 const SPARE_BYTES = 1_073_741_824;
 
@@ -27,12 +32,25 @@ export interface DemandDeps {
   readonly log: Log;
 }
 
+/** Starts that were requested at about one time. */
+interface Period {
+  readonly began: number;
+  starts: number;
+}
+
 /** Sandboxes that can use the same warm processes. */
 interface Kind {
   readonly snapshot: DriverSnapshot;
   readonly guest: GuestSpec;
+  readonly periods: Set<Period>;
   starts: number;
   size: number;
+}
+
+/** The second largest burst, because a pool for a single burst would come after it. */
+function repeatedBurst({ periods }: Kind): number {
+  const [, second = 0] = [...periods].map(({ starts }) => starts).sort((a, b) => b - a);
+  return second < BURST.minStarts ? 0 : second;
 }
 
 export class PoolDemand {
@@ -47,23 +65,28 @@ export class PoolDemand {
     this.#deps = deps;
   }
 
-  /** Counts a sandbox that has started. */
-  note(snapshot: DriverSnapshot, guest: GuestSpec): void {
-    const { poolSize, clock } = this.#deps;
+  /**
+   * Counts a sandbox that has started.
+   * @param began monotonic time of its request
+   */
+  note(snapshot: DriverSnapshot, guest: GuestSpec, began: number): void {
+    const { poolSize } = this.#deps;
     if (poolSize === 0 || this.#isClosed) return;
-    // Ports and rules are part of a process's command line. A fixed size serves the first kind.
+    // Ports, rules and limits are given to a process at its start. A fixed size serves the first kind.
     const ports = guest.exposedPorts.toSorted((a, b) => a - b);
-    const own = poolSize === "auto" ? [ports, guest.isolated, guest.network] : [];
+    const { isolated, network, cpuMillis, limits } = guest;
+    const own = poolSize === "auto" ? [ports, isolated, network, cpuMillis, limits] : [];
     const key = JSON.stringify([snapshot.dir, ...own]);
-    const kind = this.#kinds.get(key) ?? { snapshot, guest, starts: 0, size: 0 };
+    const kind = this.#kinds.get(key) ?? {
+      snapshot,
+      guest,
+      periods: new Set(),
+      starts: 0,
+      size: 0,
+    };
     this.#kinds.set(key, kind);
-    this.#count(key, kind, 1);
-    if (poolSize !== "auto") return;
-    const timer = clock.after(DEMAND_MS, () => {
-      this.#timers.delete(timer);
-      this.#count(key, kind, -1);
-    });
-    this.#timers.add(timer);
+    if (poolSize === "auto") this.#count(key, kind, began);
+    this.#change(kind, true);
   }
 
   /** Leaves the warm processes to the driver, which ends them when it closes. */
@@ -72,37 +95,64 @@ export class PoolDemand {
     for (const timer of this.#timers) timer.cancel();
   }
 
-  #count(key: string, kind: Kind, change: number): void {
-    kind.starts += change;
-    if (kind.starts === 0) this.#kinds.delete(key);
-    this.#changing = this.#changing
-      .then(() => this.#resize(kind, change > 0))
-      .catch((error: unknown) => {
-        const fields = { template_id: kind.snapshot.templateId, err: error };
-        this.#deps.log.warn("no VM process could be prepared", fields);
+  #count(key: string, kind: Kind, began: number): void {
+    const expire = (afterMs: number, forget: () => unknown) => {
+      const timer = this.#deps.clock.after(afterMs, () => {
+        this.#timers.delete(timer);
+        forget();
+        if (kind.starts === 0 && kind.periods.size === 0) this.#kinds.delete(key);
+        this.#change(kind, false);
       });
+      this.#timers.add(timer);
+    };
+    kind.starts++;
+    expire(DEMAND_MS, () => kind.starts--);
+    const known = [...kind.periods].find((one) => Math.abs(began - one.began) < BURST.withinMs);
+    if (known !== undefined) return void known.starts++;
+    const period = { began, starts: 1 };
+    kind.periods.add(period);
+    expire(BURST.keptMs, () => kind.periods.delete(period));
+  }
+
+  #change(kind: Kind, isStart: boolean): void {
+    this.#changing = this.#changing
+      .then(() => this.#resize(kind, isStart))
+      .catch((error: unknown) => this.#warn(kind, error));
+  }
+
+  #warn({ snapshot }: Kind, error: unknown): void {
+    const fields = { template_id: snapshot.templateId, err: error };
+    this.#deps.log.warn("no VM process could be prepared", fields);
   }
 
   /** Without a new start the snapshot may be gone, so the pool then only stays or ends. */
   async #resize(kind: Kind, isStart: boolean): Promise<void> {
-    const kept = kind.starts < STARTS_PER_PROCESS ? 0 : kind.size;
-    const size = isStart ? await this.#wanted(kind) : kept;
+    const isInDemand = kind.starts >= STARTS_PER_PROCESS || repeatedBurst(kind) > 0;
+    const size = isStart ? await this.#wanted(kind) : isInDemand ? kind.size : 0;
     // A start repeats the size, because the driver forgets it when a snapshot is replaced.
     if (this.#isClosed || (size === kind.size && (size === 0 || !isStart))) return;
-    await this.#deps.driver.warm(kind.snapshot, kind.guest, size);
     kind.size = size;
+    // Not awaited, because the VMs wait for free processors.
+    const filling = this.#deps.driver.warm(kind.snapshot, kind.guest, size);
+    filling.catch((error: unknown) => this.#warn(kind, error));
   }
 
   async #wanted(kind: Kind): Promise<number> {
     const { poolSize, memory } = this.#deps;
     if (poolSize !== "auto") return poolSize;
     const others = [...this.#kinds.values()].filter((one) => one !== kind);
-    const remaining = MAX_POOL_SIZE.perNode - others.reduce((sum, { size }) => sum + size, 0);
-    const size = Math.min(
+    const sumOfOthers = (most: number) =>
+      others.reduce((sum, { size }) => sum + Math.min(size, most), 0);
+    const steady = Math.min(
       Math.floor(kind.starts / STARTS_PER_PROCESS),
       MAX_POOL_SIZE.perKind,
-      remaining,
+      MAX_POOL_SIZE.perNode - sumOfOthers(MAX_POOL_SIZE.perKind),
     );
-    return size > 0 && (await memory.free()) >= SPARE_BYTES ? size : 0;
+    const burst = repeatedBurst(kind);
+    if (steady <= 0 && burst === 0) return 0;
+    const free = await memory.free();
+    if (free < SPARE_BYTES) return 0;
+    const most = Math.min(MAX_BURST_SIZE, Math.floor(free / FREE_BYTES_PER_PROCESS));
+    return Math.max(0, steady, Math.min(burst, most - sumOfOthers(Infinity)));
   }
 }

@@ -313,7 +313,7 @@ export class Sandboxes {
         onStarted(total);
         // Volumes need a new process, and so does a size that has needed another snapshot.
         if (volumes.length === 0 && started.timings["base_ms"] === undefined)
-          this.#demand.note(snapshot, guest);
+          this.#demand.note(snapshot, guest, began);
         const info = running(begun, await bindChosenPorts(driver, started, request));
         const timings = { ...info.timings, total_ms: Math.round(total) };
         const stored = await this.#begin({ ...info, timings });

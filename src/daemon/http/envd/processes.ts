@@ -121,6 +121,7 @@ function toGuestCommand(
       ...[...defaults.env, ...own],
     ],
     user: user.wanted,
+    account: user,
     workingDir: pathFor(cwd ?? "", user),
     hasInput: stdin ?? true,
     ...(isTerminal ? { terminal: { columns: cols, rows } } : {}),

@@ -262,6 +262,14 @@ export class AgentConnection implements Sender {
     this.release();
   }
 
+  /** Gives a guest of the warm pool to a sandbox, for which its earlier use does not count. */
+  handOver(identity: GuestIdentity): void {
+    this.#usedAt = this.#deps.clock.monotonic();
+    this.takeTraffic();
+    this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
+    this.renew(identity);
+  }
+
   #succeedsInTime(awaited: Promise<unknown>): Promise<boolean> {
     return new Promise((resolve) => {
       const timer = this.#deps.clock.after(HOLD_MS, () => resolve(false));

@@ -1,10 +1,10 @@
 /** Starts processes in a guest as container engines do: user, home, path and folder. */
-import type { GuestCommand } from "../../../domain/index.ts";
+import type { GuestCommand, GuestUser } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { REQUEST, texts, type Part } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
-import { findUser, type User } from "./guest-users.ts";
+import { findUser } from "./guest-users.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
@@ -18,7 +18,7 @@ export async function readText(connection: AgentConnection, path: string): Promi
   return end.error === 0 ? bytes.toString() : "";
 }
 
-export async function resolveUser(connection: AgentConnection, wanted: string): Promise<User> {
+export async function resolveUser(connection: AgentConnection, wanted: string): Promise<GuestUser> {
   const [passwd, group] = await Promise.all(
     ["/etc/passwd", "/etc/group"].map((path) => readText(connection, path)),
   );
@@ -45,7 +45,7 @@ export async function workOn(
 export async function makeFolder(
   connection: AgentConnection,
   path: string,
-  user?: User,
+  user?: GuestUser,
 ): Promise<boolean> {
   const ids = user === undefined ? {} : { uid: user.uid, gid: user.gid };
   const { error } = await workOn(connection, "f", path, { number: FOLDER_MODE, ...ids });
@@ -54,7 +54,7 @@ export async function makeFolder(
 }
 
 /** Completes the environment; values of the command itself come last and win. */
-function buildEnvironment({ env, terminal }: GuestCommand, user: User): string[] {
+function buildEnvironment({ env, terminal }: GuestCommand, user: GuestUser): string[] {
   const all = new Map<string, string>();
   const own = [PATH, `HOME=${user.home}`, ...(terminal === undefined ? [] : ["TERM=xterm"])];
   for (const pair of [...own, ...env]) {
@@ -81,7 +81,7 @@ export async function startCommand(
   command: GuestCommand,
   options: { main?: boolean; tool?: boolean; service?: boolean; note?: string } = {},
 ): Promise<Started> {
-  const user = await resolveUser(connection, command.user);
+  const user = command.account ?? (await resolveUser(connection, command.user));
   const { argv, workingDir, terminal } = command;
   const flags =
     (command.hasInput === true ? FLAG.input : 0) |

@@ -1,15 +1,5 @@
 /** Finds users by the image's own /etc/passwd and /etc/group, as container engines do. */
-import { AppError } from "../../../domain/index.ts";
-
-export interface User {
-  readonly uid: number;
-  readonly gid: number;
-  /** Further groups. */
-  readonly groups: readonly number[];
-  readonly home: string;
-  /** Blank when the image has no name for it. */
-  readonly name: string;
-}
+import { AppError, type GuestUser } from "../../../domain/index.ts";
 
 /** Highest number of a user or group. */
 const MAX_ID = 2 ** 32 - 2;
@@ -29,7 +19,7 @@ const parseNumber = (text: string): number | undefined =>
  * @param wanted `name`, `uid`, `name:group` or `uid:gid`; blank for root
  * @throws AppError invalid_request when the image does not know a name
  */
-export function findUser(wanted: string, passwd: string, group: string): User {
+export function findUser(wanted: string, passwd: string, group: string): GuestUser {
   const [userText = "", groupText = ""] = (wanted.trim() || "0").split(":");
   const id = parseNumber(userText);
   const users = parseRows(passwd);

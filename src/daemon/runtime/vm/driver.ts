@@ -3,6 +3,7 @@
  * with a record of its process, so that a new driver over the same folders finds it again.
  */
 import { rm } from "node:fs/promises";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import {
   AppError,
@@ -151,7 +152,12 @@ export class VmDriver implements RuntimeDriver {
       log,
       pause: (id, signal, save) => this.#pause(id, signal, save),
     });
-    this.#pool = new WarmPool(join(sandboxesDir, POOL_FOLDER), log);
+    this.#pool = new WarmPool({
+      folder: join(sandboxesDir, POOL_FOLDER),
+      concurrency: Math.max(1, availableParallelism() - 1),
+      clock,
+      log,
+    });
     this.#readers = new DiskReaders({ ...deps, hypervisor });
     this.moves = createVmMoves({
       hypervisor,
@@ -306,6 +312,7 @@ export class VmDriver implements RuntimeDriver {
       throw alreadyExists(sandboxId);
     }
     this.#ownDirs.add(dir);
+    const onEnded = this.#pool.noteStart(snapshot, guest);
     try {
       const drives = volumes.length === 0 ? [] : await this.#prepareVolumes(input, signal);
       const readConfig = () => this.#restoreConfig(input);
@@ -335,7 +342,7 @@ export class VmDriver implements RuntimeDriver {
       return { ...sandbox, timings: { ...sandbox.timings, ...timings }, maxSize: maxSize(backing) };
     } finally {
       this.#ownDirs.delete(dir);
-      this.#pool.replenish(snapshot, guest);
+      onEnded();
     }
   };
 
@@ -738,9 +745,12 @@ export class VmDriver implements RuntimeDriver {
 
   async warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void> {
     if (size === 0) return this.#pool.empty(snapshot, guest);
-    const deps = await this.#restoreDeps();
-    const config = await this.#restoreConfig({ snapshot, guest });
-    await this.#pool.fill(snapshot, guest, size, (dir) => startWarmVm(deps, config, dir));
+    // Nothing may be awaited before the size is set, because the last call counts.
+    const needs = Promise.all([this.#restoreDeps(), this.#restoreConfig({ snapshot, guest })]);
+    const filling = this.#pool.fill(snapshot, guest, size, async (dir, signal) =>
+      startWarmVm(...(await needs), dir, signal),
+    );
+    await Promise.all([needs, filling]);
   }
 
   async close(options: { keepSandboxes: boolean }): Promise<void> {

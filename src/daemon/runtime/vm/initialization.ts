@@ -3,7 +3,7 @@ import type { Clock, Log, Random } from "../../../domain/index.ts";
 import { awaitLegacyDone, restoreMessage } from "../agent/legacy-agent.ts";
 import { ENTROPY_BYTES, supportsConnections } from "../guest/guest-agent.ts";
 import { CommandLog } from "../agent/command-log.ts";
-import { AgentConnection } from "../agent/agent-connection.ts";
+import { AgentConnection, type GuestIdentity } from "../agent/agent-connection.ts";
 import { createIdentity } from "../agent/identity.ts";
 import type { OwnVm } from "./hypervisor.ts";
 
@@ -60,14 +60,40 @@ export function initializeGuest(
     channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
     return { confirmed };
   }
+  const own = createIdentity(sandboxId, deps);
+  const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
+  return toInitialization(connectGuest(vm, deps, { identity, parked }), clock);
+}
+
+/** Like `initializeGuest`, for a suspended guest of the warm pool that has its connection. */
+export function handOver(
+  agent: ConnectedAgent,
+  sandboxId: string,
+  deps: { readonly clock: Clock; readonly random: Random },
+): Initialization {
+  agent.connection.handOver(createIdentity(sandboxId, deps));
+  return toInitialization(agent, deps.clock);
+}
+
+/** @param options.identity without it, the guest stays as in its snapshot */
+export function connectGuest(
+  vm: OwnVm,
+  { clock, random }: { readonly clock: Clock; readonly random: Random },
+  options?: { readonly identity: GuestIdentity; readonly parked: AgentConnection | undefined },
+): ConnectedAgent {
+  const { identity, parked } = options ?? {};
+  const { agent: channel } = vm.process;
   const log = CommandLog.open(vm.dir);
   log.catch(() => undefined);
   const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
-  const own = createIdentity(sandboxId, deps);
-  const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
-  parked?.resume(channel, onLog, identity);
+  options?.parked?.resume(channel, onLog, options.identity);
   const connection = parked ?? new AgentConnection(channel, { clock, random, onLog }, 0, identity);
   void connection.closed.then(async () => (await log).close()).catch(() => undefined);
+  return { connection, log };
+}
+
+function toInitialization(agent: ConnectedAgent, clock: Clock): Initialization {
+  const { connection } = agent;
   const confirmed = new Promise<boolean>((resolve) => {
     const timer = clock.after(CONFIRM_TIMEOUT_MS, () => resolve(false));
     void connection.closed.then(() => {
@@ -79,7 +105,7 @@ export function initializeGuest(
       resolve(true);
     });
   });
-  return { confirmed, agent: { connection, log } };
+  return { confirmed, agent };
 }
 
 export function warnUnlessInitialized(

@@ -2,12 +2,25 @@
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, DriverSnapshot, Log, Random, RuntimeDriver } from "../../../domain/index.ts";
+import { warmUp } from "../agent/warm-up.ts";
+import { supportsConnections } from "../guest/guest-agent.ts";
 import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "./hypervisor.ts";
-import { initializeGuest, type Continuation, type Initialization } from "./initialization.ts";
+import {
+  connectGuest,
+  handOver,
+  initializeGuest,
+  type ConnectedAgent,
+  type Continuation,
+  type Initialization,
+} from "./initialization.ts";
 import { alreadyExists, markSandboxFolder } from "./sandbox-folders.ts";
 import { listSnapshotFiles } from "./snapshot.ts";
 import { backingFile, type BackingSnapshot } from "./vm-folder.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
+import { within } from "./within.ts";
+
+/** A start that has taken the VM waits this long at most. */
+const WARM_UP_MS = 15_000;
 
 export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
 
@@ -45,11 +58,27 @@ export async function fillFolder(
   return { ...record.machine, diskBytes, rootfsPath, versions: snapshot.versions };
 }
 
-/** @throws AppError guest_boot_failed */
+/**
+ * A template's guest is saved at an arbitrary moment after it is ready, so it may run a little
+ * longer. A user's snapshot may be in the middle of work that only its sandboxes should continue.
+ */
+const mayRunAhead = ({ snapshotId, versions }: DriverSnapshot): boolean =>
+  snapshotId === undefined && supportsConnections(versions.agent_version);
+
+async function runAhead(deps: RestoreDeps, { vm, awaitsImage }: WarmVm): Promise<ConnectedAgent> {
+  const agent = connectGuest(vm, deps);
+  await loadAndResume(vm);
+  await warmUp(agent.connection, !awaitsImage, deps);
+  await vm.suspend();
+  return agent;
+}
+
+/** @throws AppError guest_boot_failed, restore_failed, sandbox_unavailable; the signal's reason */
 export async function startWarmVm(
   deps: RestoreDeps,
   config: RestoreConfig,
   dir: string,
+  signal: AbortSignal,
 ): Promise<WarmVm> {
   await mkdir(dir, { recursive: true, mode: 0o750 });
   let vm: PreparedVm | undefined;
@@ -57,7 +86,10 @@ export async function startWarmVm(
     const backing = await fillFolder(deps, config, dir);
     vm = await deps.launcher.prepare(config, dir);
     const { awaitsImage = false } = config.record;
-    return { vm, backing, awaitsImage, ports: await vm.forwardedPorts(config.guestPorts) };
+    const warm = { vm, backing, awaitsImage, ports: await vm.forwardedPorts(config.guestPorts) };
+    if (!mayRunAhead(config.snapshot)) return warm;
+    const limit = { clock: deps.clock, signal, limitMs: WARM_UP_MS, what: "run its first steps" };
+    return { ...warm, agent: await within(runAhead(deps, warm), limit) };
   } catch (error) {
     await vm?.kill();
     await rm(dir, { recursive: true, force: true });
@@ -155,8 +187,12 @@ async function restoreWarm(
   try {
     await rename(poolDir, dir);
     vm.dir = dir;
-    const initialization = initializeFrom(deps, vm, snapshot, sandboxId);
-    await loadAndResume(vm);
+    const { agent } = warm;
+    const initialization =
+      agent === undefined
+        ? initializeFrom(deps, vm, snapshot, sandboxId)
+        : handOver(agent, sandboxId, deps);
+    await (agent === undefined ? loadAndResume(vm) : vm.resume());
     return { ...warm, ...initialization, runningMs: deps.clock.monotonic() - began };
   } catch (error) {
     await vm.kill();

@@ -1,29 +1,54 @@
 /**
- * Keeps VMs ready for a snapshot's state, so that a restore need not start a process. There is one
- * group for each snapshot, set of guest ports, network policy and limits. VMs that are taken are
- * replaced in the background.
+ * Keeps VMs ready for a snapshot, so that a restore need not start a process. There is one group for
+ * each snapshot, set of guest ports, network policy and limits. VMs that are taken are replaced in
+ * the background, on processors that no start needs.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { DriverSnapshot, GuestSpec, Log } from "../../../domain/index.ts";
+import type { Clock, DriverSnapshot, GuestSpec, Log } from "../../../domain/index.ts";
 import type { PortMap, PreparedVm } from "./hypervisor.ts";
+import type { ConnectedAgent } from "./initialization.ts";
 import type { BackingSnapshot } from "./vm-folder.ts";
 
-/** A VM in its own folder that has not loaded the snapshot's state yet. */
+/** A start is usually followed by a command, which should not compete with a new VM. */
+const AFTER_START_MS = 100;
+
+/** A suspended VM in its own folder. */
 export interface WarmVm {
   readonly vm: PreparedVm;
   readonly ports: PortMap;
   readonly backing: BackingSnapshot;
   /** See `SnapshotRecord`. */
   readonly awaitsImage: boolean;
+  /** Present when the guest has run. Otherwise the VM has not loaded the snapshot's state. */
+  readonly agent?: ConnectedAgent;
+}
+
+type StartVm = (dir: string, signal: AbortSignal) => Promise<WarmVm>;
+
+interface Entry {
+  /** Settles when the process is ready. */
+  readonly vm: Promise<WarmVm | undefined>;
+  readonly ending: AbortController;
 }
 
 interface Group {
   readonly dir: string;
-  readonly size: number;
-  readonly start: (dir: string) => Promise<WarmVm>;
-  /** Oldest first. Each promise settles when its process is ready. */
-  readonly vms: Promise<WarmVm | undefined>[];
+  size: number;
+  start: StartVm;
+  /** VMs that wait for a processor. A VM that fails is tried again only after the next start. */
+  missing: number;
+  /** Oldest first. */
+  readonly entries: Entry[];
+}
+
+export interface PoolDeps {
+  /** Exclusive folder for the folders of the warm VMs. */
+  readonly folder: string;
+  /** No VM begins to start while this many VMs and sandboxes are starting. */
+  readonly concurrency: number;
+  readonly clock: Pick<Clock, "after">;
+  readonly log: Log;
 }
 
 const groupKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
@@ -33,62 +58,61 @@ const groupKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
 };
 
 export class WarmPool {
-  readonly #folder: string;
-  readonly #log: Log;
+  readonly #deps: PoolDeps;
   readonly #groups = new Map<string, Group>();
   /** Folders of processes that are starting and are not ready yet. */
   readonly #startingDirs = new Set<string>();
+  /** Callers of `fill` that wait for a change. */
+  readonly #waiting: (() => void)[] = [];
+  #sandboxStarts = 0;
   #started = 0;
   #closed = false;
 
-  /** @param folder exclusive folder for the folders of the warm VMs */
-  constructor(folder: string, log: Log) {
-    this.#folder = folder;
-    this.#log = log;
+  constructor(deps: PoolDeps) {
+    this.#deps = deps;
   }
 
-  /** Resolves when `size` processes are ready, or have failed to start. */
-  async fill(
-    snapshot: DriverSnapshot,
-    guest: GuestSpec,
-    size: number,
-    start: (dir: string) => Promise<WarmVm>,
-  ): Promise<void> {
+  /** Sets the size at once. Resolves when the processes are ready, or have failed to start. */
+  async fill(snapshot: DriverSnapshot, guest: GuestSpec, size: number, start: StartVm) {
+    if (this.#closed) return;
     const key = groupKey(snapshot, guest);
-    const vms = this.#groups.get(key)?.vms ?? [];
-    const group: Group = { dir: snapshot.dir, size, start, vms };
-    this.#groups.set(key, group);
-    await Promise.all(vms.splice(size).map((one) => this.#end(one)));
-    this.#refill(group);
-    await Promise.all([...group.vms]);
+    const { dir } = snapshot;
+    const group = this.#groups.get(key) ?? { dir, size, start, missing: 0, entries: [] };
+    this.#groups.set(key, Object.assign(group, { size, start }));
+    const surplus = group.entries.splice(size);
+    this.#replenish(group);
+    await Promise.all(surplus.map(endEntry));
+    while (group.missing > 0) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    await Promise.all(group.entries.map(({ vm }) => vm));
   }
 
   /** Takes a process that is ready for the snapshot. Undefined when none is alive. */
   async take(snapshot: DriverSnapshot, guest: GuestSpec): Promise<WarmVm | undefined> {
-    const group = this.#groups.get(groupKey(snapshot, guest));
-    while (group !== undefined && group.vms.length > 0) {
-      const next = group.vms.splice(0, 1);
-      const [found] = await Promise.all(next);
-      if (found?.vm.process.alive() === true) return found;
-      await Promise.all(next.map((one) => this.#end(one)));
+    const entries = this.#groups.get(groupKey(snapshot, guest))?.entries ?? [];
+    for (let next = entries.shift(); next !== undefined; next = entries.shift()) {
+      const found = await next.vm;
+      if (found?.vm.process.alive() === true && found.agent?.connection.isOpen !== false) {
+        return found;
+      }
+      await endEntry(next);
     }
     return undefined;
   }
 
-  /**
-   * Replaces the processes removed by `take`. Call it after the restore, so that the two do not
-   * compete.
-   */
-  replenish(snapshot: DriverSnapshot, guest: GuestSpec): void {
-    const group = this.#groups.get(groupKey(snapshot, guest));
-    if (group !== undefined) this.#refill(group);
+  /** Counts the start of a sandbox. Call the result at its end, to replace what it has taken. */
+  noteStart(snapshot: DriverSnapshot, guest: GuestSpec): () => void {
+    this.#sandboxStarts++;
+    return () =>
+      void this.#deps.clock.after(AFTER_START_MS, () => {
+        this.#sandboxStarts--;
+        this.#replenish(this.#groups.get(groupKey(snapshot, guest)));
+      });
   }
 
   /** Ends all processes that are ready for the snapshot, and starts no new ones for it. */
   async drop(snapshotDir: string): Promise<void> {
-    for (const [key, group] of [...this.#groups]) {
-      if (group.dir === snapshotDir) await this.#remove(key);
-    }
+    const keys = [...this.#groups].filter(([, { dir }]) => dir === snapshotDir).map(([key]) => key);
+    await Promise.all(keys.map((key) => this.#remove(key)));
   }
 
   /** Undoes `fill`. The snapshot need not exist any more. */
@@ -97,44 +121,70 @@ export class WarmPool {
   }
 
   async #remove(key: string): Promise<void> {
-    const vms = this.#groups.get(key)?.vms.splice(0) ?? [];
+    const group = this.#groups.get(key);
+    if (group === undefined) return;
     this.#groups.delete(key);
-    await Promise.all(vms.map((one) => this.#end(one)));
+    group.missing = 0;
+    this.#notify();
+    await Promise.all(group.entries.splice(0).map(endEntry));
   }
 
   /** Reports whether the folder is the pool's own, or one in which it starts a process now. */
   owns(dir: string): boolean {
-    if (dir !== this.#folder) return this.#startingDirs.has(dir);
+    if (dir !== this.#deps.folder) return this.#startingDirs.has(dir);
     // A process that was just taken from its group is still in the folder.
-    return this.#groups.size > 0;
+    return this.#groups.size > 0 || this.#startingDirs.size > 0;
   }
 
   async close(): Promise<void> {
     this.#closed = true;
-    for (const { dir } of [...this.#groups.values()]) await this.drop(dir);
+    await Promise.all([...this.#groups.keys()].map((key) => this.#remove(key)));
   }
 
-  #refill(group: Group): void {
-    while (!this.#closed && group.vms.length < group.size) {
-      const dir = join(this.#folder, String(++this.#started));
-      this.#startingDirs.add(dir);
-      const starting = group
-        .start(dir)
-        .finally(() => this.#startingDirs.delete(dir))
-        .catch((error: unknown) => {
-          this.#log.warn("a VM could not be started for the pool", { err: error });
-          const at = group.vms.indexOf(starting);
-          if (at >= 0) void group.vms.splice(at, 1);
-          return undefined;
-        });
-      group.vms.push(starting);
+  #replenish(group: Group | undefined): void {
+    if (group !== undefined) group.missing = group.size - group.entries.length;
+    while (this.#startingDirs.size + this.#sandboxStarts < this.#deps.concurrency) {
+      const [emptiest] = [...this.#groups.values()]
+        .filter(({ missing }) => missing > 0)
+        .sort((a, b) => a.entries.length - b.entries.length);
+      if (emptiest === undefined) break;
+      this.#start(emptiest);
     }
+    this.#notify();
   }
 
-  async #end(starting: Promise<WarmVm | undefined>): Promise<void> {
-    const { vm } = (await starting) ?? {};
-    if (vm === undefined) return;
-    await vm.kill();
-    await rm(vm.dir, { recursive: true, force: true });
+  #start(group: Group): void {
+    const dir = join(this.#deps.folder, String(++this.#started));
+    const ending = new AbortController();
+    this.#startingDirs.add(dir);
+    group.missing--;
+    const vm = group
+      .start(dir, ending.signal)
+      .catch((error: unknown) => {
+        if (ending.signal.aborted) return undefined;
+        this.#deps.log.warn("a VM could not be started for the pool", { err: error });
+        const at = group.entries.findIndex((entry) => entry.ending === ending);
+        if (at >= 0) group.entries.splice(at, 1);
+        // The others would most likely fail, too.
+        group.missing = 0;
+        return undefined;
+      })
+      .finally(() => {
+        this.#startingDirs.delete(dir);
+        this.#replenish(undefined);
+      });
+    group.entries.push({ vm, ending });
   }
+
+  #notify(): void {
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+}
+
+async function endEntry({ vm: starting, ending }: Entry): Promise<void> {
+  ending.abort();
+  const { vm } = (await starting) ?? {};
+  if (vm === undefined) return;
+  await vm.kill();
+  await rm(vm.dir, { recursive: true, force: true });
 }

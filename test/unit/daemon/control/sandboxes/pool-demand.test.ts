@@ -21,18 +21,23 @@ function node(poolSize: number | "auto" = "auto") {
       },
     },
   });
-  const start = async (dir: string, count: number, exposedPorts = [80]) => {
+  let now = 0;
+  const start = async (dir: string, count: number, { exposedPorts = [80], apartMs = 500 } = {}) => {
     const guest = { ...toGuestSpec({ containers: [] }), exposedPorts };
-    for (let n = 0; n < count; n++) demand.note({ dir } as DriverSnapshot, guest);
+    for (let n = 0; n < count; n++) demand.note({ dir } as DriverSnapshot, guest, (now += apartMs));
     await setImmediate();
   };
-  return { sizes, host, clock, log, demand, start };
+  const burst = (dir: string, count: number) => {
+    now += 10_000;
+    return start(dir, count, { apartMs: 1 });
+  };
+  return { sizes, host, clock, log, demand, start, burst };
 }
 
 test("processes come with demand, and go when it is over", async () => {
   const { sizes, clock, start } = node();
   await start("a", 3);
-  await start("a", 3, [81]);
+  await start("a", 3, { exposedPorts: [81] });
   expect(sizes).toEqual({});
   await start("a", 1);
   expect(sizes).toEqual({ a: 1 });
@@ -50,6 +55,34 @@ test("a node keeps 16 at most, and gives them up when memory is short", async ()
   host.freeBytes = 2 ** 29;
   await start("a", 1);
   expect(sizes["a"]).toBe(0);
+});
+
+test("a burst that repeats gets a pool of its size, which outlasts the pauses between bursts", async () => {
+  const { sizes, host, clock, burst } = node();
+  host.freeBytes = 2 ** 36;
+  await burst("a", 50);
+  expect(sizes).toEqual({ a: 4 });
+  await burst("a", 20);
+  expect(sizes).toEqual({ a: 20 });
+  for (const timer of clock.timers.filter(({ ms }) => ms === 30_000)) {
+    clock.timers.splice(clock.timers.indexOf(timer), 1);
+    timer.callback();
+  }
+  await setImmediate();
+  expect(sizes).toEqual({ a: 20 });
+  clock.fire();
+  await setImmediate();
+  expect(sizes).toEqual({ a: 0 });
+});
+
+test.for([
+  [2 ** 36, { a: 50, b: 14 }],
+  [2 ** 31, { a: 8, b: 4 }],
+] as const)("the pools for bursts share a limit, with %d bytes free", async ([free, expected]) => {
+  const { sizes, host, burst } = node();
+  host.freeBytes = free;
+  for (const dir of ["a", "a", "b", "b"]) await burst(dir, 50);
+  expect(sizes).toEqual(expected);
 });
 
 test("a fixed number stays from the first sandbox on, and is tried again after a failure", async () => {

@@ -1,0 +1,54 @@
+/**
+ * Lets a guest of the warm pool do once what a sandbox's first command needs. An emulated guest has
+ * translated that code afterwards, and every guest has its pages mapped.
+ */
+import { isAppError, type Clock, type Random } from "../../../domain/index.ts";
+import type { AgentConnection } from "./agent-connection.ts";
+import { startCommand } from "./guest-commands.ts";
+import { createIdentity } from "./identity.ts";
+import { connectPort } from "./port-connection.ts";
+
+/** The usual steps of a login shell. The image's own profile could change something. */
+const SCRIPT = '. /dev/null; [ "$(id -u)" = 0 ]; for name in /etc/*; do [ -r "$name" ]; done; echo';
+const SHELLS = ["/bin/bash", "/bin/sh"];
+/** Owns no files. */
+const NOBODY = "65534:65534";
+
+async function runShell(connection: AgentConnection): Promise<void> {
+  const run = async (shell: string, tool: boolean) => {
+    const command = { argv: [shell, "-c", SCRIPT], env: [], user: NOBODY, workingDir: "/" };
+    await (await startCommand(connection, command, { tool })).stream.collect(65_536);
+  };
+  for (const shell of SHELLS) {
+    try {
+      return await run(shell, false);
+    } catch (error) {
+      if (isAppError(error, "command_not_executable")) break;
+      if (!isAppError(error, "command_not_found")) throw error;
+    }
+  }
+  await run("sh", true);
+}
+
+/**
+ * The guest keeps the time and the names of its template, so that its programs are as in a snapshot
+ * that was taken a moment later.
+ * @param hasImage false for the guest of a base snapshot, which can start no command yet
+ * @throws the connection's failure
+ */
+export async function warmUp(
+  connection: AgentConnection,
+  hasImage: boolean,
+  deps: { readonly clock: Clock; readonly random: Random },
+): Promise<void> {
+  await connection.ready;
+  const { offsetMs } = await connection.clockOffset();
+  const identity = createIdentity(undefined, deps);
+  connection.renew({ ...identity, epochMs: identity.epochMs + offsetMs });
+  await connection.renewed;
+  // Nothing listens on port 0. A client's first request makes the agent open a socket.
+  await connectPort(connection, 0).catch((error: unknown) => {
+    if (!isAppError(error, "port_closed")) throw error;
+  });
+  if (hasImage) await runShell(connection);
+}
