@@ -32,8 +32,11 @@ async function timeList(daemon) {
 }
 
 async function measure(daemon, { template_id }) {
-  const start = () => daemon.call("POST", "/v1/sandboxes", { template_id });
-  const sandboxes = await inGroups(Array.from({ length: RUNNING }), start);
+  // The daemon also records the metrics of E2B's sandboxes.
+  const start = () =>
+    daemon.call("POST", "/e2b/sandboxes", { templateID: template_id, timeout: 3_600 });
+  await inGroups(Array.from({ length: RUNNING }), start);
+  const { items: sandboxes } = await daemon.call("GET", "/v1/sandboxes");
   await untilPoolIsIdle(daemon);
   await sleep(SETTLE_S * 1_000);
   const readGuestsS = () => sandboxes.reduce((sum, { pid }) => sum + readCpuS(pid), 0);

@@ -1,9 +1,19 @@
 /** The host's memory, as far as this process and its children may use it. */
+import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 
 const KIBIBYTE = 1_024;
 const CGROUPS = "/sys/fs/cgroup";
+
+/** Synchronous, because the file is in the kernel's memory, and each start waits for it. */
+function readProcFile(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}
 
 const numberIn = async (path: string): Promise<number> =>
   Number((await readFile(path, "utf8").catch(() => "")).trim() || NaN);
@@ -13,7 +23,7 @@ const numberIn = async (path: string): Promise<number> =>
  * may have less than their host. Cached files do not count as used, because they can be reclaimed.
  */
 async function leftByGroups(): Promise<number> {
-  const text = await readFile("/proc/self/cgroup", "utf8").catch(() => "");
+  const text = readProcFile("/proc/self/cgroup");
   let group = /^0::(\/.*)$/m.exec(text)?.[1];
   let left = Infinity;
   while (group !== undefined) {
@@ -34,7 +44,7 @@ async function leftByGroups(): Promise<number> {
  * Bytes that new processes can use without swapping. Infinity when the system does not report it.
  */
 export async function availableMemory(): Promise<number> {
-  const meminfo = await readFile("/proc/meminfo", "utf8").catch(() => "");
+  const meminfo = readProcFile("/proc/meminfo");
   const available = /^MemAvailable:\s+(\d+) kB/m.exec(meminfo)?.[1];
   const ofHost = available === undefined ? Infinity : Number(available) * KIBIBYTE;
   return Math.min(ofHost, await leftByGroups());

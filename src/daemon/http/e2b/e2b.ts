@@ -76,10 +76,7 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
   const metricsHistory = new MetricsHistory({
     clock,
     measure: (id) => services.sandboxes.stats(id),
-    isRunning: (id) =>
-      services.sandboxes
-        .listLocal()
-        .some((one) => one.sandbox_id === id && one.status === "RUNNING"),
+    listSandboxes: () => services.sandboxes.listLocal(),
     closing: streams.closing,
   });
   const logLines = new LogLines({ guests, clock });

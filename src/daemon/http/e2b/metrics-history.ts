@@ -3,24 +3,32 @@
  * started or queried through E2B's API are measured, and a few at a time: with many sandboxes the
  * points of each are further apart.
  */
-import { isAppError, type Clock, type SandboxStats } from "../../../domain/index.ts";
+import {
+  isAppError,
+  type Clock,
+  type SandboxInfo,
+  type SandboxStats,
+} from "../../../domain/index.ts";
 
 const ROUND_MS = 1_000;
 const APART_MS = 5_000;
 const AT_ONCE = 3;
+/** Of the sandboxes whose metrics nobody has requested, one is measured in this time. */
+const UNREQUESTED_MS = 2_500;
 /** An hour, if there are few sandboxes. */
 const MAX_POINTS = 720;
 
 export interface MetricsDeps {
   readonly clock: Clock;
   readonly measure: (sandboxId: string) => Promise<SandboxStats>;
-  readonly isRunning: (sandboxId: string) => boolean;
+  readonly listSandboxes: () => readonly Pick<SandboxInfo, "sandbox_id" | "status">[];
   readonly closing: AbortSignal;
 }
 
 interface Followed {
   readonly points: SandboxStats[];
   at: number;
+  isRequested?: boolean;
   /** Set while it is being measured. */
   measuring?: Promise<void> | undefined;
 }
@@ -29,6 +37,7 @@ export class MetricsHistory {
   readonly #deps: MetricsDeps;
   readonly #followed = new Map<string, Followed>();
   #isMeasuring = false;
+  #unrequestedAt = -Infinity;
 
   constructor(deps: MetricsDeps) {
     this.#deps = deps;
@@ -47,10 +56,8 @@ export class MetricsHistory {
   async points(sandboxId: string): Promise<readonly SandboxStats[]> {
     this.follow(sandboxId);
     const one = this.#followed.get(sandboxId) ?? { points: [], at: 0 };
-    // Another request or the regular round may be measuring it, but keeps nothing of a paused one.
-    for (let tries = 0; tries < 2 && one.points.length === 0; tries++) {
-      await (one.measuring ?? this.#measure(sandboxId, one));
-    }
+    one.isRequested = true;
+    if (one.points.length === 0) await (one.measuring ?? this.#measure(sandboxId, one));
     return one.points;
   }
 
@@ -63,31 +70,39 @@ export class MetricsHistory {
   }
 
   async #round(): Promise<void> {
-    const { clock, isRunning } = this.#deps;
-    const due = [...this.#followed]
-      .filter(([, { at }]) => clock.monotonic() - at >= APART_MS)
-      .sort(([, a], [, b]) => a.at - b.at)
-      .slice(0, AT_ONCE);
+    const { clock, listSandboxes } = this.#deps;
+    const now = clock.monotonic();
+    const oldestFirst = [...this.#followed]
+      .filter(([, { at }]) => now - at >= APART_MS)
+      .sort(([, a], [, b]) => a.at - b.at);
+    const due = oldestFirst.filter(([, one]) => one.isRequested === true).slice(0, AT_ONCE);
+    const unrequested = oldestFirst.find(([, one]) => one.isRequested !== true);
+    if (unrequested !== undefined && now - this.#unrequestedAt >= UNREQUESTED_MS) {
+      this.#unrequestedAt = now;
+      due.push(unrequested);
+    }
+    if (due.length === 0) return;
+    const statuses = new Map(listSandboxes().map((one) => [one.sandbox_id, one.status]));
+    // Sandboxes may be deleted faster than they get their turns.
+    for (const id of this.#followed.keys()) if (!statuses.has(id)) this.#followed.delete(id);
     await Promise.all(
       due.map(async ([id, one]) => {
-        await this.#measure(id, one, isRunning(id)).catch((error: unknown) => {
+        if (statuses.get(id) !== "RUNNING") return void (one.at = now);
+        await this.#measure(id, one).catch((error: unknown) => {
           if (isAppError(error, "sandbox_not_found")) this.#followed.delete(id);
         });
       }),
     );
   }
 
-  /** A paused sandbox uses nothing, but has to be queried to find out whether it is gone. */
-  #measure(sandboxId: string, one: Followed, isKept = true): Promise<void> {
+  #measure(sandboxId: string, one: Followed): Promise<void> {
     one.at = this.#deps.clock.monotonic();
-    one.measuring = this.#add(sandboxId, one, isKept).finally(() => (one.measuring = undefined));
+    one.measuring = this.#add(sandboxId, one).finally(() => (one.measuring = undefined));
     return one.measuring;
   }
 
-  async #add(sandboxId: string, { points }: Followed, isKept: boolean): Promise<void> {
-    const stats = await this.#deps.measure(sandboxId);
-    if (!isKept) return;
-    points.push(stats);
+  async #add(sandboxId: string, { points }: Followed): Promise<void> {
+    points.push(await this.#deps.measure(sandboxId));
     if (points.length > MAX_POINTS) points.shift();
   }
 }

@@ -2,6 +2,7 @@
  * Finds and ends processes. A process is identified by pid and start time, so that a process that
  * got a reused pid is never mistaken for ours.
  */
+import { readFileSync } from "node:fs";
 import { readFile, readdir, readlink, realpath } from "node:fs/promises";
 import type { Clock } from "../../../domain/index.ts";
 
@@ -20,11 +21,14 @@ const GONE = ["ENOENT", "ESRCH"];
  *   process may then well be alive
  */
 export async function startTicks(pid: number): Promise<string | undefined> {
-  const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch((error: unknown) => {
-    if (GONE.includes((error as NodeJS.ErrnoException).code ?? "")) return undefined;
-    throw error;
-  });
-  if (stat === undefined) return undefined;
+  return readFile(`/proc/${pid}/stat`, "utf8").then(parseStartTicks, rethrowUnlessGone);
+}
+
+function rethrowUnlessGone(error: unknown): undefined {
+  if (!GONE.includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
+}
+
+function parseStartTicks(stat: string): string | undefined {
   // The process name in parentheses may contain blanks, so count fields after the last parenthesis.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   // The first thread may end before the others, which then still hold files and ports.
@@ -49,6 +53,19 @@ export const bootMark = (): Promise<string> =>
 
 export const isAlive = async ({ pid, startTicks: ticks }: ProcessId): Promise<boolean> =>
   (await startTicks(pid)) === ticks;
+
+/**
+ * Like `isAlive`, at a tenth of its cost. Only for a process that has finished its start, because
+ * the read blocks while a process loads a program.
+ */
+export function isAliveSync({ pid, startTicks: ticks }: ProcessId): boolean {
+  try {
+    return parseStartTicks(readFileSync(`/proc/${pid}/stat`, "utf8")) === ticks;
+  } catch (error) {
+    rethrowUnlessGone(error);
+    return false;
+  }
+}
 
 /** How long a killed process may take to disappear. */
 const KILL_TIMEOUT_MS = 5_000;

@@ -16,7 +16,8 @@ import {
 } from "../../../domain/index.ts";
 import { checkHealth, RESPONSE_MS, type Health } from "./health.ts";
 import type { FoundVm, Hypervisor, OwnVm, Vm } from "./hypervisor.ts";
-import { endProcess, isAlive } from "./process-id.ts";
+import { endProcess, isAlive, isAliveSync } from "./process-id.ts";
+import { mapInBatches, RecordCache } from "./record-cache.ts";
 import { foldersIn, withoutRecord } from "./sandbox-folders.ts";
 import {
   hasOwnOrigin,
@@ -104,6 +105,7 @@ export class RunningSandboxes {
    * thousands, whose records are not read again at each list.
    */
   readonly #paused = new Map<string, DriverSandbox>();
+  readonly #records = new RecordCache();
   readonly #onAdopted: RunningDeps["onAdopted"];
   #settled: Promise<void> | undefined;
 
@@ -189,10 +191,11 @@ export class RunningSandboxes {
   ): Promise<readonly DriverSandbox[]> {
     const living = new Set((await this.#living()).map(({ sandbox }) => sandbox.sandboxId));
     const found: DriverSandbox[] = [];
-    for (const name of await foldersIn(this.#dir)) {
-      if (name.startsWith(".") || living.has(name) || !(await isWanted(this.folder(name)))) {
-        continue;
-      }
+    const names = (await foldersIn(this.#dir)).filter(
+      (name) => !name.startsWith(".") && !living.has(name),
+    );
+    const wanted = await mapInBatches(names, (name) => isWanted(this.folder(name)));
+    for (const name of names.filter((_, at) => wanted[at])) {
       const { pid: _ended, ...sandbox } =
         this.#paused.get(name) ??
         (await this.#readRecord(name))?.sandbox ??
@@ -224,12 +227,19 @@ export class RunningSandboxes {
     await this.#settled;
     const found: Living[] = [];
     let vms: readonly FoundVm[] | undefined;
-    const names = only === undefined ? [...(await foldersIn(this.#dir)), ...this.known()] : [only];
-    for (const name of new Set(names)) {
-      if (name.startsWith(".") || this.#switching.has(name) || this.#paused.has(name)) continue;
-      const record = await readVmRecord(this.folder(name));
+    const all = only === undefined ? [...(await foldersIn(this.#dir)), ...this.known()] : [only];
+    const mayLive = (name: string) =>
+      !name.startsWith(".") && !this.#switching.has(name) && !this.#paused.has(name);
+    const names = [...new Set(all)].filter(mayLive);
+    const records =
+      only === undefined
+        ? await this.#records.readAll(names.map(this.folder))
+        : await Promise.all(names.map((name) => readVmRecord(this.folder(name))));
+    for (const [at, name] of names.entries()) {
+      if (!mayLive(name)) continue;
+      const record = records[at];
       if (record?.sandbox.sandboxId === name) {
-        if (await isAlive(record.process)) found.push({ ...record, record });
+        if (isAliveSync(record.process)) found.push({ ...record, record });
         continue;
       }
       vms ??= await this.#hypervisor.find([this.#dir]);

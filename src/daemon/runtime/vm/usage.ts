@@ -68,19 +68,23 @@ async function listPausedPacks(vmDir: string): Promise<Stats[]> {
 export async function measureUsage(vmDir: string, pid: number | undefined): Promise<DriverUse> {
   const diskBytes = await measureDisk(vmDir);
   if (pid === undefined) return { diskBytes };
-  const [cpuMs, { pids, bytes }, ownMemoryBytes] = await Promise.all([
-    readCpuMs(pid),
-    measureMemory([pid]),
-    readOwnMemory(pid),
-  ]);
-  if (cpuMs === undefined || pids === 0) return { diskBytes };
-  return { cpuMs, memoryBytes: bytes, ownMemoryBytes, diskBytes };
+  const [cpuMs, memory] = await Promise.all([readCpuMs(pid), readMemory(pid)]);
+  if (cpuMs === undefined || memory === undefined) return { diskBytes };
+  return { cpuMs, ...memory, diskBytes };
 }
 
-/** Memory that a process has written, and that ends with it. 0 when it does not exist. */
-async function readOwnMemory(pid: number): Promise<number> {
-  const text = await readFile(`/proc/${pid}/smaps_rollup`, "utf8").catch(() => "");
-  return Number(/^Private_Dirty:\s+(\d+) kB/m.exec(text)?.[1] ?? 0) * 1_024;
+/**
+ * Reads a process's proportional share of memory, and the memory that it has written, which ends
+ * with it. Undefined when the process is gone. Costly, because the kernel walks all page tables.
+ */
+async function readMemory(pid: number) {
+  const text = await readFile(`/proc/${pid}/smaps_rollup`, "utf8").catch(() => undefined);
+  if (text === undefined) return undefined;
+  const bytes = (line: RegExp) => Number(line.exec(text)?.[1] ?? 0) * 1_024;
+  return {
+    memoryBytes: bytes(/^Pss:\s+(\d+) kB/m),
+    ownMemoryBytes: bytes(/^Private_Dirty:\s+(\d+) kB/m),
+  };
 }
 
 /**
@@ -92,10 +96,10 @@ export async function measureMemory(
   let pids = 0;
   let bytes = 0;
   for (const pid of new Set(candidates)) {
-    const text = await readFile(`/proc/${pid}/smaps_rollup`, "utf8").catch(() => undefined);
-    if (text === undefined) continue;
+    const memory = await readMemory(pid);
+    if (memory === undefined) continue;
     pids++;
-    bytes += Number(/^Pss:\s+(\d+) kB/m.exec(text)?.[1] ?? 0) * 1_024;
+    bytes += memory.memoryBytes;
   }
   return { pids, bytes };
 }

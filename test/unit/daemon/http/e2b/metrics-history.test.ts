@@ -2,6 +2,7 @@
 import { expect, it } from "vitest";
 import { MetricsHistory } from "../../../../../src/daemon/http/e2b/metrics-history.ts";
 import { AppError, type SandboxStats } from "../../../../../src/domain/index.ts";
+import { manualClock } from "../../../../support/storage.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
 it("measures once for requests at the same moment", async () => {
@@ -12,7 +13,7 @@ it("measures once for requests at the same moment", async () => {
       await Promise.resolve();
       return { at: String(++measured) } as SandboxStats;
     },
-    isRunning: () => true,
+    listSandboxes: () => [{ sandbox_id: "sb-1", status: "RUNNING" }],
     closing: new AbortController().signal,
   });
   const [first, second] = await Promise.all([history.points("sb-1"), history.points("sb-1")]);
@@ -33,7 +34,7 @@ it("forgets a sandbox that is gone, however that is reported", async () => {
       },
     },
     measure: gone,
-    isRunning: () => true,
+    listSandboxes: () => [{ sandbox_id: "sb-1", status: "RUNNING" }],
     closing: new AbortController().signal,
   });
   history.follow("sb-1");
@@ -43,4 +44,31 @@ it("forgets a sandbox that is gone, however that is reported", async () => {
   }
   expect(waiting).toEqual([]);
   await expect(history.points("sb-1")).rejects.toMatchObject({ code: "sandbox_not_found" });
+});
+
+it("measures a busy node's sandboxes seldom, until a client asks for their metrics", async () => {
+  const manual = manualClock();
+  let ids = Array.from({ length: 100 }, (_, at) => `sb-${at}`);
+  const measured: string[] = [];
+  const history = new MetricsHistory({
+    clock: { ...manual, monotonic: () => manual.time },
+    measure: async (sandbox_id) => ({ at: String(measured.push(sandbox_id)) }) as SandboxStats,
+    listSandboxes: () => ids.map((sandbox_id) => ({ sandbox_id, status: "RUNNING" })),
+    closing: new AbortController().signal,
+  });
+  const pass = async (seconds: number) => {
+    for (let left = seconds; left > 0 && manual.timers.length > 0; left--) {
+      manual.time += 1_000;
+      manual.fire();
+      await realClock.sleep(0);
+    }
+  };
+  for (const id of ids) history.follow(id);
+  await history.points("sb-99");
+  await pass(30);
+  expect(await history.points("sb-99")).toHaveLength(7);
+  expect(measured.filter((id) => id !== "sb-99")).toEqual(ids.slice(0, 10));
+  ids = [];
+  await pass(5);
+  expect(manual.timers).toEqual([]);
 });
