@@ -121,7 +121,7 @@ export function createCore(
       };
       const timers = [
         every(deps, ROUND_MS, round),
-        every(deps, 5_000, () => runtime.sandboxes.refresh()),
+        every(deps, 5_000, () => runtime.sandboxes.round()),
         every(deps, LIMITS_MS, () => runtime.sandboxes.applyLimits()),
         every(deps, DELETIONS_MS, () => control.deletions.resume()),
         every(deps, RETENTION_MS, () => control.retention.pass()),

@@ -113,6 +113,10 @@ interface RunningSandbox {
 
 type Found = Awaited<ReturnType<RuntimeDriver["list"]>>;
 
+/** For each such number of sandboxes a refresh waits one more round, up to the maximum. */
+const SANDBOXES_PER_ROUND = 50;
+const MAX_ROUNDS_PER_REFRESH = 4;
+
 const byId = (found: Found) => new Map(found.map((one) => [one.sandboxId, one]));
 
 export class Sandboxes {
@@ -137,6 +141,7 @@ export class Sandboxes {
   readonly #demand: PoolDemand;
   #beforeProcessEnds: (sandboxId: string) => Promise<void> = () => Promise.resolve();
   #repairing: Promise<void> | undefined;
+  #roundsSinceRefresh = 0;
 
   constructor(deps: SandboxDeps) {
     this.#deps = deps;
@@ -533,6 +538,16 @@ export class Sandboxes {
         log.warn("runtime refs could not be compared yet", { sandbox_id: sandboxId, err: error });
       });
     }
+  }
+
+  /** Call this regularly. A full node refreshes less often, because drivers report exits at once. */
+  round(): Promise<void> {
+    const needed = this.#rows.known.size / SANDBOXES_PER_ROUND;
+    if (++this.#roundsSinceRefresh < Math.min(needed, MAX_ROUNDS_PER_REFRESH)) {
+      return this.#sleep.checkMemory();
+    }
+    this.#roundsSinceRefresh = 0;
+    return this.refresh();
   }
 
   /**

@@ -81,6 +81,20 @@ it("a sandbox that starts while the driver lists the others does not count as en
   expect(Object.fromEntries(states)).toEqual({ "sb-1": "STOPPED", "sb-2": "RUNNING" });
 });
 
+it("asks the driver in each round, and in every fourth when the node is full", async () => {
+  const { fake, node } = setup;
+  let lists = 0;
+  fake.afterList = async () => void lists++;
+  const countLists = async () => {
+    lists = 0;
+    for (let round = 0; round < 8; round++) await node.sandboxes.round();
+    return lists;
+  };
+  expect(await countLists()).toBe(8);
+  await Promise.all(Array.from({ length: 250 }, (_, at) => run(`sb-more-${at}`, 1)));
+  expect(await countLists()).toBe(2);
+});
+
 it("a rollback that its driver finishes late moves the ref, also in the same process", async () => {
   const { fake, node } = setup;
   await node.records.update("template", "snap-1", () => templateValue("snap-1"));
