@@ -26,7 +26,7 @@ const IDLE_MS = 32_000;
 const SYNC_LIMIT_MS = 600_000;
 const TARGET = { startMs: 5_000, memoryMb: 400, stallMs: 50, p99Ms: 50 };
 /** Highest ratios of the two times. Ten times the data fits less well into the caches. */
-const GROWTH = { constant: 2, linear: 15 };
+const GROWTH = { constant: 2, linear: 15, placing: 11 };
 /** Shorter times count as this long in ratios: they are mostly noise. */
 const NOISE_MS = 4;
 const PROBE = ["--import", new URL("stall-probe.mjs", import.meta.url).href];
@@ -140,10 +140,21 @@ async function compareSync(daemons, member, title) {
   return [
     compare({ name: title }, of("sides", 0)),
     compare({ name: "the same, at that member" }, of("sides", 1)),
+    ...(member === "in-scope" ? [placingRow(of("sides", 1))] : []),
     limitRow("Highest resident memory so far", of("peaks", 0), TARGET.memoryMb, "MB"),
     limitRow("The same of the new member", of("peaks", 1), TARGET.memoryMb, "MB"),
   ];
 }
+
+const placingRow = ([small, large]) =>
+  printRow({
+    name: `Placing ${SIZES[1]} templates on a new member`,
+    ours: `${(large.ms / 1_000).toFixed(1)} s`,
+    reference: `${(small.ms / 1_000).toFixed(1)} s for ${SIZES[0]}`,
+    ratio: `${(large.ms / small.ms).toFixed(1)} times`,
+    target: `at most ${GROWTH.placing} times`,
+    met: large.ms / small.ms <= GROWTH.placing,
+  });
 
 const printLine = (name, ...cells) =>
   console.log(name.padEnd(44) + cells.map((cell) => String(cell).padStart(9)).join(""));

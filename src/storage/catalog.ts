@@ -215,6 +215,10 @@ class LevelCatalog implements OpenedCatalog {
     return this.#visibleSequence;
   }
 
+  countReplicas(): ReadonlyMap<string, number> {
+    return new Map(this.#held.replicas);
+  }
+
   stateHash(): string {
     return this.#held.hash();
   }

@@ -65,6 +65,21 @@ describe.each(["level", "memory"])("the catalog over %s", (store) => {
     expect(catalog.stateHash()).toBe(hash);
   });
 
+  it("counts replicas by status through changes, deletions, a purge and a reopening", async () => {
+    const counts = () => Object.fromEntries(catalog.countReplicas());
+    await catalog.merge(["a", "b", "c"].map((node) => replicaEntry("tpl-1", node, 1)));
+    await catalog.merge([templateEntry("tpl-1", 1)]);
+    expect(counts()).toEqual({ READY: 3 });
+    const failed = replicaEntry("tpl-1", "a", 2);
+    await catalog.merge([{ ...failed, value: { ...failed.value!, status: "FAILED" } }]);
+    expect(counts()).toEqual({ READY: 2, FAILED: 1 });
+    await catalog.merge([{ owner: "b", kind: "replica", id: "tpl-1", version: 2 }]);
+    await reopen();
+    expect(counts()).toEqual({ READY: 1, FAILED: 1 });
+    await catalog.purge(["a", "b"].map((owner) => ({ owner, kind: "replica", id: "tpl-1" })));
+    expect(counts()).toEqual({ READY: 1 });
+  });
+
   it("applies only higher versions, and returns what it applied", async () => {
     await catalog.merge([templateEntry("tpl-1", 5, "five")]);
     expect(await catalog.merge([templateEntry("tpl-1", 4), templateEntry("tpl-1", 5)])).toEqual([]);

@@ -211,6 +211,14 @@ class SimulatedCatalog implements Catalog {
     return this.#disk.sequence;
   }
 
+  countReplicas(): ReadonlyMap<string, number> {
+    const counts = new Map<string, number>();
+    for (const { value } of this.list("replica")) {
+      if (value !== undefined) counts.set(value.status, (counts.get(value.status) ?? 0) + 1);
+    }
+    return counts;
+  }
+
   stateHash(): string {
     return (this.#hash >>> 0).toString(16);
   }

@@ -267,9 +267,10 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
     ["status", "kind"],
     (it) => countBy(it, catalog.list("template"), "status", "kind"),
   );
-  gauge("replicas", "Replicas by status", ["status"], (it) =>
-    countBy(it, catalog.list("replica"), "status"),
-  );
+  gauge("replicas", "Replicas by status", ["status"], (it) => {
+    it.reset();
+    for (const [status, count] of catalog.countReplicas()) it.set({ status }, count);
+  });
   gauge("jobs", "Jobs by operation and status", ["operation", "status"], (it) =>
     countBy(it, catalog.list("job"), "operation", "status"),
   );

@@ -109,6 +109,8 @@ export interface Catalog {
   changes(since: number, limit: number): Promise<readonly { sequence: number; entry: Entry }[]>;
   /** The local sequence of the newest change. */
   sequence(): number;
+  /** Number of replica facts by status. Takes the same time in a catalog of any size. */
+  countReplicas(): ReadonlyMap<string, number>;
   /** Order-independent hash of (owner, kind, id, version) of all live entries, hex. */
   stateHash(): string;
   table(name: LocalTableName): LocalTable;

@@ -38,13 +38,19 @@ export interface GcDeps {
 
 /** Groups changes that arrive together into one pass. */
 const SETTLE_MS = 500;
+/**
+ * A pass reads all templates and artifacts, and a new node changes all templates and replicas. With
+ * a fixed delay, the passes during such a change would cost the square of their number.
+ */
+const SETTLE_MS_PER_SCANNED = 0.5;
 /** The daemon's regular round comes within this time. Only earlier deadlines need a timer. */
 const SOON_MS = 30_000;
 /** Artifacts per pass. The rest waits for the next round. */
 const MAX_PER_PASS = 100;
 const AT_ONCE = 5;
 
-const WATCHED = new Set(["artifact", "template", "job", "holding", "replica", "node"]);
+const WATCHED = new Set(["artifact", "job", "holding", "node"]);
+const WATCHED_IN_BULK = new Set(["template", "replica"]);
 /**
  * Delay per turn. Nodes that know a reference write it in waves, twice as many each time, until one
  * has succeeded.
@@ -53,11 +59,14 @@ const TURN_MS = 250;
 
 export class GcWorker {
   readonly #deps: GcDeps;
-  #timer: { cancel(): void } | undefined;
+  #timer: { readonly delayMs: number; readonly pending: { cancel(): void } } | undefined;
   #deadline: { cancel(): void } | undefined;
   #unsubscribe: () => void = () => undefined;
   #pass: Promise<void> | undefined;
-  #again = false;
+  /** Delay of the pass that was requested during the current pass. */
+  #againMs: number | undefined;
+  /** References and artifacts that the last pass has read. */
+  #scanned = 0;
   #stopped = false;
 
   constructor(deps: GcDeps) {
@@ -70,13 +79,16 @@ export class GcWorker {
         this.#deps.grace.see(entry.id, entry.value as ArtifactRecord | undefined);
       }
       if (WATCHED.has(entry.kind)) this.reconcile();
+      if (WATCHED_IN_BULK.has(entry.kind)) {
+        this.#schedule(Math.max(SETTLE_MS, this.#scanned * SETTLE_MS_PER_SCANNED));
+      }
     });
     this.reconcile();
   }
 
   async stop(): Promise<void> {
     this.#stopped = true;
-    this.#timer?.cancel();
+    this.#timer?.pending.cancel();
     this.#deadline?.cancel();
     this.#unsubscribe();
     await this.#pass;
@@ -84,24 +96,31 @@ export class GcWorker {
 
   /** Starts a pass soon. */
   reconcile(): void {
+    this.#schedule(SETTLE_MS);
+  }
+
+  #schedule(delayMs: number): void {
     if (this.#stopped) return;
     if (this.#pass !== undefined) {
-      this.#again = true;
+      this.#againMs = Math.min(this.#againMs ?? delayMs, delayMs);
       return;
     }
-    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
+    if (this.#timer !== undefined && this.#timer.delayMs <= delayMs) return;
+    this.#timer?.pending.cancel();
+    const pending = this.#deps.clock.after(delayMs, () => {
       this.#timer = undefined;
       void this.pass();
     });
+    this.#timer = { delayMs, pending };
   }
 
   /** Checks every artifact once. Continues with the others when one fails. */
   pass(): Promise<void> {
     this.#pass ??= this.#run().finally(() => {
       this.#pass = undefined;
-      if (!this.#again) return;
-      this.#again = false;
-      this.reconcile();
+      const delayMs = this.#againMs;
+      this.#againMs = undefined;
+      if (delayMs !== undefined) this.#schedule(delayMs);
     });
     return this.#pass;
   }
@@ -113,7 +132,10 @@ export class GcWorker {
     const work: Promise<unknown>[] = [];
     let soonest = Infinity;
     const order = this.#order();
-    for (const artifact of [...records.list("artifact")]) {
+    const artifacts = [...records.list("artifact")];
+    this.#scanned = artifacts.length;
+    for (const { length } of references.values()) this.#scanned += length;
+    for (const artifact of artifacts) {
       const sight = cleanup.sight(artifact, references.get(artifact.artifact_id));
       const step = gcStep(artifact, sight);
       const turn = step === "none" ? 0 : order(artifact.artifact_id);

@@ -313,6 +313,36 @@ describe("releasing artifacts", () => {
   });
 });
 
+it("waits longer for changed replicas in a large catalog, but not for an artifact", async () => {
+  const { facts, cleanup, grace } = sides.a;
+  const clock = manualClock();
+  const reference = { kind: "template", id: "tpl-1", status: "READY", why: "" } as const;
+  const survey = async () => new Map([["rfs-0", Array.from({ length: 10_000 }, () => reference)]]);
+  const worker = new GcWorker({
+    catalog,
+    records: records(),
+    facts,
+    nodes: { self: "a", all: () => [] } as never,
+    cleanup: { ...cleanup, survey },
+    grace,
+    clock,
+    log: recordedLog(),
+    isInTouch: () => true,
+  });
+  const delays = () => clock.timers.map(({ ms }) => ms);
+  worker.start();
+  expect(clock.fire()).toBe(500);
+  await worker.pass();
+  await replica("a", "tpl-1", "rfs-1");
+  await template("tpl-1", { artifact_id: "rfs-1" });
+  expect(delays()).toEqual([5_000]);
+  await artifact("rfs-1", {});
+  await replica("a", "tpl-1", undefined);
+  expect(delays()).toEqual([500]);
+  await worker.stop();
+  expect(delays()).toEqual([]);
+});
+
 describe("a node that may lack references which other nodes know", () => {
   it("deletes nothing, but still restores artifacts that are in use", async () => {
     apart.add("a");

@@ -14,7 +14,6 @@ const rows: Record<string, object[]> = {
     { status: "READY", kind: "template" },
     { status: "FAILED", kind: "snapshot" },
   ],
-  replica: [{ status: "READY" }],
   job: [
     { operation: "CREATE", status: "RUNNING" },
     { operation: "CREATE", status: "READY" },
@@ -27,6 +26,7 @@ const rows: Record<string, object[]> = {
 const state = {
   catalog: {
     list: (kind: string) => (rows[kind] ?? []).map((value) => ({ value })),
+    countReplicas: () => new Map([["READY", 1]]),
     health: () => ({ writable: false, reason: "full", entries: 7 }),
   } as unknown as Catalog,
   services: {
