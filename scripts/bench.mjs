@@ -11,6 +11,7 @@ const parts = {
   commands: async () => (await import("./bench/commands.mjs")).benchCommands(),
   image: async () => (await import("./bench/image.mjs")).benchImage(),
   "image-speed": async () => (await import("./bench/image-speed.mjs")).benchImageSpeed(),
+  "image-tools": async () => (await import("./bench/image-speed.mjs")).benchImageTools(),
   phases: async () => (await import("./bench/phases.mjs")).benchPhases(),
   start: async () => (await import("./bench/start.mjs")).benchStart(),
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),

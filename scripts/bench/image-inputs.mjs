@@ -80,21 +80,50 @@ export const findLayer = (layout) => {
 };
 
 /** Cuts the first version's archive between entries into eight layers of about equal size. */
-export async function eightLayers(dir) {
-  const layout = join(dir, "eight");
+export const eightLayers = (dir) =>
+  deriveImage(dir, "eight", function* (tar) {
+    const cuts = [0];
+    for (let at = 0; cuts.length < 8;) {
+      const isLongName = "LK".includes(String.fromCharCode(tar[at + 156]));
+      const size = Number.parseInt(tar.toString("latin1", at + 124, at + 136), 8);
+      at += 512 + Math.ceil(size / 512) * 512;
+      if (!isLongName && at >= (tar.length * cuts.length) / 8) cuts.push(at);
+    }
+    for (const [index, start] of cuts.entries()) yield [tar.subarray(start, cuts[index + 1])];
+  });
+
+/** A path that ends with a slash is a folder. */
+function tarHeader(path, size) {
+  const isFolder = path.endsWith("/");
+  const header = Buffer.alloc(512);
+  header.write(path, 0);
+  header.write(`0000${isFolder ? 755 : 644}\0` + "0000000\0".repeat(2), 100);
+  header.write(Math.floor(size).toString(8).padStart(11, "0") + "\0", 124);
+  header.write("00000000000\0", 136);
+  header.write(`        ${isFolder ? 5 : 0}`, 148);
+  header.write("ustar\x0000", 257);
+  const sum = header.reduce((total, byte) => total + byte, 0);
+  header.write(sum.toString(8).padStart(6, "0") + "\0 ", 148);
+  return header;
+}
+
+const tarEntry = (path, bytes = Buffer.alloc(0)) => [
+  tarHeader(path, bytes.length),
+  bytes,
+  Buffer.alloc(-bytes.length & 511),
+];
+
+/**
+ * Makes an image once, beside the Debian image.
+ * @param makeLayers gets the Debian image's archive, and yields the content of each layer in parts
+ */
+async function deriveImage(dir, name, makeLayers) {
+  const layout = join(dir, name);
   if (existsSync(join(layout, "index.json"))) return `oci:${layout}:bench`;
-  const tar = gunzipSync(readFileSync(findLayer(join(dir, "v1"))));
-  const cuts = [0];
-  for (let at = 0; cuts.length < 8;) {
-    const isLongName = "LK".includes(String.fromCharCode(tar[at + 156]));
-    const size = Number.parseInt(tar.toString("latin1", at + 124, at + 136), 8);
-    at += 512 + Math.ceil(size / 512) * 512;
-    if (!isLongName && at >= (tar.length * cuts.length) / 8) cuts.push(at);
-  }
   const layers = [];
-  for (const [index, start] of cuts.entries()) {
-    const content = Buffer.concat([tar.subarray(start, cuts[index + 1]), Buffer.alloc(1024)]);
-    const blob = join(dir, `eight-${index}.tar.gz`);
+  for (const parts of makeLayers(gunzipSync(readFileSync(findLayer(join(dir, "v1")))))) {
+    const content = Buffer.concat([...parts, Buffer.alloc(1024)]);
+    const blob = join(dir, `${name}-${layers.length}.tar.gz`);
     writeFileSync(blob, gzipSync(content));
     const digest = await hashStream(createReadStream(blob));
     layers.push({ blob, digest, diffId: await hashStream([content]) });
@@ -102,19 +131,33 @@ export async function eightLayers(dir) {
   return writeLayout(layout, layers);
 }
 
+/** 60,000 files of up to 4 kB in 2,000 folders, as many as a large `node_modules` has. */
+export const smallFiles = (dir) =>
+  deriveImage(dir, "small-files", function* (debian) {
+    const parts = [];
+    for (let file = 0, at = 0; file < 60_000; file++) {
+      const folder = `package-${Math.floor(file / 30)}/`;
+      if (file % 30 === 0) parts.push(...tarEntry(folder));
+      const bytes = debian.subarray(at, (at += (file * 2_477) % 4_096));
+      parts.push(...tarEntry(`${folder}file-${file % 30}.js`, bytes));
+    }
+    yield parts;
+  });
+
+/** Three layers with one file of 160 MiB each. The last is random, like the weights of a model. */
+export const largeFiles = (dir) =>
+  deriveImage(dir, "large-files", function* (debian) {
+    const size = 160 * 2 ** 20;
+    yield tarEntry("first.bin", debian.subarray(0, size));
+    yield tarEntry("second.bin", debian.subarray(-size));
+    yield tarEntry("weights.bin", randomFillSync(Buffer.alloc(size)));
+  });
+
 /** Creates an image with one gzip layer of more than 2 GiB. */
 export async function largeImage(work) {
   const blob = join(work, "large.tar.gz");
   const size = 2.25 * 2 ** 30;
-  const header = Buffer.alloc(512);
-  header.write("large.bin", 0);
-  header.write("0000644\0" + "0000000\0".repeat(2), 100);
-  header.write(Math.floor(size).toString(8).padStart(11, "0") + "\0", 124);
-  header.write("00000000000\0", 136);
-  header.write("        0", 148);
-  header.write("ustar\x0000", 257);
-  const sum = header.reduce((total, byte) => total + byte, 0);
-  header.write(sum.toString(8).padStart(6, "0") + "\0 ", 148);
+  const header = tarHeader("large.bin", size);
   const piece = Buffer.alloc(2 ** 20, "a line that shrinks well\n");
   async function* tar() {
     yield header;

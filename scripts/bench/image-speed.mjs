@@ -1,17 +1,26 @@
-// Measures the time from image to ext4: against gunzip alone; against umoci, mke2fs and sha256sum;
-// from a registry; and for eight layers on one core and on two. Neither side flushes to the disk.
+// Measures the time from image to ext4: against gunzip alone; from a registry; for eight layers on
+// one core and on two; and for three unlike images against umoci, mke2fs and sha256sum. Neither
+// side flushes to the disk.
 import { createReadStream, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createGunzip } from "node:zlib";
 import { compileProgram } from "../lib/program.mjs";
-import { debianImages, eightLayers, findLayer, run } from "./image-inputs.mjs";
+import {
+  debianImages,
+  eightLayers,
+  findLayer,
+  largeFiles,
+  run,
+  smallFiles,
+} from "./image-inputs.mjs";
 import { build, buildInside } from "./image-process.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 5;
 /** For measurements that take several seconds. */
 const FEW_RUNS = 3;
+const MIN_SPEED_UP = 6;
 
 const middle = (runs, field) => median(runs.map((one) => one[field]));
 const ms = (value) => `${value.toFixed(0)} ms`;
@@ -25,16 +34,16 @@ async function gunzipMs(file) {
 }
 
 /** Measures the same work with standard tools: unpack, create the filesystem, hash the file. */
-function baselineMs(layout, work) {
+function baselineMs(image, work) {
   const bundle = join(work, "bundle");
-  const image = join(work, "baseline.ext4");
+  const file = join(work, "baseline.ext4");
   rmSync(bundle, { recursive: true, force: true });
-  rmSync(image, { force: true });
+  rmSync(file, { force: true });
   const began = performance.now();
-  run("umoci", ["unpack", "--image", `${layout}:bench`, bundle]);
-  run("truncate", ["-s", "1G", image]);
-  run("/sbin/mke2fs", ["-q", "-t", "ext4", "-d", join(bundle, "rootfs"), image]);
-  run("sha256sum", [image]);
+  run("umoci", ["unpack", "--image", image, bundle]);
+  run("truncate", ["-s", "1G", file]);
+  run("/sbin/mke2fs", ["-q", "-t", "ext4", "-d", join(bundle, "rootfs"), file]);
+  run("sha256sum", [file]);
   return performance.now() - began;
 }
 
@@ -62,12 +71,7 @@ export async function benchImageSpeed() {
       () => buildInside(references.v1, output),
       () => buildInside(`http://${registry.host}/debian:bench`, output),
     );
-    return [
-      gunzipRow(local, gunzip),
-      registryRow(local, remote),
-      await layersRow(eight, output),
-      await toolsRow(references.v1, output, () => baselineMs(join(dir, "v1"), work)),
-    ];
+    return [gunzipRow(local, gunzip), registryRow(local, remote), await layersRow(eight, output)];
   } finally {
     await registry.stop();
     rmSync(work, { recursive: true, force: true });
@@ -130,16 +134,40 @@ async function layersRow(reference, output) {
   return row;
 }
 
-async function toolsRow(reference, output, baseline) {
-  const [ours, tools] = await interleave(FEW_RUNS, () => build(reference, output), baseline);
+export async function benchImageTools() {
+  const { dir, references } = await debianImages();
+  const images = {
+    "Debian with Python": references.v1,
+    "Many small files": await smallFiles(dir),
+    "Three layers of one large file": await largeFiles(dir),
+  };
+  const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
+  try {
+    const rows = [];
+    for (const [name, image] of Object.entries(images))
+      rows.push(await toolsRow(name, image, work));
+    return rows;
+  } finally {
+    rmSync(work, { recursive: true, force: true });
+  }
+}
+
+async function toolsRow(name, reference, work) {
+  const [ours, tools] = await interleave(
+    FEW_RUNS,
+    () => build(reference, join(work, "ours.ext4")),
+    () => baselineMs(reference.slice("oci:".length), work),
+  );
+  assertSame(ours);
   const what = `${Math.round(ours[0].data_bytes / 1e6)} MB, ${ours[0].entries} entries`;
   const ratio = median(tools) / middle(ours, "ms");
+  const pairs = ours.map((one, at) => (tools[at] / one.ms).toFixed(1)).join(", ");
   return printRow({
-    name: `Image to verified ext4 (${what}), process start included, median`,
+    name: `${name} (${what}) to verified ext4, process start included, median`,
     ours: ms(middle(ours, "ms")),
     reference: `${ms(median(tools))} of umoci unpack + mke2fs -d + sha256sum`,
-    ratio: ratio.toFixed(1),
-    target: "at least 5 times faster",
-    met: ratio >= 5,
+    ratio: `${ratio.toFixed(1)}; single pairs: ${pairs}`,
+    target: `at least ${MIN_SPEED_UP} times faster`,
+    met: ratio >= MIN_SPEED_UP,
   });
 }

@@ -1,16 +1,16 @@
-/** Checks a configuration against this host, as the daemon does before it starts. */
+/**
+ * Checks a configuration against this host, as the daemon does before it starts. `image build`
+ * waits for this file, so the drivers and gossip are loaded only by the checks that need them.
+ */
 import { stat } from "node:fs/promises";
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { AppError, imagePolicy, isAppError } from "../../domain/index.ts";
-import { decodeJoinToken } from "../../gossip/index.ts";
-import { readClusterFile } from "../control/cluster/cluster-file.ts";
 import { readCertificates } from "../host/certificates.ts";
 import { readPublicKeys } from "../host/public-keys.ts";
 import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { readBytes, readTextFile } from "../host/text-file.ts";
-import { assertDriver } from "../runtime/drivers.ts";
 import { readBucketCredentials, readBucketKey } from "./bucket-secrets.ts";
 import { readTokens, sourceOptions } from "./secrets.ts";
 
@@ -22,7 +22,10 @@ async function checkDataDir({ data_dir: path }: Config): Promise<void> {
 
 /** The token is used only until the node is a member for the first time. */
 async function checkJoin({ join: token, data_dir }: Config): Promise<void> {
-  if (token === "" || (await readClusterFile(data_dir)) !== undefined) return;
+  if (token === "") return;
+  const { readClusterFile } = await import("../control/cluster/cluster-file.ts");
+  if ((await readClusterFile(data_dir)) !== undefined) return;
+  const { decodeJoinToken } = await import("../../gossip/index.ts");
   decodeJoinToken(token, (text) => createHash("sha256").update(text).digest("hex"));
 }
 
@@ -55,8 +58,8 @@ export async function checkConfig(config: Config): Promise<void> {
  * Checks the configured runtime driver without starting it.
  * @throws AppError driver_unavailable, driver_failed
  */
-export const checkDriver = (config: Config): Promise<void> =>
-  assertDriver({
+export const checkDriver = async (config: Config): Promise<void> =>
+  (await import("../runtime/drivers.ts")).assertDriver({
     requested: config.driver,
     execDriver: config.exec_driver,
     guestDir: config.guest_dir,

@@ -2,7 +2,6 @@
  * Calls the programs that store logins for docker and podman, such as
  * `docker-credential-ecr-login`. They run as the user of this process, with its environment.
  */
-import { execa } from "execa";
 import { toLogin, type Login } from "./login.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 
@@ -33,6 +32,8 @@ export async function callHelper(
   const program = `docker-credential-${name}`;
   const failure = (what: string) => new HelperFailure(`${program}, which ${file} names, ${what}`);
   if (!NAME.test(name)) throw failure("is not a name of a program");
+  // A static import would delay every `image build`.
+  const { execa } = await import("execa");
   signal.throwIfAborted();
   const limit = AbortSignal.timeout(timeoutMs);
   const ending = AbortSignal.any([signal, limit]);
