@@ -12,7 +12,7 @@ async function createProgram(version) {
     program = created;
     registerLocal(program, io, { version });
   };
-  await runCli(["--help"], io, { version, extraCommands });
+  await runCli(["help"], io, { version, extraCommands });
   return program;
 }
 

@@ -1,17 +1,23 @@
 /**
  * Compiles entry points of src/ with everything that they import. Few files load faster than many:
  * loading the daemon's 1,260 modules one by one costs a second of processor time at each start.
+ * The output is CommonJS, because Node.js 20 can use V8's code cache only for scripts.
  */
-import { posix } from "node:path";
+import { writeFile } from "node:fs/promises";
+import { join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { rolldown } from "rolldown";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const source = `${root}src/`;
 
+const MAIN = "daemon/main.ts";
+/** Takes the place of MAIN in the output, and loads it. */
+const MAIN_LOADER = "daemon/host/code-cache/main.ts";
+
 /** The executable, the disk server and the worker threads, which are started by path. */
 export const ENTRIES = [
-  "daemon/main.ts",
+  MAIN,
   "daemon/host/bulk/bulk-thread.ts",
   "daemon/images/rootfs-thread.ts",
   "daemon/runtime/nbd/main.ts",
@@ -63,7 +69,8 @@ const sourceUrls = {
     if (!code.includes("SOURCE_URL_OF")) return null;
     const from = posix.dirname(chunk.fileName);
     return code.replaceAll(MARK, (_, file) => {
-      return `new URL("${posix.relative(from, file)}", import.meta.url).href`;
+      const path = `__dirname + "/${posix.relative(from, file)}"`;
+      return `require("node:url").pathToFileURL(${path}).href`;
     });
   },
 };
@@ -83,20 +90,69 @@ const asciiPages = {
   },
 };
 
+/** The imports of our own code, and the one that commander needs only for external commands. */
+const BUILTIN = /^(?:let|\tconst) (node_\w+|childProcess) = (require\("node:[\w/]+"\));$/gm;
+
+/**
+ * Loads each module of Node.js at its first use. A command uses few of those that its file imports,
+ * and each costs up to a sixth of an empty program's time.
+ */
+const lazyBuiltins = {
+  name: "lazy-builtins",
+  renderChunk(code, chunk) {
+    if (!chunk.moduleIds.includes(source + MAIN)) return null;
+    for (const [declaration, name, load] of [...code.matchAll(BUILTIN)]) {
+      const uses = new RegExp(`(?<![\\w$.])${name}\\.`, "g");
+      const rest = code.replace(declaration, "").replaceAll(uses, "");
+      if (new RegExp(`\\b${name}\\b`).test(rest)) continue;
+      code = code.replace(declaration, `let ${name};`).replaceAll(uses, `(${name} ??= ${load}).`);
+    }
+    return code;
+  },
+};
+
 /**
  * @param entries paths below src/; each keeps its path in `folder`, ending in .js
  * @returns the packages that are bundled into the output, by folder
  */
 export async function bundle(entries, folder) {
+  // Entries that shared their files would each load many small ones.
+  const outputs = await Promise.all(
+    entries.map((path) =>
+      path === MAIN ? bundleMain(folder) : bundleEntry(path, path.replace(/\.ts$/, ".js"), folder),
+    ),
+  );
+  const modules = outputs.flat().flatMap((file) => file.moduleIds ?? []);
+  await writeFile(join(folder, "package.json"), '{ "type": "commonjs" }\n');
+  const packages = modules.map((id) => /^.*\/node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0]);
+  return [...new Set(packages.filter((path) => path !== undefined))].sort();
+}
+
+/** Each file that has a code cache has the hash of its content in its name, so none is outdated. */
+async function bundleMain(folder) {
+  const output = await bundleEntry(MAIN, "chunks/main-[hash].js", folder);
+  const MAIN_CHUNK = JSON.stringify(posix.basename(output.find((file) => file.isEntry).fileName));
+  return [...output, ...(await bundleEntry(MAIN_LOADER, "daemon/main.js", folder, { MAIN_CHUNK }))];
+}
+
+/** @param define replaces global names by code */
+async function bundleEntry(path, entryFileNames, folder, define = {}) {
   const build = await rolldown({
     ...COMPILER,
-    input: Object.fromEntries(entries.map((path) => [path.replace(/\.ts$/, ""), `src/${path}`])),
-    plugins: [sourceUrls, asciiPages],
+    input: `src/${path}`,
+    transform: { ...COMPILER.transform, define },
+    preserveEntrySignatures: false,
+    plugins: [sourceUrls, asciiPages, lazyBuiltins],
   });
   try {
     const { output } = await build.write({
       dir: folder,
-      format: "esm",
+      format: "cjs",
+      strict: true,
+      dynamicImportInCjs: false,
+      // What an entry imports at its start is in one file, also if other files need parts of it.
+      codeSplitting: { groups: [{ name: "start", tags: ["$initial"] }] },
+      entryFileNames,
       chunkFileNames: "chunks/[name]-[hash].js",
       // V8 keeps all source text in memory, with two bytes a character if one is not ASCII.
       comments: { legal: true, annotation: false, jsdoc: false },
@@ -106,9 +162,7 @@ export async function bundle(entries, folder) {
         codegen: { removeWhitespace: false, asciiOnly: true },
       },
     });
-    const modules = output.flatMap((file) => (file.type === "chunk" ? file.moduleIds : []));
-    const packages = modules.map((id) => /^.*\/node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0]);
-    return [...new Set(packages.filter((path) => path !== undefined))].sort();
+    return output;
   } finally {
     await build.close();
   }

@@ -1,9 +1,9 @@
-#!/usr/bin/env node
 /** The executable: the service and its client in one. */
 import { once, setMaxListeners } from "node:events";
 import { fstatSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { buffer } from "node:stream/consumers";
+import { isatty } from "node:tty";
 import { decodeText } from "../domain/core.ts";
 import { CUBE_NAME } from "./cli/cubemastercli/arguments.ts";
 import type { CliIo } from "./cli/kit/io.ts";
@@ -74,17 +74,21 @@ const io: CliIo = {
     const stream = to === undefined ? process.stdout : process.stderr;
     if (!stream.write(bytes)) await once(stream, "drain");
   },
-  ...(process.stdin.isTTY ? { terminal: openTerminal() } : {}),
+  // `process.stdin` would load the stream classes of files or pipes.
+  ...(isatty(0) ? { terminal: openTerminal() } : {}),
   interrupted: interrupted.signal,
   catchSignals,
   clock: realClock,
 };
-const code = await runCli(argv, io, {
+// A command that runs out of work without a result has failed.
+process.once("beforeExit", () => (process.exitCode ??= EXIT_OUTPUT));
+void runCli(argv, io, {
   version: ports.version,
   calledAs: calledAs.find((name) => name === CUBE_NAME) ?? "templatecenter",
-  extraCommands: (program) => registerLocal(program, io, ports),
+  extraCommands: (program, only) => registerLocal(program, io, ports, only),
+}).then((code) => {
+  // Output to a pipe is asynchronous: leave when it is out.
+  process.exitCode = code;
+  if (process.stdout.writableLength > 0) process.stdout.once("drain", () => process.exit(code));
+  else process.exit(code);
 });
-// Output to a pipe is asynchronous: leave when it is out.
-process.exitCode = code;
-if (process.stdout.writableLength > 0) process.stdout.once("drain", () => process.exit(code));
-else process.exit(code);

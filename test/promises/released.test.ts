@@ -91,7 +91,7 @@ async function presentCommands(): Promise<CommandTree> {
   };
   const ports = { clock: realClock, random: realRandom, version: "1" };
   const found: Command[] = [];
-  await runCli(["--version"], io, {
+  await runCli(["help"], io, {
     version: "1",
     extraCommands(program) {
       registerLocal(program, io, ports);

@@ -26,7 +26,9 @@ export interface Outcome {
 async function packTarball(dir: string): Promise<string> {
   const stage = join(dir, "stage");
   const built = dirname(dirname(dirname(await buildExecutable())));
-  await cp(join(built, "dist"), join(stage, "dist"), { recursive: true });
+  // Commands of other tests may be writing their code cache.
+  const filter = (path: string) => !path.endsWith(".cache");
+  await cp(join(built, "dist"), join(stage, "dist"), { recursive: true, filter });
   await chmod(join(stage, "dist/daemon/main.js"), 0o755);
   const manifest = publishedManifest(await readFile(join(root, "package.json"), "utf8"));
   await writeFile(join(stage, "package.json"), manifest);

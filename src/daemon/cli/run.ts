@@ -1,42 +1,18 @@
 /** The command line: command groups, global options, and how errors are reported. */
 import { Command, CommanderError, InvalidArgumentError, type Option } from "commander";
 import { ERRORS, isAppError } from "../../domain/core.ts";
-import { registerArtifact } from "./templates/artifact.ts";
-import { registerAudit } from "./access/audit.ts";
-import { registerBackup } from "./cluster/backup.ts";
-import { registerBucket } from "./cluster/bucket.ts";
-import { registerImport } from "./templates/bundle.ts";
-import { registerCluster } from "./cluster/cluster.ts";
-import { registerOldCommands } from "./cubemastercli/own.ts";
 import { chooseServer } from "./cubemastercli/server.ts";
 import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./cubemastercli/arguments.ts";
-import { registerCompat } from "./templates/compat.ts";
-import { COMPLETE, registerCompletion } from "./kit/completion.ts";
+import { findCommandName, registerCommands } from "./program/commands.ts";
+import { keepNamedOptions } from "./program/named-options.ts";
+import { COMPLETE } from "./kit/completion.ts";
 import { createContext, Interrupted } from "./kit/context.ts";
-import { registerDebug } from "./host/debug.ts";
-import { registerDoctor } from "./host/doctor.ts";
 import { formatError } from "./kit/error-text.ts";
-import { registerDockerCommands } from "./docker/aliases.ts";
 import { addExamples } from "./kit/examples.ts";
 import { expandIdArguments } from "./kit/id-prefixes.ts";
-import { registerGc } from "./templates/gc.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "./kit/io.ts";
-import { registerJob } from "./templates/job.ts";
-import { registerNode } from "./cluster/node.ts";
-import { registerResolve } from "./templates/resolve.ts";
-import { registerRetention } from "./templates/retention.ts";
-import { registerSandbox } from "./sandboxes/sandbox.ts";
-import { registerSnapshot } from "./snapshots/snapshot.ts";
 import { plain } from "./kit/table.ts";
-import { registerStorage } from "./cluster/storage.ts";
-import { registerTag } from "./templates/tag.ts";
-import { registerTemplate } from "./templates/template.ts";
-import { registerProject } from "./access/project.ts";
-import { registerToken } from "./access/token.ts";
-import { registerUsage } from "./access/usage.ts";
-import { registerWebhook } from "./cluster/webhook.ts";
-import { registerVolume } from "./sandboxes/volume.ts";
 import { unexpectedText } from "./kit/unexpected.ts";
 
 const EXIT_FAILED = 1;
@@ -64,8 +40,9 @@ export interface CliOptions {
   /**
    * Adds commands that need no daemon. `--data-dir` is an option of the program: read it with
    * `command.optsWithGlobals()`.
+   * @param only if given, commands of other names may be left out
    */
-  readonly extraCommands?: (program: Command) => void;
+  readonly extraCommands?: (program: Command, only?: string) => void;
 }
 
 /**
@@ -81,7 +58,8 @@ export async function runCli(
     const { runCubeCli } = await import("./cubemastercli/program.ts");
     return await runCubeCli(argv, io, options.version);
   }
-  const program = createProgram(io, options);
+  const needsAll = argv[0] === COMPLETE || argv[0] === "help";
+  const program = createProgram(io, options, needsAll ? undefined : argv);
   let isRun = false;
   try {
     if (argv.length === 0) {
@@ -107,7 +85,8 @@ export async function runCli(
   }
 }
 
-function createProgram(io: CliIo, options: CliOptions): Command {
+/** Leaves out the commands that `argv` can't reach; without `argv` the program has all. */
+function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[]): Command {
   const program = new Command("templatecenter");
   program
     .description("run OCI images as micro-VM sandboxes on many hosts, without a central server")
@@ -125,36 +104,13 @@ function createProgram(io: CliIo, options: CliOptions): Command {
     })
     .exitOverride();
   const context = createContext(io);
-  program.commandsGroup("Commands as in docker:");
-  registerDockerCommands(program, context);
-  program.commandsGroup("Commands:");
-  registerTemplate(program, context);
-  registerTag(program, context);
-  registerJob(program, context);
-  registerArtifact(program, context);
-  registerSandbox(program, context);
-  registerVolume(program, context);
-  registerSnapshot(program, context);
-  registerImport(program, context);
-  registerBackup(program, context);
-  registerBucket(program, context);
-  registerNode(program, context);
-  registerCluster(program, context);
-  registerToken(program, context);
-  registerProject(program, context);
-  registerUsage(program, context);
-  registerWebhook(program, context);
-  registerAudit(program, context);
-  registerStorage(program, context);
-  registerGc(program, context);
-  registerRetention(program, context);
-  registerCompat(program, context);
-  registerDoctor(program, context);
-  registerDebug(program, context);
-  registerResolve(program, context);
-  registerOldCommands(program, context);
-  registerCompletion(program, io);
-  options.extraCommands?.(program);
+  const name = findCommandName(program, argv ?? []);
+  if (argv !== undefined) keepNamedOptions(program, argv);
+  registerCommands(program, context, name);
+  options.extraCommands?.(program, name);
+  const isNamed = (command: Command) => [command.name(), ...command.aliases()].includes(name ?? "");
+  // The suggestion for a mistyped name needs all commands.
+  if (name !== undefined && !program.commands.some(isNamed)) return createProgram(io, options);
   addExamples(program);
   inheritSettings(program);
   requireOptionsLast(program);

@@ -4,13 +4,18 @@ import type { PackagesInput } from "./rootfs-messages.ts";
 
 const input = <T>() => new Promise<T>((resolve) => parentPort?.once("message", resolve));
 
-if (workerData === "decoder") {
-  const { runDecoder } = await import("./decoder-thread.ts");
-  await runDecoder(await input());
-} else if (workerData === "packages") {
-  const { readFilePackages } = await import("./packages/file-packages.ts");
-  parentPort?.postMessage(await readFilePackages((await input<PackagesInput>()).path));
-} else {
-  const { runTree } = await import("./tree-thread.ts");
-  await runTree(await input(), (message) => parentPort?.postMessage(message));
+async function run(): Promise<void> {
+  if (workerData === "decoder") {
+    const { runDecoder } = await import("./decoder-thread.ts");
+    await runDecoder(await input());
+  } else if (workerData === "packages") {
+    const { readFilePackages } = await import("./packages/file-packages.ts");
+    parentPort?.postMessage(await readFilePackages((await input<PackagesInput>()).path));
+  } else {
+    const { runTree } = await import("./tree-thread.ts");
+    await runTree(await input(), (message) => parentPort?.postMessage(message));
+  }
 }
+
+// A rejection ends the thread with an `error` event.
+void run();

@@ -34,6 +34,7 @@ async function read(level: Level, { range, marker }: SharedTable): Promise<ReadR
 
 const table = workerData as SharedTable;
 const level = new Level(table.path, { multithreading: true, createIfMissing: false });
-await level.open();
-const refs = await read(level, table).finally(() => level.close());
-parentPort?.postMessage(refs, refs.packed.pages);
+void level.open().then(async () => {
+  const refs = await read(level, table).finally(() => level.close());
+  parentPort?.postMessage(refs, refs.packed.pages);
+});

@@ -48,7 +48,7 @@ beforeAll(async () => {
       ...cube.map((leaf) => ({ ...leaf, isLocal: false })),
     ];
   };
-  await shell.run("--version", "", { extend });
+  await shell.run("help", "", { extend });
 });
 afterAll(() => shell.close());
 

@@ -184,7 +184,7 @@ describe("the commands of docker", () => {
 describe("the help", () => {
   async function allCommands(): Promise<{ program: Command; all: [string, Command][] }> {
     const found: Command[] = [];
-    await shell.run("--version", "", {
+    await shell.run("help", "", {
       extend(program, io) {
         registerLocal(program, io, { clock: realClock, random: realRandom, version: "1" });
         found.push(program);

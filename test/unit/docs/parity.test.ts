@@ -90,7 +90,7 @@ function titlesOf(path: string): string[] {
 async function commandLines(): Promise<Set<string>> {
   let program: Command | undefined;
   const io = { out: () => undefined, err: () => undefined, env: {}, columns: 0 };
-  await runCli(["--version"], io as unknown as CliIo, {
+  await runCli(["help"], io as unknown as CliIo, {
     version: "1",
     extraCommands(made) {
       program = made;

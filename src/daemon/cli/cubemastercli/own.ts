@@ -14,12 +14,23 @@ const findGroup = (program: Command, name: string): Command => {
   return group;
 };
 
-export function registerOldCommands(program: Command, context: CliContext): void {
-  const shell = { context, output: ownOutput(context.io), isHidden: true };
+const createShell = (context: CliContext) => ({
+  context,
+  output: ownOutput(context.io),
+  isHidden: true,
+});
+
+export function registerOldTemplateCommands(program: Command, context: CliContext): void {
   const templates = findGroup(program, "tpl");
-  registerBuildCommands(templates, shell);
-  registerSetAlias(templates, shell);
-  registerDisks(findGroup(program, "snapshot"), "storage", shell);
-  registerRollback(program, shell);
-  registerOperation(program, shell);
+  registerBuildCommands(templates, createShell(context));
+  registerSetAlias(templates, createShell(context));
+}
+
+export function registerOldSnapshotCommands(program: Command, context: CliContext): void {
+  registerDisks(findGroup(program, "snapshot"), "storage", createShell(context));
+}
+
+export function registerOldCommands(program: Command, context: CliContext): void {
+  registerRollback(program, createShell(context));
+  registerOperation(program, createShell(context));
 }

@@ -1,7 +1,7 @@
 /** The commands that users of docker type first. Each covers the whole cluster. */
 import type { Command } from "commander";
 import type { SandboxPage } from "../../../domain/index.ts";
-import { withJson, type CliContext } from "../kit/context.ts";
+import { withJson, type CliContext, type CommandTable } from "../kit/context.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
 import { registerExec, registerLogs } from "../sandboxes/sandbox-exec.ts";
@@ -14,18 +14,23 @@ import { printSandboxes, registerRun, SANDBOX_FILTERS } from "../sandboxes/sandb
 import { registerBuild } from "../templates/template-build.ts";
 import { registerTemplateDelete, registerTemplateList } from "../templates/template.ts";
 
-export function registerDockerCommands(program: Command, context: CliContext): void {
-  registerRun(program, context, { takesImages: true });
-  registerPs(program, context);
-  registerExec(program, context);
-  registerLogs(program, context);
-  registerCopy(program, context);
-  registerStop(program, context);
-  registerDockerStart(program, context);
-  registerDockerRemove(program, context);
-  registerBuild(program, context);
-  registerTemplateList(program.command("images"), context);
-  registerTemplateDelete(program.command("rmi"), context);
+export const DOCKER_COMMANDS: CommandTable = [
+  [["run"], (program, context) => registerRun(program, context, { takesImages: true })],
+  [["ps"], registerPs],
+  [["exec"], registerExec],
+  [["logs"], registerLogs],
+  [["cp"], registerCopy],
+  [["stop"], registerStop],
+  [["start"], registerDockerStart],
+  [["rm"], registerDockerRemove],
+  [["build"], registerBuild],
+  [["images"], (program, context) => registerTemplateList(program.command("images"), context)],
+  [["rmi"], (program, context) => registerTemplateDelete(program.command("rmi"), context)],
+  [["inspect"], registerInspect],
+  [["version"], registerVersion],
+];
+
+function registerInspect(program: Command, context: CliContext): void {
   program
     .command("inspect")
     .description("print sandboxes, templates, snapshots, volumes or jobs as JSON")
@@ -38,6 +43,9 @@ export function registerDockerCommands(program: Command, context: CliContext): v
       const { inspect } = await import("./inspect.ts");
       await context.withClient(command, (client) => inspect(context.io, client, texts, flags));
     });
+}
+
+function registerVersion(program: Command, context: CliContext): void {
   withJson(program.command("version"))
     .description("show the versions of this program and of every node")
     .action(async (flags: { json?: boolean }, command: Command) => {

@@ -8,10 +8,17 @@ import type { CliIo } from "../kit/io.ts";
 import { registerRuntime } from "./runtime.ts";
 import { registerUnits } from "./units.ts";
 
-export function registerLocal(program: Command, io: CliIo, ports: ProcessPorts): void {
-  registerDaemon(program, io, ports);
-  registerImage(program, io, ports);
-  registerGuest(program, io);
-  registerRuntime(program, io);
-  registerUnits(program, io, process.argv[1] ?? "");
+/** @param only see `registerCommands` */
+export function registerLocal(
+  program: Command,
+  io: CliIo,
+  ports: ProcessPorts,
+  only?: string,
+): void {
+  const isNeeded = (...names: string[]) => only === undefined || names.includes(only);
+  if (isNeeded("daemon", "config")) registerDaemon(program, io, ports);
+  if (isNeeded("image")) registerImage(program, io, ports);
+  if (isNeeded("guest")) registerGuest(program, io);
+  if (isNeeded("runtime")) registerRuntime(program, io);
+  if (isNeeded("install-units")) registerUnits(program, io, process.argv[1] ?? "");
 }

@@ -2,11 +2,10 @@
  * The HTTP client of the commands. It talks to the daemon's unix socket, or to `--server URL` with
  * a token, and turns an error response back into the AppError that the daemon raised.
  */
-import { readFile } from "node:fs/promises";
+import { readFileSync } from "node:fs";
 import { Agent, request, type IncomingMessage, type RequestOptions } from "node:http";
 import { join } from "node:path";
 import { pipeline, type Readable } from "node:stream";
-import { text } from "node:stream/consumers";
 import {
   AppError,
   ERRORS,
@@ -68,18 +67,18 @@ const CONNECT_MS = 5_000;
  * The data directory: the option, TEMPLATECENTER_DATA_DIR, that of a daemon which this user runs,
  * or the service's.
  */
-async function findDataDir(io: CliIo, given: string | undefined): Promise<string> {
+function findDataDir(io: CliIo, given: string | undefined): string {
   const named = given ?? io.env["TEMPLATECENTER_DATA_DIR"];
   if (named !== undefined && named !== "") return named;
   if (!(io.env["XDG_DATA_HOME"] ?? io.env["HOME"])) return DEFAULT_DATA_DIR;
   const own = userDataDir(io.env);
-  return (await daemonFile(own)) === undefined ? DEFAULT_DATA_DIR : own;
+  return daemonFile(own) === undefined ? DEFAULT_DATA_DIR : own;
 }
 
 /** Reads `<data>/daemon.json`, which the daemon writes when it starts to listen. */
-async function daemonFile(dataDir: string): Promise<{ socket?: string } | undefined> {
+function daemonFile(dataDir: string): { socket?: string } | undefined {
   try {
-    const value = JSON.parse(await readFile(join(dataDir, "daemon.json"), "utf8")) as unknown;
+    const value = JSON.parse(readFileSync(join(dataDir, "daemon.json"), "utf8")) as unknown;
     const socket = typeof value === "object" && value !== null && "socket" in value && value.socket;
     return typeof socket === "string" ? { socket } : {};
   } catch {
@@ -101,7 +100,7 @@ async function findToken(io: CliIo, options: ConnectionOptions): Promise<string 
 
 /** @throws AppError config_invalid when --server is not an HTTP address */
 export async function findTarget(io: CliIo, options: ConnectionOptions): Promise<Target> {
-  const dataDir = await findDataDir(io, options.dataDir);
+  const dataDir = findDataDir(io, options.dataDir);
   const server = options.server ?? io.env["TEMPLATECENTER_SERVER"];
   if (server !== undefined && server !== "") {
     const url = URL.canParse(server) ? new URL(server) : undefined;
@@ -114,7 +113,7 @@ export async function findTarget(io: CliIo, options: ConnectionOptions): Promise
     }
     return { origin: url.origin, name: url.origin, token: await findToken(io, options), dataDir };
   }
-  const socketPath = (await daemonFile(dataDir))?.socket ?? join(dataDir, "templatecenter.sock");
+  const socketPath = daemonFile(dataDir)?.socket ?? join(dataDir, "templatecenter.sock");
   return { origin: "http://localhost", socketPath, name: socketPath, dataDir };
 }
 
@@ -140,7 +139,7 @@ export function createClient(
     ).catch((error: unknown) => Promise.reject(unreachable(target, error, call.signal)));
     const status = response.statusCode ?? 0;
     if (status < 400) return response;
-    const error = problemError(status, await text(response));
+    const error = problemError(status, await readBody(response));
     // A streamed body can't be read a second time.
     if (retry === undefined || call.stream !== undefined) throw error;
     const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
@@ -152,7 +151,7 @@ export function createClient(
     async json(path, given) {
       const call = { ...given, signal: given?.signal ?? interrupted };
       const response = await open(path, call);
-      const body = await text(response).catch((error: unknown) =>
+      const body = await readBody(response).catch((error: unknown) =>
         Promise.reject(unreachable(target, error, call.signal)),
       );
       return body === "" ? undefined : parse(target, body);
@@ -160,6 +159,14 @@ export function createClient(
     close: () => agent?.destroy(),
   };
 }
+
+/** Uses events, because the stream's iterator takes longer to load than a response to read. */
+const readBody = (response: IncomingMessage): Promise<string> =>
+  new Promise((resolve, reject) => {
+    const parts: Buffer[] = [];
+    response.on("data", (part: Buffer) => parts.push(part)).on("error", reject);
+    response.on("end", () => resolve(Buffer.concat(parts).toString()));
+  });
 
 function parse(target: Target, body: string): unknown {
   try {
@@ -187,6 +194,8 @@ function requestOptions(target: Target, path: string, call: Call, agent: Agent):
     ...(target.socketPath === undefined
       ? { host: hostname.replace(/^\[(.*)\]$/, "$1"), port }
       : { socketPath: target.socketPath }),
+    // Only TLS needs the name, and deriving it compiles a pattern for IPv6 addresses: 3 ms.
+    ...(target.origin.startsWith("https:") ? {} : { servername: "" }),
     path: search.size === 0 ? path : `${path}?${search.toString()}`,
     method: call.method ?? "GET",
     headers,

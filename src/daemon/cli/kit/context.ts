@@ -14,6 +14,12 @@ export interface CliContext {
   withClient<T>(command: Command, work: (client: Client) => Promise<T>): Promise<T>;
 }
 
+/** Functions that add commands, each with the names and aliases that it adds or extends. */
+export type CommandTable = readonly (readonly [
+  names: readonly string[],
+  register: (program: Command, context: CliContext) => unknown,
+])[];
+
 export const createContext = (io: CliIo): CliContext => ({
   io,
   async withClient(command, work) {

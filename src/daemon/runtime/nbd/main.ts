@@ -4,5 +4,6 @@ import { NbdServer } from "./server.ts";
 const [dir = "", identity = ""] = process.argv.slice(2);
 // The daemon may end before it has read the line.
 process.stdout.on("error", () => undefined);
-await new NbdServer(dir, identity).run(() => process.stdout.write("listening\n"));
-process.exit(0);
+void new NbdServer(dir, identity)
+  .run(() => process.stdout.write("listening\n"))
+  .then(() => process.exit(0));
