@@ -133,6 +133,8 @@ export const kernelCommandLine = (
     // QEMU translates code anew for each address at which it runs. With random addresses, every
     // process would add its own translation of the C library, until the guest all but stands still.
     .concat(accelerator === "tcg" ? ["norandmaps"] : [])
+    // QEMU runs `rep movsb` one byte at a time, and the kernel would copy and clear memory with it.
+    .concat(accelerator === "tcg" ? ["clearcpuid=erms,fsrm,rep_good"] : [])
     // Nobody logs in at the console. Without udev, systemd would wait 90 s for its device.
     .concat("systemd.mask=serial-getty@ttyS0.service")
     .concat(tscKhz === undefined ? [] : [`tsc_early_khz=${tscKhz}`], more)

@@ -61,6 +61,8 @@ char *read_text(struct reader *);
 
 /* link.c */
 extern int link_fd;
+uint8_t *begin_frame(size_t bytes);
+void end_frame(uint32_t type, uint32_t stream, size_t bytes);
 void send_frame(uint32_t type, uint32_t stream, const void *payload, size_t bytes);
 void send_number(uint32_t type, uint32_t stream, uint32_t number);
 int link_has_room(void);
@@ -76,7 +78,7 @@ struct stream *add_stream(uint32_t id, enum kind kind);
 void remove_stream(struct stream *);
 void take_input(struct stream *, const uint8_t *bytes, size_t count);
 void write_input(struct stream *);
-void read_output(struct stream *, int *fd, uint32_t type);
+void read_output(struct stream *, int *fd, uint32_t type, size_t share);
 void unblock(int fd);
 
 /* processes.c */

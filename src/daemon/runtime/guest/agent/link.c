@@ -6,8 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Output is produced only while less than ROOM_BYTES wait. A single step adds a few frames. */
+/* Output is produced only while less than ROOM_BYTES wait. A turn adds at most half of OUT_BYTES. */
 enum { ROOM_BYTES = 131072, OUT_BYTES = 4 * 1024 * 1024 };
+/* Input that is handled before the streams get their turn. A serial port gives a page at a time. */
+enum { READ_BYTES = 131072 };
 
 int link_fd;
 static uint8_t in[MARK_BYTES + HEAD_BYTES + FRAME_BYTES];
@@ -27,8 +29,8 @@ void link_reset(void) {
   out_to = MARK_BYTES;
 }
 
-void send_frame(uint32_t type, uint32_t stream, const void *payload, size_t bytes) {
-  uint32_t head[3] = {bytes, type, stream};
+/* Returns the place for the next frame's payload, or 0 if there is none. */
+uint8_t *begin_frame(size_t bytes) {
   if (out_from > 0 && out_to + HEAD_BYTES + bytes > out_size) {
     memmove(out, out + out_from, out_to - out_from);
     out_to -= out_from;
@@ -39,13 +41,25 @@ void send_frame(uint32_t type, uint32_t stream, const void *payload, size_t byte
     while (size < out_to + HEAD_BYTES + bytes) size *= 2;
     /* A host that asks much and reads nothing loses answers, not the sandbox. */
     uint8_t *more = size > OUT_BYTES ? 0 : realloc(out, size);
-    if (!more) return;
+    if (!more) return 0;
     out = more;
     out_size = size;
   }
+  return out + out_to + HEAD_BYTES;
+}
+
+/* Sends what was written to the place that `begin_frame` has returned. */
+void end_frame(uint32_t type, uint32_t stream, size_t bytes) {
+  uint32_t head[3] = {bytes, type, stream};
   memcpy(out + out_to, head, HEAD_BYTES);
-  if (bytes) memcpy(out + out_to + HEAD_BYTES, payload, bytes);
   out_to += HEAD_BYTES + bytes;
+}
+
+void send_frame(uint32_t type, uint32_t stream, const void *payload, size_t bytes) {
+  uint8_t *place = begin_frame(bytes);
+  if (!place) return;
+  if (bytes) memcpy(place, payload, bytes);
+  end_frame(type, stream, bytes);
 }
 
 void send_number(uint32_t type, uint32_t stream, uint32_t number) {
@@ -62,12 +76,13 @@ void link_write(void) {
   out_from = out_to = 0;
 }
 
-/* Handles the complete frames. A new host's mark wins over everything before it. */
-static void handle_input(void) {
-  size_t from = 0;
+/* Handles the complete frames. A new host's mark wins over everything before it. The first `known`
+ * bytes were searched before, so only a mark's beginning can be among them. */
+static void handle_input(size_t known) {
+  size_t from = 0, search = known < MARK_BYTES ? 0 : known - MARK_BYTES + 1;
   uint8_t *mark;
-  while ((mark = memmem(in + from, in_bytes - from, MARK, MARK_BYTES))) {
-    from = mark - in + MARK_BYTES;
+  while ((mark = memmem(in + search, in_bytes - search, MARK, MARK_BYTES))) {
+    from = search = mark - in + MARK_BYTES;
   }
   while (in_bytes - from >= HEAD_BYTES) {
     uint32_t head[3];
@@ -78,20 +93,22 @@ static void handle_input(void) {
     handle_frame(head[1], head[2], in + from + HEAD_BYTES, head[0]);
     from += HEAD_BYTES + head[0];
   }
-  memmove(in, in + from, in_bytes - from);
+  /* musl would move the bytes onto themselves, one at a time. */
+  if (from) memmove(in, in + from, in_bytes - from);
   in_bytes -= from;
 }
 
 /* A host's first bytes can overtake the kernel's notice that the port is open, so an end of file may
  * follow them. Whatever else the port says shows that a host is there: bytes, or that none wait. */
 void link_read(void) {
-  for (int turns = 0; turns < 8; turns++) {
+  for (size_t total = 0; total < READ_BYTES;) {
     ssize_t got = read(link_fd, in + in_bytes, sizeof in - in_bytes);
     if (got < 0 && errno == EINTR) continue;
     if (got == 0) host_left();
     else if (got > 0 || errno == EAGAIN) host_arrived();
     if (got <= 0) return;
+    total += got;
     in_bytes += got;
-    handle_input();
+    handle_input(in_bytes - got);
   }
 }

@@ -24,6 +24,8 @@
 
 /* Increases when the host can ask for more. */
 enum { PROTOCOL = 1, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+/* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
+enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
 int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1, proc_fd = -1;
 /* The host answers the end of the command with FORGET. A command may end while the host still sends
@@ -149,9 +151,18 @@ static int poll_streams(int count) {
   return count;
 }
 
+/* Divides a turn's output evenly, so that many busy streams neither overfill the link nor starve. */
+static size_t output_share(int count) {
+  int ready = 0;
+  for (int at = 4; at < count; at += 3) ready += !!polled[at + 1].revents + !!polled[at + 2].revents;
+  size_t share = TURN_BYTES / (ready ? ready : 1);
+  return share < MIN_SHARE_BYTES ? MIN_SHARE_BYTES : share;
+}
+
 /* The streams are those of `poll_streams`, in its order, unless one was removed meanwhile. */
 static void serve_streams(int count) {
   struct stream *one = streams;
+  size_t share = output_share(count);
   for (int at = 4; at < count && one; at += 3) {
     struct stream *next = one->next;
     uint32_t id = one->id;
@@ -161,9 +172,11 @@ static void serve_streams(int count) {
     }
     if (polled[at + 1].revents && find_stream(id) == one) {
       if (one->kind == ACCEPT_STREAM) accept_connection(one);
-      else read_output(one, &one->output, OUTPUT);
+      else read_output(one, &one->output, OUTPUT, share);
     }
-    if (polled[at + 2].revents && find_stream(id) == one) read_output(one, &one->errors, ERRORS);
+    if (polled[at + 2].revents && find_stream(id) == one) {
+      read_output(one, &one->errors, ERRORS, share);
+    }
     one = next;
   }
 }

@@ -247,7 +247,9 @@ static int log_rest(struct stream *one, int *fd) {
   if (*fd < 0 || ioctl(*fd, FIONREAD, &unread) || unread <= 0) return 1;
   if (!log_wants_more()) return 0;
   /* A terminal reports only a part of what it holds. */
-  for (int part = 0; part < LAST_PARTS && *fd >= 0; part++) read_output(one, fd, OUTPUT);
+  for (int part = 0; part < LAST_PARTS && *fd >= 0; part++) {
+    read_output(one, fd, OUTPUT, FRAME_BYTES);
+  }
   return 1;
 }
 
@@ -271,7 +273,7 @@ static int tell_end(struct stream *one) {
     if (!is_heard && one->flags & IS_COMMAND && !log_rest(one, fd)) return 0;
     if (*fd >= 0 && is_heard && !ioctl(*fd, FIONREAD, &unread) && unread > 0) {
       if (!one->credit || !link_has_room()) return 0;
-      read_output(one, fd, type);
+      read_output(one, fd, type, FRAME_BYTES);
       return 0;
     }
   }

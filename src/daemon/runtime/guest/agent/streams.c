@@ -9,7 +9,9 @@
 #include <unistd.h>
 
 /* The host sends at most this much input that was not taken yet. */
-enum { INPUT_BYTES = 524288, PART_BYTES = 32768 };
+enum { INPUT_BYTES = 524288 };
+/* Most that is read at once of output that is thrown away, or goes to the log. */
+enum { PART_BYTES = 32768 };
 
 struct stream *streams;
 
@@ -49,23 +51,6 @@ void remove_stream(struct stream *one) {
   free(one);
 }
 
-void take_input(struct stream *one, const uint8_t *bytes, size_t count) {
-  size_t left = one->waiting_bytes - one->waiting_from;
-  if (one->input < 0 || one->input_ends || left + count > INPUT_BYTES) {
-    send_number(TAKEN, one->id, count);
-    return;
-  }
-  uint8_t *all = malloc(left + count);
-  if (!all) return;
-  if (left) memcpy(all, one->waiting + one->waiting_from, left);
-  memcpy(all + left, bytes, count);
-  free(one->waiting);
-  one->waiting = all;
-  one->waiting_from = 0;
-  one->waiting_bytes = left + count;
-  write_input(one);
-}
-
 static void end_input(struct stream *one) {
   if (one->kind == WRITE_STREAM) {
     /* Some file systems report a full disk only here. */
@@ -83,44 +68,80 @@ static void end_input(struct stream *one) {
   } else shut(&one->input);
 }
 
-/* Writes what waits, and tells the host how much was taken, so that it sends more. */
-void write_input(struct stream *one) {
-  uint32_t taken = 0;
-  while (one->input >= 0 && one->waiting_from < one->waiting_bytes) {
-    size_t left = one->waiting_bytes - one->waiting_from;
-    ssize_t count = write(one->input, one->waiting + one->waiting_from, left);
-    if (count < 0 && errno == EINTR) continue;
-    if (count < 0 && errno == EAGAIN) break;
-    if (count < 0 && one->kind == WRITE_STREAM) {
+/* Writes as much as the stream takes now, and tells the host, so that it sends more. Returns the
+ * number of bytes, or -1 if the stream has failed and is gone. */
+static ssize_t pass_input(struct stream *one, const uint8_t *bytes, size_t count) {
+  size_t taken = 0;
+  while (one->input >= 0 && taken < count) {
+    ssize_t written = write(one->input, bytes + taken, count - taken);
+    if (written < 0 && errno == EINTR) continue;
+    if (written < 0 && errno == EAGAIN) break;
+    if (written < 0 && one->kind == WRITE_STREAM) {
       send_number(DONE, one->id, errno);
       remove_stream(one);
-      return;
+      return -1;
     }
-    /* Nobody reads this input any more. */
-    if (count < 0) count = left;
-    one->waiting_from += count;
-    taken += count;
+    /* After an error, nobody reads this input any more. */
+    taken = written < 0 ? count : taken + written;
   }
   if (taken) send_number(TAKEN, one->id, taken);
-  if (one->input_ends == 1 && one->waiting_from == one->waiting_bytes) end_input(one);
+  return taken;
 }
 
-/* Reads one part. At the end, files and sockets are complete; processes still have to exit. */
-void read_output(struct stream *one, int *fd, uint32_t type) {
-  static uint8_t part[PART_BYTES];
+void write_input(struct stream *one) {
+  size_t left = one->waiting_bytes - one->waiting_from;
+  ssize_t taken = left ? pass_input(one, one->waiting + one->waiting_from, left) : 0;
+  if (taken < 0) return;
+  one->waiting_from += taken;
+  if (one->waiting_from < one->waiting_bytes) return;
+  one->waiting_from = one->waiting_bytes = 0;
+  if (one->input_ends == 1) end_input(one);
+}
+
+/* Only what the stream does not take at once is copied. */
+void take_input(struct stream *one, const uint8_t *bytes, size_t count) {
+  size_t left = one->waiting_bytes - one->waiting_from;
+  if (one->input < 0 || one->input_ends || left + count > INPUT_BYTES) {
+    send_number(TAKEN, one->id, count);
+    return;
+  }
+  ssize_t taken = left ? 0 : pass_input(one, bytes, count);
+  if (taken < 0 || taken == count) return;
+  /* Pages that are never written take no memory. */
+  if (!one->waiting && !(one->waiting = malloc(INPUT_BYTES))) return;
+  if (one->waiting_bytes + count > INPUT_BYTES) {
+    memmove(one->waiting, one->waiting + one->waiting_from, left);
+    one->waiting_from = 0;
+    one->waiting_bytes = left;
+  }
+  memcpy(one->waiting + one->waiting_bytes, bytes + taken, count - taken);
+  one->waiting_bytes += count - taken;
+}
+
+/* Reads what is there, up to `share` bytes. At the end, files and sockets are complete; processes
+ * still have to exit. */
+void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
+  static uint8_t unheard[PART_BYTES];
   int is_heard = !(one->flags & IS_UNHEARD);
-  size_t most = is_heard && one->credit < PART_BYTES ? one->credit : PART_BYTES;
-  /* The output may have used up the credit of the errors. Reading nothing looks like the end. */
-  if (!most) return;
-  ssize_t count = read(*fd, part, most);
-  if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (count > 0) {
+  size_t left = !is_heard ? sizeof unheard : one->credit < share ? one->credit : share;
+  /* The log keeps only so much that the host has not taken. */
+  if (one->flags & IS_COMMAND && left > PART_BYTES) left = PART_BYTES;
+  ssize_t count;
+  do {
+    size_t most = left < FRAME_BYTES ? left : FRAME_BYTES;
+    uint8_t *part = is_heard ? begin_frame(most) : unheard;
+    /* The output may have used up the credit of the errors. Reading nothing looks like the end. */
+    if (!most || !part) return;
+    count = read(*fd, part, most);
+    if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
+    if (count <= 0) break;
     if (one->flags & IS_COMMAND) log_add(part, count);
     if (!is_heard) return;
     one->credit -= count;
-    send_frame(type, one->id, part, count);
-    return;
-  }
+    end_frame(type, one->id, count);
+    left -= count;
+  } while (count == FRAME_BYTES);
+  if (count > 0) return;
   int error = count < 0 ? errno : 0;
   if (one->kind == READ_STREAM || one->kind == SOCKET_STREAM) {
     send_number(DONE, one->id, error);
