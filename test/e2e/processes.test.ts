@@ -104,6 +104,16 @@ describe.each(NODES)("a sandbox, from %s", (which) => {
     expect(none.stderr).toBe("error: /none: no such file or folder\n");
   });
 
+  it("gives a large file back unchanged, by the API and through the gateway", async () => {
+    const bytes = randomBytes(5_000_000);
+    const url = `${node().url}/v1/sandboxes/one/files?path=/www/large`;
+    expect((await fetch(url, { method: "PUT", body: bytes })).status).toBe(204);
+    const headers = { "x-sandbox-id": "one", "x-sandbox-port": "8080" };
+    for (const response of [await fetch(url), await fetch(`${node().url}/large`, { headers })]) {
+      expect(bytes.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
+    }
+  });
+
   it("gets a file whose size is not known before", async () => {
     const address = "00:00:00:00:00:00\n";
     const to = join(dir, `${which.slice(0, 3)}-address`);

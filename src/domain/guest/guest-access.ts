@@ -63,7 +63,7 @@ export interface GuestProcess {
    * @param options.untilPause the reader fails when the sandbox is paused, instead of waiting
    */
   output(options?: { readonly untilPause?: boolean }): OutputReader;
-  /** Resolves when the guest can accept more. False when the process has exited. */
+  /** Resolves when the input is copied and the guest can accept more. False after the exit. */
   write(input: Uint8Array): Promise<boolean>;
   endInput(): void;
   /** Sends a signal to the process, or also to those it has started. */
@@ -139,9 +139,12 @@ export interface FolderWatch {
 
 /** A connection to a port of the sandbox. */
 export interface GuestConnection {
-  /** Yields what the port sends, at the reader's pace, until the port closes the connection. */
+  /**
+   * Yields what the port sends, at the reader's pace, until the port closes the connection. The
+   * bytes belong to the reader.
+   */
   output(): AsyncGenerator<Uint8Array, void>;
-  /** Resolves when the guest can accept more. False when the connection has ended. */
+  /** Resolves when the bytes are copied and the guest can accept more. False after the end. */
   write(bytes: Uint8Array): Promise<boolean>;
   endInput(): void;
   close(): void;

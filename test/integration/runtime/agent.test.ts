@@ -1,11 +1,13 @@
 /** The guest's agent, running here as an ordinary program, and the host's end of the link to it. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
 import {
@@ -15,6 +17,7 @@ import {
   compilerVersion,
 } from "../../../scripts/lib/agent.mjs";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { freeBuffer } from "../../../src/daemon/host/free-buffer.ts";
 import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
 import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
@@ -88,6 +91,18 @@ describe("a process", () => {
     expect((await textOf(sum)).text).toBe(`${digest}  -\n`);
   });
 
+  test("gets input that its sender overwrites as soon as the write has resolved", async () => {
+    const sum = run(await openLink(), ["sha256sum"], INPUT);
+    const digest = createHash("sha256");
+    const part = Buffer.alloc(10_001);
+    for (let count = 0; count < 300; count++) {
+      digest.update(part.fill(count));
+      await sum.write(part);
+    }
+    sum.endInput();
+    expect((await textOf(sum)).text).toBe(`${digest.digest("hex")}  -\n`);
+  });
+
   test("can have a terminal, whose size changes", async () => {
     const link = await openLink();
     const shell = run(link, ["sh", "-c", "stty size; read line; stty size; tty"], TERMINAL);
@@ -150,6 +165,32 @@ describe("files and ports", () => {
     await expect(missing.started).rejects.toMatchObject({ errno: 2 });
   });
 
+  test("hundreds of files that are read at once all arrive whole", async () => {
+    const link = await openLink();
+    const path = join(dir, "shared file");
+    const bytes = randomBytes(100_000);
+    writeFileSync(path, bytes);
+    const files = Array.from({ length: 400 }, () => link.open(REQUEST.open, 0, 0, 0, 0, 0n, path));
+    await Promise.all(files.map(({ started }) => started));
+    const copies = await Promise.all(files.map((file) => file.collect()));
+    expect(copies.filter((copy) => !copy.bytes.equals(bytes))).toHaveLength(0);
+  });
+
+  test("a command runs while endless files are read", async () => {
+    const link = await openLink();
+    const endless = Array.from({ length: 8 }, () =>
+      link.open(REQUEST.open, 0, 0, 0, 0, 0n, "/dev/zero"),
+    );
+    const readAll = async (file: GuestStream) => {
+      for await (const { bytes } of file.output()) freeBuffer(bytes);
+    };
+    const reading = Promise.allSettled(endless.map(readAll));
+    await expect.poll(() => endless.every(({ isBulk }) => isBulk), { timeout: 20_000 }).toBe(true);
+    expect((await textOf(run(link, ["echo", "between"]))).text).toBe("between\n");
+    for (const file of endless) file.drop();
+    await reading;
+  });
+
   test("folders are made, listed and removed", async () => {
     const link = await openLink();
     const work = async (what: string, path: string, number = 0, ...rest: string[]) => {
@@ -191,6 +232,21 @@ describe("files and ports", () => {
     expect((await textOf(link.open(REQUEST.dial, port, 4))).text).toBe("hello");
     await new Promise((done) => server.close(done));
     await expect(link.open(REQUEST.dial, port, 4).started).rejects.toMatchObject({ errno: 111 });
+  });
+
+  test("a port that reads late gets all of its input", async () => {
+    const link = await openLink();
+    const server = createServer().listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const stream = link.open(REQUEST.dial, (server.address() as { port: number }).port, 4);
+    const [[socket]] = await Promise.all([once(server, "connection"), stream.started]);
+    server.close();
+    const bytes = randomBytes(20_000_000);
+    const writing = stream.write(bytes).then(() => stream.endInput());
+    // Each of these round trips lets the host send more, until all buffers on the way are full.
+    for (let turn = 0; turn < 100; turn++) await link.clockOffset();
+    expect((await buffer(socket as Duplex)).equals(bytes)).toBe(true);
+    await writing;
   });
 
   test("a closed port is waited for while a command that has just started runs", async () => {

@@ -4,6 +4,7 @@ import { pipeline } from "node:stream/promises";
 import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { attachment, isAppError, type GuestContent } from "../../../domain/index.ts";
+import { freeAfterUse, sendBody } from "../kit/bulk-body.ts";
 import { parseRange, type RangeChoice } from "../kit/range.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { composeFiles } from "./compose.ts";
@@ -54,8 +55,9 @@ async function* limited(
 ): AsyncGenerator<Uint8Array, void> {
   let left = max;
   for await (const part of bytes) {
-    yield part.length > left ? part.subarray(0, left) : part;
+    const wanted = part.length > left ? part.subarray(0, left) : part;
     left -= part.length;
+    yield wanted;
     if (left <= 0) return;
   }
   if (left > 0) throw new Error("the file became shorter while it was read");
@@ -91,10 +93,7 @@ async function download(call: GuestCall): Promise<void> {
   response.writeHead(status, length === 0 ? headers : { ...headers, "content-length": length });
   if (first !== undefined) response.write(first.value);
   const content = length === 0 ? file.bytes : limited(file.bytes, length);
-  // After the head, an error can only be shown by closing the connection.
-  await pipeline(Readable.from(content, { objectMode: false }), response).catch(() => {
-    response.destroy();
-  });
+  await sendBody(Readable.from(content, { objectMode: false }), response);
 }
 
 /** @throws RpcError invalid_argument above the limits */
@@ -197,7 +196,7 @@ async function upload(call: GuestCall): Promise<void> {
     if (type.toLowerCase().startsWith("multipart/form-data")) {
       for await (const file of readFormFiles(body, type))
         await put(requested || file.fileName, file.content);
-    } else await put(requested, readChunks(body));
+    } else await put(requested, freeAfterUse(readChunks(body)));
   } finally {
     body.resume();
   }

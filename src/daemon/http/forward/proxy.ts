@@ -6,7 +6,7 @@ import type {
   ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
-import { pipeline } from "node:stream/promises";
+import { sendBody } from "../kit/bulk-body.ts";
 import { sendRequest } from "./client.ts";
 
 /** Headers that belong to one connection. HTTP/2 rejects them. */
@@ -30,7 +30,7 @@ export async function pipeResponse(
 ): Promise<void> {
   outgoing.writeHead(response.statusCode ?? 502, endToEndHeaders(response.headers));
   outgoing.flushHeaders();
-  await pipeline(response, outgoing).catch(() => void outgoing.destroy());
+  await sendBody(response, outgoing);
 }
 
 interface ProxiedRequest {

@@ -23,6 +23,7 @@ import { startRequest } from "../forward/client.ts";
 import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts";
 import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
+import { GuestDuplex } from "./duplex.ts";
 import { TRAFFIC_HEADER, admitToPorts, assertMayUsePorts } from "./port-rules.ts";
 import { securePort, withRequestHost } from "./port-options.ts";
 import { SandboxPorts, type ReachDeps } from "./reach.ts";
@@ -195,6 +196,8 @@ export function createGateway(deps: GatewayDeps): Gateway {
     const onResponse = deps.awaitResponse?.(destination.target.sandboxId, destination.target.port);
     const reached = { ...(await reach(incoming, destination, outgoing)), onResponse };
     if ("sandbox" in reached) return deps.envd.serve(incoming, outgoing, reached);
+    // The HTTP parsers of both sides copy the bodies, so nothing else keeps a chunk.
+    if (reached.connection instanceof GuestDuplex) reached.connection.freeUsedChunks();
     await proxyRequest({ ...reached, incoming, outgoing });
   };
 

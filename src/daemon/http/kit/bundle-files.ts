@@ -60,13 +60,13 @@ export const archiveHeaders = (fileName: string) => ({
 const DRAIN_BYTES = 64 * 1024 * 1024;
 
 /** Cancelling the stream instead would close the connection before the response was read. */
-export async function* readOut(body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const reader = body.getReader();
+export async function* readOut(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const reader = body[Symbol.asyncIterator]();
   let isEnded = false;
   const next = async (): Promise<Uint8Array | undefined> => {
-    const { done, value } = await reader.read();
-    isEnded = done;
-    return value;
+    const result = await reader.next();
+    isEnded = result.done === true;
+    return result.done === true ? undefined : result.value;
   };
   try {
     for (let bytes = await next(); bytes !== undefined; bytes = await next()) yield bytes;

@@ -3,12 +3,21 @@
  * idle timeout, not by length or total time.
  */
 import { AppError } from "../../../domain/index.ts";
+import { freeAfterUse, splitChunks } from "./bulk-body.ts";
 import { BUNDLE_TYPE, readOut } from "./bundle-files.ts";
 import type { AppContext } from "./ports.ts";
 
 /** The body as it arrives, whatever its type. */
 export const streamBody = (c: AppContext): AsyncIterable<Uint8Array> =>
   readOut(c.req.raw.body ?? new Blob([]).stream());
+
+/** Like `streamBody`, but cheaper: each chunk is only valid until the next one is requested. */
+export async function* borrowBody(c: AppContext): AsyncGenerator<Uint8Array> {
+  const incoming = c.env?.incoming;
+  // The server keeps the body of a client that has sent all of it and disconnected.
+  if (incoming === undefined || incoming.destroyed) return yield* streamBody(c);
+  yield* freeAfterUse(readOut(splitChunks(incoming)));
+}
 
 /** @throws AppError unsupported_media_type */
 export function streamBundle(c: AppContext): AsyncIterable<Uint8Array> {

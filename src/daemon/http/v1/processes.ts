@@ -18,12 +18,14 @@ import {
   type OutputReader,
   type ProcessEvent,
 } from "../../../domain/index.ts";
+import { freeBuffer } from "../../host/free-buffer.ts";
+import { isFlushed } from "../kit/bulk-body.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import { assertMayAccessInside } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { count, flag, param, route, type Route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
-import { streamBody } from "../kit/upload.ts";
+import { borrowBody } from "../kit/upload.ts";
 
 const tag = "sandboxes";
 const LINES = "application/x-ndjson";
@@ -175,7 +177,7 @@ const input = route(
   },
   async (deps, c, { query }) => {
     const process = await requireGuests(deps, c).process(param(c), readPid(c));
-    for await (const part of streamBody(c)) if (!(await process.write(part))) break;
+    for await (const part of borrowBody(c)) if (!(await process.write(part))) break;
     if (query.end === true) process.endInput();
     return new Response(null, { status: 204 });
   },
@@ -205,14 +207,18 @@ const change = route(
 const path = z.string().startsWith("/", "must be an absolute path").max(4_096);
 
 /** After the head of the response, an error can only be shown by closing the connection. */
-const stream = (c: AppContext, parts: AsyncGenerator<Uint8Array, void>) =>
-  new ReadableStream<Uint8Array>(
+function stream(c: AppContext, parts: AsyncGenerator<Uint8Array, void>) {
+  let last: Uint8Array | undefined;
+  return new ReadableStream<Uint8Array>(
     {
       async pull(controller) {
+        // Once the head is sent, the server writes each part before it asks for the next.
+        const outgoing = c.env?.outgoing;
+        if (last !== undefined && outgoing !== undefined && isFlushed(outgoing)) freeBuffer(last);
         try {
           const next = await parts.next();
           if (next.done === true) controller.close();
-          else controller.enqueue(next.value);
+          else controller.enqueue((last = next.value));
         } catch (error) {
           controller.error(error);
           c.env.outgoing?.destroy();
@@ -224,6 +230,7 @@ const stream = (c: AppContext, parts: AsyncGenerator<Uint8Array, void>) =>
     },
     { highWaterMark: 0 },
   );
+}
 
 const read = route(
   {
@@ -343,8 +350,8 @@ const write = route(
   async (deps, c, { query }) => {
     const guest = await requireGuests(deps, c).access(param(c));
     const { user = "", create = false } = query;
-    if (query.archive === true) await guest.unpack(query.path, streamBody(c), { create });
-    else await guest.write(query.path, streamBody(c), { user });
+    if (query.archive === true) await guest.unpack(query.path, borrowBody(c), { create });
+    else await guest.write(query.path, borrowBody(c), { user });
     return new Response(null, { status: 204 });
   },
 );

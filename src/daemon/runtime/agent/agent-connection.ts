@@ -2,8 +2,10 @@
  * The host's end of the connection to a guest's agent. Never trusts what comes from there: the
  * guest's root user could send anything, but can only harm its own sandbox.
  */
+import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type GuestTraffic, type Random } from "../../../domain/index.ts";
+import { freeBuffer } from "../../host/free-buffer.ts";
 import {
   REQUEST,
   FRAME_BYTES,
@@ -15,13 +17,20 @@ import {
   type Part,
 } from "./frames.ts";
 import { GuestStream, numberAt, type Sender } from "./guest-stream.ts";
+import { ReadPacer } from "./read-pacer.ts";
 
 /** Streams that the agent serves at once. */
 const MAX_STREAMS = 900;
+/** Streams with a wide window. Their output takes memory here, and delays that of the others. */
+const MAX_WIDE_STREAMS = 4;
 /** Parts of the log that may wait here. An agent sends less. */
 const LOG_BYTES = 1_048_576;
 /** Frames that are handled before other guests get their turn. */
 const FRAMES_PER_TURN = 2_000;
+/** The pause after more frames than that, for each 64 KiB that were read. */
+const FLOOD_PAUSE_MS = 20;
+/** Smaller frames are no sign of a bulk transfer, such as events that a server sends one by one. */
+const BULK_FRAME_BYTES = 4_096;
 /** A pause waits no longer than this for the agent, or for the end of its channel. */
 const HOLD_MS = 5_000;
 /** Flag of the sandbox's own command among the processes that were found. */
@@ -63,6 +72,8 @@ export class AgentConnection implements Sender {
   readonly #found: Found[] = [];
   readonly #session: Buffer;
   readonly #reader: FrameReader;
+  readonly #pacer = new ReadPacer();
+  #wideStreams: GuestStream[] = [];
   #next = 1;
   #untakenLog = 0;
   /** Bytes that the guest has sent and received since `takeTraffic`. */
@@ -123,7 +134,11 @@ export class AgentConnection implements Sender {
     const onEnd = (error?: Error) => {
       if (channel === this.#channel && this.#held === undefined) this.close(error);
     };
-    channel.on("data", (bytes: Buffer) => this.#read(bytes));
+    channel.on("data", (bytes: Buffer) => {
+      this.#read(bytes);
+      // A socket makes a buffer for each read, and whatever is kept of a frame is a copy.
+      if (channel instanceof Socket) freeBuffer(bytes);
+    });
     channel.on("error", onEnd);
     channel.on("close", () => onEnd());
     if (channel.destroyed) onEnd(channel.errored ?? undefined);
@@ -293,14 +308,17 @@ export class AgentConnection implements Sender {
     this.#handshakeResponses = undefined;
     this.#traffic.receivedBytes += payload.length;
     this.#noteUse(stream);
-    if (this.#held !== undefined) {
-      this.#held.push(encode(payload.length, type, stream, payload));
-      return;
+    const frame = encode(payload.length, type, stream, payload);
+    if (this.#held !== undefined) return void this.#held.push(frame);
+    const channel = this.#channel;
+    // The parts of a large input share one system call.
+    if (type === REQUEST.input && channel.writableCorked === 0) {
+      channel.cork();
+      process.nextTick(() => channel.uncork());
     }
-    this.#channel.cork();
-    this.#channel.write(encode(payload.length, type, stream));
-    this.#channel.write(payload);
-    this.#channel.uncork();
+    channel.write(frame, (error) => {
+      if (!error && channel instanceof Socket) freeBuffer(frame);
+    });
   }
 
   drained(): Promise<void> {
@@ -315,6 +333,13 @@ export class AgentConnection implements Sender {
       channel.on("drain", done);
       channel.on("close", done);
     });
+  }
+
+  reserveWideWindow(stream: GuestStream): boolean {
+    this.#wideStreams = this.#wideStreams.filter(({ isOver }) => !isOver);
+    if (this.#wideStreams.length >= MAX_WIDE_STREAMS) return false;
+    this.#wideStreams.push(stream);
+    return true;
   }
 
   remove(stream: number): void {
@@ -403,20 +428,25 @@ export class AgentConnection implements Sender {
     this.#receivedBytes += bytes.length;
     try {
       let handled = 0;
+      let isBulk = false;
       for (const frame of this.#reader.read(bytes)) {
         this.#handle(frame);
         handled++;
+        if (frame.payload.length < BULK_FRAME_BYTES) continue;
+        isBulk ||= this.#streams.get(frame.stream)?.isBulk === true;
       }
-      if (handled > FRAMES_PER_TURN) this.#rest();
+      // A guest that floods its host with small frames gets no more than its share.
+      if (handled > FRAMES_PER_TURN) this.#pause(FLOOD_PAUSE_MS * Math.ceil(bytes.length / 65_536));
+      else if (isBulk) this.#pause(this.#pacer.pauseAfter(bytes.length));
     } catch (error) {
       this.close(error as Error);
     }
   }
 
-  /** A guest that floods its host with small frames gets no more than its share. */
-  #rest(): void {
-    this.#channel.pause();
-    this.#deps.clock.after(20, () => void this.#channel.resume());
+  #pause(ms: number): void {
+    if (ms === 0) return;
+    const channel = this.#channel.pause();
+    this.#deps.clock.after(ms, () => void channel.resume());
   }
 
   #handle(frame: Frame): void {

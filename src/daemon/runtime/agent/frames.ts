@@ -85,6 +85,8 @@ const NO_BYTES = Buffer.alloc(0);
 export class FrameReader {
   readonly #isOurs: (frame: Frame) => boolean;
   #rest: Buffer = NO_BYTES;
+  /** A frame whose payload is arriving in pieces, and the bytes of it that are there. */
+  #partial: { readonly frame: Frame; filled: number } | undefined;
   #hasBegun = false;
 
   /** @param isOurs recognises the session's first frame */
@@ -92,17 +94,31 @@ export class FrameReader {
     this.#isOurs = isOurs;
   }
 
-  /** @throws Error when a frame of this session is over the limit */
+  /**
+   * A payload is a view of `bytes`, or has a buffer of its own. The reader keeps no view of `bytes`
+   * after the last frame.
+   * @throws Error when a frame of this session is over the limit
+   */
   *read(bytes: Buffer): Generator<Frame> {
-    this.#rest = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes]);
-    for (;;) {
-      if (!this.#hasBegun && !this.#seek()) return;
+    const partial = this.#partial;
+    if (partial === undefined) {
+      this.#rest = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes]);
+    } else {
+      const copied = bytes.copy(partial.frame.payload, partial.filled);
+      partial.filled += copied;
+      if (partial.filled < partial.frame.payload.length) return;
+      this.#partial = undefined;
+      this.#rest = bytes.subarray(copied);
+      yield partial.frame;
+    }
+    while (this.#hasBegun || this.#seek()) {
       const frame = this.#next();
-      if (frame === undefined) return;
+      if (frame === undefined) break;
       if (!this.#hasBegun && !this.#isOurs(frame)) continue;
       this.#hasBegun = true;
       yield frame;
     }
+    this.#rest = this.#rest.length === 0 ? NO_BYTES : Buffer.from(this.#rest);
   }
 
   /** Moves behind the next mark. The frame after it may not have arrived completely. */
@@ -126,12 +142,13 @@ export class FrameReader {
     if (this.#rest.length < HEAD_BYTES) return undefined;
     const size = this.#rest.readUInt32LE(0);
     if (size > FRAME_BYTES) throw new Error("the guest's agent sent a frame over the limit");
-    const end = HEAD_BYTES + size;
-    if (this.#rest.length < end) return undefined;
-    const payload = this.#rest.subarray(HEAD_BYTES, end);
-    const frame = { type: this.#rest.readUInt32LE(4), stream: this.#rest.readUInt32LE(8), payload };
-    // An empty view would keep the received block in memory as long as the guest sleeps.
-    this.#rest = end === this.#rest.length ? NO_BYTES : this.#rest.subarray(end);
-    return frame;
+    const type = this.#rest.readUInt32LE(4);
+    const stream = this.#rest.readUInt32LE(8);
+    const arrived = this.#rest.subarray(HEAD_BYTES, HEAD_BYTES + size);
+    this.#rest = this.#rest.subarray(HEAD_BYTES + arrived.length);
+    if (arrived.length === size) return { type, stream, payload: arrived };
+    const payload = Buffer.allocUnsafe(size);
+    this.#partial = { frame: { type, stream, payload }, filled: arrived.copy(payload) };
+    return undefined;
   }
 }

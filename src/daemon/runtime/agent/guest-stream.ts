@@ -3,13 +3,24 @@
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
 import { AppError } from "../../../domain/index.ts";
+import { freeBuffer, isWholeBuffer } from "../../host/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
 
 /** Output that the agent may send before it is read. */
 const WINDOW_BYTES = 262_144;
-/** Input that the agent has not passed on yet. Its own limit is twice as high. */
-const INPUT_BYTES = 262_144;
+/** The same for a few bulk transfers of each guest. */
+const WIDE_WINDOW_BYTES = 1_048_576;
+/** The window does not limit the number of parts, so from this number on small ones are joined. */
+const MAX_SMALL_PARTS = 256;
+const SMALL_PART_BYTES = 4_096;
 const PART_BYTES = FRAME_BYTES / 2;
+/**
+ * Input that the agent has not passed on yet, before a further part. Its own limit is 512 KiB, of
+ * which a process may have half from the previous daemon.
+ */
+const INPUT_BYTES = { process: 262_144, other: 524_288 - PART_BYTES };
+/** Output in a row, without input in between, after which a stream counts as a bulk transfer. */
+const BULK_BYTES = 1_048_576;
 
 export interface Output {
   readonly from: "output" | "errors";
@@ -24,9 +35,12 @@ export interface StreamEnd {
 }
 
 export interface Sender {
+  /** Copies the payload. */
   send(type: number, stream: number, payload: Uint8Array): void;
   /** Resolves when the connection can take more. */
   drained(): Promise<void>;
+  /** Whether the stream may have a wide window until it ends. */
+  reserveWideWindow(stream: GuestStream): boolean;
   /** Ignores the stream from now on. */
   remove(stream: number): void;
 }
@@ -39,9 +53,12 @@ export class GuestStream {
   #isAwaited: boolean;
   readonly #connection: Sender;
   readonly #queue: Output[] = [];
+  #outputSinceInput = 0;
   #granted = 0;
-  /** Credit that is kept back after `forget`, because it would undo that. Undefined otherwise. */
-  #withheld: number | undefined;
+  /** Output that was read, and that the agent has no new credit for yet. */
+  #owed = 0;
+  /** Credit is kept back after `forget`, because it would undo that. */
+  #isForgotten = false;
   #untaken = 0;
   #end: StreamEnd | undefined;
   #failure: Error | undefined;
@@ -78,6 +95,11 @@ export class GuestStream {
     return this.#isAwaited;
   }
 
+  /** Whether this file or socket sends much without being asked, so that latency hardly matters. */
+  get isBulk(): boolean {
+    return !this.isProcess && this.#outputSinceInput >= BULK_BYTES;
+  }
+
   /** Handles a frame. Returns true when it was the stream's last one. */
   hear({ type, payload }: Frame): boolean {
     switch (type) {
@@ -94,11 +116,8 @@ export class GuestStream {
       case RESPONSE.errors:
         if (payload.length > this.#granted) throw new Error("the guest's agent ignores its limits");
         this.#granted -= payload.length;
-        // A copy, because the payload would keep the whole received block in memory.
-        this.#queue.push({
-          from: type === RESPONSE.output ? "output" : "errors",
-          bytes: Buffer.from(payload),
-        });
+        this.#outputSinceInput += payload.length;
+        this.#enqueue(type === RESPONSE.errors && this.isProcess ? "errors" : "output", payload);
         break;
       case RESPONSE.taken:
         this.#untaken = Math.max(0, this.#untaken - numberAt(payload, 0));
@@ -117,6 +136,17 @@ export class GuestStream {
     if (this.#end === undefined) return false;
     this.#finish(new GuestError(this.#end.error));
     return true;
+  }
+
+  /** @param payload may be a view of the received block, which is only valid during this call */
+  #enqueue(from: Output["from"], payload: Buffer): void {
+    const queue = this.#queue;
+    const at =
+      queue.length < MAX_SMALL_PARTS ? -1 : queue.findLastIndex((one) => one.from === from);
+    const last = at < 0 ? undefined : queue[at]?.bytes;
+    if (last !== undefined && last.length < SMALL_PART_BYTES) {
+      queue[at] = { from, bytes: Buffer.concat([last, payload]) };
+    } else queue.push({ from, bytes: isWholeBuffer(payload) ? payload : Buffer.from(payload) });
   }
 
   /** Ends the stream because its connection is gone. */
@@ -143,22 +173,38 @@ export class GuestStream {
   }
 
   /**
-   * Yields the output in order, until the stream ends.
+   * Yields the output in order, until the stream ends. The bytes belong to the reader.
    * @param window bytes that the agent may send before they are read
    * @throws the connection's failure
    */
   async *output(window = WINDOW_BYTES): AsyncGenerator<Output, StreamEnd> {
     this.#grant(window);
     for (;;) {
-      for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
+      for (let next = this.#shift(); next !== undefined; next = this.#shift()) {
+        const { length } = next.bytes;
         yield next;
-        if (this.#withheld !== undefined) this.#withheld += next.bytes.length;
-        else if (!this.isOver) this.#grant(next.bytes.length);
+        this.#owed += length;
+        if (window < WIDE_WINDOW_BYTES && this.isBulk && this.#connection.reserveWideWindow(this)) {
+          this.#owed += WIDE_WINDOW_BYTES - window;
+          window = WIDE_WINDOW_BYTES;
+        }
+        // Each credit interrupts the guest, so it covers several parts.
+        const isDue = this.#owed >= window / (window < WIDE_WINDOW_BYTES ? 4 : 2);
+        if (isDue && !this.#isForgotten && !this.isOver) this.#grant(0);
       }
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#end !== undefined) return this.#end;
       await this.#change();
     }
+  }
+
+  /** Takes the next part. Those of a bulk transfer are joined. */
+  #shift(): Output | undefined {
+    if (!this.isBulk || this.#queue.length < 2) return this.#queue.shift();
+    const parts = this.#queue.splice(0).map(({ bytes }) => bytes);
+    const bytes = Buffer.concat(parts);
+    parts.forEach(freeBuffer);
+    return { from: "output", bytes };
   }
 
   /** Reads all output. @throws AppError payload_too_large when it is over `limit` bytes */
@@ -184,16 +230,18 @@ export class GuestStream {
    * @returns false when the stream has ended
    */
   async write(bytes: Uint8Array): Promise<boolean> {
+    const limit = this.isProcess ? INPUT_BYTES.process : INPUT_BYTES.other;
     for (let from = 0; from < bytes.length;) {
-      while (!this.isOver && this.#untaken >= INPUT_BYTES) await this.#change();
+      while (!this.isOver && this.#untaken >= limit) await this.#change();
       if (this.isOver) return false;
       let part = Buffer.from(bytes.buffer, bytes.byteOffset + from, partSize(bytes.length - from));
       const mark = part.indexOf(MARK);
       if (mark >= 0) part = part.subarray(0, mark + MARK.length / 2);
       this.#untaken += part.length;
+      this.#outputSinceInput = 0;
       from += part.length;
       this.#connection.send(REQUEST.input, this.id, part);
-      await this.#connection.drained();
+      if (from === bytes.length || this.#untaken >= limit) await this.#connection.drained();
     }
     return !this.isOver;
   }
@@ -235,7 +283,7 @@ export class GuestStream {
   /** Throws further output away. A process continues, everything else ends: use `drop` there. */
   forget(): void {
     this.#isAwaited = false;
-    this.#withheld ??= 0;
+    this.#isForgotten = true;
     if (!this.isOver) this.#connection.send(REQUEST.forget, this.id, Buffer.alloc(0));
   }
 
@@ -250,8 +298,9 @@ export class GuestStream {
 
   /** Any credit makes the agent send output again. */
   #grant(bytes: number): void {
-    const credit = bytes + (this.#withheld ?? 0);
-    this.#withheld = undefined;
+    const credit = bytes + this.#owed;
+    this.#owed = 0;
+    this.#isForgotten = false;
     this.#isAwaited = true;
     this.#granted += credit;
     this.control(REQUEST.credit, credit);

@@ -15,7 +15,7 @@ export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Pr
   const path = join(vmDir, VM_FILES.agent);
   // Reuse an existing socket: if QEMU replaced it, it would remove the new socket together with the
   // old.
-  const there = await connectUnix(path).catch(() => undefined);
+  const there = await connectUnix(path, { largeReads: true }).catch(() => undefined);
   if (there !== undefined) return there;
   await rm(path, { force: true });
   const address = { type: "unix", data: { path: VM_FILES.agent } };
@@ -23,7 +23,7 @@ export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Pr
     id: "agent",
     backend: { type: "socket", data: { addr: address, server: true, wait: false } },
   });
-  return connectUnix(path);
+  return connectUnix(path, { largeReads: true });
 }
 
 /** Whether a program in the guest has opened the agent's port. */

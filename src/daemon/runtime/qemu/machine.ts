@@ -103,7 +103,7 @@ export async function startMachine(
     // QEMU responds only when it has opened its files.
     await assertReadOnly(started.id.pid, dir, access);
     await limitDisks(qmp, vm.limits);
-    const agent = await connectUnix(join(dir, VM_FILES.agent));
+    const agent = await connectUnix(join(dir, VM_FILES.agent), { largeReads: true });
     return { dir, process: { ...started, agent }, qmp };
   } catch (cause) {
     vm.cgroup?.release();

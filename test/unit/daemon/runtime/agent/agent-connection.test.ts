@@ -1,7 +1,13 @@
 /** The host's end of the link, against an agent that somebody has replaced. */
 import { Duplex } from "node:stream";
 import { expect, test } from "vitest";
-import { REQUEST, MARK, RESPONSE, encode } from "../../../../../src/daemon/runtime/agent/frames.ts";
+import {
+  FrameReader,
+  REQUEST,
+  MARK,
+  RESPONSE,
+  encode,
+} from "../../../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
@@ -36,6 +42,99 @@ test("frames that arrive in single bytes are read", async () => {
   const whole = frame(RESPONSE.output, 1, Buffer.from("hello"));
   const { first } = await linkTo(...[...whole].map((byte) => Buffer.from([byte])));
   expect(await first).toMatchObject({ value: { from: "output", bytes: Buffer.from("hello") } });
+});
+
+test("frames are read wherever they are split, and keep no view of what was received", () => {
+  const payloads = [SESSION, Buffer.from("first"), Buffer.alloc(0), Buffer.from("the last one")];
+  const whole = Buffer.concat([MARK, ...payloads.map((one) => frame(RESPONSE.welcome, 0, one))]);
+  for (let size = 1; size <= whole.length; size++) {
+    const reader = new FrameReader(() => true);
+    const found: Buffer[] = [];
+    for (let from = 0; from < whole.length; from += size) {
+      const piece = Buffer.from(whole.subarray(from, from + size));
+      for (const { payload } of reader.read(piece)) found.push(Buffer.from(payload));
+      piece.fill(0);
+    }
+    expect(found).toEqual(payloads);
+  }
+});
+
+/** A link whose guest sends all the output that it has credit for, in frames of 32 KiB. */
+async function linkToSender() {
+  const credits = new Map<number, number>();
+  const guest = new Duplex({
+    read: () => undefined,
+    write(bytes: Buffer, _encoding, done) {
+      const id = bytes.readUInt32LE(8);
+      if (bytes.readUInt32LE(4) === REQUEST.credit) {
+        credits.set(id, (credits.get(id) ?? 0) + bytes.readUInt32LE(12));
+      }
+      done();
+    },
+  });
+  const link = new AgentConnection(guest, { clock: realClock, random, onLog: () => undefined });
+  guest.push(Buffer.concat(WELCOME));
+  await link.ready;
+  /** Reads 2 MiB of a new file, and returns what the guest may send beyond that. */
+  const download = async () => {
+    const stream = link.open(REQUEST.open, "large");
+    const output = stream.output();
+    const part = frame(RESPONSE.output, stream.id, Buffer.alloc(32_768));
+    let next = output.next();
+    for (let count = 0; count < 64; count++) {
+      guest.emit("data", part);
+      await next;
+      next = output.next();
+    }
+    next.catch(() => undefined);
+    return { stream, unreadKib: (credits.get(stream.id) ?? 0) / 1_024 - 2_048 };
+  };
+  return { link, guest, download };
+}
+
+test("only four bulk transfers of a guest at a time may send more than 256 KiB ahead", async () => {
+  const { link, download } = await linkToSender();
+  const first = await download();
+  const ahead = [first.unreadKib];
+  for (let count = 0; count < 4; count++) ahead.push((await download()).unreadKib);
+  first.stream.drop();
+  ahead.push((await download()).unreadKib);
+  expect(ahead.map((kib) => kib > 256)).toEqual([true, true, true, true, false, true]);
+  expect(Math.max(...ahead)).toBeLessThanOrEqual(1_024);
+  link.close();
+});
+
+test("a bulk transfer pauses the channel for a moment, and input ends that", async () => {
+  const { link, guest, download } = await linkToSender();
+  const { stream } = await download();
+  expect([stream.isBulk, guest.isPaused()]).toEqual([true, true]);
+  await expect.poll(() => guest.isPaused()).toBe(false);
+  await stream.write(Buffer.from("a question"));
+  guest.emit("data", frame(RESPONSE.output, stream.id, Buffer.alloc(32_768)));
+  expect([stream.isBulk, guest.isPaused()]).toEqual([false, false]);
+  link.close();
+});
+
+test("empty and tiny frames that nobody reads do not pile up", async () => {
+  const { link, guest } = await linkToSender();
+  const stream = link.open(REQUEST.start, 0);
+  const output = stream.output();
+  const first = output.next();
+  const round = [
+    frame(RESPONSE.output, stream.id, Buffer.alloc(0)),
+    frame(RESPONSE.output, stream.id, Buffer.from("o")),
+    frame(RESPONSE.errors, stream.id, Buffer.from("e")),
+  ];
+  const exit = frame(RESPONSE.exited, stream.id, encode(0, 0));
+  guest.push(Buffer.concat([...Array.from({ length: 10_000 }, () => round).flat(), exit]));
+  const found = { output: "", errors: "" };
+  let parts = 0;
+  for (let next = await first; next.done !== true; next = await output.next()) {
+    found[next.value.from] += next.value.bytes.toString();
+    parts++;
+  }
+  expect(found).toEqual({ output: "o".repeat(10_000), errors: "e".repeat(10_000) });
+  expect(parts).toBeLessThan(300);
 });
 
 test.each([

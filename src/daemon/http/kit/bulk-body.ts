@@ -1,0 +1,49 @@
+/** Passes large bodies on, and frees each chunk when it has arrived (see `freeBuffer`). */
+import type { ServerResponse } from "node:http";
+import { Socket } from "node:net";
+import { PassThrough, finished as onFinished, type Readable } from "node:stream";
+import { finished } from "node:stream/promises";
+import { freeBuffer } from "../../host/free-buffer.ts";
+
+/** The connection to another member may still need a buffer after it has confirmed the write. */
+const isOnSocket = (response: ServerResponse): boolean => response.socket instanceof Socket;
+
+/** Whether the response no longer needs anything that was written to it. */
+export const isFlushed = (response: ServerResponse): boolean =>
+  response.headersSent && response.writableLength === 0 && isOnSocket(response);
+
+/**
+ * Sends a body whose chunks nobody else uses, and ends the response. After a failure of either
+ * side it destroys both, because the head is sent and nothing else can show the error.
+ */
+export async function sendBody(body: Readable, response: ServerResponse): Promise<void> {
+  const mayFree = isOnSocket(response);
+  body.on("data", (bytes: Buffer) => {
+    const hasRoom = response.write(bytes, (error) => {
+      if (mayFree && !error) freeBuffer(bytes);
+    });
+    if (!hasRoom) body.pause();
+  });
+  response.on("drain", () => body.resume());
+  try {
+    await Promise.all([finished(body).then(() => response.end()), finished(response)]);
+  } catch {
+    body.destroy();
+    response.destroy();
+  }
+}
+
+/** The chunks of a body as they have arrived. Its own iterator and web stream copy them. */
+export function splitChunks(body: Readable): Readable {
+  const chunks = new PassThrough({ objectMode: true, highWaterMark: 1 });
+  onFinished(body, (error) => void (error && chunks.destroy(error)));
+  return body.pipe(chunks);
+}
+
+/** Frees each chunk when the reader asks for the next. */
+export async function* freeAfterUse(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for await (const bytes of chunks) {
+    yield bytes;
+    freeBuffer(bytes);
+  }
+}

@@ -1,0 +1,92 @@
+/** Large bodies, over real connections on the loopback address. */
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { createServer, request, type IncomingMessage, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { Duplex, PassThrough, Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { expect, onTestFinished, test } from "vitest";
+import {
+  freeAfterUse,
+  sendBody,
+  splitChunks,
+} from "../../../../../src/daemon/http/kit/bulk-body.ts";
+
+/** Starts a request, and returns both of its ends. */
+async function startExchange(method = "GET") {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  onTestFinished(() => server.close().closeAllConnections());
+  const { port } = server.address() as AddressInfo;
+  const client = request({ host: "127.0.0.1", port, method }).on("error", () => undefined);
+  client.flushHeaders();
+  const [incoming, outgoing] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
+  const responded = new Promise<IncomingMessage>((resolve) => client.once("response", resolve));
+  return { client, incoming, outgoing, responded };
+}
+
+const makeChunks = (count: number) => Array.from({ length: count }, () => randomBytes(100_000));
+
+test("a body that overfills the socket arrives whole, and its chunks are freed", async () => {
+  const { outgoing, responded } = await startExchange();
+  const chunks = makeChunks(100);
+  const whole = Buffer.concat(chunks);
+  const sending = sendBody(Readable.from(chunks), outgoing);
+  expect((await buffer(await responded)).equals(whole)).toBe(true);
+  await sending;
+  expect(chunks.filter(({ length }) => length > 0)).toHaveLength(0);
+});
+
+test("chunks stay valid for a connection that keeps them after the write", async () => {
+  const kept: Buffer[] = [];
+  const connection = new Duplex({
+    read: () => undefined,
+    write(bytes: Buffer, _encoding, done) {
+      kept.push(bytes);
+      done();
+    },
+  });
+  const server = createServer();
+  server.emit("connection", connection);
+  connection.push("GET / HTTP/1.0\r\n\r\n");
+  const [, outgoing] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
+  const chunks = makeChunks(3);
+  const whole = Buffer.concat(chunks);
+  await sendBody(Readable.from(chunks), outgoing);
+  expect(Buffer.concat(kept).subarray(-whole.length).equals(whole)).toBe(true);
+});
+
+test("a body that fails cuts the response off", async () => {
+  const { outgoing, responded } = await startExchange();
+  const body = new PassThrough();
+  const sending = sendBody(body, outgoing);
+  body.write("first");
+  const response = await responded;
+  body.destroy(new Error("lost"));
+  await expect(buffer(response)).rejects.toThrow("aborted");
+  await sending;
+});
+
+test("a client that leaves ends the body", async () => {
+  const { client, outgoing } = await startExchange();
+  const body = new PassThrough();
+  const sending = sendBody(body, outgoing);
+  client.destroy();
+  await sending;
+  expect(body.destroyed).toBe(true);
+});
+
+test("the chunks of an upload are valid until the next one, and a cut is an error", async () => {
+  const { client, incoming } = await startExchange("PUT");
+  const sent = randomBytes(1_000_000);
+  client.write(sent);
+  let received = Buffer.alloc(0);
+  const read = async () => {
+    for await (const bytes of freeAfterUse(splitChunks(incoming))) {
+      received = Buffer.concat([received, bytes]);
+      if (received.length === sent.length) client.destroy();
+    }
+  };
+  await expect(read()).rejects.toThrow("aborted");
+  expect(received.equals(sent)).toBe(true);
+});
