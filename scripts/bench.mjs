@@ -17,6 +17,7 @@ const parts = {
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
   base: async () => (await import("./bench/base-snapshot.mjs")).benchBaseSnapshot(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
+  transfers: async () => (await import("./bench/transfers.mjs")).benchTransfers(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
   density: async () => (await import("./bench/density.mjs")).benchDensity(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
