@@ -104,14 +104,20 @@ describe.each(NODES)("a sandbox, from %s", (which) => {
     expect(none.stderr).toBe("error: /none: no such file or folder\n");
   });
 
-  it("gives a large file back unchanged, by the API and through the gateway", async () => {
-    const bytes = randomBytes(5_000_000);
+  it("takes and gives a large file unchanged, by the API and through the gateway", async () => {
+    const bytes = randomBytes(3_000_000);
     const url = `${node().url}/v1/sandboxes/one/files?path=/www/large`;
     expect((await fetch(url, { method: "PUT", body: bytes })).status).toBe(204);
     const headers = { "x-sandbox-id": "one", "x-sandbox-port": "8080" };
     for (const response of [await fetch(url), await fetch(`${node().url}/large`, { headers })]) {
       expect(bytes.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
     }
+    const page = `#!/bin/sh
+busybox cmp - /www/large && printf 'content-type: text/plain\\r\\n\\r\\nequal'`;
+    const install = "cat > /www/cgi-bin/compare; busybox chmod +x /www/cgi-bin/compare";
+    await cli(node(), ["sandbox", "exec", "-i", "one", "sh", "-c", install], page);
+    const upload = { method: "POST", headers, body: bytes };
+    expect(await (await fetch(`${node().url}/cgi-bin/compare`, upload)).text()).toBe("equal");
   });
 
   it("gets a file whose size is not known before", async () => {

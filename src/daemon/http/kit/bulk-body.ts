@@ -36,7 +36,9 @@ export async function sendBody(body: Readable, response: ServerResponse): Promis
 /** The chunks of a body as they have arrived. Its own iterator and web stream copy them. */
 export function splitChunks(body: Readable): Readable {
   const chunks = new PassThrough({ objectMode: true, highWaterMark: 1 });
-  onFinished(body, (error) => void (error && chunks.destroy(error)));
+  onFinished(body, (error) => {
+    if (error) chunks.destroy(error);
+  });
   return body.pipe(chunks);
 }
 

@@ -15,8 +15,8 @@ export const streamBody = (c: AppContext): AsyncIterable<Uint8Array> =>
 export async function* borrowBody(c: AppContext): AsyncGenerator<Uint8Array> {
   const incoming = c.env?.incoming;
   // The server keeps the body of a client that has sent all of it and disconnected.
-  if (incoming === undefined || incoming.destroyed) return yield* streamBody(c);
-  yield* freeAfterUse(readOut(splitChunks(incoming)));
+  if (incoming === undefined || incoming.destroyed) yield* streamBody(c);
+  else yield* freeAfterUse(readOut(splitChunks(incoming)));
 }
 
 /** @throws AppError unsupported_media_type */

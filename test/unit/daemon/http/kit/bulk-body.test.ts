@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, request, type IncomingMessage, type ServerResponse } from "node:http";
+import { connect, createServer as createHttp2Server } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { Duplex, PassThrough, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
@@ -35,6 +36,29 @@ test("a body that overfills the socket arrives whole, and its chunks are freed",
   expect((await buffer(await responded)).equals(whole)).toBe(true);
   await sending;
   expect(chunks.filter(({ length }) => length > 0)).toHaveLength(0);
+});
+
+test("bodies arrive whole over HTTP/2, in both directions", async () => {
+  const server = createHttp2Server().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  onTestFinished(() => {
+    session.destroy();
+    server.close();
+  });
+  const sent = randomBytes(3_000_000);
+  const client = session.request({ ":method": "PUT" }).end(sent);
+  const [incoming, outgoing] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
+  const copies: Buffer[] = [];
+  for await (const bytes of freeAfterUse(splitChunks(incoming))) copies.push(Buffer.from(bytes));
+  expect(Buffer.concat(copies).equals(sent)).toBe(true);
+  const chunks = makeChunks(30);
+  const whole = Buffer.concat(chunks);
+  const [, received] = await Promise.all([
+    sendBody(Readable.from(chunks), outgoing),
+    buffer(client),
+  ]);
+  expect(received.equals(whole)).toBe(true);
 });
 
 test("chunks stay valid for a connection that keeps them after the write", async () => {
