@@ -4,9 +4,9 @@
  */
 import { isAppError, type Clock, type Random } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
+import { REQUEST } from "./frames.ts";
 import { startCommand } from "./guest-commands.ts";
 import { createIdentity } from "./identity.ts";
-import { connectPort } from "./port-connection.ts";
 
 /** The usual steps of a login shell. The image's own profile could change something. */
 const SCRIPT = '. /dev/null; [ "$(id -u)" = 0 ]; for name in /etc/*; do [ -r "$name" ]; done; echo';
@@ -46,9 +46,8 @@ export async function warmUp(
   const identity = createIdentity(undefined, deps);
   connection.renew({ ...identity, epochMs: identity.epochMs + offsetMs });
   await connection.renewed;
-  // Nothing listens on port 0. A client's first request makes the agent open a socket.
-  await connectPort(connection, 0).catch((error: unknown) => {
-    if (!isAppError(error, "port_closed")) throw error;
-  });
-  if (hasImage) await runShell(connection);
+  // A client's first request makes the agent open a socket. Nothing listens on port 0, and the
+  // refusal is not awaited, because the guest's firewall may drop it.
+  connection.open(REQUEST.dial, 0, 4, 0).drop();
+  await (hasImage ? runShell(connection) : connection.clockOffset());
 }

@@ -19,8 +19,8 @@ import { backingFile, type BackingSnapshot } from "./vm-folder.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
 import { within } from "./within.ts";
 
-/** A start that has taken the VM waits this long at most. */
-const WARM_UP_MS = 15_000;
+/** A guest normally needs less than a second. */
+const WARM_UP_MS = 30_000;
 
 export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
 

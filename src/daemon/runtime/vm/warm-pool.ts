@@ -12,6 +12,8 @@ import type { BackingSnapshot } from "./vm-folder.ts";
 
 /** A start is usually followed by a command, which should not compete with a new VM. */
 const AFTER_START_MS = 100;
+/** A start waits this long for a VM that is not ready. Its guest may never get ready. */
+const MAX_WAIT_MS = 2_000;
 
 /** A suspended VM in its own folder. */
 export interface WarmVm {
@@ -90,11 +92,16 @@ export class WarmPool {
   async take(snapshot: DriverSnapshot, guest: GuestSpec): Promise<WarmVm | undefined> {
     const entries = this.#groups.get(groupKey(snapshot, guest))?.entries ?? [];
     for (let next = entries.shift(); next !== undefined; next = entries.shift()) {
+      const { ending } = next;
+      const timer = this.#deps.clock.after(MAX_WAIT_MS, () => ending.abort());
       const found = await next.vm;
+      timer.cancel();
       if (found?.vm.process.alive() === true && found.agent?.connection.isOpen !== false) {
         return found;
       }
+      const isLate = ending.signal.aborted;
       await endEntry(next);
+      if (isLate) break;
     }
     return undefined;
   }

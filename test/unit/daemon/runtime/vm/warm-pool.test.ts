@@ -52,6 +52,14 @@ test("replaces a VM only a moment after the start that has taken it", async () =
   expect(names()).toEqual(["a"]);
 });
 
+test("lets a start wait only briefly for a VM that does not get ready", async () => {
+  const { pool, clock, log, fill } = createPool(2);
+  void fill("a", 2);
+  const taking = pool.take(snapshot("a"), guest);
+  clock.fire();
+  expect([await taking, log.lines]).toEqual([undefined, []]);
+});
+
 test("gives up after a failure, until the next start", async () => {
   const { pool, clock, log, fill, endFirst, names } = createPool(1);
   await Promise.all([fill("a", 5), endFirst(new Error("no QEMU"))]);
