@@ -43,6 +43,10 @@ describe("a command in a sandbox", () => {
     await expect(guest.start(command("", { argv: ["none"] }))).rejects.toMatchObject({
       code: "command_not_found",
     });
+    const startMissing = (workingDir: string) =>
+      guest.start(command("", { argv: ["/bin/none"], workingDir }));
+    await expect(startMissing("/")).rejects.toMatchObject({ code: "command_not_found" });
+    await expect(startMissing("/none")).rejects.toThrow("folder /none: no such file");
   });
 
   test("streams beside fifty others, and continues when the daemon is restarted", async () => {

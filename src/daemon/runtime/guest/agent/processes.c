@@ -12,6 +12,7 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/reboot.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <termios.h>
 #include <unistd.h>
@@ -187,6 +188,16 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
   send_frame(STARTED, id, started, sizeof started);
 }
 
+/* Clients try bash first, which small images lack, and a failed start would cost two forks. Paths
+ * elsewhere, as in /proc, may exist only for the new process. A wrong folder is reported first. */
+static int is_missing(const struct wanted *wanted) {
+  const char *program = wanted->words[0];
+  if (!program || wanted->flags & IS_TOOL || strncmp(program, "/bin/", 5)) return 0;
+  struct stat found;
+  return lstat(program, &found) && errno == ENOENT && !stat(wanted->folder, &found) &&
+         S_ISDIR(found.st_mode);
+}
+
 void start_process(uint32_t id, struct reader from) {
   struct wanted wanted;
   struct ends ends;
@@ -195,6 +206,7 @@ void start_process(uint32_t id, struct reader from) {
   int is_read = read_wanted(&wanted, from);
   int is_main = wanted.flags & IS_MAIN;
   if (!is_read || (is_main && main_process)) failed[0] = EINVAL;
+  else if (is_missing(&wanted)) failed[0] = ENOENT, failed[1] = RUNNING;
   else if (open_ends(&ends, &wanted)) failed[0] = errno;
   /* The next process is number 1 of a new space, to which all later ones belong. */
   else if (is_main && is_init && unshare(CLONE_NEWPID)) failed[0] = errno;
