@@ -1,6 +1,7 @@
 /** Users of real guests. They write, read their images, pause and move, through any node. */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { Row } from "../support/daemon.ts";
 import { requestShell } from "../support/guest-shell.ts";
@@ -13,6 +14,7 @@ import type { Reply } from "./requests.ts";
 import type { Sight } from "./sight.ts";
 
 const PACE_MS = 500;
+const RESUME_MS = 2_000;
 const MAX_GUESTS = 3;
 /** Files of an image that no start reads, so guests keep fetching chunks. */
 const PARTS = 32;
@@ -99,7 +101,21 @@ export class GuestUsers implements Load {
     const redoing =
       ++this.#rounds % REDO_ROUNDS === 0 &&
       requests.send("redo", requests.anyHost(), "POST /v1/templates/whole/redo", redo);
-    await Promise.all([requests.repeat(operations, PACE_MS, signal), redoing]);
+    const working = Promise.all([requests.repeat(operations, PACE_MS, signal), redoing]);
+    const ended = working.then(() => true);
+    while (!(await Promise.race([ended, sleep(RESUME_MS, false)]))) {
+      if (signal.aborted) await this.#resumeForCommands();
+    }
+  }
+
+  /** A command that a pause has interrupted waits for the resume, which no user asks for any more. */
+  async #resumeForCommands(): Promise<void> {
+    const { requests } = this.#deps;
+    const open = [...requests.waiting].map(({ what }) => what);
+    for (const guest of [...this.#guests.values()]) {
+      const isAwaited = open.some((what) => what.endsWith(` read ${guest.id}`));
+      if (isAwaited && !this.#busy.has(guest.id)) await this.#resume(requests.anyHost(), guest);
+    }
   }
 
   check(sights: readonly Sight[]): string[] {
