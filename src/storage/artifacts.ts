@@ -9,7 +9,7 @@
  * all of it or nothing. Removal is one rename back into staging.
  */
 import { statSync } from "node:fs";
-import { mkdir, open, readFile, readdir, rename, rm, stat } from "node:fs/promises";
+import { open, readFile, readdir, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -32,7 +32,7 @@ import {
 } from "../domain/index.ts";
 import { DIGEST, digestHex, parseDigestHex } from "./digest.ts";
 import { CorruptionTracker, isLost } from "./corruption.ts";
-import { dropFolder, replaceFile, syncFile, syncFolder } from "./durable.ts";
+import { dropFolder, makeFolders, replaceFile, syncFile, syncFolder } from "./durable.ts";
 import {
   CHUNKS,
   PACKAGES,
@@ -420,7 +420,7 @@ class FileArtifactStore implements ArtifactStore {
       return;
     }
     // An operator may have removed the folder, or replaced its files with folders.
-    await mkdir(this.#path(hex), { recursive: true, mode: 0o750 });
+    await makeFolders(this.#path(hex), 0o750);
     for (const name of [CHUNKS, ROOTFS]) await dropFolder(this.#path(hex, name));
     const scratch = this.#stagingPath();
     await replaceFile(this.#path(hex, CHUNKS), chunks, {

@@ -2,11 +2,11 @@
  * The few operations that the catalog needs from a sorted key-value store, and LevelDB behind them.
  * `openCatalog` accepts another store of the same interface: tests use one in memory.
  */
-import { mkdir, open, realpath, rm } from "node:fs/promises";
+import { open, realpath, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Level } from "level";
 import { AppError, isAppError, type Log } from "../domain/index.ts";
-import { syncFolder } from "./durable.ts";
+import { makeFolders, syncFolder } from "./durable.ts";
 import { repairFiles } from "./integrity/repair.ts";
 import { findLockHolder } from "./lock.ts";
 
@@ -131,7 +131,7 @@ class Compactor {
 const openHere = new Set<string>();
 
 export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
-  await mkdir(dir, { recursive: true, mode: 0o700 });
+  await makeFolders(dir, 0o700);
   await syncFolder(dirname(dir));
   const path = await realpath(dir);
   let level: Level | undefined;

@@ -2,7 +2,7 @@
  * Atomic and durable file writes. The daemon imports this file directly, because the folder's index
  * loads LevelDB and zod; it must import nothing but `node:` modules.
  */
-import { open, rename, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, open, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 
 /** Flushes the directory entries of a folder. */
@@ -72,4 +72,18 @@ export async function replaceFile(
 export async function dropFolder(path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);
   if (found?.isDirectory() === true) await rm(path, { recursive: true });
+}
+
+/**
+ * Creates a folder and its parents, unless they exist. The recursive `mkdir` of Node.js reports a
+ * full or read-only disk as ENOENT, so the real error is found by creating one folder at a time.
+ */
+export async function makeFolders(path: string, mode = 0o777): Promise<void> {
+  try {
+    await mkdir(path, { recursive: true, mode });
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT" || dirname(path) === path) throw error;
+    await makeFolders(dirname(path), mode);
+    await mkdir(path, { mode });
+  }
 }

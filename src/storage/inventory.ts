@@ -6,12 +6,12 @@
  * about the bytes: they stay in place and are checked again later. Only a file that is there, and
  * whose size differs from every record of it, counts as damaged.
  */
-import { access, mkdir, readFile, readdir, rename, rm, stat } from "node:fs/promises";
+import { access, readFile, readdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { artifactRecordSchema, errorText, isAppError, isSafeId } from "../domain/index.ts";
 import type { ArtifactSidecar, Log } from "../domain/index.ts";
 import { defineCodec } from "./codec.ts";
-import { syncFolder } from "./durable.ts";
+import { makeFolders, syncFolder } from "./durable.ts";
 
 export const ROOTFS = "rootfs.ext4";
 export const CHUNKS = "chunks.bin";
@@ -64,7 +64,7 @@ export async function prepareFolders(folders: ArtifactFolders): Promise<void> {
     await rm(folder, { recursive: true, force: true });
   }
   for (const folder of [folders.bytes, folders.staging, folders.scratch, folders.damaged]) {
-    await mkdir(folder, { recursive: true, mode: 0o750 });
+    await makeFolders(folder, 0o750);
   }
   await syncFolder(dirname(folders.bytes));
 }

@@ -27,7 +27,7 @@ import {
   type StoredArtifact,
 } from "../domain/index.ts";
 import { digestHex } from "./digest.ts";
-import { replaceFile, syncFolder, writeFileSynced } from "./durable.ts";
+import { makeFolders, replaceFile, syncFolder, writeFileSynced } from "./durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
@@ -71,7 +71,7 @@ export class Partials {
   }
 
   async prepare(): Promise<void> {
-    await mkdir(this.#dir, { recursive: true, mode: 0o750 });
+    await makeFolders(this.#dir, 0o750);
     await syncFolder(dirname(this.#dir));
   }
 

@@ -1,9 +1,10 @@
 /** Installs and removes the files that make the package a systemd service. */
 import { constants } from "node:fs";
-import { copyFile, mkdir, rm, stat } from "node:fs/promises";
+import { copyFile, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { AppError } from "../../domain/index.ts";
+import { makeFolders } from "../../storage/durable.ts";
 
 const SHIPPED = fileURLToPath(new URL("../../../systemd", import.meta.url));
 
@@ -91,7 +92,7 @@ export async function removeUnits(options: Folders): Promise<RemovedUnits> {
 /** Returns false when the file exists and may not be replaced. */
 async function copy(name: string, path: string, mode: number): Promise<boolean> {
   try {
-    await mkdir(dirname(path), { recursive: true });
+    await makeFolders(dirname(path));
     await copyFile(join(SHIPPED, name), path, mode);
     return true;
   } catch (cause) {

@@ -1,7 +1,7 @@
 /** The part of the composition root that makes artifacts from images. */
-import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
+import { makeFolders } from "../../storage/durable.ts";
 import { serveJobRpc } from "../control/jobs/job-rpc.ts";
 import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
@@ -64,7 +64,7 @@ export async function openBuilds(deps: DaemonDeps, state: State, runtime: Guests
     builder: createRootfsBuilder({ clock }),
     platform: hostPlatform(process.arch),
     scratchDir: async (jobId) => {
-      await mkdir(scratch(jobId), { recursive: true, mode: 0o700 });
+      await makeFolders(scratch(jobId), 0o700);
       return scratch(jobId);
     },
     dropScratch: (jobId) => state.folders.remove(scratch(jobId)),

@@ -3,7 +3,6 @@
  */
 import { lookup } from "node:dns/promises";
 import { existsSync } from "node:fs";
-import { mkdir } from "node:fs/promises";
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
@@ -15,7 +14,7 @@ import {
   type NodeNetwork,
   type NodeNetworkSource,
 } from "../../domain/index.ts";
-import { replaceFile } from "../../storage/durable.ts";
+import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 
 /** Marks a data folder in which `guest_network = "auto"` means `internet`. */
@@ -34,7 +33,7 @@ export async function markNewDataFolder(dataDir: string): Promise<void> {
   if (USED_FOLDER.some((name) => existsSync(join(dataDir, name)))) return;
   const path = join(dataDir, MARKER);
   try {
-    await mkdir(dataDir, { recursive: true, mode: 0o750 });
+    await makeFolders(dataDir, 0o750);
     await replaceFile(path, MARKER_TEXT, { mode: 0o640, flush: "file" });
   } catch (cause) {
     const what = `data_dir = ${dataDir}: ${path} cannot be created`;

@@ -1,5 +1,5 @@
 /** Opens a daemon's state, in order: folders, catalog, artifacts, and its side of the cluster. */
-import { mkdir, readdir, rm } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -13,6 +13,7 @@ import {
   type ReclaimableSpace,
   type StorageService,
 } from "../../domain/index.ts";
+import { makeFolders } from "../../storage/durable.ts";
 import {
   createCluster,
   openDataChannels,
@@ -176,7 +177,7 @@ export interface State extends CatalogState, DiskState, ClusterState {
 async function makeDirectories(dataDir: string): Promise<Directories> {
   const made = DIRECTORIES.map(async (name) => {
     const path = join(dataDir, name);
-    await mkdir(path, { recursive: true, mode: 0o750 }).catch((cause: unknown) => {
+    await makeFolders(path, 0o750).catch((cause: unknown) => {
       throw new AppError("config_invalid", `data_dir = ${dataDir}: ${path} cannot be created`, {
         cause,
       });

@@ -6,7 +6,7 @@
  * Memory does not grow with the cache. Hashes spread the chunks evenly over 256 folders, so the
  * oldest chunks of a few folders stand for the oldest of all.
  */
-import { mkdir, readFile, readdir, rename, rm, stat, unlink, writeFile } from "node:fs/promises";
+import { readFile, readdir, rename, rm, stat, unlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   CHUNK_FOLDERS,
@@ -19,6 +19,7 @@ import {
   type ChunkCache,
   type ChunkReservation,
 } from "../../domain/index.ts";
+import { makeFolders } from "../durable.ts";
 
 const BUCKETS = Array.from({ length: 256 }, (_, n) => n.toString(16).padStart(2, "0"));
 /** An eviction compares at least this many chunks, or all of a smaller cache. */
@@ -124,8 +125,7 @@ export class ChunkFiles implements ChunkCache {
     try {
       await write().catch(async (error: unknown) => {
         if (!isNoFile(error)) throw error;
-        for (const one of [scratch, path])
-          await mkdir(dirname(one), { recursive: true, mode: 0o750 });
+        for (const one of [scratch, path]) await makeFolders(dirname(one), 0o750);
         await write();
       });
     } catch (error) {

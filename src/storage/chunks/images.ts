@@ -2,7 +2,7 @@
  * What the chunk store keeps about artifacts. Unlike chunks, manifests are flushed: snapshots and
  * paused sandboxes depend on them.
  */
-import { mkdir, readFile, readdir, rm } from "node:fs/promises";
+import { readFile, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import {
@@ -19,7 +19,7 @@ import {
   type PreparedImage,
 } from "../../domain/index.ts";
 import { DIGEST, digestHex } from "../digest.ts";
-import { replaceFile, syncFolder, type ReplaceOptions } from "../durable.ts";
+import { makeFolders, replaceFile, syncFolder, type ReplaceOptions } from "../durable.ts";
 
 const ARTIFACT_ID = "artifact-id";
 const START_LIST = "start.json";
@@ -91,7 +91,7 @@ export class ChunkImages implements ChunkImageStore {
   #path = (digest: string, name: string): string => join(imageFolder(this.#dir, digest), name);
 
   async #replace(path: string, bytes: Uint8Array | string, flush: ReplaceOptions["flush"]) {
-    await mkdir(dirname(path), { recursive: true, mode: 0o750 });
+    await makeFolders(dirname(path), 0o750);
     await replaceFile(path, bytes, { mode: MODE, flush });
   }
 }

@@ -3,6 +3,7 @@ import { mkdir, open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, it } from "vitest";
 import type { CatalogHealth } from "../../../src/domain/index.ts";
+import { makeFolders } from "../../../src/storage/durable.ts";
 import { openCatalog } from "../../../src/storage/index.ts";
 import {
   realClock,
@@ -75,6 +76,20 @@ it("becomes read-only on a full disk, and writable again when there is space", a
       const during = again.get("@cluster", "template", "during")?.version ?? 0;
       expect(during).toBeGreaterThanOrEqual(acknowledged);
       await again.close();
+    } finally {
+      execFileSync("umount", [mount]);
+    }
+  });
+});
+
+it.for([
+  ["nr_inodes=2", "ENOSPC"],
+  ["ro", "EROFS"],
+])("a folder that cannot be created on a disk with %s reports %s", async ([option = "", code]) => {
+  await withFolder(async (mount) => {
+    execFileSync("mount", ["-t", "tmpfs", "-o", option, "tmpfs", mount]);
+    try {
+      await expect(makeFolders(join(mount, "a/b/c"))).rejects.toMatchObject({ code });
     } finally {
       execFileSync("umount", [mount]);
     }

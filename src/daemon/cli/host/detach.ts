@@ -1,11 +1,12 @@
 /** `daemon --detach`: starts the service as a process of its own, and waits until it is ready. */
 import { spawn } from "node:child_process";
-import { mkdir, open, readFile } from "node:fs/promises";
+import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/core.ts";
 import { createClient, findTarget } from "../kit/client.ts";
 import { Interrupted } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 
 const POLL_MS = 50;
 const LAST_LINES = 20;
@@ -30,9 +31,7 @@ async function findReady(io: CliIo, dataDir: string, pid: number): Promise<strin
 /** @throws ExitCode with the daemon's exit code, after printing its last lines */
 export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
   const logPath = join(dataDir, "daemon.log");
-  const log = await mkdir(dataDir, { recursive: true, mode: 0o750 }).then(() =>
-    open(logPath, "a", 0o640),
-  );
+  const log = await makeFolders(dataDir, 0o750).then(() => open(logPath, "a", 0o640));
   const { size: logStart } = await log.stat();
   const args = [
     ...process.execArgv,

@@ -1,5 +1,5 @@
 /** Carries out `import cubesandbox`: imports templates one after the other, and reports on each. */
-import { lstat, mkdir, rm, rmdir } from "node:fs/promises";
+import { lstat, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import {
   AppError,
@@ -9,6 +9,7 @@ import {
   timestampNow,
   type JobInfo,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { newSigner, type Signer } from "../../../gossip/index.ts";
 import type { Client } from "../kit/client.ts";
 import { followJob, hintFor, Interrupted, type CliContext } from "../kit/context.ts";
@@ -116,7 +117,7 @@ async function downloadFolder({ io }: CliContext, given: string | undefined): Pr
       cause,
       meta: { hint: "name another folder: --download-dir DIR" },
     });
-  await mkdir(folder, { recursive: true, mode: 0o700 }).catch((cause: unknown) => {
+  await makeFolders(folder, 0o700).catch((cause: unknown) => {
     throw refuse("it can't be created", cause);
   });
   const found = await lstat(folder);

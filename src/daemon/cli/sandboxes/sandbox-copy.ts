@@ -1,7 +1,7 @@
 /** `sandbox cp`: files and folders between this machine and sandboxes, like docker cp. */
 import { spawn } from "node:child_process";
 import { createReadStream, createWriteStream } from "node:fs";
-import { chmod, mkdir, stat } from "node:fs/promises";
+import { chmod, stat } from "node:fs/promises";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { Readable, type Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -12,6 +12,7 @@ import type { CliContext } from "../kit/context.ts";
 import { expandId } from "../kit/id-prefixes.ts";
 import type { CliIo } from "../kit/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 
 const BYTES = { "content-type": "application/octet-stream" };
 
@@ -130,7 +131,7 @@ async function receive(
     await chmod(to, mode & 0o777);
     return;
   }
-  await mkdir(local, { recursive: true });
+  await makeFolders(local);
   const args = isInto ? [] : ["--strip-components=1"];
   const archive = await open(true);
   await runTar(["-x", "-f", "-", "-C", local, ...args], ({ input, output }) => {

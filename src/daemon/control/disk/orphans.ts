@@ -5,9 +5,10 @@
  * else is never removed by age, as its record may be lost. An operator has to remove it by name.
  */
 import { lstatSync, renameSync } from "node:fs";
-import { lstat, mkdir, readdir, rm } from "node:fs/promises";
+import { lstat, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { errorText, KeyedLock, type Clock, type Log, type Orphan } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 
 /** One folder of the data folder, and how to recognise its known content. */
 export interface LayoutEntry {
@@ -132,7 +133,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
   const remove = async (entry: LayoutEntry, orphan: Orphan, isMeant = false): Promise<Orphan> => {
     const path = join(dataDir, entry.folder, orphan.name);
     const trashDir = join(deps.workDir, "swept");
-    await mkdir(trashDir, { recursive: true, mode: 0o750 });
+    await makeFolders(trashDir, 0o750);
     const target = join(trashDir, String(++counter));
     try {
       deps.assertRemovable?.();

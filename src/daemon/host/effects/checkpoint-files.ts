@@ -1,6 +1,6 @@
 /** The files of checkpoints on the host's file system. */
 import { constants } from "node:fs";
-import { link, mkdir, open, readdir, rename, rm, stat, type FileHandle } from "node:fs/promises";
+import { link, open, readdir, rename, rm, stat, type FileHandle } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   isNoFile,
@@ -10,7 +10,7 @@ import {
   type FileManifest,
   type ReadManifest,
 } from "../../../domain/index.ts";
-import { syncFolder } from "../../../storage/durable.ts";
+import { makeFolders, syncFolder } from "../../../storage/durable.ts";
 import { copySparse } from "./file-copy.ts";
 
 /** Manifests that are remembered, by the sum of their sizes. */
@@ -51,7 +51,7 @@ function cacheManifests({ clock, readLarge, readSmall }: Deps): CheckpointFiles[
 }
 
 async function linkOrCopySparse(from: string, to: string): Promise<boolean> {
-  await mkdir(dirname(to), { recursive: true, mode: 0o750 });
+  await makeFolders(dirname(to), 0o750);
   try {
     await link(from, to);
   } catch (error) {
@@ -81,7 +81,7 @@ export const createCheckpointFiles = (deps: Deps): CheckpointFiles => ({
       return buffer;
     }),
   async open(path, sizeBytes) {
-    await mkdir(dirname(path), { recursive: true, mode: 0o750 });
+    await makeFolders(dirname(path), 0o750);
     const file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o640);
     await file.truncate(sizeBytes).catch(async (error: unknown) => {
       await file.close();

@@ -3,10 +3,11 @@
  * directly from its source. Others wait in scratch files without a name, so that nothing is left
  * even after kill -9.
  */
-import { mkdir, open, unlink } from "node:fs/promises";
+import { open, unlink } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 
 export interface OpenOptions {
@@ -23,7 +24,7 @@ export function parsePrefetch(value: number | string | undefined): number {
 
 /** Creates a file in `dir` without a name. Its space is released when it is closed. */
 export async function openScratch(dir: string, name: string): Promise<FileHandle> {
-  await mkdir(dir, { recursive: true });
+  await makeFolders(dir);
   const path = join(dir, name);
   const handle = await open(path, "wx+", 0o600);
   try {

@@ -3,7 +3,7 @@
  * with a verb and JSON. The daemon keeps folders and records and checks readiness; the executable
  * only starts, snapshots and stops guests. It keeps no state outside the folders it is given.
  */
-import { copyFile, mkdir, rm, stat } from "node:fs/promises";
+import { copyFile, rm, stat } from "node:fs/promises";
 import { constants } from "node:fs";
 import { join } from "node:path";
 import {
@@ -27,6 +27,7 @@ import {
   type RuntimeDriver,
   type SnapshotExport,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { importError, snapshotIds, workFolder } from "../vm/snapshot-folders.ts";
 import { assertExecutable, Executable } from "./call.ts";
 import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
@@ -315,7 +316,7 @@ export class ExecDriver implements RuntimeDriver {
     }
     await rm(work, { recursive: true, force: true });
     const from = join(work, "snapshot");
-    await mkdir(from, { recursive: true, mode: 0o750 });
+    await makeFolders(from, 0o750);
     for (const { name, path } of input.files) {
       signal.throwIfAborted();
       if (!FILE_NAME.test(name))

@@ -13,6 +13,7 @@ import {
   type Log,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import {
   beingStopped,
   createSandboxFolder,
@@ -209,7 +210,7 @@ export class ExecSandboxes {
       const work = workFolder(dir);
       const target = join(work, "snapshot");
       await rm(work, { recursive: true, force: true });
-      await mkdir(target, { recursive: true, mode: 0o750 });
+      await makeFolders(target, 0o750);
       await writeSandbox(own, { ...record, busy: true });
       try {
         const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };

@@ -11,6 +11,7 @@ import {
   type GuestSpec,
   type Log,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { probeHttp, probePort, awaitReady, describeProbe } from "../agent/readiness.ts";
 import type { Executable } from "./call.ts";
 import { toGuestRequest } from "./contract.ts";
@@ -48,7 +49,7 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
   const work = workFolder(boot.dir);
   const instance = toInstance(`boot-${basename(boot.dir)}`, work);
   await clearAway(boot, work);
-  await mkdir(instance.dir, { recursive: true, mode: 0o750 });
+  await makeFolders(instance.dir, 0o750);
   const stop = () => executable.call("stop", { instance }, { dir: instance.dir });
   try {
     return await bootAndFreeze(boot, work);

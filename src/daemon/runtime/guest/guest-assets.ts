@@ -11,6 +11,7 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import { AppError, errorText, type ComponentVersions, type Log } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
 import { kernelPackages, unpackPackages, type Packages } from "./distribution.ts";
@@ -167,7 +168,7 @@ export async function installGuestAssets(
 /** @throws AppError guest_assets_missing when this user may not write there */
 async function scratchBeside(dir: string): Promise<string> {
   try {
-    await mkdir(dirname(dir), { recursive: true });
+    await makeFolders(dirname(dir));
     return await mkdtemp(join(dirname(dir), ".guest-"));
   } catch (cause) {
     const what = `${dirname(dir)} cannot be written: run this as root, or choose a folder with --dir`;

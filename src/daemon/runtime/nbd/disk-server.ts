@@ -4,7 +4,7 @@
  */
 import { spawn } from "node:child_process";
 import { once, setMaxListeners } from "node:events";
-import { mkdir, open, readFile, readdir, writeFile } from "node:fs/promises";
+import { open, readFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { fileURLToPath } from "node:url";
@@ -18,6 +18,7 @@ import {
   type Clock,
   type Log,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
 import { endProcess, findProcesses, type ProcessId } from "../vm/process-id.ts";
 import {
@@ -103,7 +104,7 @@ export class DiskServer {
    */
   async attach({ pid, startTicks }: ProcessId, digest: string): Promise<void> {
     const guest = formatGuest({ pid, startTicks, digest });
-    await mkdir(join(this.#dir, SERVER_FILES.guests), { recursive: true, mode: 0o750 });
+    await makeFolders(join(this.#dir, SERVER_FILES.guests), 0o750);
     await writeFile(join(this.#dir, SERVER_FILES.guests, guest), "", { mode: 0o640 });
     // The first server may be killed while it starts.
     const { send } = await this.#connect().catch(() => this.#connect());
@@ -181,7 +182,7 @@ export class DiskServer {
 
   async #replace(): Promise<Connection> {
     this.#closing.signal.throwIfAborted();
-    await mkdir(join(this.#dir, SERVER_FILES.guests), { recursive: true, mode: 0o750 });
+    await makeFolders(join(this.#dir, SERVER_FILES.guests), 0o750);
     // Two servers would share the guests, and only one would have the daemon.
     await this.#endServers();
     await this.#spawn();

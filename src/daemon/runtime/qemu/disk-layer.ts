@@ -3,9 +3,10 @@
  * disk below it no longer changes and can be copied. Afterwards the layer is merged down, so that
  * repeated snapshots never deepen a sandbox's disk.
  */
-import { link, mkdir, rm } from "node:fs/promises";
+import { link, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { DISK_NODE, VM_FILES } from "./command.ts";
 import type { Qmp } from "./qmp.ts";
@@ -24,7 +25,7 @@ export async function prepareLayer(qmp: Qmp, vmDir: string, diskBytes: number): 
   const backing = { path: VM_FILES.disk, format: "qcow2" } as const;
   await writeOverlay(join(vmDir, VM_FILES.layer), diskBytes, backing);
   // VMs of earlier releases have no such folder.
-  await mkdir(join(vmDir, VM_FILES.scratch), { recursive: true, mode: 0o750 });
+  await makeFolders(join(vmDir, VM_FILES.scratch), 0o750);
   await link(join(vmDir, VM_FILES.layer), join(vmDir, VM_FILES.layerLink));
   await qmp.execute("blockdev-add", {
     driver: "qcow2",

@@ -4,9 +4,10 @@
  * that was frozen can only resume on a CPU with the same features.
  */
 import { createHash } from "node:crypto";
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { endProcess } from "../vm/process-id.ts";
 import { VM_FDS, machineArguments, type Accelerator } from "./command.ts";
 import { Qmp } from "./qmp.ts";
@@ -30,7 +31,7 @@ export interface GuestCpuDeps {
  */
 export async function queryGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Promise<string> {
   const { program, accelerator, cpu, clock } = deps;
-  await mkdir(join(deps.stateDir, "work"), { recursive: true });
+  await makeFolders(join(deps.stateDir, "work"));
   const dir = await mkdtemp(join(deps.stateDir, "work/cpu-"));
   const args = [
     ...["-name", "guest=templatecenter-cpu", ...machineArguments(accelerator, cpu), "-m", "128M"],

@@ -5,7 +5,7 @@
  * be older than the daemon.
  */
 import { closeSync, openSync } from "node:fs";
-import { mkdir, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { WrittenMemory } from "../memory/layer-writer.ts";
 import { readExactly } from "../memory/page-reader.ts";
@@ -14,6 +14,7 @@ import { VM_FILES } from "./command.ts";
 import type { MemoryReader } from "./guest-memory.ts";
 import type { Qmp } from "./qmp.ts";
 import type { WrittenPages } from "./written-pages.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 
 /** Folder for saved memory in the VM's own folder, which is QEMU's working directory. */
 const SAVED = `${VM_FILES.scratch}/memory`;
@@ -37,7 +38,7 @@ export class MonitorMemory implements MemoryReader {
 
   async prepare(): Promise<void> {
     await this.close();
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await makeFolders(this.#folder, 0o700);
     const first = await this.#findPage(0);
     if (first !== 0) throw new Error("the guest's memory does not begin as expected");
     this.#split = (await this.#findPage(UPPER)) ?? Number.POSITIVE_INFINITY;

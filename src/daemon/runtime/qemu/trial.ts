@@ -5,12 +5,12 @@
  * time stamp counter. A guest booting on a busy host fails to measure it and then hangs (see
  * command.ts), so the trial repeats until one guest has measured it.
  */
-import { access, mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
+import { access, mkdtemp, readFile, rm } from "node:fs/promises";
 import { constants } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import type { Clock, Log } from "../../../domain/index.ts";
-import { replaceFile } from "../../../storage/durable.ts";
+import { makeFolders, replaceFile } from "../../../storage/durable.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
 import { endProcess } from "../vm/process-id.ts";
@@ -158,7 +158,7 @@ async function boot(
   signal: AbortSignal,
 ): Promise<TrialBoot> {
   const { program, assets, clock } = deps;
-  await mkdir(join(deps.stateDir, "work"), { recursive: true });
+  await makeFolders(join(deps.stateDir, "work"));
   const dir = await mkdtemp(join(deps.stateDir, "work/trial-"));
   const more = ["earlyprintk=ttyS0", "loglevel=7", "templatecenter.trial"];
   const args = [

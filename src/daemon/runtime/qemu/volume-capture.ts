@@ -3,9 +3,10 @@
  * is copied, a backup job saves each cluster to an overlay before the guest first changes it. The
  * overlay is then applied to the copy.
  */
-import { link, mkdir, rm } from "node:fs/promises";
+import { link, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { applyOverlay } from "../disk/qcow2-merge.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import type { VolumeCapture } from "../vm/hypervisor.ts";
@@ -53,7 +54,7 @@ export async function captureVolume(
   const overlay = join(vmDir, VM_FILES.saved);
   try {
     await writeOverlay(overlay, sizeBytes, { path: device, format: "raw" });
-    await mkdir(join(vmDir, VM_FILES.scratch), { recursive: true, mode: 0o750 });
+    await makeFolders(join(vmDir, VM_FILES.scratch), 0o750);
     await link(overlay, join(vmDir, VM_FILES.savedLink));
     await qmp.execute("blockdev-add", {
       driver: "qcow2",

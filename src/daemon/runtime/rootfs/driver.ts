@@ -2,7 +2,7 @@
  * The driver without VMs: a replica is ready as soon as the verified root filesystem is in place.
  * For hosts without a hypervisor, and for large simulated clusters.
  */
-import { copyFile, mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { copyFile, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
@@ -16,7 +16,7 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { replaceFile } from "../../../storage/durable.ts";
+import { makeFolders, replaceFile } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
 import { verifyFiles, readJson, rootfsFrom } from "../vm/data-paths.ts";
 import {
@@ -291,7 +291,7 @@ async function publish(
   const { rootfsPath, dir } = input;
   const bytes = await fileSize(rootfsPath);
   if (bytes <= 0) throw new AppError("snapshot_failed", "the root filesystem is missing");
-  await mkdir(dir, { recursive: true, mode: 0o750 });
+  await makeFolders(dir, 0o750);
   try {
     await writeState(join(dir, STATE));
     await writeRecord(join(dir, SNAPSHOT), { rootfs_path: rootfsPath, rootfs_bytes: bytes });

@@ -4,7 +4,7 @@
  * own. Snapshots and sandboxes hold hard links to a base's files, so removing a base harms none.
  */
 import { hash } from "node:crypto";
-import { link, mkdir, rm, stat, writeFile } from "node:fs/promises";
+import { link, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
@@ -17,6 +17,7 @@ import {
   type GuestSize,
   type GuestSpec,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { agentVersion } from "../guest/guest-agent.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { countBlocks } from "./machine-size.ts";
@@ -220,7 +221,7 @@ export class BaseSnapshots {
     if ((await verifySnapshot(hypervisor.format, found)) === undefined) return found;
     onStep("booting this node's base snapshot, which later images share");
     const rootfsPath = join(this.#deps.dir, PLACEHOLDER.name);
-    await mkdir(this.#deps.dir, { recursive: true, mode: 0o750 });
+    await makeFolders(this.#deps.dir, 0o750);
     // Never truncated: the base of another class may be booting from it.
     await writeFile(rootfsPath, Buffer.alloc(PLACEHOLDER.bytes), { flag: "wx", mode: 0o640 }).catch(
       (error: unknown) => {

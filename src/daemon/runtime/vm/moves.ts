@@ -2,7 +2,7 @@
  * Takes a sandbox's folder to another host. Its records name other files in a way that holds in any
  * data folder, so the folder of a sandbox without a process works wherever it is copied to.
  */
-import { copyFile, mkdir, readdir, rename, rm } from "node:fs/promises";
+import { copyFile, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -13,6 +13,7 @@ import {
   type SandboxExport,
   type SandboxFile,
 } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import { assertOverlay } from "../disk/qcow2-merge.ts";
 import { isPackName, MEMORY_FILES, PAGE_BYTES, readSavedMemory } from "../memory/saved-memory.ts";
@@ -130,7 +131,7 @@ type Files = Parameters<DriverMoves["import"]>[1];
 
 async function fill({ format }: Hypervisor, id: string, dir: string, files: Files): Promise<void> {
   const hasMemory = files.some(({ name }) => name.startsWith(`${PAUSED}/`));
-  await mkdir(hasMemory ? join(dir, PAUSED) : dir, { recursive: true, mode: 0o750 });
+  await makeFolders(hasMemory ? join(dir, PAUSED) : dir, 0o750);
   await Promise.all(files.map(({ name, path }) => linkOrCopy(path, join(dir, name))));
   const record = await readVmRecord(dir);
   if (record?.origin === undefined || record.sandbox.sandboxId !== id) {

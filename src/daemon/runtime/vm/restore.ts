@@ -2,6 +2,7 @@
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, DriverSnapshot, Log, Random, RuntimeDriver } from "../../../domain/index.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { warmUp } from "../agent/warm-up.ts";
 import { supportsConnections } from "../guest/guest-agent.ts";
 import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "./hypervisor.ts";
@@ -80,7 +81,7 @@ export async function startWarmVm(
   dir: string,
   signal: AbortSignal,
 ): Promise<WarmVm> {
-  await mkdir(dir, { recursive: true, mode: 0o750 });
+  await makeFolders(dir, 0o750);
   let vm: PreparedVm | undefined;
   try {
     const backing = await fillFolder(deps, config, dir);

@@ -1,9 +1,9 @@
 /** How all drivers write the folders of snapshots, so that a crash never leaves half a snapshot. */
-import { mkdir, open, rename, rm } from "node:fs/promises";
+import { open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import { AppError, type DriverSnapshot } from "../../../domain/index.ts";
-import { writeFileSynced } from "../../../storage/durable.ts";
+import { makeFolders, writeFileSynced } from "../../../storage/durable.ts";
 
 export const versionsSchema = z.object({
   guest_image_version: z.string(),
@@ -23,7 +23,7 @@ export const isWorkFolder = (dir: string): boolean => dir.endsWith(".new");
 /** Creates an empty folder, and removes what an interrupted attempt has left there. */
 export async function resetFolder(dir: string): Promise<void> {
   await rm(dir, { recursive: true, force: true });
-  await mkdir(dir, { recursive: true, mode: 0o750 });
+  await makeFolders(dir, 0o750);
 }
 
 /** Flushes a file or a folder to the disk. */

@@ -4,11 +4,12 @@
  */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { cp, mkdir, readFile, readdir, readlink, rename, truncate } from "node:fs/promises";
+import { cp, readFile, readdir, readlink, rename, truncate } from "node:fs/promises";
 import { get } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { AppError, errorText, type Clock, type GuestSpec } from "../../../../domain/index.ts";
+import { makeFolders } from "../../../../storage/durable.ts";
 import { probeHttp, awaitReady } from "../../agent/readiness.ts";
 import type { Executable } from "../call.ts";
 import { toGuestRequest, type VerbResponse, type Capability, type Instance } from "../contract.ts";
@@ -119,7 +120,7 @@ export class CheckContext {
   async instance(): Promise<Instance> {
     const id = `check-${++this.#count}`;
     const instance = toInstance(id, join(this.dir, "instances", id));
-    await mkdir(instance.dir, { recursive: true, mode: 0o750 });
+    await makeFolders(instance.dir, 0o750);
     this.#instances.push(instance);
     return instance;
   }
@@ -174,7 +175,7 @@ export class CheckContext {
   /** Takes a snapshot and then renames its folder, as the daemon does. */
   async freeze(instance: Instance, live: boolean): Promise<Frozen> {
     const dir = join(this.dir, "snapshots", `${++this.#count}`);
-    await mkdir(`${dir}.new`, { recursive: true, mode: 0o750 });
+    await makeFolders(`${dir}.new`, 0o750);
     const request = { instance, snapshot: { dir: `${dir}.new` }, live };
     const response = await this.executable.call("snapshot", request, { dir: instance.dir });
     await measureFiles(`${dir}.new`, response.files);
