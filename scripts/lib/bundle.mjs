@@ -7,6 +7,7 @@ import { writeFile } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { rolldown } from "rolldown";
+import { minifySync } from "rolldown/utils";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const source = `${root}src/`;
@@ -111,6 +112,20 @@ const lazyBuiltins = {
   },
 };
 
+/** Every command reads this file whole. The other files keep their lines, for stack traces. */
+const compactMain = {
+  name: "compact-main",
+  generateBundle(_options, files) {
+    const main = Object.values(files).find((file) => file.moduleIds?.includes(source + MAIN));
+    if (main === undefined) return;
+    const codegen = { removeWhitespace: true, asciiOnly: true };
+    const options = { compress: false, mangle: { toplevel: false }, codegen };
+    const { code, errors } = minifySync(main.fileName, main.code, options);
+    if (errors.length > 0) this.error(errors[0].message);
+    main.code = code;
+  },
+};
+
 /**
  * @param entries paths below src/; each keeps its path in `folder`, ending in .js
  * @returns the packages that are bundled into the output, by folder
@@ -142,7 +157,7 @@ async function bundleEntry(path, entryFileNames, folder, define = {}) {
     input: `src/${path}`,
     transform: { ...COMPILER.transform, define },
     preserveEntrySignatures: false,
-    plugins: [sourceUrls, asciiPages, lazyBuiltins],
+    plugins: [sourceUrls, asciiPages, lazyBuiltins, compactMain],
   });
   try {
     const { output } = await build.write({

@@ -3,7 +3,13 @@
  * a token, and turns an error response back into the AppError that the daemon raised.
  */
 import { readFileSync } from "node:fs";
-import { Agent, request, type IncomingMessage, type RequestOptions } from "node:http";
+import {
+  Agent,
+  request,
+  type ClientRequest,
+  type IncomingMessage,
+  type RequestOptions,
+} from "node:http";
 import { join } from "node:path";
 import { pipeline, type Readable } from "node:stream";
 import {
@@ -200,7 +206,6 @@ function requestOptions(target: Target, path: string, call: Call, agent: Agent):
     method: call.method ?? "GET",
     headers,
     agent,
-    signal: call.signal,
   };
 }
 
@@ -211,6 +216,7 @@ function exchange(send: typeof request, options: RequestOptions, call: Call) {
     const sent = send(options, resolve);
     // Errors after the response headers surface on the body stream.
     sent.on("error", reject);
+    if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
     sent.once("socket", (socket) => {
       if (!socket.connecting) return;
       const late = () => sent.destroy(new Error(`no connection within ${CONNECT_MS / 1_000} s`));
@@ -224,6 +230,15 @@ function exchange(send: typeof request, options: RequestOptions, call: Call) {
       });
     } else sent.end(call.body === undefined ? undefined : JSON.stringify(call.body));
   });
+}
+
+/** The `signal` option of node:http does the same, but adds 2 ms to a command. */
+function destroyOnAbort(sent: ClientRequest, signal: AbortSignal): void {
+  const destroy = () =>
+    sent.destroy(new Error("the request was aborted", { cause: signal.reason }));
+  if (signal.aborted) return void destroy();
+  signal.addEventListener("abort", destroy, { once: true });
+  sent.once("close", () => signal.removeEventListener("abort", destroy));
 }
 
 function unreachable(target: Target, cause: unknown, signal: AbortSignal | undefined): Error {
