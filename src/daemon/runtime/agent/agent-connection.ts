@@ -468,7 +468,7 @@ export class AgentConnection implements Sender {
       const isTime = type === RESPONSE.time;
       const isLast = stream.hear(isTime ? { ...frame, type: RESPONSE.started } : frame);
       // Ends the wait of a reader who expects more from this stream.
-      if (isTime) stream.fail(unfit());
+      if (isTime) stream.fail(AFTER_TIME);
       if (isLast || isTime) this.#streams.delete(id);
       // The guest of a base snapshot waits for this before it powers off.
       if (isLast && stream === this.#main) this.send(REQUEST.forget, id, Buffer.alloc(0));
@@ -521,6 +521,9 @@ const unfit = (): AppError =>
     "sandbox_unavailable",
     "the response of the sandbox's agent does not fit the request",
   );
+
+/** Shared, because each check of a clock would otherwise capture a stack. */
+const AFTER_TIME = unfit();
 
 const lost = (cause?: Error): AppError =>
   new AppError("sandbox_unavailable", "the connection to the sandbox was lost", { cause });

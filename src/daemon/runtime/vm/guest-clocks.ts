@@ -1,4 +1,5 @@
 /** Corrects the clocks of all running sandboxes from time to time. */
+import PQueue from "p-queue";
 import { isAppError, type Clock, type Log } from "../../../domain/index.ts";
 import { correctClock } from "../agent/guest-clock.ts";
 import type { AgentConnection } from "../agent/agent-connection.ts";
@@ -7,6 +8,7 @@ import type { AgentConnection } from "../agent/agent-connection.ts";
 const PERIOD_MS = 30_000;
 /** A guest that has just continued has other work first. */
 const SOON_MS = 1_000;
+const AT_ONCE = 4;
 
 export interface ClockDeps {
   readonly clock: Clock;
@@ -58,7 +60,10 @@ export class GuestClocks {
     for (const known of [this.#offsets, this.#unable]) {
       for (const id of known.keys()) if (!ids.has(id)) known.delete(id);
     }
-    for (const id of ids) await this.#correct(id);
+    // Several at a time, so that the daemon is woken once for their responses.
+    await new PQueue({ concurrency: AT_ONCE }).addAll(
+      [...ids].map((id) => () => this.#correct(id)),
+    );
   }
 
   async #correct(sandboxId: string): Promise<void> {
