@@ -60,11 +60,12 @@ import { findStoppedDisk } from "./stopped-disk.ts";
 import { bootTemplate } from "./template-boot.ts";
 import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
 import { measureMemory, measureUsage } from "./usage.ts";
-import { endVm, hasSavedMemory, tidyPaused, writeVmRecord } from "./vm-folder.ts";
+import { endVm, hasSavedMemory, tidyPaused, writeVmRecord, type SwapFolders } from "./vm-folder.ts";
 import { createLiveVolumes, growOrWarn } from "./live-volumes.ts";
 import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
 import { WarmPool, type WarmVm } from "./warm-pool.ts";
 import { untilAborted } from "./within.ts";
+import { WorkFolders } from "./work-folders.ts";
 
 export interface VmDriverDeps {
   readonly sandboxesDir: string;
@@ -109,7 +110,7 @@ export class VmDriver implements RuntimeDriver {
   readonly #bases: BaseSnapshots;
   readonly #memory: MemoryWatch;
   /** Folders of work in progress, which `reap` leaves alone. */
-  readonly #ownDirs = new Set<string>();
+  readonly #folders = new WorkFolders();
 
   constructor(deps: VmDriverDeps, hypervisor: Hypervisor) {
     this.name = hypervisor.format.driver;
@@ -162,7 +163,7 @@ export class VmDriver implements RuntimeDriver {
     this.moves = createVmMoves({
       hypervisor,
       sandboxesDir,
-      ownDirs: this.#ownDirs,
+      folders: this.#folders,
       stop: (id, onLog) => this.stop(id, { onLog }),
       withLock: (id, work) => this.#sandboxes.withFolderLock(id, this.#closing.signal, work),
       snapshot: (id, dir, signal) =>
@@ -218,7 +219,7 @@ export class VmDriver implements RuntimeDriver {
 
   /** Forgets a snapshot that the work has replaced. */
   #writeSnapshot(dir: string, write: () => Promise<DriverSnapshot>): Promise<DriverSnapshot> {
-    return this.#withFolders([workFolder(dir)], async () => {
+    return this.#folders.during([workFolder(dir)], async () => {
       const snapshot = await write();
       this.#records.delete(dir);
       await this.#pool.drop(dir);
@@ -226,14 +227,8 @@ export class VmDriver implements RuntimeDriver {
     });
   }
 
-  /** Protects the folders from `reap` during the work. */
-  async #withFolders<T>(dirs: readonly string[], work: () => Promise<T>): Promise<T> {
-    for (const dir of dirs) this.#ownDirs.add(dir);
-    try {
-      return await work();
-    } finally {
-      for (const dir of dirs) this.#ownDirs.delete(dir);
-    }
+  #swapping<T>({ own, next, gone }: SwapFolders, more: string[], work: () => Promise<T>) {
+    return this.#folders.during([next, gone, ...more], work, { replaced: own });
   }
 
   /** Returns a signal that aborts with the caller's, and when the driver is closed. */
@@ -289,18 +284,20 @@ export class VmDriver implements RuntimeDriver {
     const signal = this.#until(options.signal);
     const restore = (chosen: DriverSnapshot) =>
       this.#restore({ ...input, snapshot: chosen }, options);
-    return this.#withFolders([scratchDir, workFolder(scratchDir)], () =>
-      restoreSized({
-        snapshot,
-        record,
-        size: toGuestSize(input.guest),
-        sizing,
-        bases: this.#bases,
-        scratchDir,
-        signal,
-        restore,
-      }),
-    ).finally(() => this.#records.delete(scratchDir));
+    return this.#folders
+      .during([scratchDir, workFolder(scratchDir)], () =>
+        restoreSized({
+          snapshot,
+          record,
+          size: toGuestSize(input.guest),
+          sizing,
+          bases: this.#bases,
+          scratchDir,
+          signal,
+          restore,
+        }),
+      )
+      .finally(() => this.#records.delete(scratchDir));
   };
 
   /** Without `sizing`, a guest that has its image keeps the size of its snapshot. */
@@ -308,10 +305,10 @@ export class VmDriver implements RuntimeDriver {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     signal?.throwIfAborted();
     const began = this.#deps.clock.monotonic();
-    if (this.#ownDirs.has(dir) || this.#sandboxes.get(sandboxId) !== undefined) {
+    if (this.#folders.isUsed(dir) || this.#sandboxes.get(sandboxId) !== undefined) {
       throw alreadyExists(sandboxId);
     }
-    this.#ownDirs.add(dir);
+    const endUse = this.#folders.use([dir], { isKept: true });
     const onEnded = this.#pool.noteStart(snapshot, guest);
     try {
       const drives = volumes.length === 0 ? [] : await this.#prepareVolumes(input, signal);
@@ -341,7 +338,7 @@ export class VmDriver implements RuntimeDriver {
       const timings = await this.#complete(input, started, drives, control);
       return { ...sandbox, timings: { ...sandbox.timings, ...timings }, maxSize: maxSize(backing) };
     } finally {
-      this.#ownDirs.delete(dir);
+      endUse();
       onEnded();
     }
   };
@@ -444,7 +441,7 @@ export class VmDriver implements RuntimeDriver {
     const takenDir = join(this.#deps.sandboxesDir, `.disk-${sandboxId}`);
     return this.#sandboxes.withLock(sandboxId, this.#until(signal), async (control) => {
       refuseVolumes(control.record.sandbox);
-      return this.#withFolders([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
+      return this.#folders.during([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
         try {
           if (guest !== undefined) {
             const wanted = { snapshotId, dir, takenDir, guest };
@@ -472,7 +469,7 @@ export class VmDriver implements RuntimeDriver {
     return running.withLock(sandboxId, this.#until(signal), async (control) => {
       refuseVolumes(control.record.sandbox);
       const dirs = running.swapFolders(sandboxId);
-      return this.#withFolders([dirs.next, dirs.gone], async () => {
+      return this.#swapping(dirs, [], async () => {
         const deps = await this.#restoreDeps();
         const config = await this.#restoreConfig({ snapshot, guest }).catch((cause: unknown) => {
           const what = `sandbox ${sandboxId} could not be rolled back`;
@@ -568,7 +565,7 @@ export class VmDriver implements RuntimeDriver {
           const volumes = volumesFrom(dirs.own, record.sandbox.volumes);
           return this.#restart({ sandboxId, guest, volumes }, signal);
         }
-        return this.#withFolders([dirs.next, dirs.gone], async () => {
+        return this.#swapping(dirs, [], async () => {
           const deps = await this.#restoreDeps();
           const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
           const resume = { deps, record, guest, dirs, signal, onSwitch };
@@ -601,7 +598,7 @@ export class VmDriver implements RuntimeDriver {
     const running = this.#sandboxes;
     const dirs = running.swapFolders(sandboxId);
     const bootDir = join(this.#deps.sandboxesDir, `.boot-${sandboxId}`);
-    return this.#withFolders([dirs.next, dirs.gone, bootDir, workFolder(bootDir)], async () => {
+    return this.#swapping(dirs, [bootDir, workFolder(bootDir)], async () => {
       const disk = await findStoppedDisk(this.#hypervisor, sandboxId, dirs.own);
       const deps = await this.#restoreDeps();
       await repairVolumes(volumes, this.#hypervisor, signal);
@@ -637,7 +634,7 @@ export class VmDriver implements RuntimeDriver {
   stoppedFiles = (sandboxId: string) => this.#readers.files(sandboxId);
 
   fork: RuntimeDriver["fork"] = (input, { signal } = {}) => {
-    const deps = { ...this.#deps, ownDirs: this.#ownDirs };
+    const deps = { ...this.#deps, folders: this.#folders };
     return forkGuest(this, deps, input, { signal: this.#until(signal) });
   };
 
@@ -650,7 +647,7 @@ export class VmDriver implements RuntimeDriver {
   exportSnapshot: RuntimeDriver["exportSnapshot"] = (snapshot, options = {}) => {
     const { sandboxesDir, random, readManifest } = this.#deps;
     const scratchDir = join(sandboxesDir, `.export-${random.uuid()}`);
-    const deps = { hypervisor: this.#hypervisor, readManifest, scratchDir, ownDirs: this.#ownDirs };
+    const deps = { hypervisor: this.#hypervisor, readManifest, scratchDir, folders: this.#folders };
     return exportFiles(deps, snapshot, options);
   };
 
@@ -706,11 +703,13 @@ export class VmDriver implements RuntimeDriver {
     await rm(dir, { recursive: true, force: true });
   };
 
-  list: RuntimeDriver["list"] = async () =>
-    (await this.#sandboxes.list()).map((sandbox) => {
+  list: RuntimeDriver["list"] = async () => {
+    await this.#folders.removeEnded();
+    return (await this.#sandboxes.list()).map((sandbox) => {
       const note = sandbox.note ?? this.#agents.note(sandbox.sandboxId);
       return note === undefined ? sandbox : { ...sandbox, note };
     });
+  };
 
   paused: RuntimeDriver["paused"] = () => this.#sandboxes.paused();
   ended: RuntimeDriver["ended"] = () => this.#sandboxes.ended();
@@ -723,7 +722,7 @@ export class VmDriver implements RuntimeDriver {
       scratchDir: join(this.#deps.stateDir, "work"),
       sandboxes: new Set([...known, ...(await this.#sandboxes.ids())]),
       isOwnFolder: (dir) =>
-        this.#ownDirs.has(dir) ||
+        this.#folders.isUsed(dir) ||
         this.#pool.owns(dir) ||
         this.#bases.owns(dir) ||
         this.#readers.owns(dir),

@@ -8,6 +8,7 @@ import type {
   RuntimeDriver,
 } from "../../../domain/index.ts";
 import { markOwnOrigin, readVmRecord } from "./vm-folder.ts";
+import type { WorkFolders } from "./work-folders.ts";
 
 type Fork = RuntimeDriver["fork"];
 
@@ -17,19 +18,18 @@ const STARTS = 4;
 export interface ForkDeps {
   readonly sandboxesDir: string;
   readonly random: Random;
-  /** Folders that belong to work in progress. */
-  readonly ownDirs: Set<string>;
+  readonly folders: WorkFolders;
 }
 
 /** The copies keep links to the snapshot's files, so that they do not need the snapshot. */
 export async function forkGuest(
   driver: Pick<RuntimeDriver, "snapshotSandbox" | "removeSnapshot" | "restore">,
-  { sandboxesDir, random, ownDirs }: ForkDeps,
+  { sandboxesDir, random, folders }: ForkDeps,
   { sandboxId, copies, guest }: Parameters<Fork>[0],
   options: { signal: AbortSignal },
 ): Promise<readonly (DriverSandbox | Error)[]> {
   const dir = join(sandboxesDir, `.fork-${random.uuid()}`);
-  ownDirs.add(dir);
+  const endUse = folders.use([dir]);
   let taken: DriverSnapshot | undefined;
   try {
     taken = await driver.snapshotSandbox({ sandboxId, snapshotId: "fork", dir }, options);
@@ -51,7 +51,6 @@ export async function forkGuest(
       });
     return await Promise.all(copies.map(start));
   } finally {
-    if (taken !== undefined) await driver.removeSnapshot(taken);
-    ownDirs.delete(dir);
+    await Promise.resolve(taken && driver.removeSnapshot(taken)).finally(endUse);
   }
 }

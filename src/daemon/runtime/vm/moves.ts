@@ -22,6 +22,7 @@ import type { Hypervisor } from "./hypervisor.ts";
 import { alreadyExists, markSandboxFolder, namesIn } from "./sandbox-folders.ts";
 import { flush } from "./snapshot-folders.ts";
 import { readSnapshot } from "./snapshot.ts";
+import { workFolder } from "./snapshot-folders.ts";
 import { findStoppedDisk } from "./stopped-disk.ts";
 import {
   hasSavedMemory,
@@ -34,12 +35,12 @@ import {
   VM_RECORD,
   writeVmRecord,
 } from "./vm-folder.ts";
+import type { WorkFolders } from "./work-folders.ts";
 
 export interface MoveDeps {
   readonly hypervisor: Hypervisor;
   readonly sandboxesDir: string;
-  /** Folders that belong to work in progress. */
-  readonly ownDirs: Set<string>;
+  readonly folders: WorkFolders;
   /** Saves a running sandbox, also one with volumes. */
   readonly snapshot: (id: string, dir: string, signal: AbortSignal) => Promise<DriverSnapshot>;
   /** Ends the sandbox, and removes what `beforeRemoval` has left of its folder. */
@@ -87,11 +88,8 @@ async function saveRunning(
   signal: AbortSignal,
 ): Promise<SandboxExport> {
   const dir = join(deps.sandboxesDir, `.${purpose}-${id}`);
-  const release = async (): Promise<void> => {
-    await rm(dir, { recursive: true, force: true });
-    deps.ownDirs.delete(dir);
-  };
-  deps.ownDirs.add(dir);
+  const endUse = deps.folders.use([dir, workFolder(dir)]);
+  const release = () => rm(dir, { recursive: true, force: true }).finally(endUse);
   try {
     const snapshot = await deps.snapshot(id, dir, signal);
     const own = join(deps.sandboxesDir, id);
@@ -149,10 +147,10 @@ async function fill({ format }: Hypervisor, id: string, dir: string, files: File
 }
 
 async function importFolder(deps: MoveDeps, id: string, files: Files): Promise<void> {
-  const { sandboxesDir, ownDirs } = deps;
+  const { sandboxesDir, folders } = deps;
   const [dir, work] = [join(sandboxesDir, id), join(sandboxesDir, `.import-${id}`)];
   if ((await namesIn(dir)).length > 0) throw alreadyExists(id);
-  ownDirs.add(work);
+  const endUse = folders.use([work]);
   try {
     await rm(work, { recursive: true, force: true });
     await fill(deps.hypervisor, id, work, files);
@@ -161,7 +159,7 @@ async function importFolder(deps: MoveDeps, id: string, files: Files): Promise<v
     await rm(work, { recursive: true, force: true });
     throw new AppError("restore_failed", `sandbox ${id} cannot be imported`, { cause });
   } finally {
-    ownDirs.delete(work);
+    endUse();
   }
 }
 

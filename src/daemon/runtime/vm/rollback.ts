@@ -44,7 +44,7 @@ export async function rollBack(rollback: Rollback): Promise<Replacement> {
     await endProcess(record.process, deps.clock);
     await rm(dirs.gone, { recursive: true, force: true });
   } catch (error) {
-    // The rollback itself is complete; `reap` removes the old VM later.
+    // The rollback itself is complete; the old VM's folder is removed later.
     deps.log.warn("the VM replaced by a rollback could not be removed", { err: error });
   }
   return replacement;

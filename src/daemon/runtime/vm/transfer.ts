@@ -24,6 +24,7 @@ import {
   readCompleteSnapshot,
   readSnapshot,
 } from "./snapshot.ts";
+import type { WorkFolders } from "./work-folders.ts";
 
 /** One number for each drive, because a description has only numbers: -1 for an unknown one. */
 const DRIVES = Array.from({ length: 8 }, (_, slot) => `volume_drive_${slot}`);
@@ -82,8 +83,7 @@ export interface ExportDeps {
   readonly readManifest: ReadManifest;
   /** Folder for the full memory file, which exists until the export is released. */
   readonly scratchDir: string;
-  /** Folders that belong to work in progress. */
-  readonly ownDirs: Set<string>;
+  readonly folders: WorkFolders;
 }
 
 /**
@@ -91,15 +91,16 @@ export interface ExportDeps {
  * @throws AppError snapshot_not_found when the snapshot is incomplete; snapshot_failed
  */
 export async function exportFiles(
-  { hypervisor: { format, memoryDigests }, readManifest, scratchDir, ownDirs }: ExportDeps,
+  { hypervisor: { format, memoryDigests }, readManifest, scratchDir, folders }: ExportDeps,
   snapshot: DriverSnapshot,
   options: { signal?: AbortSignal },
 ): Promise<SnapshotExport> {
   const description = await describe(await readCompleteSnapshot(format, snapshot));
+  const endUse = folders.use([scratchDir]);
   const release = async () => {
-    // `reap` removes what is left.
+    // `removeEnded` removes what is left.
     await rm(scratchDir, { recursive: true, force: true }).catch(() => undefined);
-    ownDirs.delete(scratchDir);
+    endUse();
   };
   try {
     const memory = await readSavedMemory(snapshot.dir);
@@ -108,7 +109,6 @@ export async function exportFiles(
       const isLayered = name === MEMORY_FILES.full && memory.layer !== undefined;
       const path = join(isLayered ? scratchDir : snapshot.dir, name);
       if (isLayered) {
-        ownDirs.add(scratchDir);
         await resetFolder(scratchDir);
         await writeFullMemory(memory, path, memoryDigests, options.signal);
         // The caller may link it into the store of artifacts.

@@ -1,0 +1,69 @@
+/**
+ * Knows the folders of work in progress. Work removes its own temporary folders, but a failing disk
+ * may refuse that, so what is left is removed later.
+ */
+import { existsSync, renameSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { workFolder } from "./snapshot-folders.ts";
+
+export interface UseOptions {
+  /**
+   * The folders stay while this one is missing, because after a failed swap they may have its
+   * content.
+   */
+  readonly replaced?: string;
+  /** The folders are the work's result. */
+  readonly isKept?: boolean;
+}
+
+export class WorkFolders {
+  /** The number of users of each folder. */
+  readonly #used = new Map<string, number>();
+  /** Temporary folders whose work has ended. Most of them are gone. */
+  readonly #ended = new Map<string, UseOptions>();
+  #removals = 0;
+
+  isUsed = (dir: string): boolean => this.#used.has(dir);
+
+  /** @returns the function that ends the use; it may be called repeatedly */
+  use(dirs: readonly string[], options: UseOptions = {}): () => void {
+    const open = [...dirs];
+    for (const dir of open) this.#used.set(dir, (this.#used.get(dir) ?? 0) + 1);
+    return () => {
+      for (const dir of open.splice(0)) {
+        const users = (this.#used.get(dir) ?? 0) - 1;
+        if (users > 0) this.#used.set(dir, users);
+        else this.#used.delete(dir);
+        if (options.isKept !== true) this.#ended.set(dir, options);
+      }
+    };
+  }
+
+  async during<T>(dirs: readonly string[], work: () => Promise<T>, options?: UseOptions) {
+    const release = this.use(dirs, options);
+    try {
+      return await work();
+    } finally {
+      release();
+    }
+  }
+
+  /** Call this regularly. Never rejects: what cannot be removed is tried again. */
+  async removeEnded(): Promise<void> {
+    for (const [dir, { replaced }] of [...this.#ended]) {
+      if (this.isUsed(dir)) continue;
+      if (!existsSync(dir)) this.#ended.delete(dir);
+      else if (replaced === undefined || existsSync(replaced)) {
+        await this.#remove(dir).catch(() => undefined);
+      }
+    }
+  }
+
+  /** Renames the folder at once, because new work may use its name during the removal. */
+  async #remove(dir: string): Promise<void> {
+    const renamed = workFolder(`${dir}-${++this.#removals}`);
+    renameSync(dir, renamed);
+    this.#ended.delete(dir);
+    await this.during([renamed], () => rm(renamed, { recursive: true, force: true }));
+  }
+}
