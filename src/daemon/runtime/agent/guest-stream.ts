@@ -2,7 +2,7 @@
  * One stream of a guest's agent: a process, a file, a socket or an operation. The agent sends no
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
-import { AppError } from "../../../domain/index.ts";
+import { AppError, type Clock } from "../../../domain/index.ts";
 import { freeBuffer, isWholeBuffer } from "../../host/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
 
@@ -21,6 +21,8 @@ const PART_BYTES = FRAME_BYTES / 2;
 const INPUT_BYTES = { process: 262_144, other: 524_288 - PART_BYTES };
 /** Output in a row, without input in between, after which a stream counts as a bulk transfer. */
 const BULK_BYTES = 1_048_576;
+/** Passing output on costs the same for few bytes as for many, so a large part waits for more. */
+const GATHER = { fromBytes: 65_536, toBytes: WIDE_WINDOW_BYTES / 2, ms: 10 };
 
 export interface Output {
   readonly from: "output" | "errors";
@@ -35,6 +37,7 @@ export interface StreamEnd {
 }
 
 export interface Sender {
+  readonly clock: Pick<Clock, "after">;
   /** Copies the payload. */
   send(type: number, stream: number, payload: Uint8Array): void;
   /** Resolves when the connection can take more. */
@@ -195,7 +198,20 @@ export class GuestStream {
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#end !== undefined) return this.#end;
       await this.#change();
+      if (this.isBulk && window === WIDE_WINDOW_BYTES) await this.#gather();
     }
+  }
+
+  async #gather(): Promise<void> {
+    const queued = () => this.#queue.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    if (queued() < GATHER.fromBytes) return;
+    const time = { isUp: false };
+    const timer = this.#connection.clock.after(GATHER.ms, () => {
+      time.isUp = true;
+      this.#notify();
+    });
+    while (!time.isUp && !this.isOver && queued() < GATHER.toBytes) await this.#change();
+    timer.cancel();
   }
 
   /** Takes the next part. Those of a bulk transfer are joined. */

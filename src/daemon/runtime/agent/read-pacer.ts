@@ -23,7 +23,8 @@ export class ReadPacer {
     const isLarge = bytes >= LARGE_READ_BYTES;
     this.#fastReads = isLarge && this.#pauseMs === 1 ? this.#fastReads + 1 : 0;
     if (this.#fastReads >= FAST_READS) this.#unpacedReads = UNPACED_READS;
-    this.#pauseMs = Math.max(1, Math.min(MAX_PAUSE_MS, this.#pauseMs + (isLarge ? -1 : 1)));
-    return this.#pauseMs;
+    // The pause shrinks slowly, because guests send in bursts.
+    this.#pauseMs = Math.max(1, Math.min(MAX_PAUSE_MS, this.#pauseMs + (isLarge ? -0.25 : 1)));
+    return Math.floor(this.#pauseMs);
   }
 }

@@ -87,7 +87,7 @@ async function linkToSender() {
       next = output.next();
     }
     next.catch(() => undefined);
-    return { stream, unreadKib: (credits.get(stream.id) ?? 0) / 1_024 - 2_048 };
+    return { stream, next, unreadKib: (credits.get(stream.id) ?? 0) / 1_024 - 2_048 };
   };
   return { link, guest, download };
 }
@@ -112,6 +112,16 @@ test("a bulk transfer pauses the channel for a moment, and input ends that", asy
   await stream.write(Buffer.from("a question"));
   guest.emit("data", frame(RESPONSE.output, stream.id, Buffer.alloc(32_768)));
   expect([stream.isBulk, guest.isPaused()]).toEqual([false, false]);
+  link.close();
+});
+
+test("parts of a bulk transfer are joined, and arrive although no more follow", async () => {
+  const { link, guest, download } = await linkToSender();
+  const { stream, next } = await download();
+  const parts = ["a", "b", "c"].map((letter) => Buffer.alloc(32_768, letter));
+  guest.emit("data", Buffer.concat(parts.map((one) => frame(RESPONSE.output, stream.id, one))));
+  const { value } = (await next) as { value: { bytes: Buffer } };
+  expect(value.bytes.equals(Buffer.concat(parts))).toBe(true);
   link.close();
 });
 
