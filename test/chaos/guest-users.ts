@@ -108,7 +108,7 @@ export class GuestUsers implements Load {
     }
   }
 
-  /** A command that a pause has interrupted waits for the resume, which no user asks for any more. */
+  /** A command that a pause has interrupted waits for a resume, which no user sends any more. */
   async #resumeForCommands(): Promise<void> {
     const { requests } = this.#deps;
     const open = [...requests.waiting].map(({ what }) => what);

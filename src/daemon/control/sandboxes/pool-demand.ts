@@ -72,7 +72,7 @@ export class PoolDemand {
   note(snapshot: DriverSnapshot, guest: GuestSpec, began: number): void {
     const { poolSize } = this.#deps;
     if (poolSize === 0 || this.#isClosed) return;
-    // Ports, rules and limits are given to a process at its start. A fixed size serves the first kind.
+    // A process gets ports, rules and limits at its start. A fixed size serves the first kind.
     const ports = guest.exposedPorts.toSorted((a, b) => a - b);
     const { isolated, network, cpuMillis, limits } = guest;
     const own = poolSize === "auto" ? [ports, isolated, network, cpuMillis, limits] : [];
@@ -108,8 +108,9 @@ export class PoolDemand {
     kind.starts++;
     expire(DEMAND_MS, () => kind.starts--);
     const known = [...kind.periods].find((one) => Math.abs(began - one.began) < BURST.withinMs);
-    if (known !== undefined) return void known.starts++;
-    const period = { began, starts: 1 };
+    const period = known ?? { began, starts: 0 };
+    period.starts++;
+    if (known !== undefined) return;
     kind.periods.add(period);
     expire(BURST.keptMs, () => kind.periods.delete(period));
   }

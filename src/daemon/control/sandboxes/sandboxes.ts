@@ -540,7 +540,7 @@ export class Sandboxes {
     }
   }
 
-  /** Call this regularly. A full node refreshes less often, because drivers report exits at once. */
+  /** Call this regularly. A full node refreshes less often: drivers report exits at once. */
   round(): Promise<void> {
     const needed = this.#rows.known.size / SANDBOXES_PER_ROUND;
     if (++this.#roundsSinceRefresh < Math.min(needed, MAX_ROUNDS_PER_REFRESH)) {

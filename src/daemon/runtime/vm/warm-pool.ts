@@ -1,7 +1,7 @@
 /**
- * Keeps VMs ready for a snapshot, so that a restore need not start a process. There is one group for
- * each snapshot, set of guest ports, network policy and limits. VMs that are taken are replaced in
- * the background, on processors that no start needs.
+ * Keeps VMs ready for a snapshot, so that a restore need not start a process. There is one group
+ * for each snapshot, set of guest ports, network policy and limits. VMs that are taken are replaced
+ * in the background, on processors that no start needs.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -84,7 +84,7 @@ it("a sandbox that starts while the driver lists the others does not count as en
 it("asks the driver in each round, and in every fourth when the node is full", async () => {
   const { fake, node } = setup;
   let lists = 0;
-  fake.afterList = async () => void lists++;
+  fake.afterList = async () => lists++;
   const countLists = async () => {
     lists = 0;
     for (let round = 0; round < 8; round++) await node.sandboxes.round();
