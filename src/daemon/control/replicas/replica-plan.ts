@@ -15,8 +15,10 @@ import {
  * `repair`: fetch the missing root filesystem and reuse the replica's own files.
  * `complete`: fetch the whole root filesystem below a replica that reads it on demand.
  * `abandon`: publish that an interrupted attempt is not continued.
+ * `forget`: withdraw the fact of an interrupted attempt that is no longer wanted.
  */
-export type ReplicaPlan = "make" | "repair" | "complete" | "abandon" | "remove" | "nothing";
+export type ReplicaPlan =
+  "make" | "repair" | "complete" | "abandon" | "forget" | "remove" | "nothing";
 
 export interface ReplicaFacts {
   readonly nodeId: string;
@@ -63,7 +65,11 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   if (template === undefined) {
     // A missing record does not mean a deletion. Data that exists only once waits for its record.
     const isHere = replica !== undefined || isMade || isUnusable;
-    return isHere && !sight.isKept && !sight.isInUse() ? "remove" : "nothing";
+    if (!isHere || sight.isKept) return "nothing";
+    if (!sight.isInUse()) return "remove";
+    // A sandbox that has moved here, or its copy, uses the template without a replica.
+    const isInterrupted = replica !== undefined && replicaState(replica) === "MAKING";
+    return isInterrupted && !isMade && !isUnusable ? "forget" : "nothing";
   }
   if (template.status === "DELETING") return "nothing";
   if (isLeftOver(template, sight)) return sight.isInUse() ? "nothing" : "remove";

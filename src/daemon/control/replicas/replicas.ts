@@ -469,6 +469,7 @@ export class ReplicasWorker {
     const work = {
       remove: () => cleanReplica(this.#deps, templateId, () => this.#drop(templateId)),
       abandon: () => publishAbandoned(this.#deps.facts, templateId),
+      forget: () => this.#deps.facts.put("replica", templateId, undefined),
       repair: () => this.#repair(templateId, abort.signal),
       complete: () => this.#complete(templateId, abort.signal),
       make: () => this.#make(templateId, abort.signal),
@@ -477,7 +478,7 @@ export class ReplicasWorker {
       () => {
         this.#working.delete(templateId);
         const isRequested = plan === "remove" && this.#plan(templateId) === "make";
-        if (["make", "abandon", "complete"].includes(plan) || isRequested)
+        if (["make", "abandon", "forget", "complete"].includes(plan) || isRequested)
           this.#consider(templateId);
       },
       (error: unknown) => {
