@@ -1,24 +1,20 @@
 // Compares the start of a converted image on the base snapshot with its boot, and times resizes.
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { startDaemon } from "./daemon-process.mjs";
+import { readChildrenCpuS, readCpuS } from "./processor-time.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 3;
-const TICK_MS = 10;
 const SIZES = [
   { name: "2 processors and 2000 MiB", resources: { cpu: "2000m", mem: "2000Mi" } },
   { name: "1 processor and 512 MiB", resources: { cpu: "1000m", mem: "512Mi" } },
 ];
 
 /** Processor time of a process, and of its children that have ended: the daemon's include QEMU. */
-function cpuMs(pid) {
-  const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks) * TICK_MS, 0);
-}
+const cpuMs = (pid) => (readCpuS(pid) + readChildrenCpuS(pid)) * 1_000;
 
 async function makeTemplate(daemon, reference, resources, more = {}) {
   const job = await daemon.call("POST", "/v1/templates/from-image", {

@@ -1,12 +1,13 @@
 // Builds a Dockerfile that copies many small files, to show that its cost grows linearly.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { root, startDaemon } from "./daemon-process.mjs";
+import { readChildrenCpuS, readCpuS } from "./processor-time.mjs";
 import { printRow } from "./table.mjs";
 
 const [FEW, MANY] = [50_000, 200_000];
@@ -14,7 +15,6 @@ const FILES_PER_FOLDER = 100;
 const MAX_PEAK_MB = 250;
 /** Four times the files may take a quarter more than four times as long. */
 const MAX_RATIO = 5;
-const TICKS_PER_SECOND = 100;
 
 /** Makes the command report its own use when it exits. */
 const REPORT = `data:text/javascript,process.on("exit", () => console.log(JSON.stringify(process.resourceUsage())))`;
@@ -28,11 +28,7 @@ function writeFiles(dir, from, to) {
 }
 
 /** Processor seconds of a process, and of its children that have ended. */
-function readSeconds(pid) {
-  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-  const sum = (at) => (Number(fields[at]) + Number(fields[at + 1])) / TICKS_PER_SECOND;
-  return { own: sum(11), children: sum(13) };
-}
+const readSeconds = (pid) => ({ own: readCpuS(pid), children: readChildrenCpuS(pid) });
 
 async function build(daemon, dir, isWhole) {
   const main = join(root, "dist/daemon/main.js");

@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
+import { readCpuS } from "./processor-time.mjs";
 import { median, printRow } from "./table.mjs";
-import { readCpuS, untilPoolIsIdle } from "./warm-pool.mjs";
+import { untilPoolIsIdle } from "./warm-pool.mjs";
 
 const RUNNING = Number(process.env.RUNNING ?? 300);
 const AT_ONCE = 4;

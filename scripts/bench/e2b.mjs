@@ -1,17 +1,15 @@
 // Measures sandboxes through E2B's SDK, against release f9e846cc: until the first command's output,
 // many at once, and pauses.
-import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
+import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
+import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 import { runTypeScript } from "./typescript.mjs";
 import { untilPoolIsIdle } from "./warm-pool.mjs";
 
-const RELEASE = "f9e846cc";
 const RUNS = 15;
 const TOGETHER = 20;
 const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
@@ -41,15 +39,12 @@ async function measure(daemon, reference) {
 }
 
 export async function benchE2b() {
-  const released = await buildReleased(RELEASE);
-  const guestDir = join(cacheDir, `bench/guest-${RELEASE}`);
-  execFileSync(process.execPath, [released, "guest", "install", "--dir", guestDir]);
+  const release = await prepareRelease();
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
     const ours = await measure(await startDaemon(FLAGS), reference);
-    const old = await startDaemon([...FLAGS, "--guest-dir", guestDir], undefined, [], released);
-    const theirs = await measure(old, reference);
+    const theirs = await measure(await release.start(FLAGS), reference);
     const row = (key, name, target, met) =>
       printRow({
         name,

@@ -5,19 +5,14 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { assembleOciLayout } from "../lib/oci-layout.mjs";
-import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, startDaemon, run as runCommand } from "./daemon-process.mjs";
+import { startDaemon, run as runCommand } from "./daemon-process.mjs";
+import { readChildrenCpuS, readCpuS } from "./processor-time.mjs";
+import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 
-const RELEASE = "f9e846cc";
 const RUNS = 3;
 const COMMANDS = 200;
-const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
-/**
- * Positions in /proc/PID/stat, after the name: of the process's times, and its ended children's.
- */
-const TIMES = { own: 11, children: 13 };
 
 /** An image of this host's own programs, which load shared libraries as those of most images do. */
 async function assembleImage(dir) {
@@ -43,14 +38,10 @@ async function assembleImage(dir) {
   return `oci:${dir}`;
 }
 
-async function measureSeconds(pid, at, work) {
-  const read = () => {
-    const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-    return (Number(fields[at]) + Number(fields[at + 1])) / TICKS_PER_SECOND;
-  };
-  const before = read();
+async function measureSeconds(pid, read, work) {
+  const before = read(pid);
   await work();
-  return read() - before;
+  return read(pid) - before;
 }
 
 const readMib = (text, name) =>
@@ -69,7 +60,7 @@ async function createTemplate(daemon, image) {
 /** Boots a template, and looks at one of its sandboxes before that has done anything. */
 async function measureBoot(daemon, image) {
   let template_id;
-  const boot = await measureSeconds(daemon.pid, TIMES.children, async () => {
+  const boot = await measureSeconds(daemon.pid, readChildrenCpuS, async () => {
     template_id = await createTemplate(daemon, image);
   });
   const sandbox = await daemon.call("POST", "/v1/sandboxes", { template_id });
@@ -83,7 +74,7 @@ async function measureBoot(daemon, image) {
 async function measureCommands(daemon, template_id) {
   const inNewSandbox = async (work) => {
     const sandbox = await daemon.call("POST", "/v1/sandboxes", { template_id });
-    const seconds = await measureSeconds(sandbox.pid, TIMES.own, () => work(sandbox));
+    const seconds = await measureSeconds(sandbox.pid, readCpuS, () => work(sandbox));
     await daemon.deleteSandboxes();
     return seconds;
   };
@@ -105,15 +96,13 @@ const ROWS = [
 ];
 
 export async function benchGuest() {
-  const released = await buildReleased(RELEASE);
-  const guestDir = join(cacheDir, `bench/guest-${RELEASE}`);
-  execFileSync(process.execPath, [released, "guest", "install", "--dir", guestDir]);
+  const release = await prepareRelease();
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const daemons = [];
   try {
     const image = await assembleImage(join(work, "image"));
     daemons.push(await startDaemon(FLAGS));
-    daemons.push(await startDaemon([...FLAGS, "--guest-dir", guestDir], undefined, [], released));
+    daemons.push(await release.start(FLAGS));
     const results = [[], []];
     for (const [at, daemon] of daemons.entries()) {
       // The first template also waits for the trial guests.

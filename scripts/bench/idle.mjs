@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { startCluster } from "./local-cluster.mjs";
+import { readCpuS } from "./processor-time.mjs";
 import { printRow } from "./table.mjs";
 
 const SIZES = [10, 30, 60];
@@ -13,17 +14,10 @@ const SIZES = [10, 30, 60];
  */
 const REST_MS = 120_000;
 const IDLE_MS = 60_000;
-const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 const CPU_PCT = 0.5;
 const BYTES_PER_SECOND = 2_000;
 /** Allowed ratio between the cost per node in the largest and in the smallest cluster. */
 const FLAT = 1.5;
-
-/** Processor time that a process has used so far, in seconds. */
-function processorSeconds(pid) {
-  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
-}
 
 /** Proportional set size of a process in bytes: shared pages are divided among their users. */
 function memoryBytes(pid) {
@@ -52,13 +46,13 @@ const mean = (values) => values.reduce((sum, one) => sum + one, 0) / values.leng
 async function idleCost(daemons) {
   const pids = daemons.map(({ pid }) => pid);
   await sleep(REST_MS);
-  const before = pids.map(processorSeconds);
+  const before = pids.map(readCpuS);
   const bytes = receivedBytes(pids);
   const began = performance.now();
   await sleep(IDLE_MS);
   const seconds = (performance.now() - began) / 1_000;
   const after = receivedBytes(pids);
-  const cpu = pids.map((pid, n) => ((processorSeconds(pid) - before[n]) / seconds) * 100);
+  const cpu = pids.map((pid, n) => ((readCpuS(pid) - before[n]) / seconds) * 100);
   return {
     count: daemons.length,
     cpuPct: mean(cpu),

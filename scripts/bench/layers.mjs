@@ -1,14 +1,12 @@
 // Measures what pauses and forks of a Debian sandbox with Python's web server cost, against release
 // f9e846cc, which copies the whole memory.
-import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, startDaemon, run as runCommand } from "./daemon-process.mjs";
+import { startDaemon, run as runCommand } from "./daemon-process.mjs";
 import { debianImages } from "./image-inputs.mjs";
+import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 
-const RELEASE = "f9e846cc";
 const CYCLES = 11;
 const FORKS = 25;
 const MIB = 1_048_576;
@@ -142,14 +140,12 @@ async function forkRow({ daemon, start }) {
 }
 
 export async function benchLayers() {
-  const released = await buildReleased(RELEASE);
-  const guestDir = join(cacheDir, `bench/guest-${RELEASE}`);
-  execFileSync(process.execPath, [released, "guest", "install", "--dir", guestDir]);
+  const release = await prepareRelease();
   const { references } = await debianImages();
   const daemons = [];
   try {
     daemons.push(await startDaemon(FLAGS));
-    daemons.push(await startDaemon([...FLAGS, "--guest-dir", guestDir], undefined, [], released));
+    daemons.push(await release.start(FLAGS));
     const sides = [];
     for (const daemon of daemons) sides.push(await createTemplate(daemon, references.v1));
     const python = ["python3", "-c", "import json, ssl"];

@@ -1,6 +1,5 @@
 // Measures disks on demand: what a start fetches, how soon a large image runs against release
 // f9e846cc, how fast cached chunks are read, and the space that versions of an image take.
-import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,14 +7,13 @@ import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { assembleOciLayout } from "../lib/oci-layout.mjs";
-import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, startDaemon, run as runCommand } from "./daemon-process.mjs";
+import { startDaemon, run as runCommand } from "./daemon-process.mjs";
 import { debianImages, findLayer } from "./image-inputs.mjs";
 import { until } from "./local-cluster.mjs";
+import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 import { runTypeScript } from "./typescript.mjs";
 
-const RELEASE = "f9e846cc";
 const MEBIBYTE = 1024 * 1024;
 const LINK_MIB_S = 50;
 /** With Debian's files, these make 2 GB. They do not compress, so the link's rate holds. */
@@ -95,10 +93,8 @@ async function createAtHolder({ holder, empty }, image, more = { on_demand: true
 }
 
 /** The release downloads and boots when a template names the node. */
-function timeRelease(images, main) {
-  const guestDir = join(cacheDir, `bench/guest-${RELEASE}`);
-  execFileSync(process.execPath, [main, "guest", "install", "--dir", guestDir]);
-  return withPair(["--guest-dir", guestDir], main, async ({ holder, empty }) => {
+function timeRelease(images, { flags, main }) {
+  return withPair(flags, main, async ({ holder, empty }) => {
     // Waits for the trial guests, and converts the image.
     await createTemplate(holder, images.tiny, ["empty"]);
     await createAtHolder({ holder, empty }, images.large, { distribution_scope: ["holder"] });
@@ -178,7 +174,7 @@ function measureOurs(images) {
 }
 
 export async function benchOnDemand() {
-  const released = await buildReleased(RELEASE);
+  const release = await prepareRelease();
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {
     const images = await assembleImages(work);
@@ -201,7 +197,7 @@ export async function benchOnDemand() {
         met: cached >= plain * 0.8,
       }),
     ];
-    const theirs = await timeRelease(images, released);
+    const theirs = await timeRelease(images, release);
     rows.push(
       printRow({
         name: `Time to that output at an empty node, for 2 GB at ${LINK_MIB_S} MiB/s, without a start list`,

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { assembleOciLayout } from "../lib/oci-layout.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
+import { readCpuS } from "./processor-time.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 30;
@@ -58,13 +59,6 @@ async function assembleSshImage(dir, publicKey) {
   });
   return `oci:${dir}:ssh`;
 }
-
-/** Processor time of a process, in hundredths of a second. */
-const ticks = (pid) => {
-  const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return Number(fields[11]) + Number(fields[12]);
-};
 
 async function timed(work) {
   const began = performance.now();
@@ -117,10 +111,10 @@ async function idle(daemon, template_id) {
     sandboxes.push(await daemon.call("POST", "/v1/sandboxes", { template_id }));
   }
   await sleep(5_000);
-  const used = () => sandboxes.reduce((sum, { pid }) => sum + ticks(pid), 0);
+  const used = () => sandboxes.reduce((sum, { pid }) => sum + readCpuS(pid), 0);
   const before = used();
   await sleep(IDLE_MS);
-  const percent = (used() - before) / (IDLE_MS / 1_000) / IDLE_SANDBOXES;
+  const percent = (100 * (used() - before)) / (IDLE_MS / 1_000) / IDLE_SANDBOXES;
   return printRow({
     name: `Processor time of an idle sandbox, over 30 s, average of ${IDLE_SANDBOXES}`,
     ours: `${percent.toFixed(2)} % of a core`,

@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { run, startDaemon } from "./daemon-process.mjs";
 import { debianImages } from "./image-inputs.mjs";
+import { readCpuS } from "./processor-time.mjs";
 import { median, printRow } from "./table.mjs";
-import { listProcesses, readCpuS } from "./warm-pool.mjs";
+import { listProcesses } from "./warm-pool.mjs";
 
 const SLEEPERS = Number(process.env.SLEEPERS ?? 1_000);
 /** New sandboxes wait while this many are awake, so that any host has the memory. */

@@ -1,26 +1,19 @@
 // Compares files into and out of a sandbox, and the daemon's processor time for a download through
 // the gateway, with release f9e846cc.
-import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { buildReleased } from "../lib/released.mjs";
-import { cacheDir, makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
+import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
+import { readCpuS } from "./processor-time.mjs";
+import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 
-const RELEASE = "f9e846cc";
 const RUNS = 3;
 const FILE_BYTES = 100_000_000;
 const GATEWAY_BYTES = 200 * 1_048_576;
-const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
-
-function readProcessorSeconds(pid) {
-  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
-}
 
 /** Returns the rates in MB/s. */
 async function measureFiles(daemon, { sandbox_id }, bytes) {
@@ -39,12 +32,12 @@ async function measureFiles(daemon, { sandbox_id }, bytes) {
 async function measureGateway(daemon, sandbox) {
   await run(daemon, sandbox, "busybox", "truncate", "-s", String(GATEWAY_BYTES), "/www/large");
   const headers = { "x-sandbox-id": sandbox.sandbox_id, "x-sandbox-port": "8080" };
-  const before = readProcessorSeconds(daemon.pid);
+  const before = readCpuS(daemon.pid);
   const response = await fetch(`${daemon.url}/large`, { headers });
   let received = 0;
   for await (const part of response.body) received += part.length;
   if (received !== GATEWAY_BYTES) throw new Error(`the gateway sent ${received} bytes`);
-  return readProcessorSeconds(daemon.pid) - before;
+  return readCpuS(daemon.pid) - before;
 }
 
 async function measure({ daemon, template_id }, bytes) {
@@ -84,15 +77,13 @@ function printResult({ key, name, unit, least, most }, results) {
 }
 
 export async function benchTransfers() {
-  const released = await buildReleased(RELEASE);
-  const guestDir = join(cacheDir, `bench/guest-${RELEASE}`);
-  execFileSync(process.execPath, [released, "guest", "install", "--dir", guestDir]);
+  const release = await prepareRelease();
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const daemons = [];
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
     daemons.push(await startDaemon(FLAGS));
-    daemons.push(await startDaemon([...FLAGS, "--guest-dir", guestDir], undefined, [], released));
+    daemons.push(await release.start(FLAGS));
     const sides = [];
     for (const daemon of daemons) {
       sides.push({ daemon, template_id: (await makeDemoTemplate(daemon, reference)).template_id });

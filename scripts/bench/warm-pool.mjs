@@ -1,7 +1,8 @@
 // Waits for a daemon's warm pool, whose work would otherwise slow down what it is compared with.
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { readCpuS } from "./processor-time.mjs";
 
 const SAMPLE_MS = 300;
 
@@ -14,12 +15,6 @@ export const listProcesses = (dir) =>
       return false;
     }
   });
-
-/** Processor time of a process in seconds. @throws when the process is gone */
-export function readCpuS(pid) {
-  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / 100;
-}
 
 function sample(dir) {
   try {

@@ -1,0 +1,17 @@
+// Reads the processor time of processes, in seconds. Each function throws when the process is gone.
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+
+const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
+
+/** @param at position in /proc/PID/stat, after the name, of a user time; the system time follows */
+function readTimes(pid, at) {
+  const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  return (Number(fields[at]) + Number(fields[at + 1])) / TICKS_PER_SECOND;
+}
+
+export const readCpuS = (pid) => readTimes(pid, 11);
+
+/** Counts only children that have ended. */
+export const readChildrenCpuS = (pid) => readTimes(pid, 13);
