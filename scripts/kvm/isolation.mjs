@@ -23,7 +23,9 @@ const WINDOW_MS = 10_000;
 
 const systemctl = (...args) => output("systemctl", ...args, "templatecenter");
 const read = (...path) => readFileSync(join(...path), "utf8").trim();
-const cgroupOf = (pid) => join("/sys/fs/cgroup", read(`/proc/${pid}/cgroup`).slice("0::".length));
+/** A resized VM is one level below the cgroup that has its limits. */
+const cgroupOf = (pid) =>
+  join("/sys/fs/cgroup", /^0::(.*?)(\/vm-resized-.*)?$/.exec(read(`/proc/${pid}/cgroup`))[1]);
 const vmCgroups = () => readdirSync(VMS).filter((name) => name.startsWith("vm-"));
 const usedMicroseconds = ({ pid }) =>
   Number(/usage_usec (\d+)/.exec(read(cgroupOf(pid), "cpu.stat"))[1]);
@@ -101,6 +103,8 @@ async function testSizes() {
   assert.deepEqual(readLimits(), grown);
   await replaceDaemon("restart");
   assert.deepEqual(readLimits(), grown);
+  await callApi("POST", "/v1/sandboxes/sized/resize", { cpus: 1 });
+  assert.deepEqual(readLimits(), [cpu, grown[1]]);
   await host.end("sized");
   done("the cgroup enforces a sandbox's size, also after a resize and a restart");
 }

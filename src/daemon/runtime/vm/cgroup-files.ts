@@ -10,10 +10,14 @@ export const writeSetting = (dir: string, file: string, value: string): Promise<
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
   });
 
-/** Gives a VM's cgroup the settings that `name` has, and keeps them in a cgroup of that name. */
-export async function changeSettings(dir: string, name: string): Promise<void> {
+/**
+ * Gives a VM's cgroup the settings that `name` has, and keeps them in a cgroup of that name. The
+ * process moves there, because systemd removes empty cgroups when the daemon stops.
+ */
+export async function changeSettings(dir: string, name: string, pid: number): Promise<void> {
   const earlier = (await foldersIn(dir)).filter((one) => one !== name);
   await mkdir(join(dir, name), { recursive: true });
+  await writeSetting(join(dir, name), "cgroup.procs", String(pid));
   for (const one of earlier) await rmdir(join(dir, one));
   for (const [file, value] of Object.entries(toCgroupSettings(name) ?? {})) {
     await writeSetting(dir, file, value);
@@ -27,9 +31,13 @@ export async function currentSettings(dir: string, name: string): Promise<Record
   return resized.sort((a, b) => memory(b) - memory(a))[0] ?? toCgroupSettings(name) ?? {};
 }
 
+/** Reports whether the cgroup, or a cgroup below it, has a process. */
+const isPopulated = async (dir: string): Promise<boolean> =>
+  /^populated 1$/m.test(await readFile(join(dir, "cgroup.events"), "utf8"));
+
 export async function removeIfEmpty(dir: string): Promise<void> {
   const resized = await foldersIn(dir);
-  if (resized.length > 0 && (await readFile(join(dir, "cgroup.procs"), "utf8")) !== "") return;
+  if (resized.length > 0 && (await isPopulated(dir))) return;
   for (const name of resized) await rmdir(join(dir, name));
   await rmdir(dir);
 }

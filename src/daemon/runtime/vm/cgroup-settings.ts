@@ -1,7 +1,7 @@
 /**
  * The weights and limits of a VM's cgroup. The cgroup's name has all of them, because the kernel
  * forgets them when the controllers are switched off between two daemons. A cgroup cannot be
- * renamed, so after a resize they are in the name of an empty cgroup below it.
+ * renamed, so after a resize they are in the name of a cgroup below it.
  */
 import type { GuestSpec } from "../../../domain/index.ts";
 

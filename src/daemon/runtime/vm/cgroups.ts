@@ -1,6 +1,6 @@
 /** The cgroups of VMs. The launcher creates each; this side names, restores and removes them. */
 import { readFile } from "node:fs/promises";
-import { basename, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import type { Clock, HostIsolation, Log, Random } from "../../../domain/index.ts";
 import { changeSettings, currentSettings, removeIfEmpty, writeSetting } from "./cgroup-files.ts";
 import { toCgroupName, toCgroupSettings, type VmResources } from "./cgroup-settings.ts";
@@ -68,11 +68,11 @@ export class VmCgroups {
   /** Changes the settings of a running VM. Does nothing for a VM without a cgroup. */
   async change(pid: number, resources: VmResources): Promise<void> {
     if ("problem" in this.#tree) return;
-    const own = basename(
-      /^0::(.*)$/m.exec(await readFile(`/proc/${pid}/cgroup`, "utf8"))?.[1] ?? "",
-    );
-    if (toCgroupSettings(own) === undefined) return;
-    await changeSettings(join(this.#tree.vmsDir, own), toCgroupName("resized", resources));
+    const path = /^0::(.*)$/m.exec(await readFile(`/proc/${pid}/cgroup`, "utf8"))?.[1] ?? "";
+    // After a resize the process is one level deeper.
+    const own = [dirname(path), path].map((dir) => basename(dir)).find(toCgroupSettings);
+    if (own === undefined) return;
+    await changeSettings(join(this.#tree.vmsDir, own), toCgroupName("resized", resources), pid);
   }
 
   /** Call this when a VM may have exited. */

@@ -16,13 +16,13 @@ test("the limits after a resize outlast the daemon, also a crash in the next res
   const dir = mkdtempSync(join(tmpdir(), "tc-cgroup-"));
   onTestFinished(() => rmSync(dir, { recursive: true }));
   writeFileSync(join(dir, "memory.max"), "");
-  writeFileSync(join(dir, "cgroup.procs"), "7\n");
+  writeFileSync(join(dir, "cgroup.events"), "populated 1\nfrozen 0\n");
   const limit = async () => (await currentSettings(dir, named(128)))["memory.max"];
   expect(await limit()).toBe("388M");
 
-  for (const memoryMib of [512, 1_024]) await changeSettings(dir, named(memoryMib));
+  for (const memoryMib of [512, 1_024]) await changeSettings(dir, named(memoryMib), 7);
   await removeIfEmpty(dir);
-  expect(readdirSync(dir).sort()).toEqual(["cgroup.procs", "memory.max", named(1_024)]);
+  expect(readdirSync(dir).sort()).toEqual(["cgroup.events", "memory.max", named(1_024)]);
   expect([readFileSync(join(dir, "memory.max"), "utf8"), await limit()]).toEqual([
     "1312M",
     "1312M",
