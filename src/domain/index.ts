@@ -55,6 +55,7 @@ export * from "./build/step-context.ts";
 export type * from "./catalog/artifact-store.ts";
 export type * from "./catalog/catalog.ts";
 export * from "./catalog/entry.ts";
+export * from "./catalog/status-counts.ts";
 export * from "./cluster/cluster.ts";
 export * from "./cluster/liveness.ts";
 export * from "./cluster/quorum.ts";

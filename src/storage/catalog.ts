@@ -15,6 +15,7 @@ import {
   type Catalog,
   type CatalogHealth,
   type Clock,
+  type CountedKind,
   type Entry,
   type EntryKind,
   type LocalTable,
@@ -22,6 +23,7 @@ import {
   type LocalWrite,
   type Log,
   type QuarantinedRow,
+  type StatusCount,
 } from "../domain/index.ts";
 import { changeOperations, readChanges } from "./changes.ts";
 import { canonicalValue } from "./codec.ts";
@@ -215,8 +217,8 @@ class LevelCatalog implements OpenedCatalog {
     return this.#visibleSequence;
   }
 
-  countReplicas(): ReadonlyMap<string, number> {
-    return new Map(this.#held.replicas);
+  countByStatus(kind: CountedKind): readonly StatusCount[] {
+    return this.#held.statuses.list(kind);
   }
 
   stateHash(): string {

@@ -5,9 +5,9 @@
 import {
   lowerBound,
   shareEqual,
+  StatusCounts,
   type Entry,
   type EntryKind,
-  type ReplicaStatus,
 } from "../domain/index.ts";
 import { createStateHash, type StateHash } from "./state-hash.ts";
 import type { EntryAddress } from "./spaces.ts";
@@ -35,10 +35,10 @@ function behind(ids: readonly string[], id: string): number {
 }
 
 export class HeldEntries {
+  readonly statuses = new StatusCounts();
   readonly #shelves = new Map<EntryKind, Shelf>();
   readonly #hash: StateHash = createStateHash();
   #live = 0;
-  readonly #replicas = new Map<string, number>();
   readonly #tombstones = new Set<Held>();
 
   get(address: EntryAddress): Held | undefined {
@@ -71,7 +71,7 @@ export class HeldEntries {
     // still shows as a live entry elsewhere.
     if (value === undefined) return void this.#tombstones.add(held);
     this.#live++;
-    this.#countReplica(held.entry, 1);
+    this.statuses.add(held.entry, 1);
     this.#hash.add(held.entry);
   }
 
@@ -128,11 +128,6 @@ export class HeldEntries {
     return this.#live;
   }
 
-  /** Number of live replica facts by status. */
-  get replicas(): ReadonlyMap<string, number> {
-    return this.#replicas;
-  }
-
   get tombstones(): number {
     return this.#tombstones.size;
   }
@@ -153,15 +148,7 @@ export class HeldEntries {
   #uncount(old: Held): void {
     if (this.#tombstones.delete(old)) return;
     this.#live--;
-    this.#countReplica(old.entry, -1);
+    this.statuses.add(old.entry, -1);
     this.#hash.remove(old.entry);
-  }
-
-  #countReplica({ kind, value }: Entry, by: 1 | -1): void {
-    if (kind !== "replica") return;
-    const { status } = value as ReplicaStatus;
-    const count = (this.#replicas.get(status) ?? 0) + by;
-    if (count === 0) this.#replicas.delete(status);
-    else this.#replicas.set(status, count);
   }
 }

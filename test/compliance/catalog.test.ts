@@ -65,8 +65,9 @@ describe.each(["level", "memory"])("the catalog over %s", (store) => {
     expect(catalog.stateHash()).toBe(hash);
   });
 
-  it("counts replicas by status through changes, deletions, a purge and a reopening", async () => {
-    const counts = () => Object.fromEntries(catalog.countReplicas());
+  it("counts entries by status through changes, deletions, a purge and a reopening", async () => {
+    const counts = () =>
+      Object.fromEntries(catalog.countByStatus("replica").map((one) => [one.status, one.count]));
     await catalog.merge(["a", "b", "c"].map((node) => replicaEntry("tpl-1", node, 1)));
     await catalog.merge([templateEntry("tpl-1", 1)]);
     expect(counts()).toEqual({ READY: 3 });
@@ -78,6 +79,9 @@ describe.each(["level", "memory"])("the catalog over %s", (store) => {
     expect(counts()).toEqual({ READY: 1, FAILED: 1 });
     await catalog.purge(["a", "b"].map((owner) => ({ owner, kind: "replica", id: "tpl-1" })));
     expect(counts()).toEqual({ READY: 1 });
+    await catalog.merge([templateEntry("tpl-1", 2), templateEntry("tpl-2", 1)]);
+    const { status, kind: group } = templateEntry("tpl-1", 2).value!;
+    expect(catalog.countByStatus("template")).toEqual([{ status, group, count: 2, bytes: 0 }]);
   });
 
   it("applies only higher versions, and returns what it applied", async () => {

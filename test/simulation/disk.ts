@@ -4,8 +4,10 @@
  */
 import {
   AppError,
+  StatusCounts,
   supersedes,
   type Catalog,
+  type CountedKind,
   type Entry,
   type EntryKind,
   type LocalTable,
@@ -211,12 +213,10 @@ class SimulatedCatalog implements Catalog {
     return this.#disk.sequence;
   }
 
-  countReplicas(): ReadonlyMap<string, number> {
-    const counts = new Map<string, number>();
-    for (const { value } of this.list("replica")) {
-      if (value !== undefined) counts.set(value.status, (counts.get(value.status) ?? 0) + 1);
-    }
-    return counts;
+  countByStatus(kind: CountedKind) {
+    const counts = new StatusCounts();
+    for (const entry of this.list(kind)) counts.add(entry, 1);
+    return counts.list(kind);
   }
 
   stateHash(): string {

@@ -2,7 +2,6 @@
  * The daemon's Prometheus metrics: base units, and no ids as labels except names of members
  * and webhooks. docs/reference/metrics.md lists them.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from "prom-client";
 import {
   DISK_HOLDERS,
@@ -11,6 +10,7 @@ import {
   isActiveJob,
   type Catalog,
   type Clock,
+  type CountedKind,
   type JobRecord,
   type Services,
 } from "../../domain/index.ts";
@@ -221,74 +221,39 @@ function countReclaimable(registry: Registry) {
   };
 }
 
-const COUNTED_PER_TURN = 2_000;
-
-/** Counts entries by one or two fields. Raising the gauge for each would take ten times as long. */
-async function countBy<L extends string>(
-  gauge: Gauge,
-  entries: Iterable<{ readonly value?: Readonly<Record<NoInfer<L>, string>> }>,
-  first: L,
-  second: L = first,
-): Promise<void> {
-  let read = 0;
-  const counts: { a: string; b: string; count: number }[] = [];
-  for (const { value } of entries) {
-    if (++read % COUNTED_PER_TURN === 0) await nextTurn();
-    if (value === undefined) continue;
-    const a = value[first];
-    const b = value[second];
-    const known = counts.find((one) => one.a === a && one.b === b);
-    if (known === undefined) counts.push({ a, b, count: 1 });
-    else known.count++;
-  }
-  gauge.reset();
-  for (const { a, b, count } of counts) gauge.set({ [first]: a, [second]: b }, count);
-}
-
 function watchState(registry: Registry, { catalog, services }: WatchedState) {
-  const gauge = (
-    name: string,
-    help: string,
-    labels: string[],
-    read: (gauge: Gauge) => void | Promise<void>,
-  ) =>
+  const gauge = (name: string, help: string, labels: string[], read: (gauge: Gauge) => void) =>
     new Gauge({
       name: `${PREFIX}${name}`,
       help,
       labelNames: labels,
       registers: [registry],
       collect() {
-        return read(this);
+        read(this);
       },
     });
-  gauge(
-    "templates",
-    'Templates, and with kind="snapshot" snapshots of sandboxes, by status',
-    ["status", "kind"],
-    (it) => countBy(it, catalog.list("template"), "status", "kind"),
-  );
-  gauge("replicas", "Replicas by status", ["status"], (it) => {
-    it.reset();
-    for (const [status, count] of catalog.countReplicas()) it.set({ status }, count);
-  });
-  gauge("jobs", "Jobs by operation and status", ["operation", "status"], (it) =>
-    countBy(it, catalog.list("job"), "operation", "status"),
-  );
+  /** The label other than `status` gets the group. */
+  const countGauge = (kind: CountedKind, help: string, labels: string[]) =>
+    gauge(`${kind}s`, help, labels, (it) => {
+      it.reset();
+      for (const { status, group, count } of catalog.countByStatus(kind)) {
+        it.labels(...labels.map((label) => (label === "status" ? status : group))).set(count);
+      }
+    });
+  countGauge("template", 'Templates, and with kind="snapshot" snapshots of sandboxes, by status', [
+    "status",
+    "kind",
+  ]);
+  countGauge("replica", "Replicas by status", ["status"]);
+  countGauge("job", "Jobs by operation and status", ["operation", "status"]);
   gauge("jobs_active", "Jobs that are pending or running", [], (it) => {
-    let active = 0;
-    for (const { value } of catalog.list("job")) if (value && isActiveJob(value)) active++;
-    it.set(active);
+    const active = catalog.countByStatus("job").filter(isActiveJob);
+    it.set(active.reduce((sum, { count }) => sum + count, 0));
   });
-  gauge("artifacts", "Artifacts by status", ["status"], (it) =>
-    countBy(it, catalog.list("artifact"), "status"),
+  countGauge("artifact", "Artifacts by status", ["status"]);
+  gauge("artifact_bytes", "Size of the READY artifacts, holes included", [], (it) =>
+    it.set(catalog.countByStatus("artifact").find(({ status }) => status === "READY")?.bytes ?? 0),
   );
-  gauge("artifact_bytes", "Size of the READY artifacts, holes included", [], (it) => {
-    let bytes = 0;
-    for (const { value } of catalog.list("artifact")) {
-      if (value?.status === "READY") bytes += value.ext4_size_bytes;
-    }
-    it.set(bytes);
-  });
   gauge("sandboxes", "Sandboxes on this host", [], (it) =>
     it.set(services.sandboxes.listLocal().length),
   );

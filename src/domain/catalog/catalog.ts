@@ -1,5 +1,6 @@
 /** The port of the catalog: replicated entries and local tables. */
 import type { Entry, EntryKind } from "./entry.ts";
+import type { CountedKind, StatusCount } from "./status-counts.ts";
 
 /** A write to a local table, whose rows never leave this node. */
 export interface LocalWrite {
@@ -109,8 +110,8 @@ export interface Catalog {
   changes(since: number, limit: number): Promise<readonly { sequence: number; entry: Entry }[]>;
   /** The local sequence of the newest change. */
   sequence(): number;
-  /** Number of replica facts by status. Takes the same time in a catalog of any size. */
-  countReplicas(): ReadonlyMap<string, number>;
+  /** Number of live entries by status. Takes the same time in a catalog of any size. */
+  countByStatus(kind: CountedKind): readonly StatusCount[];
   /** Order-independent hash of (owner, kind, id, version) of all live entries, hex. */
   stateHash(): string;
   table(name: LocalTableName): LocalTable;

@@ -4,7 +4,14 @@ import { describe, expect, test } from "vitest";
 import { createHttpMetrics } from "../../../../../src/daemon/http/middleware/metrics.ts";
 import type { ClusterMeters } from "../../../../../src/daemon/host/cluster-metrics.ts";
 import { createMetrics, metricsPage } from "../../../../../src/daemon/host/metrics.ts";
-import type { Catalog, JobRecord, Services } from "../../../../../src/domain/index.ts";
+import {
+  StatusCounts,
+  type Catalog,
+  type CountedKind,
+  type Entry,
+  type JobRecord,
+  type Services,
+} from "../../../../../src/domain/index.ts";
 
 const root = join(import.meta.dirname, "../../../../..");
 
@@ -14,6 +21,7 @@ const rows: Record<string, object[]> = {
     { status: "READY", kind: "template" },
     { status: "FAILED", kind: "snapshot" },
   ],
+  replica: [{ status: "READY" }],
   job: [
     { operation: "CREATE", status: "RUNNING" },
     { operation: "CREATE", status: "READY" },
@@ -23,10 +31,13 @@ const rows: Record<string, object[]> = {
     { status: "CLEANUP_PENDING", ext4_size_bytes: 500 },
   ],
 };
+const counts = new StatusCounts();
+for (const [kind, values] of Object.entries(rows)) {
+  for (const value of values) counts.add({ kind, value } as Entry, 1);
+}
 const state = {
   catalog: {
-    list: (kind: string) => (rows[kind] ?? []).map((value) => ({ value })),
-    countReplicas: () => new Map([["READY", 1]]),
+    countByStatus: (kind: CountedKind) => counts.list(kind),
     health: () => ({ writable: false, reason: "full", entries: 7 }),
   } as unknown as Catalog,
   services: {
@@ -116,10 +127,10 @@ describe("the metrics", () => {
     ]) {
       expect(first).toContain(line);
     }
-    const template = rows["template"] ?? [];
-    const last = template.pop() ?? {};
+    const snapshot = { kind: "template", value: rows["template"]?.at(-1) } as Entry;
+    counts.add(snapshot, -1);
     expect((await send()).filter((line) => line.includes('kind="snapshot"'))).toEqual([]);
-    template.push(last);
+    counts.add(snapshot, 1);
   });
 
   test("report the cluster's counters by channel, outcome and peer", async () => {
