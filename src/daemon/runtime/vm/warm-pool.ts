@@ -10,8 +10,11 @@ import type { PortMap, PreparedVm } from "./hypervisor.ts";
 import type { ConnectedAgent } from "./initialization.ts";
 import type { BackingSnapshot } from "./vm-folder.ts";
 
-/** A start is usually followed by a command, which should not compete with a new VM. */
-const AFTER_START_MS = 100;
+/**
+ * The time of a first command, which should not compete with a new VM. A longer delay lets the pool
+ * fall behind a client that starts one sandbox after another.
+ */
+const AFTER_START_MS = 40;
 /** A start waits this long for a VM that is not ready. Its guest may never get ready. */
 const MAX_WAIT_MS = 2_000;
 
