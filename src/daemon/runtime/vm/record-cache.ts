@@ -1,22 +1,8 @@
 /** Reads the records of many VMs regularly, and parses only those whose file has changed. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
+import { mapInBatches } from "./batches.ts";
 import { readVmRecord, VM_RECORD, type VmRecord } from "./vm-folder.ts";
-
-/** File operations that run together. More would delay others in the thread pool. */
-const BATCH_SIZE = 64;
-
-/** Maps the items in their order. One request at a time would wake the daemon for each. */
-export async function mapInBatches<T, R>(
-  items: readonly T[],
-  work: (item: T) => Promise<R>,
-): Promise<R[]> {
-  const results: R[] = [];
-  for (let at = 0; at < items.length; at += BATCH_SIZE) {
-    results.push(...(await Promise.all(items.slice(at, at + BATCH_SIZE).map(work))));
-  }
-  return results;
-}
 
 interface Cached {
   readonly version: string;

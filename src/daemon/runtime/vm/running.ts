@@ -14,10 +14,11 @@ import {
   type DriverSandbox,
   type Log,
 } from "../../../domain/index.ts";
+import { mapInBatches } from "./batches.ts";
 import { checkHealth, RESPONSE_MS, type Health } from "./health.ts";
 import type { FoundVm, Hypervisor, OwnVm, Vm } from "./hypervisor.ts";
 import { endProcess, isAlive, isAliveSync } from "./process-id.ts";
-import { mapInBatches, RecordCache } from "./record-cache.ts";
+import { RecordCache } from "./record-cache.ts";
 import { foldersIn, withoutRecord } from "./sandbox-folders.ts";
 import {
   hasOwnOrigin,
