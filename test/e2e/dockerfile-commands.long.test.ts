@@ -133,7 +133,7 @@ CMD ["httpd", "-f", "-p", "8080"]
   expect(await served("entry", "/said")).toEqual(["/srv/app: httpd -f -p 8080\n"]);
 });
 
-it("here-documents run and write files, and ONBUILD after them is refused by line", async () => {
+it("here-documents run and write files, and a mistake after them is refused by line", async () => {
   const Dockerfile = `FROM ${base}
 COPY <<index.html <<"raw.txt" /www/
 made for \${HOME:-nobody}
@@ -152,8 +152,8 @@ CMD ["httpd", "-f", "-p", "8080", "-h", "/www"]
   await build("here", { Dockerfile }, "--expose", "8080");
   const pages = await served("here", "/index.html", "/raw.txt", "/lines");
   expect(pages).toEqual(["made for nobody\n", "$HOME\n", "line 1\nline 2\n"]);
-  writeFiles(join(dir, "here"), { Dockerfile: `${Dockerfile}ONBUILD COPY . /www\n` });
+  writeFiles(join(dir, "here"), { Dockerfile: `${Dockerfile}ONBUILD FROM scratch\n` });
   const refused = await daemon.cli(["tpl", "build", join(dir, "here")]);
   expect(refused).toMatchObject({ code: 2, stdout: "" });
-  expect(refused.stderr).toMatch(/^error: Dockerfile:15: ONBUILD is not possible/);
+  expect(refused.stderr).toMatch(/^error: Dockerfile:15: ONBUILD needs an instruction other than/);
 });
