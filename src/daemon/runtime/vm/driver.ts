@@ -146,6 +146,7 @@ export class VmDriver implements RuntimeDriver {
       log,
       ids: () => this.#sandboxes.known(),
       connect: (id) => this.#connect(id),
+      onResponse: (id) => this.#sandboxes.confirmRunning(id),
     });
     this.sleep = new SleepingSandboxes({
       sandboxes: this.#sandboxes,

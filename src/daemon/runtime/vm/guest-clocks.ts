@@ -16,6 +16,7 @@ export interface ClockDeps {
   /** Ids of the running sandboxes. */
   readonly ids: () => readonly string[];
   readonly connect: (sandboxId: string) => Promise<AgentConnection>;
+  readonly onResponse: (sandboxId: string) => void;
 }
 
 export class GuestClocks {
@@ -71,6 +72,7 @@ export class GuestClocks {
     try {
       const connection = await this.#deps.connect(sandboxId);
       this.#offsets.set(sandboxId, Math.round(await correctClock(connection)));
+      this.#deps.onResponse(sandboxId);
     } catch (error) {
       if (isAppError(error, "driver_unsupported")) this.#unable.add(sandboxId);
       else this.#deps.log.debug("a guest's clock could not be read", { err: error });

@@ -8,6 +8,16 @@ import type { PortMap, Vm } from "./hypervisor.ts";
 /** A hypervisor that takes longer is busy, stopped or hung. The next check tries again. */
 export const RESPONSE_MS = 2_000;
 
+const MIN_INTERVAL_MS = 15_000;
+/** Longer than the period of the clock checks, whose responses then replace these checks. */
+const MAX_INTERVAL_MS = 40_000;
+/** Each check wakes a process and the daemon. */
+const CHECKS_PER_SECOND = 5;
+
+/** The time after which a sandbox that was running is checked again; others, at each list. */
+export const checkIntervalMs = (sandboxes: number): number =>
+  Math.min(Math.max((sandboxes * 1_000) / CHECKS_PER_SECOND, MIN_INTERVAL_MS), MAX_INTERVAL_MS);
+
 export interface Health {
   /** Describes the problem. Undefined when the guest is running. */
   readonly note: string | undefined;

@@ -15,7 +15,7 @@ import {
   type Log,
 } from "../../../domain/index.ts";
 import { mapInBatches } from "./batches.ts";
-import { checkHealth, RESPONSE_MS, type Health } from "./health.ts";
+import { checkHealth, checkIntervalMs, RESPONSE_MS, type Health } from "./health.ts";
 import type { FoundVm, Hypervisor, OwnVm, Vm } from "./hypervisor.ts";
 import { endProcess, isAlive, isAliveSync } from "./process-id.ts";
 import { RecordCache } from "./record-cache.ts";
@@ -31,11 +31,6 @@ import {
   type VmRecord,
 } from "./vm-folder.ts";
 
-/**
- * A sandbox that was running at the last check is checked again after this time, others at each
- * list.
- */
-const CHECK_INTERVAL_MS = 15_000;
 /** Maximum number of concurrent checks, each of which needs a socket and descriptors. */
 const MAX_CHECKS = 32;
 /** `list` waits no longer than this for responses. The checks continue. */
@@ -266,13 +261,25 @@ export class RunningSandboxes {
     if (health.note === undefined) this.#settledIds.add(sandboxId);
   }
 
+  /**
+   * Postpones the next check of a sandbox whose guest has responded. A problem that is known, and
+   * a suspension that was reported meanwhile, still get their check.
+   */
+  confirmRunning(sandboxId: string): void {
+    const last = this.#checks.get(sandboxId);
+    if (last !== undefined && last.note === undefined) {
+      this.#checks.set(sandboxId, { ...last, at: this.#clock.monotonic() });
+    }
+  }
+
   async #checkAll(living: readonly Living[]): Promise<void> {
     const now = this.#clock.monotonic();
+    const intervalMs = checkIntervalMs(living.length);
     for (const { record } of living) {
       if (record === undefined) continue;
       const { sandboxId } = record.sandbox;
       const last = this.#checks.get(sandboxId);
-      const isFresh = last?.note === undefined && now - (last?.at ?? -Infinity) < CHECK_INTERVAL_MS;
+      const isFresh = last?.note === undefined && now - (last?.at ?? -Infinity) < intervalMs;
       // An operation may have paused the sandbox on purpose.
       if (isFresh || this.#lock.isBusy(sandboxId) || this.#checking.has(sandboxId)) continue;
       const checking = this.#checkQueue
