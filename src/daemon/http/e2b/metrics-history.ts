@@ -14,7 +14,7 @@ const ROUND_MS = 1_000;
 const APART_MS = 5_000;
 const AT_ONCE = 3;
 /** Of the sandboxes whose metrics nobody has requested, one is measured in this time. */
-const UNREQUESTED_MS = 2_500;
+const UNREQUESTED_MS = 5_000;
 /** An hour, if there are few sandboxes. */
 const MAX_POINTS = 720;
 

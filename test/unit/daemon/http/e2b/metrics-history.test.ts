@@ -67,7 +67,7 @@ it("measures a busy node's sandboxes seldom, until a client asks for their metri
   await history.points("sb-99");
   await pass(30);
   expect(await history.points("sb-99")).toHaveLength(7);
-  expect(measured.filter((id) => id !== "sb-99")).toEqual(ids.slice(0, 10));
+  expect(measured.filter((id) => id !== "sb-99")).toEqual(ids.slice(0, 6));
   ids = [];
   await pass(5);
   expect(manual.timers).toEqual([]);
