@@ -14,7 +14,7 @@ const MAX_INTERVAL_MS = 40_000;
 /** Each check wakes a process and the daemon. */
 const CHECKS_PER_SECOND = 5;
 
-/** The time after which a sandbox that was running is checked again; others, at each list. */
+/** The time between checks of a healthy sandbox. Other sandboxes are checked at each list. */
 export const checkIntervalMs = (sandboxes: number): number =>
   Math.min(Math.max((sandboxes * 1_000) / CHECKS_PER_SECOND, MIN_INTERVAL_MS), MAX_INTERVAL_MS);
 

@@ -262,8 +262,8 @@ export class RunningSandboxes {
   }
 
   /**
-   * Postpones the next check of a sandbox whose guest has responded. A problem that is known, and
-   * a suspension that was reported meanwhile, still get their check.
+   * Postpones the next check of a sandbox whose guest has responded. A sandbox with a known
+   * problem or a reported suspension is still checked at the next list.
    */
   confirmRunning(sandboxId: string): void {
     const last = this.#checks.get(sandboxId);
