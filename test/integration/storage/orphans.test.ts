@@ -60,6 +60,17 @@ it("unknown files are reported, kept for a grace period, then removed", async ()
   });
 });
 
+it("files that are newer than the clock are reported, and stay", async () => {
+  await withFolder(async (dataDir) => {
+    const { clock, orphans } = await setUp(dataDir);
+    clock.time -= 2 * HOUR_MS;
+    expect(await orphans.sweep({ urgent: true })).toMatchObject([
+      { name: "old", removed: false },
+      { name: "stray", removed: false },
+    ]);
+  });
+});
+
 it("files that change or become known in the meantime stay", async () => {
   await withFolder(async (dataDir) => {
     const { clock, known, orphans } = await setUp(dataDir);

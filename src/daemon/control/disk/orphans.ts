@@ -97,7 +97,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
   const inspect = async (entry: LayoutEntry, name: string): Promise<Orphan | undefined> => {
     try {
       const { bytes, changedMs } = await measure(join(dataDir, entry.folder, name));
-      if (clock.now() - changedMs < (entry.quietMs ?? 0)) return undefined;
+      if (entry.quietMs !== undefined && clock.now() - changedMs < entry.quietMs) return undefined;
       const kept = entry.whyKept?.(name);
       const dueMs = clock.now() + leftMs(entry, changedMs, false);
       return {
