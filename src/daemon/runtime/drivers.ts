@@ -28,12 +28,12 @@ import { probeKernel } from "./qemu/launcher.ts";
 import { TRIAL_FILE } from "./qemu/trial.ts";
 import { findVms } from "./qemu/vm-process.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";
-import type { CgroupMode } from "./vm/cgroup-tree.ts";
-import { VmCgroups } from "./vm/cgroups.ts";
+import type { CgroupMode } from "./vm/cgroups/cgroup-tree.ts";
+import { VmCgroups } from "./vm/cgroups/cgroups.ts";
 import { VmDriver } from "./vm/driver.ts";
 import { endProcess } from "./vm/process-id.ts";
-import { findDriver, foldersIn } from "./vm/sandbox-folders.ts";
-import { endVm, findVmProcesses } from "./vm/vm-folder.ts";
+import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
+import { endVm, findVmProcesses } from "./vm/folders/vm-folder.ts";
 
 export { listExtents } from "./qemu/launcher.ts";
 

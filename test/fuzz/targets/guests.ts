@@ -20,7 +20,7 @@ import { measureGuest } from "../../../src/daemon/runtime/agent/guest-use.ts";
 import { findUser } from "../../../src/daemon/runtime/agent/guest-users.ts";
 import { watchFolder } from "../../../src/daemon/runtime/agent/guest-watch.ts";
 import { readNote } from "../../../src/daemon/runtime/agent/process-note.ts";
-import { readConsole } from "../../../src/daemon/runtime/vm/console.ts";
+import { readConsole } from "../../../src/daemon/runtime/vm/guests/console.ts";
 import { joinStates } from "../../../src/daemon/runtime/qemu/device-state.ts";
 import { readForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";

@@ -10,8 +10,8 @@ import {
 } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { QEMU_FORMAT, ROOTFS_BACKING } from "../../../src/daemon/runtime/qemu/format.ts";
-import { verifySnapshot } from "../../../src/daemon/runtime/vm/snapshot.ts";
-import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/transfer.ts";
+import { verifySnapshot } from "../../../src/daemon/runtime/vm/snapshots/snapshot.ts";
+import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/snapshots/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { toExitStatus } from "../../../src/daemon/runtime/vm/exits.ts";
+import { toExitStatus } from "../../../src/daemon/runtime/vm/supervision/exits.ts";
 import type { DriverExit } from "../../../src/domain/index.ts";
 import { shareGuests } from "./guests.ts";
 

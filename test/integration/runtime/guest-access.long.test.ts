@@ -6,7 +6,7 @@ import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { correctClock, measureClock } from "../../../src/daemon/runtime/agent/guest-clock.ts";
 import { connectAgent } from "../../../src/daemon/runtime/qemu/agent-channel.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { AgentConnections } from "../../../src/daemon/runtime/vm/agent-connections.ts";
+import { AgentConnections } from "../../../src/daemon/runtime/vm/guests/agent-connections.ts";
 import { webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";

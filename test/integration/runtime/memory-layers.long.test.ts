@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
 import { readDroppedPages } from "../../../src/daemon/runtime/qemu/layer-plan.ts";
 import { readMaps } from "../../../src/daemon/runtime/qemu/process-maps.ts";
-import { backingFile } from "../../../src/daemon/runtime/vm/vm-folder.ts";
+import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { errorText } from "../../../src/domain/index.ts";
 import { buildExecutable } from "../../support/build.ts";
 import { runCli } from "../../support/daemon.ts";

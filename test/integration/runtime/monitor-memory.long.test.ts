@@ -10,7 +10,7 @@ import { ProcessMemory, type MemoryReader } from "../../../src/daemon/runtime/qe
 import { MonitorMemory } from "../../../src/daemon/runtime/qemu/monitor-memory.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { WrittenPages } from "../../../src/daemon/runtime/qemu/written-pages.ts";
-import { backingFile } from "../../../src/daemon/runtime/vm/vm-folder.ts";
+import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { fetchGuest, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";

@@ -5,7 +5,7 @@ import { AppError, errorText } from "../../../domain/index.ts";
 import { findLockHolder } from "../../../storage/index.ts";
 import { readManifest } from "../../host/bulk/file-manifest.ts";
 import { MemoryDigests } from "../../runtime/memory/memory-digests.ts";
-import { expandDataFolder } from "../../runtime/vm/expand-memory.ts";
+import { expandDataFolder } from "../../runtime/vm/snapshots/expand-memory.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 
 /** @throws AppError invalid_request, catalog_locked; ExitCode when a layer is left */

@@ -28,7 +28,7 @@ import {
   type SnapshotExport,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { importError, snapshotIds, workFolder } from "../vm/snapshot-folders.ts";
+import { importError, snapshotIds, workFolder } from "../vm/folders/snapshot-folders.ts";
 import { assertExecutable, Executable } from "./call.ts";
 import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
 import { GuestSockets } from "./guest-socket.ts";

@@ -8,8 +8,8 @@ import { z } from "zod";
 import type { DriverSandbox } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import type { Instance, InstanceResponse } from "./contract.ts";
-import { rootfsFrom } from "../vm/data-paths.ts";
-import { versionsSchema } from "../vm/snapshot-folders.ts";
+import { rootfsFrom } from "../vm/folders/data-paths.ts";
+import { versionsSchema } from "../vm/folders/snapshot-folders.ts";
 
 export const SANDBOX_RECORD = "sandbox.json";
 const INSTANCE = "instance";

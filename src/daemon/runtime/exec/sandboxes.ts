@@ -24,8 +24,8 @@ import {
   markSandboxFolder,
   namesIn,
   withoutRecord,
-} from "../vm/sandbox-folders.ts";
-import { roundTiming, workFolder } from "../vm/snapshot-folders.ts";
+} from "../vm/folders/sandbox-folders.ts";
+import { roundTiming, workFolder } from "../vm/folders/snapshot-folders.ts";
 import type { Executable } from "./call.ts";
 import { toGuestRequest, type Instance, type InstanceResponse } from "./contract.ts";
 import { translateError } from "./failure.ts";

@@ -3,9 +3,9 @@ import { lstat, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
-import { verifyFiles, readJson, rootfsFrom } from "../vm/data-paths.ts";
+import { verifyFiles, readJson, rootfsFrom } from "../vm/folders/data-paths.ts";
 import { FILE_NAME } from "./contract.ts";
-import { completeFolder, publishFolder, versionsSchema } from "../vm/snapshot-folders.ts";
+import { completeFolder, publishFolder, versionsSchema } from "../vm/folders/snapshot-folders.ts";
 
 /** Starts with a dot, which the executable's own file names may not. */
 const RECORD = ".templatecenter.json";

@@ -17,7 +17,7 @@ import type { Executable } from "./call.ts";
 import { toGuestRequest } from "./contract.ts";
 import { translateError } from "./failure.ts";
 import { toInstance } from "./sandbox-folder.ts";
-import { workFolder } from "../vm/snapshot-folders.ts";
+import { workFolder } from "../vm/folders/snapshot-folders.ts";
 import { publishSnapshot } from "./snapshot-folder.ts";
 
 export interface TemplateBoot {

@@ -2,10 +2,10 @@
 import { rm } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { errorText, type Clock, type Log } from "../../../domain/index.ts";
-import { foldersIn } from "../vm/sandbox-folders.ts";
+import { foldersIn } from "../vm/folders/sandbox-folders.ts";
 import type { Executable } from "./call.ts";
 import { toInstance } from "./sandbox-folder.ts";
-import { isWorkFolder } from "../vm/snapshot-folders.ts";
+import { isWorkFolder } from "../vm/folders/snapshot-folders.ts";
 
 /** Far below the age at which an orphaned folder goes, the only trace of its instance. */
 const RETRY_MS = 10_000;

@@ -1,9 +1,9 @@
 /** What the QEMU of one VM needs from its host, and so all that it gets. */
 import type { GuestSpec } from "../../../domain/index.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
-import type { VmResources } from "../vm/cgroup-settings.ts";
+import type { VmResources } from "../vm/cgroups/cgroup-settings.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
-import { onlineSize } from "../vm/machine-size.ts";
+import { onlineSize } from "../vm/guests/machine-size.ts";
 import { CODE_CACHE_MIB, VM_FILES, type Accelerator, type VmOptions } from "./command.ts";
 import type { Access } from "./launcher.ts";
 import { findOnDemand } from "./on-demand.ts";

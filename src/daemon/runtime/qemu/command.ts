@@ -7,7 +7,7 @@ import { MIN_GUEST_MEMORY_MIB, type DriverVolume, type GuestSpec } from "../../.
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
-import { backingFile } from "../vm/vm-folder.ts";
+import { backingFile } from "../vm/folders/vm-folder.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
 import { ON_DEMAND_NODE, errorPolicy, onDemandArguments } from "./on-demand.ts";
 import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";

@@ -10,7 +10,7 @@ import { writeLayer } from "../memory/layer-writer.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import type { SaveTimings } from "../vm/hypervisor.ts";
-import { backingFile } from "../vm/vm-folder.ts";
+import { backingFile } from "../vm/folders/vm-folder.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { joinStates } from "./device-state.ts";
 import { prepareLayer, putLayer } from "./disk-layer.ts";

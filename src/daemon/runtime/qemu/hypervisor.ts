@@ -17,8 +17,8 @@ import { readSavedMemory } from "../memory/saved-memory.ts";
 import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import { NodeRules } from "../network/node-rules.ts";
-import { toMemoryLimitMib } from "../vm/cgroup-settings.ts";
-import type { VmCgroups } from "../vm/cgroups.ts";
+import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
+import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import type {
   BootConfig,
   FoundVm,
@@ -29,7 +29,7 @@ import type {
   VmLauncher,
   VmProcess,
 } from "../vm/hypervisor.ts";
-import { hasOfflineMemory, withRoomFor } from "../vm/machine-size.ts";
+import { hasOfflineMemory, withRoomFor } from "../vm/guests/machine-size.ts";
 import { toResources } from "./access.ts";
 import { createBootDisk, toRootfsLayer } from "./boot-disk.ts";
 import { VM_FILES, toMachineConfig, type Accelerator } from "./command.ts";

@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { z } from "zod";
 import type { Extent } from "../../../domain/index.ts";
-import type { VmCgroup } from "../vm/cgroups.ts";
+import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 
 const LAUNCHER = fileURLToPath(new URL("../assets/launcher-x86-64", import.meta.url));
 const OPEN_SHIM = fileURLToPath(new URL("../assets/open-shim-x86-64.so", import.meta.url));

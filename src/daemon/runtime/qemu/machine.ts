@@ -8,7 +8,7 @@ import { pipeline } from "node:stream/promises";
 import { AppError, type Clock, type SandboxLimits } from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
-import type { VmCgroup } from "../vm/cgroups.ts";
+import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { PortMap, VmProcess } from "../vm/hypervisor.ts";
 import { endProcess } from "../vm/process-id.ts";
 import { toAccess } from "./access.ts";

@@ -8,7 +8,12 @@ import { readFile, writeFile } from "node:fs/promises";
 import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
 import { MAX_MEMORY_PARAMETER } from "../guest/guest-init.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
-import { countBlocks, hasOfflineMemory, MEMORY_BLOCK_MIB, onlineSize } from "../vm/machine-size.ts";
+import {
+  countBlocks,
+  hasOfflineMemory,
+  MEMORY_BLOCK_MIB,
+  onlineSize,
+} from "../vm/guests/machine-size.ts";
 
 const MIB = 1_048_576;
 /** `microvm` has devices between 3 and 4 GiB, and the rest of the memory above them. */

@@ -11,11 +11,11 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { GUEST_MODULES } from "../guest/guest-init.ts";
 import { applyOverlay } from "../disk/qcow2-merge.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
-import type { VmCgroups } from "../vm/cgroups.ts";
+import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
 import { VM_FILES } from "./command.ts";
-import { readConsole } from "../vm/console.ts";
+import { readConsole } from "../vm/guests/console.ts";
 import { killMachine, startMachine } from "./machine.ts";
 import type { Chosen } from "./trial.ts";
 

@@ -2,7 +2,7 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { PAGE_BYTES, readSavedMemory } from "../memory/saved-memory.ts";
-import { backingFile } from "../vm/vm-folder.ts";
+import { backingFile } from "../vm/folders/vm-folder.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { WrittenPages } from "./written-pages.ts";
 

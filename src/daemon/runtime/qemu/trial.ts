@@ -21,7 +21,7 @@ import {
   machineArguments,
   type Accelerator,
 } from "./command.ts";
-import { readConsole } from "../vm/console.ts";
+import { readConsole } from "../vm/guests/console.ts";
 import { queryGuestCpu } from "./guest-cpu.ts";
 import { spawnVm } from "./vm-process.ts";
 

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { execa, type Options } from "execa";
 import { AppError } from "../../../domain/index.ts";
-import type { VmCgroup } from "../vm/cgroups.ts";
+import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { FoundVm, VmProcess } from "../vm/hypervisor.ts";
 import { findProcesses, startTicks } from "../vm/process-id.ts";
 import { VM_FDS, VM_FILES } from "./command.ts";

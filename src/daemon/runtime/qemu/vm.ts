@@ -19,7 +19,7 @@ import type {
   VmStatus,
   VolumeCapture,
 } from "../vm/hypervisor.ts";
-import { roundTiming } from "../vm/snapshot-folders.ts";
+import { roundTiming } from "../vm/folders/snapshot-folders.ts";
 import { connectAgent, isAgentListening } from "./agent-channel.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { foldLayer } from "./disk-layer.ts";

@@ -18,7 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
-import { verifyFiles, readJson, rootfsFrom } from "../vm/data-paths.ts";
+import { verifyFiles, readJson, rootfsFrom } from "../vm/folders/data-paths.ts";
 import {
   createSandboxFolder,
   findSandboxFolder,
@@ -26,8 +26,13 @@ import {
   isForeignFolder,
   markSandboxFolder,
   withoutRecord,
-} from "../vm/sandbox-folders.ts";
-import { importError, resetFolder, roundTiming, snapshotIds } from "../vm/snapshot-folders.ts";
+} from "../vm/folders/sandbox-folders.ts";
+import {
+  importError,
+  resetFolder,
+  roundTiming,
+  snapshotIds,
+} from "../vm/folders/snapshot-folders.ts";
 import { createRootfsMoves } from "./moves.ts";
 
 /** Constant, so that replicas of this driver are compatible on every host. */

@@ -3,9 +3,9 @@ import { readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, type DriverMoves, type SandboxExport } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
-import { findRootfsDigest } from "../vm/data-paths.ts";
-import { createSandboxFolder, markSandboxFolder, namesIn } from "../vm/sandbox-folders.ts";
-import { flush } from "../vm/snapshot-folders.ts";
+import { findRootfsDigest } from "../vm/folders/data-paths.ts";
+import { createSandboxFolder, markSandboxFolder, namesIn } from "../vm/folders/sandbox-folders.ts";
+import { flush } from "../vm/folders/snapshot-folders.ts";
 
 /** The record of a checkpoint or of an outdated copy may be that of a running sandbox. */
 async function writePaused(from: string, to: string, sandboxId: string): Promise<void> {

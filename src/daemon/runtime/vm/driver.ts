@@ -27,45 +27,56 @@ import { readCommandLog } from "../agent/command-log.ts";
 import { enterImage } from "../agent/guest-machine.ts";
 import { mountVolumes } from "../agent/guest-volumes.ts";
 import { writeKernelLog } from "../agent/kernel-log.ts";
-import { AgentConnections } from "./agent-connections.ts";
-import { BaseSnapshots, findTemplateClass } from "./base-snapshots.ts";
-import { volumesFrom } from "./data-paths.ts";
-import { DiskReaders } from "./disk-readers.ts";
-import { snapshotDisk } from "./disk-snapshot.ts";
-import { SandboxExits } from "./exits.ts";
-import { forkGuest } from "./fork.ts";
-import { GuestClocks } from "./guest-clocks.ts";
-import { bindHostPorts } from "./host-ports.ts";
+import { AgentConnections } from "./guests/agent-connections.ts";
+import { BaseSnapshots, findTemplateClass } from "./starts/base-snapshots.ts";
+import { volumesFrom } from "./folders/data-paths.ts";
+import { DiskReaders } from "./operations/disk-readers.ts";
+import { snapshotDisk } from "./operations/disk-snapshot.ts";
+import { SandboxExits } from "./supervision/exits.ts";
+import { forkGuest } from "./operations/fork.ts";
+import { GuestClocks } from "./guests/guest-clocks.ts";
+import { bindHostPorts } from "./starts/host-ports.ts";
 import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord, Vm } from "./hypervisor.ts";
-import { startImageCommand } from "./image-start.ts";
-import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
-import { endLeftovers } from "./leftovers.ts";
-import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
-import { createVmMoves } from "./moves.ts";
-import { maxSize } from "./machine-size.ts";
-import { MemoryWatch } from "./memory-watch.ts";
-import { pauseDisk, pauseGuest, resumeGuest } from "./pause.ts";
+import { startImageCommand } from "./starts/image-start.ts";
+import { warnUnlessInitialized, type Initialization } from "./guests/initialization.ts";
+import { endLeftovers } from "./folders/leftovers.ts";
+import { snapshotLive, type LiveSandbox } from "./snapshots/live-snapshot.ts";
+import { createVmMoves } from "./operations/moves.ts";
+import { maxSize } from "./guests/machine-size.ts";
+import { MemoryWatch } from "./supervision/memory-watch.ts";
+import { pauseDisk, pauseGuest, resumeGuest } from "./operations/pause.ts";
 import { endProcess } from "./process-id.ts";
-import { keepSize, resizeGuest } from "./resize.ts";
-import { restartGuest } from "./restart.ts";
-import { startSandbox, startWarmVm, type RestoreDeps, type RestoreInput } from "./restore.ts";
-import { rollBack } from "./rollback.ts";
-import { RunningSandboxes, type Control } from "./running.ts";
-import { alreadyExists, beingStopped, findSandboxFolder } from "./sandbox-folders.ts";
-import { SleepingSandboxes } from "./sleep.ts";
-import { restoreSized } from "./sized-restore.ts";
-import { roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
-import { readSnapshot, verifySnapshot } from "./snapshot.ts";
-import { findStoppedDisk } from "./stopped-disk.ts";
-import { bootTemplate } from "./template-boot.ts";
-import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
-import { measureMemory, measureUsage } from "./usage.ts";
-import { endVm, hasSavedMemory, tidyPaused, writeVmRecord, type SwapFolders } from "./vm-folder.ts";
-import { createLiveVolumes, growOrWarn } from "./live-volumes.ts";
-import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
-import { WarmPool, type WarmVm } from "./warm-pool.ts";
+import { keepSize, resizeGuest } from "./operations/resize.ts";
+import { restartGuest } from "./operations/restart.ts";
+import {
+  startSandbox,
+  startWarmVm,
+  type RestoreDeps,
+  type RestoreInput,
+} from "./starts/restore.ts";
+import { rollBack } from "./operations/rollback.ts";
+import { RunningSandboxes, type Control } from "./supervision/running.ts";
+import { alreadyExists, beingStopped, findSandboxFolder } from "./folders/sandbox-folders.ts";
+import { SleepingSandboxes } from "./operations/sleep.ts";
+import { restoreSized } from "./starts/sized-restore.ts";
+import { roundTiming, snapshotIds, workFolder } from "./folders/snapshot-folders.ts";
+import { readSnapshot, verifySnapshot } from "./snapshots/snapshot.ts";
+import { findStoppedDisk } from "./folders/stopped-disk.ts";
+import { bootTemplate } from "./snapshots/template-boot.ts";
+import { copyFiles, exportFiles, importFiles } from "./snapshots/transfer.ts";
+import { measureMemory, measureUsage } from "./supervision/usage.ts";
+import {
+  endVm,
+  hasSavedMemory,
+  tidyPaused,
+  writeVmRecord,
+  type SwapFolders,
+} from "./folders/vm-folder.ts";
+import { createLiveVolumes, growOrWarn } from "./operations/live-volumes.ts";
+import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./guests/volumes.ts";
+import { WarmPool, type WarmVm } from "./starts/warm-pool.ts";
 import { untilAborted } from "./within.ts";
-import { WorkFolders } from "./work-folders.ts";
+import { WorkFolders } from "./folders/work-folders.ts";
 
 export interface VmDriverDeps {
   readonly sandboxesDir: string;

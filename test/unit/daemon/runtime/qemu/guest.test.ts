@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { restoreMessage } from "../../../../../src/daemon/runtime/agent/legacy-agent.ts";
 import { toMachineConfig, vmArguments } from "../../../../../src/daemon/runtime/qemu/command.ts";
-import { readConsole } from "../../../../../src/daemon/runtime/vm/console.ts";
+import { readConsole } from "../../../../../src/daemon/runtime/vm/guests/console.ts";
 import { readForwards } from "../../../../../src/daemon/runtime/qemu/machine.ts";
 import type { GuestSpec } from "../../../../../src/domain/index.ts";
 import { PassThrough } from "node:stream";

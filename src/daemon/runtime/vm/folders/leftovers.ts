@@ -1,0 +1,56 @@
+/**
+ * Ends processes and removes folders of the driver that belong to no sandbox and no work in
+ * progress.
+ */
+import { rm } from "node:fs/promises";
+import { join, relative, sep } from "node:path";
+import type { Clock } from "../../../../domain/index.ts";
+import type { Hypervisor } from "../hypervisor.ts";
+import { endProcess } from "../process-id.ts";
+import { foldersIn, isForeignFolder } from "./sandbox-folders.ts";
+import { isWorkFolder } from "./snapshot-folders.ts";
+
+const TERMINATE_GRACE_MS = 1_000;
+
+export interface LeftoverDeps {
+  readonly hypervisor: Hypervisor;
+  readonly sandboxesDir: string;
+  readonly templatesDir: string;
+  readonly buildsDir?: string;
+  /** Folder in which trial guests boot. */
+  readonly scratchDir: string;
+  readonly clock: Clock;
+  /** Ids of all existing sandboxes, whether running or not. */
+  readonly sandboxes: ReadonlySet<string>;
+  /** Whether a folder belongs to work in progress. */
+  readonly isOwnFolder: (dir: string) => boolean;
+}
+
+/** @returns the pids of the processes it ended */
+export async function endLeftovers(deps: LeftoverDeps): Promise<readonly number[]> {
+  const { hypervisor, sandboxesDir, templatesDir, scratchDir, clock, sandboxes, isOwnFolder } =
+    deps;
+  const made = [templatesDir, ...(deps.buildsDir === undefined ? [] : [deps.buildsDir])];
+  const reaped: number[] = [];
+  for (const { id, dir } of await hypervisor.find([sandboxesDir, ...made, scratchDir])) {
+    const [top = ""] = relative(sandboxesDir, dir).split(sep);
+    if (sandboxes.has(top) || isOwnFolder(dir)) continue;
+    if (hypervisor.owns({ id, dir })) continue;
+    await endProcess(id, clock, TERMINATE_GRACE_MS);
+    reaped.push(id.pid);
+  }
+  for (const name of await foldersIn(sandboxesDir)) {
+    const dir = join(sandboxesDir, name);
+    if (sandboxes.has(name) || isOwnFolder(dir)) continue;
+    if (await isForeignFolder(dir, hypervisor.format.driver)) continue;
+    await rm(dir, { recursive: true, force: true });
+  }
+  for (const folder of made) {
+    for (const name of await foldersIn(folder)) {
+      const dir = join(folder, name);
+      if (!isWorkFolder(dir) || isOwnFolder(dir)) continue;
+      await rm(dir, { recursive: true, force: true });
+    }
+  }
+  return reaped;
+}

@@ -1,0 +1,266 @@
+/**
+ * The connections to the agents of running sandboxes. Those of sandboxes that an earlier daemon has
+ * started are made when they are needed.
+ */
+import type { Duplex } from "node:stream";
+import {
+  AppError,
+  isAppError,
+  type Clock,
+  type GuestAccess,
+  type GuestTraffic,
+  type Log,
+  type LogPart,
+  type Random,
+} from "../../../../domain/index.ts";
+import { supportsConnections } from "../../guest/guest-agent.ts";
+import { CommandLog, readCommandLog } from "../../agent/command-log.ts";
+import { AgentConnection } from "../../agent/agent-connection.ts";
+import { AgentClient } from "../../agent/agent-client.ts";
+import { AgentWatchdog, unresponsiveError } from "./agent-watchdog.ts";
+import type { ConnectedAgent } from "./initialization.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+
+/** A guest on a busy host may need this long to respond to a new daemon. */
+const RESPONSE_MS = 20_000;
+
+export interface ConnectionDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Opens a new channel to the sandbox's agent. */
+  readonly openChannel: (sandboxId: string) => Promise<Duplex>;
+  readonly log: Log;
+  /** Whether an operation may have suspended the guest on purpose. */
+  readonly isBusy: (sandboxId: string) => boolean;
+  /** Called with each new connection. */
+  readonly onConnected?: (sandboxId: string, agent: ConnectedAgent) => void;
+}
+
+export class AgentConnections {
+  readonly #folder: (sandboxId: string) => string;
+  readonly #deps: ConnectionDeps;
+  readonly #agents = new Map<string, Promise<ConnectedAgent>>();
+  readonly #guests = new WeakMap<AgentConnection, Promise<AgentClient>>();
+  /** Connections of sleeping sandboxes, and of paused ones whose commands have readers. */
+  readonly #parked = new Map<string, AgentConnection>();
+  /** Readers of the sandboxes' logs. Unlike a log's own listeners, they outlast a connection. */
+  readonly #followers = new Map<string, Set<(part: LogPart) => void>>();
+  readonly #watchdog: AgentWatchdog;
+
+  constructor(folder: (sandboxId: string) => string, deps: ConnectionDeps) {
+    this.#folder = folder;
+    this.#deps = deps;
+    this.#watchdog = new AgentWatchdog({ ...deps, onChange: this.#onResponsiveness });
+  }
+
+  readonly #onResponsiveness = (id: string, connection: AgentConnection, responds: boolean) => {
+    const fields = { sandbox_id: id };
+    if (responds) return this.#deps.log.info("a sandbox's guest responds again", fields);
+    this.#deps.log.warn("a sandbox's guest does not respond", fields);
+    // Without a handshake no request is under way, and the guest may still need its identity.
+    if (!connection.isReady) return;
+    connection.close(unresponsiveError(id));
+    // The new connection's handshake is answered when the guest recovers.
+    this.get(id).catch(() => undefined);
+  };
+
+  /** Why the sandbox's guest cannot be used. Undefined while it responds. */
+  note = (sandboxId: string): string | undefined => this.#watchdog.note(sandboxId);
+
+  /** Returns the connection if its agent has responded. Waits for none that is being opened. */
+  async findReady(sandboxId: string): Promise<AgentConnection | undefined> {
+    const { connection } = (await this.#find(sandboxId)) ?? {};
+    return connection?.isOpen === true && connection.isReady ? connection : undefined;
+  }
+
+  #find(sandboxId: string): Promise<ConnectedAgent | undefined> {
+    const none = Promise.resolve(undefined);
+    return Promise.race([this.#agents.get(sandboxId) ?? none, none]).catch(() => undefined);
+  }
+
+  /** Prepares the connection for a pause. The returned function undoes that if the pause fails. */
+  async hold(sandboxId: string): Promise<() => void> {
+    const { connection } = (await this.#agents.get(sandboxId)?.catch(() => undefined)) ?? {};
+    await connection?.hold();
+    return () => connection?.release();
+  }
+
+  /** Ends the VM of a paused sandbox by `endVm`. A connection that is held stays for `unpark`. */
+  async park(sandboxId: string, endVm: () => Promise<void>): Promise<void> {
+    const agent = await this.#agents.get(sandboxId)?.catch(() => undefined);
+    if (agent?.connection.isHeld !== true) {
+      await this.close(sandboxId);
+      return endVm();
+    }
+    this.#agents.delete(sandboxId);
+    this.#watchdog.forget(sandboxId);
+    this.#parked.set(sandboxId, agent.connection);
+    await endVm();
+    await agent.connection.park();
+    await (await agent.log.catch(() => undefined))?.close();
+  }
+
+  /** Hands over the connection of a paused sandbox. The caller resumes or closes it. */
+  unpark(sandboxId: string): AgentConnection | undefined {
+    const connection = this.#parked.get(sandboxId);
+    this.#parked.delete(sandboxId);
+    return connection?.isOpen === true ? connection : undefined;
+  }
+
+  #onConnected(sandboxId: string, agent: ConnectedAgent): void {
+    this.#watchdog.watch(sandboxId, agent.connection);
+    const onPart = (part: LogPart) => this.#followers.get(sandboxId)?.forEach((one) => one(part));
+    agent.log.then((log) => log.onPart(onPart)).catch(() => undefined);
+    this.#deps.onConnected?.(sandboxId, agent);
+  }
+
+  /** Uses a connection from now on. Absent for an agent before 1.2. */
+  set(sandboxId: string, agent: ConnectedAgent | undefined): void {
+    void this.close(sandboxId);
+    if (agent === undefined) return;
+    this.#agents.set(sandboxId, Promise.resolve(agent));
+    this.#onConnected(sandboxId, agent);
+  }
+
+  /** Ends the connection; the guest's processes continue. */
+  close(sandboxId: string): Promise<void> {
+    this.unpark(sandboxId)?.close();
+    this.#watchdog.forget(sandboxId);
+    return this.#disconnect(sandboxId);
+  }
+
+  async #disconnect(sandboxId: string): Promise<void> {
+    const agent = this.#agents.get(sandboxId);
+    this.#agents.delete(sandboxId);
+    const { connection, log } = (await agent?.catch(() => undefined)) ?? {};
+    connection?.close();
+    // Waits until everything that has arrived is written.
+    await (await log?.catch(() => undefined))?.close();
+  }
+
+  /** Opens no connection, and does not wait for one that is being opened. */
+  async takeTraffic(sandboxId: string): Promise<GuestTraffic | undefined> {
+    return (await this.#find(sandboxId))?.connection.takeTraffic();
+  }
+
+  async closeAll(): Promise<void> {
+    const ids = [...this.#agents.keys(), ...this.#parked.keys(), ...this.#watchdog.ids()];
+    await Promise.all([...new Set(ids)].map((sandboxId) => this.close(sandboxId)));
+  }
+
+  /**
+   * @throws AppError sandbox_not_found; sandbox_unavailable when its agent does not respond;
+   *   driver_unsupported when its guest is from a release without this
+   */
+  async get(sandboxId: string): Promise<ConnectedAgent> {
+    const known = await this.#agents.get(sandboxId)?.catch(() => undefined);
+    if (known?.connection.isOpen === true) return known;
+    if (known !== undefined) await this.#disconnect(sandboxId);
+    const isWanted = (): boolean => this.#agents.get(sandboxId) === opening;
+    const opening = this.#agents.get(sandboxId) ?? this.#open(sandboxId, isWanted);
+    this.#agents.set(sandboxId, opening);
+    opening.catch(() => {
+      if (isWanted()) this.#agents.delete(sandboxId);
+    });
+    const agent = await opening;
+    await this.#within(agent.connection.ready, sandboxId);
+    return agent;
+  }
+
+  /** Like `get`, but waits for no guest that is known not to respond. */
+  async getResponsive(sandboxId: string): Promise<ConnectedAgent> {
+    const getting = this.get(sandboxId);
+    if (this.note(sandboxId) !== undefined) {
+      // The attempt goes on, because only a connection can find out that the guest has recovered.
+      getting.catch(() => undefined);
+      throw unresponsiveError(sandboxId);
+    }
+    const agent = await getting;
+    await this.#watchdog.awaitHandshake(sandboxId, agent.connection);
+    return agent;
+  }
+
+  /** @throws AppError sandbox_unavailable when the agent has not responded in time */
+  #within(ready: Promise<unknown>, sandboxId: string): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const onLate = () =>
+        reject(new AppError("sandbox_unavailable", `the agent of ${sandboxId} does not respond`));
+      const timer = this.#deps.clock.after(RESPONSE_MS, onLate);
+      ready.finally(() => timer.cancel()).then(resolve, reject);
+    });
+  }
+
+  async guest(sandboxId: string): Promise<GuestAccess> {
+    const { connection } = await this.getResponsive(sandboxId);
+    const known = this.#guests.get(connection);
+    if (known !== undefined) return known;
+    const guest = AgentClient.of(connection);
+    this.#guests.set(connection, guest);
+    return guest;
+  }
+
+  /** Also works for a sandbox that has ended. */
+  async commandLog(
+    sandboxId: string,
+    { onPart, signal }: { onPart?: (part: LogPart) => void; signal?: AbortSignal } = {},
+  ): Promise<LogPart> {
+    const getting = this.#parked.has(sandboxId) ? undefined : this.get(sandboxId);
+    const agent = await getting?.catch((error: unknown) => {
+      if (isAppError(error, "driver_unsupported")) throw error;
+      return undefined;
+    });
+    const log = await agent?.log;
+    if (onPart !== undefined && signal?.aborted !== true) this.#follow(sandboxId, onPart, signal);
+    return log?.read() ?? readCommandLog(this.#folder(sandboxId));
+  }
+
+  #follow(sandboxId: string, onPart: (part: LogPart) => void, signal?: AbortSignal): void {
+    const followers = this.#followers.get(sandboxId) ?? new Set();
+    this.#followers.set(sandboxId, followers.add(onPart));
+    signal?.addEventListener("abort", () => followers.delete(onPart), { once: true });
+  }
+
+  /** Call this for a deleted sandbox: another one may get its id. */
+  dropFollowers(sandboxId: string): void {
+    this.#followers.delete(sandboxId);
+  }
+
+  async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {
+    const dir = this.#folder(sandboxId);
+    const record = await readVmRecord(dir);
+    if (record === undefined) {
+      throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
+    }
+    const version = record.origin?.versions.agent_version ?? "";
+    if (!supportsConnections(version)) {
+      throw new AppError(
+        "driver_unsupported",
+        `sandbox ${sandboxId} has agent ${version || "of an unknown version"}, which cannot run ` +
+          "commands or copy files; make its template again (`tpl redo`) for a newer one",
+      );
+    }
+    // A rollback may have brought a new VM meanwhile. Another channel would cut off its connection.
+    if (!isWanted()) {
+      const what = `the VM of sandbox ${sandboxId} was replaced or stopped`;
+      throw new AppError("sandbox_unavailable", what);
+    }
+    const channel = await this.#deps.openChannel(sandboxId).catch((cause: unknown) => {
+      if (isAppError(cause)) throw cause;
+      // Its VM has just ended, for example at the end of a pause.
+      const what = `the VM of sandbox ${sandboxId} cannot be reached`;
+      throw new AppError("sandbox_unavailable", what, { cause });
+    });
+    const log = await CommandLog.open(dir).catch((cause: unknown) => {
+      channel.destroy();
+      const what = `the folder of sandbox ${sandboxId} cannot be opened`;
+      throw new AppError("sandbox_unavailable", what, { cause });
+    });
+    const onLog = (position: number, bytes: Buffer) => log.append(position, bytes);
+    const { clock, random } = this.#deps;
+    const connection = new AgentConnection(channel, { clock, random, onLog }, log.guestEnd);
+    void connection.closed.then(() => log.close());
+    const agent = { connection, log: Promise.resolve(log) };
+    if (isWanted()) this.#onConnected(sandboxId, agent);
+    return agent;
+  }
+}

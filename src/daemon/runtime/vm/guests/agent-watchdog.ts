@@ -1,0 +1,104 @@
+/**
+ * Notices guests that have stopped responding while their VM still runs. Only guests from which
+ * something is expected are asked, so that idle ones are not woken.
+ */
+import { AppError, type Clock } from "../../../../domain/index.ts";
+import type { AgentConnection } from "../../agent/agent-connection.ts";
+
+const PERIOD_MS = 5_000;
+/** Counted in periods, not in time, so that a stall of the daemon itself does not count. */
+const MAX_UNANSWERED_PERIODS = 6;
+
+const NOTE = `its guest has not responded for over ${(MAX_UNANSWERED_PERIODS * PERIOD_MS) / 1_000} s`;
+
+export const unresponsiveError = (sandboxId: string): AppError =>
+  new AppError("sandbox_unavailable", `sandbox ${sandboxId} cannot be used: ${NOTE}`);
+
+export interface WatchdogDeps {
+  readonly clock: Clock;
+  /** Whether an operation may have suspended the guest on purpose. */
+  readonly isBusy: (sandboxId: string) => boolean;
+  /** Called when a guest has stopped responding, and when it responds again. */
+  readonly onChange: (sandboxId: string, connection: AgentConnection, responds: boolean) => void;
+}
+
+interface Watched {
+  readonly connection: AgentConnection;
+  receivedBytes: number;
+  silentPeriods: number;
+  /** Rejects the callers that wait for the handshake. */
+  readonly waiting: ((error: Error) => void)[];
+}
+
+export class AgentWatchdog {
+  readonly #deps: WatchdogDeps;
+  readonly #watched = new Map<string, Watched>();
+  readonly #unresponsive = new Set<string>();
+  #timer: { cancel(): void } | undefined;
+
+  constructor(deps: WatchdogDeps) {
+    this.#deps = deps;
+  }
+
+  /** Describes the problem. Undefined while the guest responds. */
+  note = (sandboxId: string): string | undefined =>
+    this.#unresponsive.has(sandboxId) ? NOTE : undefined;
+
+  ids = (): string[] => [...this.#watched.keys()];
+
+  /** Replaces the sandbox's earlier connection. A note stays until this one gets a response. */
+  watch(sandboxId: string, connection: AgentConnection): void {
+    const { receivedBytes } = connection;
+    const watched: Watched = { connection, receivedBytes, silentPeriods: 0, waiting: [] };
+    this.#watched.set(sandboxId, watched);
+    const onReady = () => {
+      if (this.#watched.get(sandboxId) !== watched || !this.#unresponsive.delete(sandboxId)) return;
+      this.#deps.onChange(sandboxId, connection, true);
+    };
+    connection.ready.then(onReady, () => undefined);
+    this.#schedule();
+  }
+
+  /** @throws AppError sandbox_unavailable when the connection is lost, or gets no response */
+  async awaitHandshake(sandboxId: string, connection: AgentConnection): Promise<void> {
+    if (connection.isReady) return;
+    await new Promise((resolve, reject) => {
+      this.#watched.get(sandboxId)?.waiting.push(reject);
+      connection.ready.then(resolve, reject);
+    });
+  }
+
+  /** For a sandbox whose VM ends or is replaced. */
+  forget(sandboxId: string): void {
+    this.#watched.delete(sandboxId);
+    this.#unresponsive.delete(sandboxId);
+    if (this.#watched.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  #schedule(): void {
+    this.#timer ??= this.#deps.clock.after(PERIOD_MS, () => {
+      this.#timer = undefined;
+      for (const [sandboxId, watched] of this.#watched) this.#check(sandboxId, watched);
+      if (this.#watched.size > 0) this.#schedule();
+    });
+  }
+
+  #check(sandboxId: string, watched: Watched): void {
+    const { connection } = watched;
+    const isSilent = watched.receivedBytes === connection.receivedBytes;
+    watched.receivedBytes = connection.receivedBytes;
+    if (!isSilent || !connection.isAwaited || this.#deps.isBusy(sandboxId)) {
+      watched.silentPeriods = 0;
+      return;
+    }
+    // A command may be silent for hours, but the agent responds at once.
+    if (watched.silentPeriods++ === 0) connection.ping();
+    if (watched.silentPeriods <= MAX_UNANSWERED_PERIODS || this.#unresponsive.has(sandboxId))
+      return;
+    this.#unresponsive.add(sandboxId);
+    for (const reject of watched.waiting.splice(0)) reject(unresponsiveError(sandboxId));
+    this.#deps.onChange(sandboxId, connection, false);
+  }
+}

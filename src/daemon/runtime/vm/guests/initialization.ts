@@ -1,0 +1,125 @@
+/** Initializes a guest after a restore: gives it its own time, randomness and names. */
+import type { Clock, Log, Random } from "../../../../domain/index.ts";
+import { awaitLegacyDone, restoreMessage } from "../../agent/legacy-agent.ts";
+import { ENTROPY_BYTES, supportsConnections } from "../../guest/guest-agent.ts";
+import { CommandLog } from "../../agent/command-log.ts";
+import { AgentConnection, type GuestIdentity } from "../../agent/agent-connection.ts";
+import { createIdentity } from "../../agent/identity.ts";
+import type { OwnVm } from "../hypervisor.ts";
+
+/**
+ * The agent normally responds in milliseconds. A guest without a running agent must not delay a
+ * restore.
+ */
+const LEGACY_TIMEOUT_MS = 2_000;
+/** Only a warning waits for an agent since 1.2, which takes seconds among many new guests. */
+const CONFIRM_TIMEOUT_MS = 20_000;
+
+/** Longest time between the close of a process's channels and its exit. */
+const EXIT_MS = 1_000;
+
+/** The connection to a sandbox's agent, and the log that comes from it. */
+export interface ConnectedAgent {
+  readonly connection: AgentConnection;
+  readonly log: Promise<CommandLog>;
+}
+
+export interface Initialization {
+  /**
+   * Resolves true when the guest's agent has confirmed the new time and entropy, false if it does
+   * not.
+   */
+  readonly confirmed: Promise<boolean>;
+  /** Absent when the agent is older than 1.2. */
+  readonly agent?: ConnectedAgent;
+}
+
+/** What a guest that was paused keeps. */
+export interface Continuation {
+  /** The connection that it had, if that goes on. */
+  readonly parked?: AgentConnection | undefined;
+  /** Leaves its host name, and files such as /etc/hosts, as they are. */
+  readonly keepsNames?: boolean;
+}
+
+/**
+ * Writes the message before the guest resumes, so that the agent is among the first programs to
+ * run. The restore does not wait for the response, because the guest's own programs run meanwhile
+ * anyway.
+ */
+export function initializeGuest(
+  vm: OwnVm,
+  { sandboxId, agentVersion }: { readonly sandboxId: string; readonly agentVersion: string },
+  deps: { readonly clock: Clock; readonly random: Random },
+  { parked, keepsNames = false }: Continuation = {},
+): Initialization {
+  const { clock, random } = deps;
+  const { agent: channel } = vm.process;
+  if (!supportsConnections(agentVersion)) {
+    const confirmed = awaitLegacyDone(channel, clock, LEGACY_TIMEOUT_MS);
+    channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
+    return { confirmed };
+  }
+  const own = createIdentity(sandboxId, deps);
+  const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
+  return toInitialization(connectGuest(vm, deps, { identity, parked }), clock);
+}
+
+/** Like `initializeGuest`, for a suspended guest of the warm pool that has its connection. */
+export function handOver(
+  agent: ConnectedAgent,
+  sandboxId: string,
+  deps: { readonly clock: Clock; readonly random: Random },
+): Initialization {
+  agent.connection.handOver(createIdentity(sandboxId, deps));
+  return toInitialization(agent, deps.clock);
+}
+
+/** @param options.identity without it, the guest stays as in its snapshot */
+export function connectGuest(
+  vm: OwnVm,
+  { clock, random }: { readonly clock: Clock; readonly random: Random },
+  options?: { readonly identity: GuestIdentity; readonly parked: AgentConnection | undefined },
+): ConnectedAgent {
+  const { identity, parked } = options ?? {};
+  const { agent: channel } = vm.process;
+  const log = CommandLog.open(vm.dir);
+  log.catch(() => undefined);
+  const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
+  options?.parked?.resume(channel, onLog, options.identity);
+  const connection = parked ?? new AgentConnection(channel, { clock, random, onLog }, 0, identity);
+  void connection.closed.then(async () => (await log).close()).catch(() => undefined);
+  return { connection, log };
+}
+
+function toInitialization(agent: ConnectedAgent, clock: Clock): Initialization {
+  const { connection } = agent;
+  const confirmed = new Promise<boolean>((resolve) => {
+    const timer = clock.after(CONFIRM_TIMEOUT_MS, () => resolve(false));
+    void connection.closed.then(() => {
+      timer.cancel();
+      resolve(false);
+    });
+    void connection.renewed.then(() => {
+      timer.cancel();
+      resolve(true);
+    });
+  });
+  return { confirmed, agent };
+}
+
+export function warnUnlessInitialized(
+  sandboxId: string,
+  vm: OwnVm,
+  confirmed: Promise<boolean>,
+  { clock, log }: { readonly clock: Clock; readonly log: Log },
+): void {
+  void confirmed.then(async (isConfirmed) => {
+    if (isConfirmed) return;
+    // The channel of a sandbox that is deleted closes shortly before its process has ended.
+    await Promise.race([vm.process.exited, clock.sleep(EXIT_MS)]);
+    if (!vm.process.alive()) return;
+    const what = "a restored guest did not accept the new time and entropy";
+    log.warn(what, { sandbox_id: sandboxId });
+  });
+}

@@ -1,0 +1,109 @@
+/** Prepares volumes for sandboxes, and detaches them cleanly. */
+import {
+  AppError,
+  errorText,
+  type Clock,
+  type DriverSandbox,
+  type DriverSnapshot,
+  type DriverVolume,
+  type Log,
+} from "../../../../domain/index.ts";
+import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { closeVolumes } from "../../agent/guest-volumes.ts";
+import type { Hypervisor } from "../hypervisor.ts";
+import { isAlive } from "../process-id.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+
+/** A guest that writes back much data to a slow disk may need this long. */
+const CLOSE_MS = 60_000;
+
+/** Repairs under way, by the image's path. */
+const repairs = new Map<string, Promise<void>>();
+
+/**
+ * Plays back the journals that sandboxes left open when they ended hard. A guest that may write
+ * does this by itself; the others could not.
+ * @throws AppError restore_failed, or the signal's reason
+ */
+export async function repairVolumes(
+  volumes: readonly DriverVolume[],
+  hypervisor: Pick<Hypervisor, "repairVolume">,
+  signal: AbortSignal,
+): Promise<void> {
+  for (const { name, path, readOnly } of volumes) {
+    if (!readOnly) continue;
+    const repairing = repairs.get(path) ?? hypervisor.repairVolume(path, signal);
+    repairs.set(path, repairing);
+    try {
+      await repairing;
+    } catch (cause) {
+      signal.throwIfAborted();
+      const what = `volume ${name} was left open by a sandbox that ended hard, and its journal could not be played back`;
+      throw new AppError("restore_failed", what, { cause });
+    } finally {
+      repairs.delete(path);
+    }
+  }
+}
+
+/**
+ * Call this right before a running sandbox is ended. Without a response from its guest, its volumes
+ * have what was synced, and the next mount plays back their journals.
+ */
+export async function detachVolumes(
+  vmDir: string,
+  connect: () => Promise<AgentConnection>,
+  { clock, log }: { readonly clock: Clock; readonly log: Log },
+): Promise<void> {
+  const { sandbox, process } = (await readVmRecord(vmDir)) ?? {};
+  const { sandboxId, volumes = [] } = sandbox ?? {};
+  if (volumes.every(({ readOnly }) => readOnly)) return;
+  if (process === undefined || !(await isAlive(process))) return;
+  const enough = new AbortController();
+  const late = clock.sleep(CLOSE_MS, { signal: enough.signal }).then(() => {
+    throw new Error(`the guest did not write everything within ${CLOSE_MS / 1_000} s`);
+  });
+  late.catch(() => undefined);
+  try {
+    await Promise.race([connect().then((agent) => closeVolumes(agent, volumes)), late]);
+  } catch (error) {
+    const fields = { sandbox_id: sandboxId, reason: errorText(error) };
+    log.warn("a sandbox's volumes may lack its last writes", fields);
+  } finally {
+    enough.abort();
+  }
+}
+
+/**
+ * Guards volumes even if a caller has not checked before it copies or replaces the memory.
+ * @throws AppError sandbox_has_volumes
+ */
+export function refuseVolumes({ sandboxId, volumes = [] }: DriverSandbox): void {
+  if (volumes.length === 0) return;
+  const names = volumes.map(({ name }) => name).join(", ");
+  const what =
+    `sandbox ${sandboxId} has volumes (${names}), so its memory cannot be copied or replaced: ` +
+    "snapshots, commits, forks and rollbacks need a sandbox without volumes";
+  throw new AppError("sandbox_has_volumes", what);
+}
+
+/** @throws AppError template_stale_needs_redo, invalid_request */
+export function assertDrives(
+  { templateId, snapshotId }: Pick<DriverSnapshot, "templateId" | "snapshotId">,
+  drives: readonly string[],
+  volumes: readonly DriverVolume[],
+): void {
+  const usable = drives.filter((name) => name !== "").length;
+  if (volumes.length <= usable) return;
+  if (usable > 0) {
+    const what = `a sandbox can have ${usable} volumes, not ${volumes.length}`;
+    throw new AppError("invalid_request", what);
+  }
+  const redo = `make the template again with \`templatecenter tpl redo ${templateId}\``;
+  const what =
+    snapshotId === undefined
+      ? `template ${templateId} was made without drives for volumes: ${redo}`
+      : `snapshot ${snapshotId} was made without drives for volumes: ${redo}, and take the ` +
+        "snapshot again from a new sandbox";
+  throw new AppError("template_stale_needs_redo", what);
+}

@@ -1,0 +1,186 @@
+/**
+ * Puts sandboxes to sleep. On disk a sleeping sandbox is a paused one. In addition this process
+ * keeps the connection to its agent and listens on its host ports, so that any use can wake it.
+ */
+import {
+  AppError,
+  type DriverSleep,
+  type GuestActivity,
+  type Log,
+} from "../../../../domain/index.ts";
+import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { dropGuestCaches } from "../../agent/guest-caches.ts";
+import type { AgentConnections } from "../guests/agent-connections.ts";
+import { HeldPorts } from "./held-ports.ts";
+import type { PortMap } from "../hypervisor.ts";
+import type { LiveSandbox } from "../snapshots/live-snapshot.ts";
+import { pauseGuest, type Resume } from "./pause.ts";
+import type { RunningSandboxes } from "../supervision/running.ts";
+import { isRunnable, readCpuMs } from "../supervision/usage.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+
+export interface SleepDeps {
+  readonly sandboxes: RunningSandboxes;
+  readonly agents: AgentConnections;
+  readonly log: Log;
+  /** Saves a sandbox by `save`, and ends its process. */
+  readonly pause: (
+    sandboxId: string,
+    signal: AbortSignal,
+    save: (live: LiveSandbox) => Promise<void>,
+  ) => Promise<unknown>;
+}
+
+interface Sleeper {
+  readonly ports: PortMap;
+  readonly listeners: HeldPorts;
+  /** Aborts at the first use, which ends the saving if that is still under way. */
+  readonly used: AbortController;
+}
+
+export class SleepingSandboxes implements DriverSleep {
+  readonly #deps: SleepDeps;
+  readonly #sleepers = new Map<string, Sleeper>();
+  #wake: (sandboxId: string) => Promise<void> = () => Promise.resolve();
+
+  constructor(deps: SleepDeps) {
+    this.#deps = deps;
+  }
+
+  onDemand(wake: (sandboxId: string) => Promise<void>): void {
+    this.#wake = wake;
+  }
+
+  async activity(sandboxId: string): Promise<GuestActivity | undefined> {
+    const { sandboxes, agents } = this.#deps;
+    const { pid, own, adopted } = sandboxes.get(sandboxId) ?? {};
+    const vm = own ?? adopted;
+    const connection = await agents.findReady(sandboxId);
+    if (pid === undefined || vm === undefined || connection === undefined) return undefined;
+    const [cpuMs, traffic, hasConnections] = await Promise.all([
+      readCpuMs(pid),
+      vm.traffic(),
+      vm.hasConnections().catch(() => undefined),
+    ]);
+    if (cpuMs === undefined || hasConnections === undefined) return undefined;
+    const networkBytes = (traffic?.sentBytes ?? 0) + (traffic?.receivedBytes ?? 0);
+    return { unusedMs: connection.unusedMs, hasConnections, networkBytes, cpuMs };
+  }
+
+  async begin(sandboxId: string, { signal }: { signal: AbortSignal }): Promise<boolean> {
+    // On an overloaded host a busy guest gets as little processor time as an idle one.
+    if (await isRunnable(this.#deps.sandboxes.get(sandboxId)?.pid)) return false;
+    const used = new AbortController();
+    try {
+      const either = AbortSignal.any([signal, used.signal]);
+      await this.#deps.pause(sandboxId, either, (live) => this.#save(live, used));
+      return true;
+    } catch (error) {
+      this.forget(sandboxId);
+      if (used.signal.aborted) return false;
+      throw error;
+    }
+  }
+
+  #save(live: LiveSandbox, used: AbortController): Promise<void> {
+    const { vm, record } = live;
+    const { agents, log } = this.#deps;
+    const { sandboxId, ports } = record.sandbox;
+    const { listeners } = this.#add(sandboxId, ports, used);
+    const refuse = (): never => {
+      used.abort();
+      throw new AppError("sandbox_unavailable", `sandbox ${sandboxId} is in use`);
+    };
+    const hold = async () => {
+      const connection = await agents.findReady(sandboxId);
+      if (connection === undefined || !(await this.#hold(sandboxId, connection, used))) refuse();
+      return async () => {
+        connection?.release();
+        listeners.close();
+        await vm.addPorts(ports).catch((err: unknown) => {
+          log.warn("a sandbox has lost a host port", { sandbox_id: sandboxId, err });
+        });
+      };
+    };
+    // While the guest is suspended: after a crash the next daemon then gives the VM its ports back.
+    const takePorts = async () => {
+      for (const [guestPort, address] of Object.entries(ports)) {
+        await vm.removePorts({ [guestPort]: address });
+        await listeners.open({ [guestPort]: address });
+      }
+      // The VM has accepted connections until now, and they would end with it.
+      if (await vm.hasConnections()) refuse();
+    };
+    return pauseGuest(live, hold, takePorts);
+  }
+
+  /** Not within `#save`, whose VM the listener would keep in memory during the whole sleep. */
+  #hold(sandboxId: string, connection: AgentConnection, used: AbortController): Promise<boolean> {
+    // Closing the connection fails the requests that wait for the guest.
+    const fail = (error: Error) => connection.close(error);
+    return connection.holdForSleep(() => void this.#use(sandboxId, used).catch(fail));
+  }
+
+  #add(sandboxId: string, ports: PortMap, used = new AbortController()): Sleeper {
+    const listeners = new HeldPorts(async () => {
+      await this.#use(sandboxId, used);
+      return (await readVmRecord(this.#deps.sandboxes.folder(sandboxId)))?.sandbox.ports ?? {};
+    });
+    const sleeper = { ports, listeners, used };
+    this.#sleepers.set(sandboxId, sleeper);
+    return sleeper;
+  }
+
+  #use(sandboxId: string, used: AbortController): Promise<void> {
+    used.abort();
+    return this.#wake(sandboxId);
+  }
+
+  adopt: DriverSleep["adopt"] = ({ sandboxId, ports }) =>
+    this.#listen(sandboxId, this.#sleepers.get(sandboxId) ?? this.#add(sandboxId, ports));
+
+  async #listen(sandboxId: string, { listeners, ports }: Sleeper): Promise<void> {
+    await listeners.open(ports).catch((err: unknown) => {
+      const what = "a host port of a sleeping sandbox is taken; the sandbox gets another one";
+      this.#deps.log.warn(what, { sandbox_id: sandboxId, err });
+    });
+  }
+
+  async end(sandboxId: string): Promise<void> {
+    this.forget(sandboxId);
+    await this.#deps.agents.close(sandboxId);
+  }
+
+  /** Runs the resume of a paused sandbox. A sleeping one sleeps on if that fails. */
+  async resume<T>(sandboxId: string, resume: (wake?: Resume["wake"]) => Promise<T>): Promise<T> {
+    const sleeper = this.#sleepers.get(sandboxId);
+    if (sleeper === undefined) return resume();
+    try {
+      const resumed = await resume({ freePorts: () => sleeper.listeners.close() });
+      this.forget(sandboxId);
+      return resumed;
+    } catch (error) {
+      if (this.#sleepers.has(sandboxId)) await this.#listen(sandboxId, sleeper);
+      throw error;
+    }
+  }
+
+  async dropCaches(sandboxId: string): Promise<boolean> {
+    const { sandboxes, agents } = this.#deps;
+    const record = await readVmRecord(sandboxes.folder(sandboxId));
+    const connection = await agents.findReady(sandboxId);
+    if (record?.origin?.hasBalloon !== true || connection === undefined) return false;
+    await dropGuestCaches(connection);
+    return true;
+  }
+
+  /** Frees the host ports of a sandbox that no longer sleeps. */
+  forget(sandboxId: string): void {
+    this.#sleepers.get(sandboxId)?.listeners.close();
+    this.#sleepers.delete(sandboxId);
+  }
+
+  close(): void {
+    for (const sandboxId of this.#sleepers.keys()) this.forget(sandboxId);
+  }
+}

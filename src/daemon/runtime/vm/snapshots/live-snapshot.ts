@@ -1,0 +1,125 @@
+/** Turns a running sandbox into a snapshot: saves its VM, and publishes the files. */
+import { rm } from "node:fs/promises";
+import {
+  AppError,
+  type Clock,
+  type DriverSnapshot,
+  type Log,
+  type Random,
+} from "../../../../domain/index.ts";
+import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { supportsConnections } from "../../guest/guest-agent.ts";
+import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
+import type { Hypervisor, SaveTimings } from "../hypervisor.ts";
+import type { Control } from "../supervision/running.ts";
+import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
+import { publishSnapshot } from "./snapshot.ts";
+import { toSnapshotRecord, type BackingSnapshot } from "../folders/vm-folder.ts";
+
+/** A running sandbox whose lock the caller holds. */
+export interface LiveSandbox extends Control {
+  readonly hypervisor: Hypervisor;
+  /** Connects to the agent, if that is 1.2 or later. */
+  readonly connect: () => Promise<AgentConnection>;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly onStep: (step: string) => void;
+}
+
+/**
+ * The sandbox keeps running in any case.
+ * @param input.dir final folder of the snapshot, which is first made under a temporary name
+ * @param input.sync whether to ask the guest to flush its filesystems first
+ * @throws AppError snapshot_failed, or the signal's reason
+ */
+export async function snapshotLive(
+  live: LiveSandbox,
+  { snapshotId, dir, sync }: { snapshotId: string; dir: string; sync: boolean },
+): Promise<DriverSnapshot> {
+  const { record, clock, signal, hypervisor } = live;
+  const { origin: backing } = record;
+  if (backing === undefined) {
+    throw new AppError("snapshot_failed", "the sandbox was started by a version without snapshots");
+  }
+  const began = clock.monotonic();
+  const work = workFolder(dir);
+  await resetFolder(work);
+  try {
+    signal.throwIfAborted();
+    const saved = await saveVm(live, backing, { to: work, sync, staySuspended: false });
+    signal.throwIfAborted();
+    const bytes = await publishSnapshot(hypervisor.format, work, dir, toSnapshotRecord(backing));
+    return {
+      templateId: record.sandbox.templateId,
+      snapshotId,
+      driver: hypervisor.format.driver,
+      dir,
+      versions: hypervisor.snapshotVersions(backing.versions),
+      bytes,
+      ...(saved.unsynced === "" ? {} : { unsynced: saved.unsynced }),
+      timings: {
+        pause_ms: roundTiming(saved.pauseMs),
+        live_ms: roundTiming(saved.liveMs),
+        total_ms: roundTiming(clock.monotonic() - began),
+      },
+    };
+  } catch (cause) {
+    await rm(work, { recursive: true, force: true });
+    if (signal.aborted) throw signal.reason;
+    const what = `sandbox ${record.sandbox.sandboxId} could not be snapshotted`;
+    throw new AppError("snapshot_failed", what, { cause });
+  } finally {
+    await settleDisk(live);
+  }
+}
+
+interface SaveOptions {
+  readonly to: string;
+  readonly sync: boolean;
+  readonly staySuspended: boolean;
+  /** Called after the guest has flushed. */
+  readonly beforeSuspend?: () => Promise<void>;
+}
+
+/** Saves memory, devices and disk as of one moment into the folder `to`. */
+export async function saveVm(
+  live: LiveSandbox,
+  backing: BackingSnapshot,
+  { to, sync, staySuspended, beforeSuspend }: SaveOptions,
+): Promise<SaveTimings & { readonly unsynced: string }> {
+  let unsynced = "";
+  const timings = await live.vm.save({
+    to,
+    backing: toSnapshotRecord(backing),
+    digests: live.hypervisor.memoryDigests,
+    staySuspended,
+    async beforeSuspend() {
+      if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);
+      await beforeSuspend?.();
+    },
+    signal: live.signal,
+    onStep: live.onStep,
+  });
+  return { ...timings, unsynced };
+}
+
+/** A failure is only logged: the next snapshot settles the disk first. */
+export async function settleDisk({ vm, record, log }: LiveSandbox): Promise<void> {
+  await vm.settleDisk().catch((error: unknown) => {
+    const fields = { sandbox_id: record.sandbox.sandboxId, err: error };
+    log.warn("a sandbox's disk layer could not be merged", fields);
+  });
+}
+
+/** Returns a blank, or the reason why the guest did not flush. */
+export async function flushGuest(live: LiveSandbox, agentVersion: string): Promise<string> {
+  const { clock, onStep } = live;
+  const began = clock.monotonic();
+  const unsynced = supportsConnections(agentVersion)
+    ? await syncGuest(live)
+    : await syncLegacyGuest({ ...live, agentVersion });
+  const took = Math.round(clock.monotonic() - began);
+  onStep(unsynced === "" ? `the guest flushed its filesystems in ${took} ms` : unsynced);
+  return unsynced;
+}

@@ -1,0 +1,271 @@
+/** Boots a template once, and takes a snapshot of the ready guest. */
+import { rm } from "node:fs/promises";
+import { dirname } from "node:path";
+import { PassThrough } from "node:stream";
+import {
+  AppError,
+  errorText,
+  isAppError,
+  type Clock,
+  type ComponentVersions,
+  type DriverSnapshot,
+  type GuestLog,
+  type GuestSpec,
+  type Random,
+} from "../../../../domain/index.ts";
+import { findRootfs } from "../../disk/rootfs-file.ts";
+import type { GuestAssets } from "../../guest/guest-assets.ts";
+import { probeGuestPort } from "../../agent/probe-port.ts";
+import { AgentConnection } from "../../agent/agent-connection.ts";
+import { startBeside } from "../../agent/guest-background.ts";
+import { awaitAgent, idles, startGuest } from "../../agent/guest-start.ts";
+import { assertOfflineMemory } from "../../agent/guest-machine.ts";
+import { parkDrives } from "../../agent/guest-volumes.ts";
+import { probeHttp, awaitReady, describeProbe } from "../../agent/readiness.ts";
+import { readConsole } from "../guests/console.ts";
+import type { BootConfig, BootedVm, Hypervisor, PortMap, VmLauncher } from "../hypervisor.ts";
+import { awaitIdle } from "../supervision/idle.ts";
+import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
+import { publishSnapshot } from "./snapshot.ts";
+
+/** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
+const COMMAND_START_MS = 120_000;
+
+export interface TemplateBoot extends Pick<BootConfig, "overlays" | "maxSize" | "isBase"> {
+  readonly templateId: string;
+  readonly rootfsPath: string;
+  readonly guest: GuestSpec;
+  /** Final folder of the snapshot, which is first made under a temporary name. */
+  readonly dir: string;
+  readonly hypervisor: Hypervisor;
+  readonly launcher: VmLauncher;
+  readonly assets: GuestAssets;
+  readonly versions: ComponentVersions;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly signal: AbortSignal;
+  readonly onLog: GuestLog;
+  readonly onStep: (step: string) => void;
+}
+
+/** Refuses the agents before 1.2, which would never respond to the request to start the command. */
+function assertBootable({ kernel, versions }: GuestAssets): void {
+  if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
+  const command = `templatecenter guest install --dir ${dirname(kernel)}`;
+  const text = `the guest files are those of an earlier release; run: ${command}`;
+  throw new AppError("guest_assets_missing", text);
+}
+
+/**
+ * Boots the guest, waits until it is ready, takes the snapshot and ends the VM. On failure nothing
+ * is left behind.
+ * @throws AppError guest_boot_failed, guest_probe_failed (with `console_tail`), snapshot_failed,
+ * guest_assets_missing
+ */
+export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> {
+  assertBootable(boot.assets);
+  const dir = workFolder(boot.dir);
+  const { templateId, guest, assets, rootfsPath, versions } = boot;
+  await resetFolder(dir);
+  let vm: BootedVm | undefined;
+  let console_tail: readonly string[] = [];
+  try {
+    const diskBytes = await readDiskSize(rootfsPath);
+    const began = boot.clock.monotonic();
+    boot.onStep(`booting with ${boot.launcher.accelerator}`);
+    const guestPorts = probePorts(guest);
+    const { maxSize, isBase } = boot;
+    const config = {
+      templateId,
+      guest,
+      assets,
+      rootfsPath,
+      diskBytes,
+      guestPorts,
+      maxSize,
+      isBase,
+    };
+    const overlays = boot.overlays === undefined ? {} : { overlays: boot.overlays };
+    vm = await boot.launcher.boot({ ...config, ...overlays }, dir, boot.signal);
+    const following = follow(boot, vm, (tail) => (console_tail = tail));
+    const ports = await vm.forwardedPorts(guestPorts);
+    await following.commandStarted;
+    const started = boot.clock.monotonic();
+    // The probe may be for what runs beside the command.
+    const leave = await following.startBeside();
+    await awaitProbe(boot, following, ports);
+    const volumeDrives = await parkAll(boot, vm, following.connection);
+    const ready = boot.clock.monotonic();
+    boot.onStep(`ready ${Math.round(ready - began)} ms after the boot; taking the snapshot`);
+    await awaitIdle(vm.process.id.pid, boot.clock, following.signal);
+    leave();
+    const idle = boot.clock.monotonic();
+    await vm.saveInPlace(following.signal);
+    const saved = boot.clock.monotonic();
+    following.stop();
+    await vm.kill();
+    await vm.removeRuntimeFiles();
+    boot.signal.throwIfAborted();
+    const { format } = boot.hypervisor;
+    const record = { machine: { ...vm.machine, volumeDrives }, diskBytes, rootfsPath };
+    const bytes = await publishSnapshot(format, dir, boot.dir, record);
+    const flushed = boot.clock.monotonic();
+    const timings = {
+      command_started_ms: Math.round(started - began),
+      first_answer_ms: Math.round(ready - began),
+      settle_ms: Math.round(idle - ready),
+      snapshot_ms: Math.round(saved - idle),
+      flush_ms: Math.round(flushed - saved),
+    };
+    return { templateId, driver: format.driver, dir: boot.dir, versions, bytes, timings };
+  } catch (thrown) {
+    // If the guest has ended, its last console output may still be on the way.
+    await boot.clock.sleep(vm?.process.alive() === false ? 20 : 0);
+    await vm?.kill();
+    await rm(dir, { recursive: true, force: true });
+    if (boot.signal.aborted) throw boot.signal.reason;
+    throw withConsole(thrown, console_tail);
+  }
+}
+
+/** A guest that cannot do this, or has ended, only gets no volumes. */
+async function parkAll(
+  { onStep }: TemplateBoot,
+  vm: BootedVm,
+  connection: AgentConnection,
+): Promise<readonly string[]> {
+  try {
+    return await parkDrives(connection, vm.driveSerials);
+  } catch (error) {
+    onStep(`sandboxes of this template can have no volumes: ${errorText(error)}`);
+    return vm.machine.volumeDrives;
+  }
+}
+
+export async function readDiskSize(rootfsPath: string): Promise<number> {
+  const { sizeBytes } = await findRootfs(rootfsPath).catch((cause: unknown) => {
+    throw new AppError("guest_boot_failed", "the root filesystem is missing", { cause });
+  });
+  return sizeBytes;
+}
+
+/** The guest of a base snapshot has no command that could end. */
+async function startBase(connection: AgentConnection, boot: TemplateBoot) {
+  await awaitAgent(connection, boot);
+  await assertOfflineMemory(connection);
+  return { ended: new Promise<string>(() => undefined) };
+}
+
+const probePorts = ({ probe }: GuestSpec): number[] => (probe === undefined ? [] : [probe.port]);
+
+/**
+ * Starts the command, and watches its log, the console and the process. The returned signal aborts
+ * as soon as the guest cannot become ready.
+ */
+function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string[]) => void) {
+  const { clock, random } = boot;
+  const failed = new AbortController();
+  const signal = AbortSignal.any([boot.signal, failed.signal]);
+  let stopped = false;
+  // The kernel writes to the console, the command to its log.
+  const lines = new PassThrough();
+  const console = readConsole(lines, (line) => {
+    boot.onLog(line);
+    onTail(console.tail());
+  });
+  vm.process.console.on("data", (bytes: Buffer) => lines.write(bytes));
+  vm.onRefusal((message) => lines.write(`${message}\n`));
+  const connection = new AgentConnection(vm.process.agent, {
+    clock,
+    random,
+    onLog: (_, bytes) => void lines.write(bytes),
+  });
+  const commandStarted = new Promise<void>((resolve, reject) => {
+    const timer = clock.after(COMMAND_START_MS, () =>
+      failed.abort(
+        new AppError("guest_boot_failed", "the guest's command did not start within 2 minutes"),
+      ),
+    );
+    signal.addEventListener("abort", () => {
+      timer.cancel();
+      reject(signal.reason as Error);
+    });
+    const starting =
+      boot.isBase === true ? startBase(connection, boot) : startGuest(connection, boot.guest, boot);
+    starting.then(({ ended }) => {
+      timer.cancel();
+      const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
+      const how = isPrompt ? "idling, because the command would wait for input" : "command started";
+      lines.write(`templatecenter: ${how}\n`);
+      resolve();
+      void ended.then(onEnded, () => undefined);
+    }, onRefused);
+  });
+  function onEnded(how: string) {
+    lines.write(`templatecenter: command ended ${how}\n`);
+    const what = `the guest's command ended ${how} before it was ready`;
+    if (!stopped) failed.abort(new AppError("guest_boot_failed", what));
+  }
+  /**
+   * The connection also fails when the guest has ended, which is reported below with more detail.
+   */
+  function onRefused(error: unknown) {
+    if (isAppError(error, "size_unavailable")) failed.abort(error);
+    else if (!isAppError(error, "sandbox_unavailable")) failed.abort(bootFailed(error));
+  }
+  commandStarted.catch(() => undefined);
+  void vm.process.exited.then(async () => {
+    if (stopped) return;
+    const what = "the guest ended before it was ready";
+    failed.abort(await boot.hypervisor.explain("guest_boot_failed", vm.dir, what, undefined));
+  });
+  const beside = { clock, signal, onStep: boot.onStep, onOutput: (b: Buffer) => lines.write(b) };
+  return {
+    connection,
+    commandStarted,
+    signal,
+    stop: () => (stopped = true),
+    startBeside: async () =>
+      boot.guest.start === undefined
+        ? () => undefined
+        : startBeside(connection, boot.guest, beside),
+  };
+}
+
+/** Resolves when the guest has responded to its probe, or at once if it has none. */
+export async function awaitProbe(
+  { guest, clock, onStep }: Pick<TemplateBoot, "guest" | "clock" | "onStep">,
+  { connection, signal }: Pick<ReturnType<typeof follow>, "connection" | "signal">,
+  ports: PortMap,
+): Promise<void> {
+  const { probe, start: beside } = guest;
+  const target = probe === undefined ? undefined : ports[probe.port];
+  if (probe === undefined || target === undefined) return;
+  onStep(`command started; asking ${describeProbe(probe)}`);
+  const { port, path } = probe;
+  const check = path === undefined ? probeGuestPort(connection, port) : probeHttp(target, path);
+  try {
+    await awaitReady(probe, check, { clock, signal });
+  } catch (error) {
+    const isSilent = idles(guest) && beside?.command === undefined;
+    if (!isSilent || !isAppError(error, "guest_probe_failed")) throw error;
+    const why = "the image has no command that goes on without a terminal, so its sandboxes idle";
+    throw new AppError(error.code, `${error.message}; ${why}`, { meta: error.meta });
+  }
+}
+
+const bootFailed = (cause: unknown): AppError =>
+  new AppError("guest_boot_failed", `the guest's command did not start: ${errorText(cause)}`, {
+    cause,
+  });
+
+const withConsole = (error: unknown, console_tail: readonly string[]): AppError =>
+  isAppError(error) && error.code !== "driver_unavailable"
+    ? new AppError(error.code, error.message, {
+        cause: error.cause,
+        meta: { ...error.meta, console_tail },
+      })
+    : new AppError("snapshot_failed", "the template could not be booted and snapshotted", {
+        cause: error,
+        meta: { console_tail },
+      });

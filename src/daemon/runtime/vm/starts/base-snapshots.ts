@@ -1,0 +1,292 @@
+/**
+ * This host's base snapshots: guests that were saved without a root disk, one for each class of
+ * largest size. Any image can be restored on a base, so it needs no boot and no memory file of its
+ * own. Snapshots and sandboxes hold hard links to a base's files, so removing a base harms none.
+ */
+import { hash } from "node:crypto";
+import { link, rm, stat, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import {
+  AppError,
+  fitsSize,
+  MAX_GUEST_SIZE,
+  MIN_GUEST_MEMORY_MIB,
+  toGuestSize,
+  type ComponentVersions,
+  type DriverSnapshot,
+  type GuestSize,
+  type GuestSpec,
+} from "../../../../domain/index.ts";
+import { makeFolders } from "../../../../storage/durable.ts";
+import { agentVersion } from "../../guest/guest-agent.ts";
+import type { GuestAssets } from "../../guest/guest-assets.ts";
+import { countBlocks } from "../guests/machine-size.ts";
+import type { RestoreDeps } from "./restore.ts";
+import { foldersIn } from "../folders/sandbox-folders.ts";
+import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
+import { publishSnapshot, readSnapshot, verifySnapshot } from "../snapshots/snapshot.ts";
+import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
+import { untilAborted } from "../within.ts";
+
+export interface SizeClass {
+  readonly max: GuestSize;
+  /** The memory that is online in the base, and the least that its sandboxes have. */
+  readonly bootMib: number;
+}
+
+/** Small machines first: QEMU keeps a thread and tables also for what is offline. */
+const MAX_SIZES: readonly GuestSize[] = [
+  { cpus: 4, memoryMib: 4_096 },
+  { cpus: 16, memoryMib: 16_384 },
+  MAX_GUEST_SIZE,
+];
+
+/**
+ * Memory that a sandbox brings online costs it time, and 1.6 % of host memory that it shares with
+ * no other. So sandboxes with a template's default size or more have a base with that much online.
+ */
+const DEFAULT_BOOT_MIB = 2_048;
+
+/** Finds the smallest class for a sandbox that starts with `size`, and may grow to `wanted`. */
+export function findSizeClass(size: GuestSize, wanted: GuestSize): SizeClass | undefined {
+  const max = MAX_SIZES.find((one) => fitsSize(wanted, one));
+  if (max === undefined) return undefined;
+  const isLarge = countBlocks(size.memoryMib) >= countBlocks(DEFAULT_BOOT_MIB);
+  // The kernel keeps tables for each possible processor.
+  const least = max === MAX_GUEST_SIZE ? 2 * MIN_GUEST_MEMORY_MIB : MIN_GUEST_MEMORY_MIB;
+  return { max, bootMib: isLarge ? DEFAULT_BOOT_MIB : least };
+}
+
+/**
+ * Finds the class in which a template's sandboxes can double their size. Undefined for a template
+ * that needs a boot of its own, so that its sandboxes are ready at once.
+ */
+export function findTemplateClass(guest: GuestSpec): SizeClass | undefined {
+  if (guest.probe !== undefined || guest.start !== undefined) return undefined;
+  const size = toGuestSize(guest);
+  const doubled = { cpus: size.cpus * 2, memoryMib: size.memoryMib * 2 };
+  return findSizeClass(size, doubled) ?? findSizeClass(size, size);
+}
+
+/** A base to which nothing links is kept for this long, because another costs a boot. */
+const UNUSED_MS = 60 * 60_000;
+/** Stands in for the root filesystem during the boot. */
+const PLACEHOLDER = { name: "placeholder", bytes: 4_096 } as const;
+
+const toBaseGuest = ({ bootMib }: SizeClass): GuestSpec => ({
+  command: [],
+  args: [],
+  env: [],
+  workingDir: "/",
+  // As most templates have, so that their starts change no processor.
+  cpuMillis: 2_000,
+  memoryMib: bootMib,
+  exposedPorts: [],
+});
+
+export interface BaseDeps extends Omit<RestoreDeps, "launcher"> {
+  /** Exclusive folder, on the file system of the sandboxes. */
+  readonly dir: string;
+  readonly closing: AbortSignal;
+}
+
+export interface ImageOnBase {
+  readonly templateId: string;
+  readonly rootfsPath: string;
+  readonly sizeClass: SizeClass;
+  /** The new snapshot's folder. */
+  readonly dir: string;
+}
+
+/** What a base depends on, as it is now. */
+interface Current extends Pick<RestoreDeps, "launcher"> {
+  readonly assets: GuestAssets;
+  readonly versions: ComponentVersions;
+  /** End of the names of the bases for these versions. */
+  readonly suffix: string;
+}
+
+const ignore = (): void => undefined;
+
+export class BaseSnapshots {
+  readonly #deps: BaseDeps;
+  /** Checks and boots under way, by the base's name. All callers share them. */
+  readonly #preparing = new Map<string, Promise<DriverSnapshot>>();
+  /** Calls of `link` under way. No base is removed meanwhile. */
+  #users = 0;
+  #collecting: Promise<void> = Promise.resolve();
+  #timer: { cancel(): void } | undefined;
+
+  constructor(deps: BaseDeps) {
+    this.#deps = deps;
+  }
+
+  owns = (dir: string): boolean => dir === this.#deps.dir;
+
+  /**
+   * Makes a snapshot of an image that has not started yet. Boots the base if this host lacks it.
+   * @throws AppError size_unavailable when this host's guest cannot be a base; guest_boot_failed,
+   *   guest_assets_missing, snapshot_failed, driver_unavailable
+   */
+  async link(
+    image: ImageOnBase,
+    { signal, onStep = ignore }: { signal: AbortSignal; onStep?: (step: string) => void },
+  ): Promise<DriverSnapshot> {
+    const { clock } = this.#deps;
+    const began = clock.monotonic();
+    this.#users++;
+    try {
+      await this.#collecting;
+      const diskBytes = await readDiskSize(image.rootfsPath);
+      const base = await untilAborted(
+        this.#prepare(image.sizeClass, await this.#current(), onStep),
+        signal,
+      );
+      const bytes = await this.#publish(base, image, diskBytes);
+      const timings = { base_ms: roundTiming(clock.monotonic() - began) };
+      return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
+    } finally {
+      this.#users--;
+      this.#schedule();
+    }
+  }
+
+  /** @returns the bytes that only the new snapshot takes */
+  async #publish(base: DriverSnapshot, { dir, rootfsPath }: ImageOnBase, diskBytes: number) {
+    const { format } = this.#deps.hypervisor;
+    const work = workFolder(dir);
+    await resetFolder(work);
+    try {
+      for (const name of format.snapshotFiles) {
+        if (name !== format.diskFile) await link(join(base.dir, name), join(work, name));
+      }
+      await format.createDisk(join(work, format.diskFile), diskBytes);
+      const { machine } = await readSnapshot(base);
+      await publishSnapshot(format, work, dir, {
+        machine,
+        diskBytes,
+        rootfsPath,
+        awaitsImage: true,
+      });
+      return (await stat(join(dir, format.diskFile))).blocks * 512;
+    } catch (cause) {
+      await rm(work, { recursive: true, force: true });
+      throw new AppError("snapshot_failed", "the base snapshot could not be linked", { cause });
+    }
+  }
+
+  async #current(): Promise<Current> {
+    const { hypervisor } = this.#deps;
+    const launcher = await hypervisor.launcher();
+    const assets = await hypervisor.assets();
+    if (assets.versions.agent_version !== agentVersion()) {
+      const hint = `on that node, run: templatecenter guest install --dir ${dirname(assets.kernel)}`;
+      const what = "the node's guest files are from another release";
+      throw new AppError("size_unavailable", what, { meta: { hint } });
+    }
+    const versions = hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
+    const { accelerator, addsBalloon } = launcher;
+    const inputs = JSON.stringify([versions, accelerator, addsBalloon, assets.record.files]);
+    return { launcher, assets, versions, suffix: `-${hash("sha256", inputs).slice(0, 16)}` };
+  }
+
+  #prepare(sizeClass: SizeClass, current: Current, onStep: (step: string) => void) {
+    const { max, bootMib } = sizeClass;
+    const name = `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}${current.suffix}`;
+    const preparing =
+      this.#preparing.get(name) ??
+      this.#findOrBoot(name, sizeClass, current, onStep).finally(() =>
+        this.#preparing.delete(name),
+      );
+    this.#preparing.set(name, preparing);
+    return preparing;
+  }
+
+  async #findOrBoot(
+    name: string,
+    sizeClass: SizeClass,
+    { launcher, assets, versions }: Current,
+    onStep: (step: string) => void,
+  ): Promise<DriverSnapshot> {
+    const { hypervisor, clock, random, log, closing: signal } = this.#deps;
+    const dir = join(this.#deps.dir, name);
+    const found = {
+      templateId: "base",
+      driver: hypervisor.format.driver,
+      dir,
+      versions,
+      bytes: 0,
+      timings: {},
+    };
+    if ((await verifySnapshot(hypervisor.format, found)) === undefined) return found;
+    onStep("booting this node's base snapshot, which later images share");
+    const rootfsPath = join(this.#deps.dir, PLACEHOLDER.name);
+    await makeFolders(this.#deps.dir, 0o750);
+    // Never truncated: the base of another class may be booting from it.
+    await writeFile(rootfsPath, Buffer.alloc(PLACEHOLDER.bytes), { flag: "wx", mode: 0o640 }).catch(
+      (error: unknown) => {
+        if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+      },
+    );
+    const booted = await bootTemplate({
+      hypervisor,
+      launcher,
+      assets,
+      versions,
+      clock,
+      random,
+      signal,
+      templateId: found.templateId,
+      rootfsPath,
+      dir,
+      onLog: ignore,
+      onStep: ignore,
+      guest: toBaseGuest(sizeClass),
+      maxSize: sizeClass.max,
+      isBase: true,
+    });
+    log.info("a base snapshot was made", { name, bytes: booted.bytes, ...booted.timings });
+    return booted;
+  }
+
+  /**
+   * Removes the bases that nothing has used lately, such as those of earlier versions. Never
+   * rejects.
+   */
+  collect(): Promise<void> {
+    this.#collecting = this.#collecting
+      .then(() => this.#removeUnused())
+      .catch((error: unknown) => {
+        this.#deps.log.warn("unused base snapshots could not be removed", { err: error });
+      });
+    return this.#collecting;
+  }
+
+  async #removeUnused(): Promise<void> {
+    const { dir, hypervisor, clock } = this.#deps;
+    if (this.#users > 0 || this.#preparing.size > 0) return this.#schedule();
+    const names = await foldersIn(dir);
+    for (const name of names) {
+      const path = join(dir, name, hypervisor.format.snapshotFiles[0] ?? "");
+      const memory = await stat(path).catch(() => undefined);
+      // A new link, and the removal of a link, both set this time.
+      const isRecent = memory !== undefined && Math.abs(clock.now() - memory.ctimeMs) < UNUSED_MS;
+      if (isRecent || (memory?.nlink ?? 0) > 1) this.#schedule();
+      else await rm(join(dir, name), { recursive: true, force: true });
+    }
+  }
+
+  #schedule(): void {
+    if (this.#deps.closing.aborted) return;
+    this.#timer ??= this.#deps.clock.after(UNUSED_MS, () => {
+      this.#timer = undefined;
+      void this.collect();
+    });
+  }
+
+  /** Call this when `closing` is aborted. */
+  async close(): Promise<void> {
+    this.#timer?.cancel();
+    await Promise.allSettled([this.#collecting, ...this.#preparing.values()]);
+  }
+}

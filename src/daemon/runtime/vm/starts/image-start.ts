@@ -1,0 +1,47 @@
+/** Starts an image in a guest that was restored from a base snapshot, as a boot would start it. */
+import { AppError, type Clock, type GuestSpec } from "../../../../domain/index.ts";
+import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { startBeside } from "../../agent/guest-background.ts";
+import { startMain } from "../../agent/guest-start.ts";
+import type { PortMap } from "../hypervisor.ts";
+import { awaitProbe } from "../snapshots/template-boot.ts";
+
+export interface ImageStart {
+  readonly connection: AgentConnection;
+  readonly guest: GuestSpec;
+  /** Leaves out the command, and what waits for the command. */
+  readonly isIdle: boolean;
+  readonly ports: PortMap;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+  /** Called as soon as the connection knows the sandbox's command. */
+  readonly onMain: () => void;
+}
+
+const ignore = (): void => undefined;
+
+/**
+ * Resolves when the command runs, and has passed its probe if it has one. A command without a probe
+ * may have ended by then.
+ * @throws AppError command_not_found, command_not_executable, guest_probe_failed
+ */
+export async function startImageCommand(start: ImageStart): Promise<void> {
+  const { connection, isIdle, ports, clock } = start;
+  const guest = isIdle ? { ...start.guest, command: [], args: [] } : start.guest;
+  await startMain(connection, guest, (main) => {
+    connection.setMain(main);
+    start.onMain();
+  });
+  if (isIdle) return;
+  const ended = new AbortController();
+  void connection.closed.then(() => {
+    ended.abort(
+      new AppError("guest_probe_failed", "the guest's command ended before it was ready"),
+    );
+  });
+  const signal = AbortSignal.any([start.signal, ended.signal]);
+  const deps = { clock, signal, onStep: ignore, onOutput: ignore };
+  const leave = guest.start === undefined ? ignore : await startBeside(connection, guest, deps);
+  await awaitProbe({ ...deps, guest }, { connection, signal }, ports);
+  leave();
+}

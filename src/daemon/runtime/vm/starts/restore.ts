@@ -1,0 +1,223 @@
+/** Restores a sandbox from a snapshot, with a new VM or with a VM from the warm pool. */
+import { link, mkdir, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import type {
+  Clock,
+  DriverSnapshot,
+  Log,
+  Random,
+  RuntimeDriver,
+} from "../../../../domain/index.ts";
+import { makeFolders } from "../../../../storage/durable.ts";
+import { warmUp } from "../../agent/warm-up.ts";
+import { supportsConnections } from "../../guest/guest-agent.ts";
+import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "../hypervisor.ts";
+import {
+  connectGuest,
+  handOver,
+  initializeGuest,
+  type ConnectedAgent,
+  type Continuation,
+  type Initialization,
+} from "../guests/initialization.ts";
+import { alreadyExists, markSandboxFolder } from "../folders/sandbox-folders.ts";
+import { listSnapshotFiles } from "../snapshots/snapshot.ts";
+import { backingFile, type BackingSnapshot } from "../folders/vm-folder.ts";
+import type { WarmPool, WarmVm } from "./warm-pool.ts";
+import { within } from "../within.ts";
+
+/** A guest normally needs less than a second. */
+const WARM_UP_MS = 30_000;
+
+export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
+
+export interface RestoreDeps {
+  readonly hypervisor: Hypervisor;
+  readonly launcher: VmLauncher;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export interface Restored extends WarmVm, Initialization {
+  /** Milliseconds from the request until the guest's processors ran. */
+  readonly runningMs: number;
+}
+
+/**
+ * Makes `dir` the folder of a sandbox that starts from the snapshot. Links the snapshot's files
+ * into it, because another snapshot may replace them.
+ */
+export async function fillFolder(
+  { hypervisor: { format } }: RestoreDeps,
+  { snapshot, record }: RestoreConfig,
+  dir: string,
+): Promise<BackingSnapshot> {
+  const { names } = await listSnapshotFiles(format, snapshot.dir);
+  const writes = [
+    markSandboxFolder(dir, format.driver),
+    ...names.map((name) => link(join(snapshot.dir, name), join(dir, backingFile(name)))),
+  ];
+  // After a failure the folder is removed, so no write may be under way then.
+  await Promise.allSettled(writes);
+  await Promise.all(writes);
+  const { diskBytes, rootfsPath } = record;
+  return { ...record.machine, diskBytes, rootfsPath, versions: snapshot.versions };
+}
+
+/**
+ * A template's guest is saved at an arbitrary moment after it is ready, so it may run a little
+ * longer. A user's snapshot may be in the middle of work that only its sandboxes should continue.
+ */
+const mayRunAhead = ({ snapshotId, versions }: DriverSnapshot): boolean =>
+  snapshotId === undefined && supportsConnections(versions.agent_version);
+
+async function runAhead(deps: RestoreDeps, { vm, awaitsImage }: WarmVm): Promise<ConnectedAgent> {
+  const agent = connectGuest(vm, deps);
+  await loadAndResume(vm);
+  await warmUp(agent.connection, !awaitsImage, deps);
+  await vm.suspend();
+  return agent;
+}
+
+/** @throws AppError guest_boot_failed, restore_failed, sandbox_unavailable; the signal's reason */
+export async function startWarmVm(
+  deps: RestoreDeps,
+  config: RestoreConfig,
+  dir: string,
+  signal: AbortSignal,
+): Promise<WarmVm> {
+  await makeFolders(dir, 0o750);
+  let vm: PreparedVm | undefined;
+  try {
+    const backing = await fillFolder(deps, config, dir);
+    vm = await deps.launcher.prepare(config, dir);
+    const { awaitsImage = false } = config.record;
+    const warm = { vm, backing, awaitsImage, ports: await vm.forwardedPorts(config.guestPorts) };
+    if (!mayRunAhead(config.snapshot)) return warm;
+    const limit = { clock: deps.clock, signal, limitMs: WARM_UP_MS, what: "run its first steps" };
+    return { ...warm, agent: await within(runAhead(deps, warm), limit) };
+  } catch (error) {
+    await vm?.kill();
+    await rm(dir, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+export interface StartDeps extends RestoreDeps {
+  readonly pool: WarmPool;
+  readonly readConfig: () => Promise<RestoreConfig>;
+}
+
+const isTaken = (error: unknown): boolean =>
+  ["EEXIST", "ENOTEMPTY"].includes((error as NodeJS.ErrnoException).code ?? "");
+
+/**
+ * @param began monotonic time of the request
+ * @throws AppError sandbox_already_exists, restore_failed
+ */
+export async function startSandbox(
+  deps: StartDeps,
+  input: RestoreInput,
+  began: number,
+): Promise<Restored> {
+  const { sandboxId, dir } = input;
+  try {
+    const pooled = await restorePooled(deps, input, began);
+    if (pooled !== undefined) return pooled;
+    await mkdir(dir, { mode: 0o750 });
+    return await restoreNew(deps, await deps.readConfig(), input, began);
+  } catch (cause) {
+    if (isTaken(cause)) throw alreadyExists(sandboxId, cause);
+    const what = `sandbox ${sandboxId} could not be restored`;
+    const error = await deps.hypervisor.explain("restore_failed", dir, what, cause);
+    await rm(dir, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+/** `dir` must exist and be empty. On failure the caller removes it. */
+async function restoreNew(
+  deps: RestoreDeps,
+  config: RestoreConfig,
+  { sandboxId, dir }: RestoreInput,
+  began: number,
+): Promise<Restored> {
+  // Comes first, because among many running guests each step waits long for a processor.
+  const backing = await fillFolder(deps, config, dir);
+  const vm = await deps.launcher.prepare(config, dir);
+  try {
+    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
+    // Must be requested first: a VM may respond to nothing while it loads the state.
+    const ports = vm.forwardedPorts(config.guestPorts);
+    await Promise.all([ports, loadAndResume(vm)]);
+    const runningMs = deps.clock.monotonic() - began;
+    const { awaitsImage = false } = config.record;
+    return { vm, ports: await ports, backing, awaitsImage, ...initialization, runningMs };
+  } catch (error) {
+    await vm.kill();
+    throw error;
+  }
+}
+
+/**
+ * Uses a warm VM. Undefined when there is none, or when it had died unnoticed. A sandbox with
+ * volumes needs a new VM, because drives are set when the process starts.
+ */
+async function restorePooled(
+  deps: StartDeps,
+  input: RestoreInput,
+  began: number,
+): Promise<Restored | undefined> {
+  const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
+  const warm = volumes.length > 0 ? undefined : await deps.pool.take(snapshot, guest);
+  if (warm === undefined) return undefined;
+  try {
+    return await restoreWarm(deps, warm, input, began);
+  } catch (error) {
+    if (isTaken(error)) throw error;
+    deps.log.warn("a warm VM failed; starting a new VM", { sandbox_id: sandboxId, err: error });
+    await rm(dir, { recursive: true, force: true });
+    return undefined;
+  }
+}
+
+/** Turns the warm VM's folder into `dir`, which must not exist yet. */
+async function restoreWarm(
+  deps: RestoreDeps,
+  warm: WarmVm,
+  { sandboxId, snapshot, dir }: RestoreInput,
+  began: number,
+): Promise<Restored> {
+  const { vm } = warm;
+  const poolDir = vm.dir;
+  try {
+    await rename(poolDir, dir);
+    vm.dir = dir;
+    const { agent } = warm;
+    const initialization =
+      agent === undefined
+        ? initializeFrom(deps, vm, snapshot, sandboxId)
+        : handOver(agent, sandboxId, deps);
+    await (agent === undefined ? loadAndResume(vm) : vm.resume());
+    return { ...warm, ...initialization, runningMs: deps.clock.monotonic() - began };
+  } catch (error) {
+    await vm.kill();
+    await rm(poolDir, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+async function loadAndResume(vm: PreparedVm): Promise<void> {
+  await vm.load();
+  await vm.resume();
+}
+
+export const initializeFrom = (
+  deps: RestoreDeps,
+  vm: PreparedVm,
+  { versions }: DriverSnapshot,
+  sandboxId: string,
+  continuation?: Continuation,
+): Initialization =>
+  initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps, continuation);

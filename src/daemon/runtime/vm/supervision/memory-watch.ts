@@ -1,0 +1,111 @@
+/**
+ * Enforces memory sizes on a host without cgroups. Root in a guest can bring all memory of its
+ * machine online, so VMs with offline memory are measured regularly, and ended above their limit.
+ */
+import { readFile } from "node:fs/promises";
+import { formatBytes, type Clock, type DriverExit, type Log } from "../../../../domain/index.ts";
+import type { Hypervisor } from "../hypervisor.ts";
+import { hasOfflineMemory } from "../guests/machine-size.ts";
+import { endProcess, isAlive, type ProcessId } from "../process-id.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+
+const PERIOD_MS = 1_000;
+const MIB = 1_048_576;
+
+export interface MemoryWatchDeps {
+  readonly hypervisor: Pick<Hypervisor, "isolation" | "memoryLimitMib">;
+  readonly folder: (sandboxId: string) => string;
+  /** Called just before the VM is ended. */
+  readonly onExceeded: (sandboxId: string, exit: DriverExit) => void;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+interface Limit {
+  readonly process: ProcessId;
+  readonly bytes: number;
+}
+
+/** Memory that the process has written, in RAM or in swap. Undefined when the process is gone. */
+async function readWrittenBytes(pid: number): Promise<number | undefined> {
+  const status = await readFile(`/proc/${pid}/status`, "utf8").catch(() => "");
+  const sizes = [...status.matchAll(/^(?:RssAnon|VmSwap):\s+(\d+) kB/gm)];
+  return sizes.length === 0
+    ? undefined
+    : sizes.reduce((sum, [, kib]) => sum + Number(kib) * 1_024, 0);
+}
+
+export class MemoryWatch {
+  readonly #deps: MemoryWatchDeps;
+  /** Each limit is read from the sandbox's record at the next check, to keep starts short. */
+  readonly #watched = new Map<string, { limit?: Limit | undefined }>();
+  #timer: { cancel(): void } | undefined;
+  #isClosed = false;
+
+  constructor(deps: MemoryWatchDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call this when a sandbox has a new VM, or a new size. */
+  follow(sandboxId: string): void {
+    if (this.#deps.hypervisor.isolation().cgroup_controllers.includes("memory")) return;
+    this.#watched.set(sandboxId, {});
+    this.#schedule();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  #schedule(): void {
+    if (this.#isClosed || this.#watched.size === 0) return;
+    this.#timer ??= this.#deps.clock.after(PERIOD_MS, () => void this.#checkAll());
+  }
+
+  async #checkAll(): Promise<void> {
+    for (const [sandboxId, watched] of [...this.#watched]) {
+      const goesOn = await this.#check(sandboxId, watched).catch((error: unknown) => {
+        const fields = { sandbox_id: sandboxId, err: error };
+        this.#deps.log.warn("a sandbox's memory could not be checked", fields);
+        return true;
+      });
+      if (!goesOn && this.#watched.get(sandboxId) === watched) this.#watched.delete(sandboxId);
+    }
+    this.#timer = undefined;
+    this.#schedule();
+  }
+
+  async #readLimit(sandboxId: string): Promise<Limit | undefined> {
+    const { hypervisor, folder } = this.#deps;
+    const record = await readVmRecord(folder(sandboxId));
+    if (record?.origin === undefined || !hasOfflineMemory(record.origin)) return undefined;
+    return {
+      process: record.process,
+      bytes: (await hypervisor.memoryLimitMib(record.origin)) * MIB,
+    };
+  }
+
+  /** @returns whether the VM needs further checks */
+  async #check(sandboxId: string, watched: { limit?: Limit | undefined }): Promise<boolean> {
+    const { onExceeded, clock, log } = this.#deps;
+    watched.limit ??= await this.#readLimit(sandboxId);
+    const used = watched.limit && (await readWrittenBytes(watched.limit.process.pid));
+    if (watched.limit === undefined || used === undefined) return false;
+    if (used <= watched.limit.bytes) return true;
+    // A resize may have raised the limit a moment ago.
+    const limit = await this.#readLimit(sandboxId);
+    if (limit?.process.pid !== watched.limit.process.pid || !(await isAlive(limit.process)))
+      return false;
+    watched.limit = limit;
+    if (used <= limit.bytes || this.#isClosed) return true;
+    const detail = `its VM took ${formatBytes(used)} of the host's memory, and its size allows ${formatBytes(limit.bytes)}`;
+    log.warn("a sandbox has exceeded its memory size, and is ended", {
+      sandbox_id: sandboxId,
+      detail,
+    });
+    onExceeded(sandboxId, { reason: "out_of_memory", detail });
+    await endProcess(limit.process, clock);
+    return false;
+  }
+}

@@ -1,0 +1,35 @@
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, it, onTestFinished } from "vitest";
+import {
+  verifyFiles,
+  rootfsFrom,
+} from "../../../../../../src/daemon/runtime/vm/folders/data-paths.ts";
+
+const ROOTFS = `artifacts/sha256/${"a1".repeat(32)}/rootfs.ext4`;
+
+it("finds a root filesystem in the present data folder when its record names an old one", () => {
+  const recorded = `/var/lib/templatecenter/${ROOTFS}`;
+  for (const dir of ["/mnt/big/tc/templates/snap-1", "/mnt/big/tc/sandboxes/sb-1"]) {
+    expect(rootfsFrom(dir, recorded)).toBe(`/mnt/big/tc/${ROOTFS}`);
+  }
+});
+
+it("leaves a path unchanged that does not belong to an artifact", () => {
+  for (const recorded of ["/srv/rootfs.ext4", `/x/${ROOTFS}.new`, ""]) {
+    expect(rootfsFrom("/mnt/big/tc/templates/snap-1", recorded)).toBe(recorded);
+  }
+});
+
+it("names the first file whose size or presence has changed", async () => {
+  const dir = await mkdtemp(join(tmpdir(), "templatecenter-paths-"));
+  onTestFinished(() => rm(dir, { recursive: true }));
+  const path = join(dir, "memory");
+  await writeFile(path, "12345");
+  const whole = { name: "memory", path, bytes: 5 };
+  expect(await verifyFiles([whole])).toBeUndefined();
+  expect(await verifyFiles([whole, { ...whole, bytes: 6 }])).toBe("memory has 5 bytes, expected 6");
+  const gone = { name: "state", path: join(dir, "state"), bytes: 1 };
+  expect(await verifyFiles([gone, whole])).toMatch(/^state cannot be read: ENOENT/);
+});

@@ -1,0 +1,97 @@
+/** An agent that stops responding: the real program, suspended by a signal. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { expect, onTestFinished, test } from "vitest";
+import { AGENT } from "../../../../../../scripts/lib/agent.mjs";
+import { realRandom } from "../../../../../../src/daemon/host/effects/random.ts";
+import { REQUEST } from "../../../../../../src/daemon/runtime/agent/frames.ts";
+import { AgentConnections } from "../../../../../../src/daemon/runtime/vm/guests/agent-connections.ts";
+import { writeVmRecord } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { recordingLog } from "../../../../../support/source-ports.ts";
+import { steppedClock } from "../../../../../support/stepped-clock.ts";
+
+const NOTE = "its guest has not responded for over 30 s";
+
+/** Outside of a guest an agent ends with its channel, so each channel gets a new agent. */
+async function connect() {
+  const dir = mkdtempSync(join(tmpdir(), "tc-watchdog-"));
+  const versions = { guest_image_version: "", agent_version: "1.2.0+a", kernel_version: "" };
+  const machine = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
+  await writeVmRecord(dir, {
+    process: { pid: 1, startTicks: "1" },
+    sandbox: { sandboxId: "one", templateId: "tpl", pid: 1, ports: {}, timings: {} },
+    origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
+  });
+  const programs: ReturnType<typeof spawn>[] = [];
+  const state = { isFrozen: false, isBusy: false };
+  const freeze = (isFrozen: boolean) => {
+    state.isFrozen = isFrozen;
+    for (const program of programs) program.kill(isFrozen ? "SIGSTOP" : "SIGCONT");
+  };
+  const openChannel = async () => {
+    const program = spawn(AGENT, [], { stdio: ["ignore", "inherit", "inherit", "pipe"] });
+    programs.push(program);
+    await once(program, "spawn");
+    freeze(state.isFrozen);
+    return program.stdio[3] as unknown as Duplex;
+  };
+  const clock = steppedClock();
+  const isBusy = () => state.isBusy;
+  const deps = { clock, random: realRandom, log: recordingLog(), isBusy, openChannel };
+  const agents = new AgentConnections(() => dir, deps);
+  onTestFinished(async () => {
+    await agents.closeAll();
+    for (const program of programs) program.kill("SIGKILL");
+    rmSync(dir, { recursive: true });
+  });
+  const { connection } = await agents.get("one");
+  /** Stands for a command that writes nothing. */
+  const openSilentStream = async () => {
+    const stream = connection.open(REQUEST.watch, dir);
+    await stream.started;
+    return stream;
+  };
+  return { agents, connection, clock, state, freeze, programs, openSilentStream };
+}
+
+test("a silent agent gets a note, and requests fail with it until it responds again", async () => {
+  const { agents, clock, freeze, programs, openSilentStream } = await connect();
+  const reading = (await openSilentStream()).collect();
+  freeze(true);
+  clock.advance(35_000);
+  expect(agents.note("one")).toBeUndefined();
+  clock.advance(5_000);
+  expect(agents.note("one")).toBe(NOTE);
+  const error = { code: "sandbox_unavailable", message: `sandbox one cannot be used: ${NOTE}` };
+  await expect(reading).rejects.toMatchObject(error);
+  await expect(agents.guest("one")).rejects.toMatchObject(error);
+  await expect.poll(() => programs.length).toBe(2);
+  freeze(false);
+  await expect.poll(() => agents.note("one")).toBeUndefined();
+  expect(await (await agents.guest("one")).stat("/")).toMatchObject({ type: "folder" });
+});
+
+test("a stream may be silent for as long as its agent responds", async () => {
+  const { agents, connection, clock, openSilentStream } = await connect();
+  await openSilentStream();
+  for (let round = 0; round < 10; round++) {
+    const before = connection.receivedBytes;
+    clock.advance(10_000);
+    await expect.poll(() => connection.receivedBytes, { interval: 1 }).toBeGreaterThan(before);
+  }
+  expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
+});
+
+test("an agent is not suspected while nobody waits for it, or during an operation", async () => {
+  const { agents, connection, clock, state, freeze } = await connect();
+  freeze(true);
+  clock.advance(600_000);
+  connection.open(REQUEST.clock);
+  state.isBusy = true;
+  clock.advance(600_000);
+  expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
+});

@@ -1,0 +1,92 @@
+/** When bases are booted, reused and removed. Their files are real, but no guest runs. */
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { realRandom as random } from "../../../../../../src/daemon/host/effects/random.ts";
+import { agentVersion } from "../../../../../../src/daemon/runtime/guest/guest-agent.ts";
+import { QEMU_FORMAT as format } from "../../../../../../src/daemon/runtime/qemu/format.ts";
+import { BaseSnapshots } from "../../../../../../src/daemon/runtime/vm/starts/base-snapshots.ts";
+import type { Hypervisor } from "../../../../../../src/daemon/runtime/vm/hypervisor.ts";
+import { completeSnapshot } from "../../../../../../src/daemon/runtime/vm/snapshots/snapshot.ts";
+import { realClock, manualClock, recordedLog } from "../../../../../support/storage.ts";
+
+const HOUR_MS = 3_600_000;
+const sizeClass = { max: { cpus: 4, memoryMib: 4_096 }, bootMib: 128 };
+
+/** Leaves a complete base where the first boot would have made it. */
+async function withBase() {
+  const top = mkdtempSync(join(tmpdir(), "tc-bases-"));
+  const rootfsPath = join(top, "rootfs");
+  writeFileSync(rootfsPath, Buffer.alloc(4_096));
+  const host = { qemu: "7.2", guest: "1.0.0+a", agent: agentVersion(), boots: [] as string[] };
+  const boot = (_config: unknown, dir: string) => {
+    host.boots.push(dir.replace(/\.new$/, ""));
+    return Promise.reject(new Error("no guest runs here"));
+  };
+  const hypervisor = {
+    format,
+    launcher: async () => ({ accelerator: "tcg", boot }),
+    assets: async () => ({
+      kernel: "/guest/vmlinuz",
+      versions: { guest_image_version: host.guest, agent_version: host.agent },
+      record: {},
+    }),
+    snapshotVersions: (booted: object) => ({ ...booted, extra: { qemu: host.qemu } }),
+  } as unknown as Hypervisor;
+  const clock = { ...manualClock(realClock.now()), sleep: () => Promise.resolve() };
+  const { signal } = new AbortController();
+  const bases = new BaseSnapshots({
+    hypervisor,
+    clock,
+    random,
+    log: recordedLog(),
+    dir: join(top, "bases"),
+    closing: signal,
+  });
+  onTestFinished(() => bases.close().then(() => rmSync(top, { recursive: true })));
+  const link = (name: string) =>
+    bases.link({ templateId: name, rootfsPath, sizeClass, dir: join(top, name) }, { signal });
+
+  await Promise.allSettled([link("a"), link("b")]);
+  const [dir = ""] = host.boots;
+  mkdirSync(dir);
+  for (const name of format.snapshotFiles) writeFileSync(join(dir, name), name);
+  const machine = { cpus: 4, memoryMib: 4_096, cpu: "max", volumeDrives: [] };
+  await completeSnapshot(format, dir, { machine, diskBytes: 4_096, rootfsPath });
+  return { host, clock, bases, link, dir };
+}
+
+test("a base is booted once, and again for another QEMU or guest, or when it is damaged", async () => {
+  const { host, link, dir } = await withBase();
+  await link("a");
+  expect(host.boots).toEqual([dir]);
+  rmSync(join(dir, "state"));
+  for (const change of [{}, { qemu: "10.0" }, { guest: "1.0.0+b" }]) {
+    Object.assign(host, change);
+    await expect(link("b")).rejects.toMatchObject({ code: "snapshot_failed" });
+  }
+  expect([host.boots.length, new Set(host.boots).size]).toEqual([4, 3]);
+});
+
+test("guest files of another release make no base, and the error names the remedy", async () => {
+  const { host, link } = await withBase();
+  host.agent = "1.2.0+00000000";
+  await expect(link("a")).rejects.toMatchObject({
+    code: "size_unavailable",
+    meta: { hint: "on that node, run: templatecenter guest install --dir /guest" },
+  });
+});
+
+test("a base stays while a snapshot links it, and for an hour after that", async () => {
+  const { clock, bases, link, dir } = await withBase();
+  const isKeptAfter = async (ms: number) => {
+    clock.now = () => realClock.now() + ms;
+    await bases.collect();
+    return existsSync(dir);
+  };
+  const snapshot = await link("a");
+  expect(await isKeptAfter(2 * HOUR_MS)).toBe(true);
+  rmSync(snapshot.dir, { recursive: true });
+  expect([await isKeptAfter(HOUR_MS / 2), await isKeptAfter(2 * HOUR_MS)]).toEqual([true, false]);
+});
