@@ -124,7 +124,6 @@ export class InventoryNet {
         findSigner: () => undefined,
       },
       ownVolumes: async () => [],
-      freeMemoryFor: async () => 0,
     });
     const put = (wanted: Wanted): SandboxInfo => {
       const created_at = new Date(++this.clock.time).toISOString();

@@ -49,8 +49,6 @@ export interface DriverOptions {
   readonly cpu: string;
   /** What QEMU's guests may reach at most. Absent when the node denies nothing. */
   readonly nodeNetwork?: NodeNetworkSource;
-  /** Whether a member of the cluster runs an earlier release. Absent without a cluster. */
-  readonly hasOlderMembers?: () => boolean;
   /** Whether the VMs of the qemu driver get cgroups; not by default. */
   readonly cgroups?: CgroupMode;
   /** The data directory, which also stores the result of QEMU's trial boot. */

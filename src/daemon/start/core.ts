@@ -62,7 +62,6 @@ export function createCore(
   const { cluster, facts, jobLog, meter, records } = state;
   const publishNode = createNodeFact({
     facts,
-    nodes: state.nodes,
     driver: runtime.driver,
     driverDetail: runtime.detail,
     ...(runtime.failure === undefined ? {} : { driverFailure: runtime.failure }),

@@ -1,10 +1,8 @@
 /** The part of the composition root that runs guests: driver, sandboxes, replicas, references. */
 import { networkInterfaces, totalmem } from "node:os";
 import {
-  allKnowBalloons,
   AppError,
   LIMITS,
-  showGuestVersions,
   type DriverSnapshot,
   type RuntimeDriver,
   type ForeignSandboxes,
@@ -109,8 +107,6 @@ export async function openRuntime(
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
   const made = await createDriver({
     nodeNetwork,
-    hasOlderMembers: () =>
-      !allKnowBalloons(state.nodes.all().filter(({ node_id }) => node_id !== config.node_id)),
     ...traces(state),
     requested: config.driver,
     execDriver: config.exec_driver,
@@ -138,7 +134,7 @@ export async function openRuntime(
 
 /** Finds what earlier runs recorded about this host's driver. */
 function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
-  const last = showGuestVersions(facts.get("node", facts.nodeId));
+  const last = facts.get("node", facts.nodeId);
   const hasSnapshotsBy = async (driver: RuntimeDriver["name"]): Promise<boolean> => {
     for await (const [, row] of catalog.table("driver-snapshot").range()) {
       if ((row as DriverSnapshot).driver === driver) return true;
@@ -256,8 +252,6 @@ function createRpcServices(
   {
     driver,
     sandboxes,
-    replicas,
-    memory,
   }: Pick<OpenedRuntime, "driver" | "sandboxes" | "replicas"> & {
     readonly memory: MemoryAdmission;
   },
@@ -270,8 +264,6 @@ function createRpcServices(
     inventory,
     clock,
     ownVolumes: (key) => volumeService.own(key),
-    freeMemoryFor: async (templateId) =>
-      replicas.made(templateId) === undefined ? 0 : (await memory.free()) + memory.reclaimable(),
   });
   const volumeService = createVolumeService({
     nodeId: config.node_id,

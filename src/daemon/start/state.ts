@@ -77,7 +77,6 @@ const DIRECTORIES = [
   "sandboxes",
   "ended",
   "volumes",
-  // Not in `volumes`, where earlier releases remove what they do not know.
   "volume-snapshots",
   "builds",
   "uploads",
@@ -376,7 +375,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       },
       opened,
     );
-  const projects = createProjects({ catalog, records, nodes, clock });
+  const projects = createProjects({ catalog, records, clock });
   const accessTokens = createAccessTokens({ catalog, records, projects, clock, random, log });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),

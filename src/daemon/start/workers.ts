@@ -1,5 +1,5 @@
 /** Starts the reconcilers, and the events that wake them. */
-import { isAppError, type Entry, type Log } from "../../domain/index.ts";
+import { isAppError, type Log } from "../../domain/index.ts";
 import type { Artifacts } from "../control/artifacts/artifacts.ts";
 import { GcWorker } from "../control/artifacts/gc.ts";
 import { ScrubWorker } from "../control/artifacts/scrub.ts";
@@ -16,12 +16,6 @@ import type { Closers, State } from "./state.ts";
 
 /** Collects changes of this node's replicas before its fact is published again. */
 const REPUBLISH_MS = 300;
-
-/** The node's fact depends on its replicas being ready, and on members of the previous release. */
-const changesNodeFact = ({ kind, owner, value }: Entry, self: string): boolean =>
-  owner === self
-    ? kind === "replica"
-    : kind === "node" && value !== undefined && !("record_level" in value);
 
 /** @returns a pass over all reconcilers, for the slow timer */
 export async function startWorkers(
@@ -111,7 +105,7 @@ export async function startWorkers(
   let republish: { cancel(): void } | undefined;
   const unsubscribe = catalog.subscribe((entry) => {
     if (entry.kind === "artifact" && entry.value === undefined) void recover();
-    if (changesNodeFact(entry, config.node_id)) {
+    if (entry.kind === "replica" && entry.owner === config.node_id) {
       republish ??= clock.after(REPUBLISH_MS, () => {
         republish = undefined;
         publishNode().catch((error: unknown) =>

@@ -3,7 +3,6 @@ import {
   AppError,
   CLUSTER,
   LIMITS,
-  assertAllKnowProjects,
   isProjectKey,
   parseProject,
   projectKey,
@@ -15,7 +14,6 @@ import {
   type Project,
   type ProjectService,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
 export interface Projects extends Omit<ProjectService, "delete"> {
@@ -31,7 +29,6 @@ export interface Projects extends Omit<ProjectService, "delete"> {
 export interface ProjectDeps {
   readonly catalog: Catalog;
   readonly records: Records;
-  readonly nodes: Pick<Nodes, "all">;
   readonly clock: Clock;
 }
 
@@ -39,7 +36,7 @@ function notFound(name: string): never {
   throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
 }
 
-export function createProjects({ catalog, records, nodes, clock }: ProjectDeps): Projects {
+export function createProjects({ catalog, records, clock }: ProjectDeps): Projects {
   let byName: ReadonlyMap<string, Project> | undefined;
   catalog.subscribe(({ kind, id }) => {
     if (kind === "cluster" && isProjectKey(id)) byName = undefined;
@@ -62,7 +59,6 @@ export function createProjects({ catalog, records, nodes, clock }: ProjectDeps):
     get: (name) => all().get(name) ?? notFound(name),
     read,
     async create(request, { actor }) {
-      assertAllKnowProjects(nodes.all());
       if (all().size >= LIMITS.projects) {
         throw new AppError("invalid_request", `there are ${all().size} projects: delete some`);
       }

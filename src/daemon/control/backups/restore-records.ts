@@ -5,9 +5,6 @@
 import {
   BUCKET_FOLDER_RECORD,
   OWNER_PREFIX,
-  assertAllReadBuilds,
-  assertAllReadCopyOptions,
-  hasCopyOptions,
   isAccessTokenKey,
   isActiveJob,
   isOutOfScope,
@@ -18,10 +15,6 @@ import {
   restoredToken,
   parseWebhook,
   webhookView,
-  assertAllKnowProjects,
-  isProjectKey,
-  assertAllKnowStorageOptions,
-  hasStorageOptions,
   type BackupKind,
   type BackupRecords,
   type Catalog,
@@ -101,16 +94,6 @@ export async function restoreRecords(
   saved: BackupRecords,
   isInUse: boolean,
 ): Promise<Restored> {
-  if ([...saved.job.values()].some(({ operation }) => operation === "BUILD")) {
-    assertAllReadBuilds(deps.nodes.all());
-  }
-  if ([...saved.job.values()].some(({ build }) => hasCopyOptions(build))) {
-    assertAllReadCopyOptions(deps.nodes.all());
-  }
-  if ([...saved.cluster.keys()].some(isProjectKey)) assertAllKnowProjects(deps.nodes.all());
-  if ([...saved.template.values()].some(hasStorageOptions)) {
-    assertAllKnowStorageOptions(deps.nodes.all());
-  }
   // Tokens come first, so that nothing that they protect is ever open.
   const tokens = await restoreTokens(deps, saved, isInUse);
   const nodes = deps.nodes.all();

@@ -19,7 +19,6 @@ import {
   timestampNow,
   visibleText,
   DEFAULT_COPIES,
-  assertAllKnowStorageOptions,
   assertNoProblems,
   copiesProblems,
   type ArtifactRecord,
@@ -325,7 +324,6 @@ export function createImports(deps: ImportDeps) {
         throw new AppError("too_many_requests", `${underWay} imports are already running`);
       }
       assertNoProblems(copiesProblems(request));
-      if (request.on_demand === true) assertAllKnowStorageOptions(nodes.all());
       underWay++;
       try {
         return await take(source, request, context);

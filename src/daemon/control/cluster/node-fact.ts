@@ -4,7 +4,6 @@
 import {
   RECORD_LEVEL,
   formatCapabilities,
-  hideGuestVersions,
   timestampNow,
   sortKeys,
   type AuditHead,
@@ -15,12 +14,10 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { DiskMeter } from "../disk/meter.ts";
-import type { Nodes } from "../records/nodes.ts";
 import type { Facts } from "../records/records.ts";
 
 export interface NodeFactDeps {
   readonly facts: Facts;
-  readonly nodes: Pick<Nodes, "all">;
   readonly driver: RuntimeDriver;
   /** Reason why this driver was chosen. */
   readonly driverDetail: () => string;
@@ -121,9 +118,8 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       memory_bytes: deps.memoryBytes,
       storage: await deps.meter.measure(),
     };
-    const published = hideGuestVersions(fact, deps.nodes.all());
-    if (last === undefined || essence(last) !== essence(published) || hasMoved(fact, last)) {
-      await facts.put("node", fact.node_id, published);
+    if (last === undefined || essence(last) !== essence(fact) || hasMoved(fact, last)) {
+      await facts.put("node", fact.node_id, fact);
     }
     return fact;
   };

@@ -142,13 +142,7 @@ export class Moves {
 
   /** Tells a drained node, which may be this one, to move everything away. */
   async evacuate(nodeId: string): Promise<void> {
-    const { nodes, client } = this.#deps;
-    const node = nodes.get(nodeId);
-    if (node !== undefined && node.driver_capabilities === undefined) {
-      const what = `node ${nodeId} runs an earlier release, which cannot move sandboxes`;
-      throw new AppError("upgrade_incomplete", what);
-    }
-    await client.call(nodeId, "evacuate", {});
+    await this.#deps.client.call(nodeId, "evacuate", {});
   }
 
   /** What a takeover shares with moves, so that neither begins while the other is unsettled. */

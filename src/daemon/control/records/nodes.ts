@@ -6,7 +6,6 @@ import {
   AppError,
   inScope,
   readRetention,
-  showGuestVersions,
   firstHolders,
   type Catalog,
   type NodeFact,
@@ -38,7 +37,7 @@ export function createNodes(
   ownStorage: () => NodeStorage | undefined = () => undefined,
 ): Nodes {
   const view = (fact: NodeFact): NodeFact => ({
-    ...showGuestVersions(fact),
+    ...fact,
     ...readRetention(fact),
     storage: (fact.node_id === members.self ? ownStorage() : undefined) ?? fact.storage,
     healthy: fact.healthy && liveness.isUp(fact.node_id),

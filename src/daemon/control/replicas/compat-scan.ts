@@ -7,7 +7,6 @@ import {
   adoptedBaseline,
   scanCompat,
   slicesInTurns,
-  showGuestVersions,
   type Catalog,
   type Clock,
   type Log,
@@ -66,7 +65,7 @@ export class CompatScanWorker {
   }
 
   #self(): NodeFact | undefined {
-    return showGuestVersions(this.#deps.facts.get("node", this.#deps.facts.nodeId));
+    return this.#deps.facts.get("node", this.#deps.facts.nodeId);
   }
 
   #consider(): void {

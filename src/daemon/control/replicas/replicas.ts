@@ -18,7 +18,6 @@ import {
   wantedGeneration,
   effectiveCompat,
   isErrorCode,
-  showGuestVersions,
   startsOnDemand,
   untilAborted,
   type ArtifactRecord,
@@ -346,7 +345,7 @@ export class ReplicasWorker {
     const { facts } = this.#deps;
     const replica = facts.get("replica", id);
     if (replica?.status !== "READY" || !this.#made.has(id)) return false;
-    const node = showGuestVersions(facts.get("node", facts.nodeId));
+    const node = facts.get("node", facts.nodeId);
     return this.#working.get(id)?.plan !== "remove" && effectiveCompat(replica, node) !== "STALE";
   }
 

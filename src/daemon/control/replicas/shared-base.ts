@@ -9,7 +9,6 @@
 import { z } from "zod";
 import {
   AppError,
-  allKnowSharedBases,
   attemptAt,
   candidateOrder,
   errorText,
@@ -129,7 +128,6 @@ export class SharedBases {
     // The first start of an on-demand template must not wait for another node.
     if (kind !== "template" || on_demand === true) return undefined;
     if (frozenFor(template, generation) !== undefined) return undefined;
-    if (!allKnowSharedBases(nodes.all())) return undefined;
     try {
       const holder = await this.#awaitHolder(template, generation, signal);
       if (holder === undefined) return undefined;

@@ -57,11 +57,6 @@ export const sandboxProtocol = defineProtocol({
         holders,
       }),
     },
-    /** Only members of earlier releases send it. */
-    room: {
-      request: z.object({ template_id: word }),
-      response: z.looseObject({ free_bytes: z.number().nonnegative() }),
-    },
     volumes: {
       request: z.object({ name: word.optional(), claim: z.boolean().optional() }),
       response: z.looseObject({ volumes: z.array(volumeSchema), holders }),
@@ -123,8 +118,6 @@ export interface SandboxRpcDeps {
   readonly inventory: Inventory;
   readonly clock: Pick<Clock, "monotonic">;
   readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
-  /** Bytes that sandboxes of the template can still get here: 0 without its snapshot. */
-  readonly freeMemoryFor: (templateId: string) => Promise<number>;
 }
 
 /** Shortens a page of sandboxes with large labels. The reader follows its token. */
@@ -164,9 +157,6 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       if (claim === undefined) return findHere(sandbox);
       return { holders: claims.respond("sandbox", claim, toNode(peer)) };
     },
-    room: async ({ template_id }) => ({
-      free_bytes: Math.min(await deps.freeMemoryFor(template_id), Number.MAX_SAFE_INTEGER),
-    }),
     async volumes({ name, claim }, peer) {
       if (claim !== true || name === undefined) return { volumes: await deps.ownVolumes(name) };
       assertStarted();
@@ -232,7 +222,6 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     async findSigner(signed) {
       const found = await Promise.all(
         members.others().map(async (nodeId) => {
-          // Nodes of earlier releases do not know the method, and have no such sandbox.
           const response = await call(nodeId, "signed", signed).catch(() => undefined);
           const sandboxId = response?.sandbox_id;
           return sandboxId === undefined ? [] : { sandboxId, nodeId, isEnded: false };

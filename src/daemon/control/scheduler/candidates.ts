@@ -3,7 +3,6 @@ import {
   effectiveCompat,
   isWritable,
   nodeCapabilities,
-  showGuestVersions,
   CLUSTER,
   startsOnDemand,
   type Candidate,
@@ -93,8 +92,7 @@ export class Candidates {
     const verdicts = this.#verdicts.get(fact);
     const known = verdicts?.get(replica);
     if (known !== undefined) return known;
-    const verdict =
-      effectiveCompat(replica, showGuestVersions(fact)) === "STALE" ? "stale" : "ready";
+    const verdict = effectiveCompat(replica, fact) === "STALE" ? "stale" : "ready";
     this.#verdicts.set(fact, (verdicts ?? new WeakMap()).set(replica, verdict));
     return verdict;
   }

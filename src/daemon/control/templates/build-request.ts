@@ -4,7 +4,6 @@
  */
 import {
   AppError,
-  assertAllReadBuilds,
   assertBuild,
   assertClusterCapability,
   findBuildBase,
@@ -17,8 +16,6 @@ import {
   parseReservedBuild,
   storedBuild,
   timestampNow,
-  assertAllReadCopyOptions,
-  hasCopyOptions,
   projectField,
   maySee,
   type ReservedBuild,
@@ -68,7 +65,7 @@ function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps)
  * Creates the job of a build whose steps are still to come, so that its ids are known before. It
  * fails if they don't come within the time of a job.
  * @returns the job's id
- * @throws AppError upgrade_incomplete, no_quorum
+ * @throws AppError no_quorum
  */
 export async function reserveBuild(
   deps: BuildRequestDeps,
@@ -76,7 +73,6 @@ export async function reserveBuild(
   about: ReservedBuild = {},
 ): Promise<string> {
   const { records, nodes, clock, random, jobDeadlineMs } = deps;
-  assertAllReadBuilds(nodes.all());
   const templateId = newTemplateId(random);
   const job = pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: jobDeadlineMs },
@@ -135,7 +131,7 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
  * @param reserved id of a job from `reserveBuild`
  * @returns the job's id
  * @throws AppError invalid_request, invalid_image_reference, template_not_found, no_template_nodes,
- * driver_unsupported, job_not_found, job_not_active, upgrade_incomplete, no_quorum
+ * driver_unsupported, job_not_found, job_not_active, no_quorum
  */
 export async function submitBuild(
   deps: BuildRequestDeps,
@@ -154,7 +150,6 @@ export async function submitBuild(
   }
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
-  if (hasCopyOptions(build)) assertAllReadCopyOptions(deps.nodes.all());
   const image = normalizeFromImage(toImageRequest(request, describeSource(build)));
   targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
   const { project } = job ?? context.caller ?? {};

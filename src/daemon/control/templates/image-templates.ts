@@ -2,7 +2,6 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
-  assertAllKnowStorageOptions,
   isActiveJob,
   isAppError,
   nodeCapabilities,
@@ -69,12 +68,6 @@ function toSettings(request: ImageTemplateRequest, hasSize: boolean) {
 
 /** Without a driver for disks on demand, every node gets the whole image. */
 function toStorageOptions(nodes: ReturnType<Nodes["all"]>) {
-  try {
-    assertAllKnowStorageOptions(nodes);
-  } catch {
-    // An upgrade is under way, which must not keep `run` from working.
-    return {};
-  }
   const running = nodes.map(nodeCapabilities).filter(({ runsGuests }) => runsGuests);
   const isOnDemand = running.length > 0 && running.every(({ onDemand }) => onDemand);
   return { expire_after_s: EXPIRE_AFTER_S, ...(isOnDemand ? { on_demand: true } : {}) };

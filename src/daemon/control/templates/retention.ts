@@ -120,13 +120,8 @@ export function createRetention(deps: RetentionDeps): Retention {
     return { ...report, items };
   };
 
-  /**
-   * Only nodes whose release announces deletions may decide. Earlier releases would delete at once.
-   */
   const isDecider = (): boolean => {
-    const able = nodes
-      .all()
-      .filter((node) => node.healthy && !node.drained && node.retention_rule !== undefined);
+    const able = nodes.all().filter((node) => node.healthy && !node.drained);
     const [first] = candidateOrder(
       "retention",
       able.map(({ node_id }) => node_id),

@@ -3,10 +3,7 @@ import {
   newJobId,
   newTemplateId,
   normalizeFromImage,
-  withCommonProbe,
   projectField,
-  assertAllKnowStorageOptions,
-  hasStorageOptions,
   type CreateFromImageRequest,
   type ImageInspection,
   type InspectImageRequest,
@@ -85,8 +82,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     async createFromImage(request, context) {
       refuseWhenDraining();
       deps.checkReference(request.source_image_ref);
-      const stored = normalizeFromImage(withCommonProbe(request, deps.nodes.all()));
-      if (hasStorageOptions(stored)) assertAllKnowStorageOptions(deps.nodes.all());
+      const stored = normalizeFromImage(request);
       targetNodes(deps.nodes.all(), stored.distribution_scope ?? []);
       const requestId = request.request_id ?? context.requestId;
       const isShared = context.joins === true;

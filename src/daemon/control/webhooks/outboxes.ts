@@ -17,7 +17,7 @@ import type { Outboxes } from "./ports.ts";
 
 export const OUTBOX_RECORD = "outbox-";
 const OUTBOX_ROW = "webhook-outbox/";
-/** Time that each node gives the one before it, which may be gone or run an earlier release. */
+/** Time that each node gives the one before it, which may be gone. */
 const TURN_MS = 1_000;
 
 const parseOutbox = (value: unknown): Outbox =>

@@ -84,10 +84,7 @@ export function shareProgress(deps: ProgressDeps): CollectProgress {
       try {
         return (await client.call(node_id, "progress", { ids, failures })).items;
       } catch (error) {
-        const reason = errorText(error).includes("could not negotiate")
-          ? "it runs an earlier release, which sends no events of its sandboxes"
-          : errorText(error);
-        unanswered.push({ node_id, reason });
+        unanswered.push({ node_id, reason: errorText(error) });
         return [];
       }
     });

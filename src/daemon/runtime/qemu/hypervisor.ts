@@ -52,8 +52,6 @@ import { OwnQemuVm, QemuVm } from "./vm.ts";
 export interface QemuDeps extends HostDeps {
   readonly readManifest: ReadManifest;
   readonly nodeNetwork?: NodeNetworkSource;
-  /** Members of earlier releases could not restore snapshots of a machine with a balloon. */
-  readonly hasOlderMembers?: () => boolean;
   readonly cgroups: VmCgroups;
   readonly kernel: KernelSupport;
   readonly disks?: DiskServer;
@@ -106,20 +104,19 @@ export class QemuHypervisor implements Hypervisor {
     const program = await this.#host.chosen();
     return {
       accelerator: program.chosen.accelerator,
-      addsBalloon: this.#addsBalloon(),
       boot: (config, dir, signal) => this.#boot(program, config, dir, signal),
       prepare: (config, dir) => this.#prepare(program, config, dir),
     };
   }
 
-  #addsBalloon = (): boolean => this.#deps.hasOlderMembers?.() !== true;
-
   async #boot({ program, chosen }: Program, config: BootConfig, dir: string, signal: AbortSignal) {
     const { guest, assets } = config;
     const { clock, cpu } = this.#deps;
     const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
-    const balloon = this.#addsBalloon() ? { hasBalloon: true as const } : {};
-    const machine = withRoomFor({ ...toMachineConfig(guest, cpu), ...balloon }, config.maxSize);
+    const machine = withRoomFor(
+      { ...toMachineConfig(guest, cpu), hasBalloon: true },
+      config.maxSize,
+    );
     const initrd = hasOfflineMemory(machine) ? join(dir, VM_FILES.initrd) : assets.initramfs;
     if (hasOfflineMemory(machine)) await writeInitrd(machine, assets.initramfs, initrd);
     const parameters = [

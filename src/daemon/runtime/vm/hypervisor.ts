@@ -173,8 +173,6 @@ export interface RestoreConfig {
 /** Starts VMs, each in an existing folder. Their processes outlive the daemon. */
 export interface VmLauncher {
   readonly accelerator: string;
-  /** Whether a machine that boots now gets a balloon. */
-  readonly addsBalloon: boolean;
   /** @throws AppError guest_boot_failed */
   boot(config: BootConfig, dir: string, signal: AbortSignal): Promise<BootedVm>;
   /** @throws AppError guest_boot_failed; Error when the snapshot's memory is damaged */

@@ -185,8 +185,8 @@ export class BaseSnapshots {
       throw new AppError("size_unavailable", what, { meta: { hint } });
     }
     const versions = hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
-    const { accelerator, addsBalloon } = launcher;
-    const inputs = JSON.stringify([versions, accelerator, addsBalloon, assets.record.files]);
+    // `true` stands for the balloon, and keeps the names of the bases that 0.2.0 has made.
+    const inputs = JSON.stringify([versions, launcher.accelerator, true, assets.record.files]);
     return { launcher, assets, versions, suffix: `-${hash("sha256", inputs).slice(0, 16)}` };
   }
 

@@ -105,7 +105,6 @@ const sandboxes = () =>
       saved: { list: () => [] },
     },
     ownVolumes: () => [],
-    freeMemoryFor: () => Infinity,
   }));
 
 const scan = { node_id: "b", healthy: true, scanned: 1, stale: 0, unknown: 0, changed: 0 };
@@ -218,12 +217,6 @@ describe("requests and responses keep the released form", () => {
       'sandboxes {"v":1,"what":"list","filter":{"name":"n","limit":3}}',
       '{"v":1,"items":[]}',
     ]);
-  });
-
-  test("about free memory, which only earlier releases request", async () => {
-    const request = Buffer.from('{"v":1,"what":"room","template_id":"t"}');
-    const response = await sandboxes().send("sandboxes", request);
-    expect(text(response)).toBe('{"v":1,"free_bytes":9007199254740991}');
   });
 
   test("about compat", async () => {

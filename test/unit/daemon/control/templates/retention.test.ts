@@ -10,12 +10,7 @@ import {
   createRetention,
   type RetentionDeps,
 } from "../../../../../src/daemon/control/templates/retention.ts";
-import {
-  AppError,
-  candidateOrder,
-  type NodeFact,
-  type TagRecord,
-} from "../../../../../src/domain/index.ts";
+import { AppError, type NodeFact, type TagRecord } from "../../../../../src/domain/index.ts";
 import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { memoryRecords } from "../../../../support/records.ts";
 import {
@@ -163,14 +158,6 @@ describe("the automatic retention", () => {
     outOfTouch = "";
     await twice();
     expect(left()).toEqual(["tpl-3"]);
-  });
-
-  it("is done by a node that can announce it, even if an older release comes first", async () => {
-    const [first = "", second = ""] = candidateOrder("retention", ["a", "b"]);
-    const { retention_rule: _none, ...older } = node(first, configured);
-    nodes = [older, node(second, configured)];
-    await retention(second).pass();
-    expect(findNotice("tpl-1")).toBeDefined();
   });
 
   it.each<[string, (one: ReturnType<typeof retention>) => Promise<void> | void]>([
