@@ -59,6 +59,7 @@ import { createTemplateQuota, type TemplateQuota } from "../control/quotas/templ
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
+import { WorkQueues } from "../control/work/work-queues.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
@@ -170,6 +171,7 @@ export interface ClusterState {
 
 /** Everything that is open before guests, builds and services start. */
 export interface State extends CatalogState, DiskState, ClusterState {
+  readonly queues: WorkQueues;
   readonly takeReadRefs?: RefsAhead["take"];
 }
 
@@ -302,6 +304,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const { pins = noPins, mounts = noMounts, preexisting } = host;
   const { buildCache = { bytes: () => 0 } } = host;
   const { volumes = new Volumes({ folders, dirs, clock, log }) } = host;
+  const queues = new WorkQueues({ clock, log: log.child({ module: "work" }) });
   const hub = createEventHub(clock, random, createFindAudience(catalog));
   const unsubscribe = publishEntries(catalog, hub);
   opened.push(async () => unsubscribe());
@@ -386,6 +389,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     auditTrail.stop();
   });
   return {
+    queues,
     catalog,
     records,
     facts,
