@@ -463,8 +463,8 @@ export interface RuntimeDriver {
    */
   list(): Promise<readonly DriverSandbox[]>;
   /**
-   * Lists the sandboxes that ended by themselves and left data written by their guest. Their
-   * folders stay until `stop`.
+   * Lists the sandboxes that have no process and are not paused, also those with damaged files.
+   * Their folders stay until `stop`.
    */
   ended(): Promise<readonly DriverSandbox[]>;
   /**

@@ -73,7 +73,7 @@ describe("a sandbox", () => {
     await next.close({ keepSandboxes: true });
   });
 
-  test("keeps its disk after its process has died, until it is ended", async () => {
+  test("keeps its disk after its process has died, even if it has written nothing", async () => {
     const written: DriverSandbox = await restore("written");
     // Taking a snapshot makes the guest write out its data.
     await fetchState(written, "mine");
@@ -88,11 +88,12 @@ describe("a sandbox", () => {
 
     const { driver: next } = await openDriver(dataDir);
     expect(await next.list()).toEqual([]);
-    expect(await next.ended()).toEqual([{ ...written, pid: undefined }]);
-    expect(await next.reap(new Set(["blank"]))).toEqual([]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["blank", "written"]);
+    expect(await next.ended()).toEqual([blank, written].map((one) => ({ ...one, pid: undefined })));
     expect(await next.reap()).toEqual([]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["written"]);
+    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["blank", "written"]);
+    const started = await next.restart!({ sandboxId: "blank", guest: on.guest });
+    expect((await fetchState(started)).note).toBe("as built");
+    await next.stop("blank");
     await next.stop("written");
     expect(readdirSync(join(dataDir, "sandboxes"))).toEqual([]);
     await next.close({ keepSandboxes: true });

@@ -6,8 +6,6 @@ import { writeFile } from "node:fs/promises";
 
 const CLUSTER_BITS = 16;
 export const CLUSTER = 1 << CLUSTER_BITS;
-/** Maximum length of an overlay before anything is written to it. */
-export const EMPTY_OVERLAY_BYTES = 4 * CLUSTER;
 /** Bytes of disk covered by one second-level table. */
 export const L2_BYTES = CLUSTER * (CLUSTER / 8);
 

@@ -2,7 +2,7 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { assertOverlay } from "../disk/qcow2-merge.ts";
-import { EMPTY_OVERLAY_BYTES, writeOverlay } from "../disk/qcow2.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
 import { LEGACY_CPU, type VmFormat } from "../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 
@@ -22,18 +22,6 @@ export const QEMU_FORMAT: VmFormat = {
   logFile: VM_FILES.log,
 
   createDisk: (path, diskBytes) => writeOverlay(path, diskBytes, ROOTFS_BACKING),
-
-  async hasWritten(dir) {
-    for (const name of [VM_FILES.disk, VM_FILES.layer]) {
-      const bytes = await stat(join(dir, name)).then(
-        ({ size }) => size,
-        (error: unknown) =>
-          (error as NodeJS.ErrnoException).code === "ENOENT" ? 0 : Number.POSITIVE_INFINITY,
-      );
-      if (bytes > EMPTY_OVERLAY_BYTES) return true;
-    }
-    return false;
-  },
 
   async verifyImport(dir, { machine, diskBytes }) {
     const memory = await stat(join(dir, VM_FILES.memory));

@@ -62,8 +62,6 @@ export interface VmFormat {
   readonly logFile: string;
   /** Creates a `diskFile` that has no changes to the root filesystem. */
   createDisk(path: string, diskBytes: number): Promise<void>;
-  /** False only if it is certain that no guest has written to the disk of the VM in `dir`. */
-  hasWritten(dir: string): Promise<boolean>;
   /** @throws Error when the files from another host in `dir` do not match their description */
   verifyImport(dir: string, record: SnapshotRecord): Promise<void>;
   /** Finds the name of the CPU model in a snapshot's versions. */

@@ -33,15 +33,9 @@ export const PAUSED_DISK = "paused-disk";
 export const backingFile = (name: string): string => `origin-${name}`;
 export const isCommandLog = (name: string): boolean => /^command-(\d+\.log|offset)$/.test(name);
 
-/** Exists when the backing snapshot's disk has work that no template or snapshot has. */
-const OWN_ORIGIN = "own-origin";
-
-/** Keeps a sandbox's disk after its end, even if its guest has written nothing since it resumed. */
+/** After a downgrade, 0.2.0 deletes a stopped sandbox with an empty overlay unless it has this mark. */
 export const markOwnOrigin = (vmDir: string): Promise<void> =>
-  writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o640 });
-
-export const hasOwnOrigin = async (vmDir: string): Promise<boolean> =>
-  (await namesIn(vmDir)).includes(OWN_ORIGIN);
+  writeFile(join(vmDir, "own-origin"), "", { mode: 0o640 });
 
 const recordSchema = z.object({
   format: z.literal(1),

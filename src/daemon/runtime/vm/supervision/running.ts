@@ -15,13 +15,9 @@ import {
   type Log,
 } from "../../../../domain/index.ts";
 import { mapInBatches } from "../folders/batches.ts";
-import { checkHealth, checkIntervalMs, RESPONSE_MS, type Health } from "./health.ts";
-import type { FoundVm, Hypervisor, OwnVm, Vm } from "../hypervisor.ts";
-import { endProcess, isAlive, isAliveSync } from "../process-id.ts";
 import { RecordCache } from "../folders/record-cache.ts";
-import { foldersIn, withoutRecord } from "../folders/sandbox-folders.ts";
+import { findDriver, foldersIn, withoutRecord } from "../folders/sandbox-folders.ts";
 import {
-  hasOwnOrigin,
   isPaused,
   readVmRecord,
   tidyPaused,
@@ -30,6 +26,9 @@ import {
   type SwapFolders,
   type VmRecord,
 } from "../folders/vm-folder.ts";
+import type { FoundVm, Hypervisor, OwnVm, Vm } from "../hypervisor.ts";
+import { endProcess, isAlive, isAliveSync } from "../process-id.ts";
+import { checkHealth, checkIntervalMs, RESPONSE_MS, type Health } from "./health.ts";
 
 /** Maximum number of concurrent checks, each of which needs a socket and descriptors. */
 const MAX_CHECKS = 32;
@@ -161,12 +160,11 @@ export class RunningSandboxes {
     return [...found, ...this.#switching.values()];
   }
 
-  /** Sandboxes without a process whose disk contains data written by a guest. */
+  /** Sandboxes without a process that are not paused. */
   ended(): Promise<readonly DriverSandbox[]> {
     const { format } = this.#hypervisor;
     return this.#withoutProcess(
-      async (dir) =>
-        !(await isPaused(dir)) && ((await format.hasWritten(dir)) || hasOwnOrigin(dir)),
+      async (dir) => !(await isPaused(dir)) && (await findDriver(dir)) === format.driver,
     );
   }
 
