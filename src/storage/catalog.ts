@@ -29,10 +29,9 @@ import { changeOperations, readChanges } from "./changes.ts";
 import { canonicalValue } from "./codec.ts";
 import { levelDatabase, type Database, type Operation } from "./database.ts";
 import { Degraded } from "./degraded.ts";
-import { guardDowngrade } from "./downgrade.ts";
 import type { Held, HeldEntries } from "./held.ts";
 import {
-  ceilingOperation,
+  ceilingOperations,
   forgetReplicated,
   loadCatalog,
   nextCeiling,
@@ -84,9 +83,7 @@ const UNMAP_ENTRIES = 20_000;
  *   catalog_degraded when the disk is full, catalog_unavailable
  */
 export async function openCatalog(options: CatalogOptions): Promise<OpenedCatalog> {
-  const database = guardDowngrade(
-    await (options.openDatabase ?? levelDatabase)(options.dir, options.log),
-  );
+  const database = await (options.openDatabase ?? levelDatabase)(options.dir, options.log);
   await database.open();
   try {
     const quarantine = new Quarantine({ database, clock: options.clock, log: options.log });
@@ -350,11 +347,11 @@ class LevelCatalog implements OpenedCatalog {
     operations.push(...this.#quarantine.follow(operations));
     if (this.#sequence >= this.#ceiling) {
       this.#ceiling = nextCeiling(this.#sequence);
-      operations.push(ceilingOperation(this.#ceiling));
+      operations.push(...ceilingOperations(this.#ceiling));
       flush = true;
     } else if (operations.length === 0 && sync && this.#unflushed) {
       // Nothing new, but the caller wants earlier unflushed writes on disk.
-      operations.push(ceilingOperation(this.#ceiling));
+      operations.push(...ceilingOperations(this.#ceiling));
     }
     if (operations.length === 0) return;
     try {
@@ -398,7 +395,9 @@ class LevelCatalog implements OpenedCatalog {
     const operations = restored.flatMap((held) =>
       changeOperations(held, loaded.held.get(held.entry)?.sequence),
     );
-    await this.#database.batch([...operations, ceilingOperation(this.#ceiling)], { sync: true });
+    await this.#database.batch([...operations, ...ceilingOperations(this.#ceiling)], {
+      sync: true,
+    });
     for (const held of restored) loaded.held.set(held);
     this.#held = loaded.held;
     this.#visibleSequence = this.#sequence;

@@ -12,7 +12,8 @@ export { ChunkImages } from "./chunks/images.ts";
 export { storedVersion, tooNew } from "./codec.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
 export { sidecarCodec } from "./inventory.ts";
-export { PREEXISTING_FILES } from "./load.ts";
+export { MIGRATIONS_DONE } from "./load.ts";
+export { PREEXISTING_FILES } from "./schema.ts";
 export {
   createIdempotencyStore,
   type IdempotencyState,

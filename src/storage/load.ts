@@ -1,15 +1,26 @@
 /** Loads a catalog: checks its schema version, reads every entry, and repairs what disagrees. */
 import { AppError, type Entry, type EntryKind } from "../domain/index.ts";
 import { changeOperations, repairOperations } from "./changes.ts";
-import { entryDecoder, isEntryKind, jsonCodec, tooNew } from "./codec.ts";
+import { entryDecoder, isEntryKind, jsonCodec } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
-import { CATALOG_SCHEMA, SCHEMA_KEY, isKnownSchema } from "./downgrade.ts";
 import { HeldEntries, type Held } from "./held.ts";
 import { assertKnownEntries, assertKnownEntry, assertKnownTables } from "./newer.ts";
 import { forgetQuarantined, type Quarantine } from "./quarantine.ts";
+import { checkSchema, putJson } from "./schema.ts";
 import { SPACES, TABLE_SPACES, parseEntryKey, spaceKey, spaceRange } from "./spaces.ts";
 
 const CEILING_KEY = spaceKey(SPACES.meta, "sequence-ceiling");
+/**
+ * Every release raises the ceiling when it opens the catalog, but 0.2.0 does not write this copy.
+ * So the two rows differ after a downgrade.
+ */
+const CEILING_COPY_KEY = spaceKey(SPACES.meta, "sequence-ceiling-copy");
+
+/**
+ * Row of the `setting` table with the names of the migrations that have run. It is removed after a
+ * downgrade, because the earlier release has written its own formats again.
+ */
+export const MIGRATIONS_DONE = "migrations";
 
 /**
  * Sequences are reserved in blocks of this size. Those below the stored ceiling may have been used
@@ -24,34 +35,10 @@ export interface LoadedCatalog {
   readonly ceiling: number;
 }
 
-export const ceilingOperation = (ceiling: number): Operation => ({
-  type: "put",
-  key: CEILING_KEY,
-  value: jsonCodec.encode(ceiling),
-});
+export const ceilingOperations = (ceiling: number): Operation[] =>
+  [CEILING_KEY, CEILING_COPY_KEY].map((key) => putJson(key, ceiling));
 
 export const nextCeiling = (sequence: number): number => sequence + SEQUENCE_BLOCK;
-
-/**
- * Row of the `setting` table that a new catalog starts with. It means that files found in the data
- * folder have not been checked yet.
- */
-export const PREEXISTING_FILES = "former-files";
-
-/** @throws AppError catalog_too_new */
-async function checkSchema(database: Database): Promise<Operation[]> {
-  const text = await database.get(SCHEMA_KEY);
-  if (text === undefined) {
-    const preexistingFiles = spaceKey(TABLE_SPACES.setting, PREEXISTING_FILES);
-    return [
-      { type: "put", key: SCHEMA_KEY, value: jsonCodec.encode(CATALOG_SCHEMA) },
-      { type: "put", key: preexistingFiles, value: jsonCodec.encode(null) },
-    ];
-  }
-  const schema = jsonCodec.decode(text);
-  if (isKnownSchema(schema)) return [];
-  throw tooNew("the catalog", JSON.stringify(schema), CATALOG_SCHEMA);
-}
 
 async function readCeiling(database: Database): Promise<number> {
   const text = await database.get(CEILING_KEY);
@@ -129,8 +116,11 @@ export async function loadCatalog(
     repairs.push(...changeOperations(one, held.get(entry)?.sequence));
     held.set(one);
   }
+  if ((await database.get(CEILING_COPY_KEY)) !== (await database.get(CEILING_KEY))) {
+    repairs.push({ type: "del", key: spaceKey(TABLE_SPACES.setting, MIGRATIONS_DONE) });
+  }
   const ceiling = nextCeiling(sequence);
-  await database.batch([...repairs, ceilingOperation(ceiling)], { sync: true });
+  await database.batch([...repairs, ...ceilingOperations(ceiling)], { sync: true });
   return { held, sequence, ceiling };
 }
 

@@ -877,7 +877,7 @@ const aMember = (id: string, more: Partial<MemberView> = {}): MemberView => ({
   compared_at: AT,
   lag_ms: 12,
   leads: 0,
-  version: "0.2.0",
+  version: "0.3.0",
   ...more,
 });
 

@@ -139,6 +139,7 @@ export function memorySettings(): Catalog {
   const rows = new Map<string, unknown>();
   return {
     table: () => ({ get: async (key: string) => rows.get(key) }),
+    get: () => undefined,
     list: () => [],
     merge: async (_: unknown, options: { local?: { key: string; value?: unknown }[] }) => {
       for (const { key, value } of options.local ?? []) rows.set(key, value);

@@ -81,18 +81,17 @@ export async function simulateScheduler(
     const memory = { memory_bytes: 64 * GIB, free_bytes: 60 * GIB, needed_bytes: GIB / 16 };
     return { cpu_count: 8, busy_cpus: 0, vcpus, starting: 0, ...memory, ...load };
   };
-  const startOn = (via: string) => async (node_id: string) => {
+  const startOn = async (node_id: string) => {
     sent.set(node_id, (sent.get(node_id) ?? 0) + 1);
     const { error } = members.get(node_id) ?? {};
     if (error !== undefined) throw error;
-    return { node_id, note: via } as SandboxInfo;
+    return { node_id } as SandboxInfo;
   };
   const scheduler = new Scheduler({
     nodeId: "n0",
     candidates,
     loads: new Loads({ fetchLoad, clock, onSilent: (id) => candidates.avoid(id) }),
-    startOn: startOn("rpc"),
-    startOnLegacy: startOn("http"),
+    startOn,
     findTemplate: (id) => id,
     assertUsable: () => undefined,
     // A volume has the name of its node.

@@ -43,7 +43,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
 }
 
 /** Opens a connection to a member's API. @throws AppError peer_unreachable */
-export async function connectToMember(
+async function connectToMember(
   { members, transport }: Pick<RelayDeps, "members" | "transport">,
   nodeId: string,
 ): ReturnType<SandboxRelay["connect"]> {

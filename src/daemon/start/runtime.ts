@@ -223,7 +223,7 @@ export async function createRuntime(
     members: cluster.members,
     assertReplica: (id) => assertReplica({ facts }, id),
   });
-  const rpc = createRpcServices(deps, state, { driver, sandboxes, replicas, memory });
+  const rpc = createRpcServices(deps, state, { driver, sandboxes });
   const compatScan = new CompatScanWorker({
     catalog,
     facts,
@@ -249,12 +249,7 @@ function createSharedBases(
 function createRpcServices(
   { config, clock }: DaemonDeps,
   { cluster, nodes, space, volumes, inventory, quotas }: State,
-  {
-    driver,
-    sandboxes,
-  }: Pick<OpenedRuntime, "driver" | "sandboxes" | "replicas"> & {
-    readonly memory: MemoryAdmission;
-  },
+  { driver, sandboxes }: Pick<OpenedRuntime, "driver" | "sandboxes">,
 ): Pick<OpenedRuntime, "sandboxRpc" | "volumeService"> {
   const sandboxRpc = createSandboxRpc({
     nodes,

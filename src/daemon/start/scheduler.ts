@@ -20,12 +20,10 @@ import { placeVolume } from "../control/scheduler/place-volume.ts";
 import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { templateNames } from "../control/templates/template-names.ts";
-import { createLegacyStart } from "../http/forward/legacy-start.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { createDurability } from "./durability.ts";
 import { createMoves } from "./moves.ts";
-import { connectToMember } from "./relay.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -81,13 +79,11 @@ export function createScheduling(
       }),
   });
   const candidates = new Candidates({ catalog, members, liveness, clock });
-  const connect = (to: string) => connectToMember(cluster, to);
   const scheduler = new Scheduler({
     nodeId,
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn: rpc.start,
-    startOnLegacy: createLegacyStart({ connect }, nodeId, tracer),
     findTemplate(idOrName, { caller }) {
       const { template_id } = templates.get(idOrName);
       assertMayRun(caller, () => templateNames(catalog, template_id));

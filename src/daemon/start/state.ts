@@ -65,6 +65,7 @@ import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
 import { markNewDataFolder } from "./guest-network.ts";
+import { migrate } from "./migrations/migrate.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
@@ -239,6 +240,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     random,
   });
   opened.push(() => catalog.close());
+  await migrate(catalog, log);
   const preexisting = await openPreexistingFiles(catalog, dataDir, log);
   // Everything is kept until the first refresh, which precedes the first removal.
   const pins = createPins({ catalog, dataDir, preexisting });

@@ -123,12 +123,6 @@ function* copyProblems(step: CopyStep, pointer: string): Generator<FieldProblem>
   }
 }
 
-/** Reports whether a stored build has steps that nodes of record level 2 can't read. */
-export const hasCopyOptions = (build: JobRecord["build"]): boolean =>
-  (storedSchema.safeParse(build).data?.stages ?? []).some(({ steps }) =>
-    steps.some((step) => "chmod" in step || "parents" in step),
-  );
-
 /** Times of files, like those in docker's cache, do not distinguish two builds. */
 export function withoutTimes(step: BuildStep): BuildStep {
   if (step.type !== "copy") return step;

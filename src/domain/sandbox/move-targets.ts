@@ -22,9 +22,6 @@ export interface MoveNeeds {
 export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | undefined {
   const obstacle = (code: ErrorCode, text: string) =>
     new AppError(code, `node ${node.node_id} ${text}`);
-  if (node.driver_capabilities === undefined) {
-    return obstacle("upgrade_incomplete", "runs an earlier release");
-  }
   const capabilities = nodeCapabilities(node);
   for (const name of needs.hasVolumes ? (["move", "volumes"] as const) : (["move"] as const)) {
     if (capabilities[name]) continue;

@@ -25,8 +25,6 @@ export interface Candidate {
   readonly replica: "ready" | "stale" | "none";
   /** The template is on demand, and the node would first have to make its replica. */
   readonly isCold: boolean;
-  /** It runs a release that has no scheduler and knows no projects. */
-  readonly isLegacy: boolean;
   /** It may be able to start the sandbox, but has refused one lately or is short of disk space. */
   readonly isTroubled: boolean;
 }
@@ -37,8 +35,6 @@ export interface PlacementNeeds {
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
   readonly nodeId?: string | undefined;
-  /** Members of an earlier release would refuse the request, or drop its project. */
-  readonly needsThisRelease: boolean;
 }
 
 interface Filter {
@@ -83,11 +79,6 @@ const FILTERS: readonly Filter[] = [
     code: "template_stale_needs_redo",
     reason: () => "has a stale replica that needs a redo",
   },
-  {
-    passes: (node, needs) => !node.isLegacy || !needs.needsThisRelease,
-    code: "upgrade_incomplete",
-    reason: () => "runs an earlier release",
-  },
   { passes: ({ isHealthy }) => isHealthy, code: "peer_unreachable", reason: () => "is down" },
   { passes: ({ isDrained }) => !isDrained, code: "no_capacity", reason: () => "is drained" },
 ];
@@ -99,9 +90,9 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
   isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
 
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
-function tier({ isLegacy, isTroubled, isCold, capabilities }: Candidate): number {
+function tier({ isTroubled, isCold, capabilities }: Candidate): number {
   const mustDownload = isCold && !capabilities.onDemand;
-  return isLegacy ? 2 : isTroubled || mustDownload ? 1 : 0;
+  return isTroubled || mustDownload ? 1 : 0;
 }
 
 /** Bytes of randomness that are fetched at once: a call for each draw would dominate the time. */

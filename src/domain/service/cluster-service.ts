@@ -74,7 +74,7 @@ export interface ClusterService {
   /**
    * Drains the node, which then moves its sandboxes and volumes to other nodes. Resolves when it
    * has begun; `contents` has the progress.
-   * @throws AppError as `drainNode`; peer_unreachable, driver_unsupported, upgrade_incomplete
+   * @throws AppError as `drainNode`; peer_unreachable, driver_unsupported
    */
   evacuateNode(nodeId: string, context: CallContext): Promise<void>;
 }

@@ -7,7 +7,7 @@ export interface ProjectService {
   list(): readonly Project[];
   /** From memory. @throws AppError project_not_found */
   get(name: string): Project;
-  /** @throws AppError project_name_taken, upgrade_incomplete, invalid_request, no_quorum */
+  /** @throws AppError project_name_taken, invalid_request, no_quorum */
   create(request: CreateProjectRequest, context: CallContext): Promise<Project>;
   /** @throws AppError project_not_found, invalid_request, no_quorum */
   change(name: string, request: ChangeProjectRequest, context: CallContext): Promise<Project>;

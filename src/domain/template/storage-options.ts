@@ -10,9 +10,6 @@ export const storageOptions = ({ on_demand, copies, expire_after_s }: StorageOpt
   ...(expire_after_s === undefined ? {} : { expire_after_s }),
 });
 
-export const hasStorageOptions = (options: StorageOptions | undefined): boolean =>
-  options?.on_demand === true || options?.expire_after_s !== undefined;
-
 /** Reports whether the template needs no boot and no memory file of its own. */
 export function startsFromBase({
   on_demand,

@@ -91,13 +91,9 @@ export class Libp2pPipes implements Pipes {
       return new Pipe(await this.#deps.open(to));
     } catch (cause) {
       if (cause instanceof AppError) throw cause;
-      throw new AppError(
-        "peer_unreachable",
-        `peer ${to} cannot be reached, or runs an older release`,
-        {
-          cause,
-        },
-      );
+      throw new AppError("peer_unreachable", `peer ${to} cannot be reached`, {
+        cause,
+      });
     }
   }
 

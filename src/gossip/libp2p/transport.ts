@@ -13,7 +13,7 @@ import type {
   PeerRequestOptions,
   Protocol,
   QuarantinedMessage,
-  RequestOptions,
+  DialOptions,
   Topic,
   Traffic,
   Transport,
@@ -271,8 +271,14 @@ class Libp2pTransport implements Transport {
     }
   }
 
-  dial(addresses: readonly string[], { timeoutMs }: RequestOptions): Promise<PeerId> {
-    return this.#links.dial(addresses, timeoutMs);
+  async dial(addresses: readonly string[], { timeoutMs, needs }: DialOptions): Promise<PeerId> {
+    const peer = await this.#links.dial(addresses, timeoutMs);
+    if (needs === undefined) return peer;
+    await this.#caller(peer, needs).catch((error: unknown) => {
+      if (asError(asError(error).cause).name !== "UnsupportedProtocolError") throw error;
+      throw new AppError("upgrade_incomplete", `peer ${peer} does not have the protocol ${needs}`);
+    });
+    return peer;
   }
 
   hangUp(peer: PeerId): void {

@@ -13,11 +13,9 @@ import {
   isAppError,
   timestampNow,
   RECORD_LEVEL,
-  assertAllKnowProjects,
-  isProjectKey,
-  parseProject,
-  assertAllKnowStorageOptions,
-  hasStorageOptions,
+  WIRE,
+  isTooOld,
+  tooOldText,
   type ClusterConfig,
   type CreatedToken,
   type Entry,
@@ -36,6 +34,7 @@ import { requestPeer } from "../ports/request.ts";
 import {
   createHello,
   helloSchema,
+  tooOldRefusal,
   type HelloResponse,
   type Hello,
   type HelloDeps,
@@ -44,18 +43,8 @@ import { decodeJoinToken, encodeJoinToken, type JoinToken, type Sha256Hex } from
 import type { PeerId, Registers, RequestOptions } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 
-const WIRE = { min: 1, max: 1 } as const;
 const JOINED_BYTES = 4 * 1024 * 1024;
 const JOIN_TIMEOUT_MS = 10_000;
-
-const hasProjects = (catalog: HelloDeps["catalog"]): boolean =>
-  [...catalog.list("cluster", { owner: CLUSTER })].some(
-    ({ id, value }) => isProjectKey(id) && parseProject(value) !== undefined,
-  );
-
-const usesStorageOptions = (catalog: HelloDeps["catalog"]): boolean =>
-  [...catalog.list("template")].some(({ value }) => hasStorageOptions(value)) ||
-  [...catalog.list("job")].some(({ value }) => hasStorageOptions(value?.request));
 
 const joinSchema = z.looseObject({
   v: z.literal(1),
@@ -98,12 +87,12 @@ export interface Admission {
   revokeToken(tokenId: string): Promise<void>;
   /**
    * @throws AppError join_token_*, cluster_mismatch, clock_skew, node_name_taken, no_quorum,
-   *   peer_unreachable
+   *   peer_unreachable, upgrade_incomplete
    */
   join(token: string, self: Self, options?: RequestOptions): Promise<ConfigEntry>;
   /**
    * @throws AppError node_removed, cluster_mismatch, identity_copied, clock_skew, not_a_member,
-   *   peer_unreachable
+   *   peer_unreachable, upgrade_incomplete
    */
   hello(peer: PeerId, options?: RequestOptions): Promise<HelloResponse>;
   /** Calls `listener` with the problem of a member that said hello, or undefined. */
@@ -164,9 +153,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     if (body.wire.min > WIRE.max || body.wire.max < WIRE.min) {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
+    if (isTooOld(body)) throw tooOldRefusal(body.node_id);
     checkSkew(clock.now(), body.now);
-    if (hasProjects(deps.catalog)) assertAllKnowProjects([body]);
-    if (usesStorageOptions(deps.catalog)) assertAllKnowStorageOptions([body]);
     const applicant = {
       clusterId: body.cluster_id,
       peerId: from,
@@ -209,8 +197,12 @@ export function createAdmission(deps: AdmissionDeps): Admission {
    */
   const knock = async (token: JoinToken, options: RequestOptions): Promise<PeerId> => {
     try {
-      return await transport.dial(token.addresses, options);
+      // A member of 0.1.0 would admit this node. Only its protocols show its release beforehand.
+      return await transport.dial(token.addresses, { ...options, needs: "contents" });
     } catch (error) {
+      if (isAppError(error, "upgrade_incomplete")) {
+        throw new AppError(error.code, tooOldText("the member that made the join token"));
+      }
       if (!isAppError(error, "peer_unreachable") || Date.parse(token.expires_at) > clock.now()) {
         throw error;
       }

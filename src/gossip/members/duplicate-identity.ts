@@ -13,7 +13,7 @@ const MAX_BOOTS_PER_PEER = 8;
 /** A daemon's own account of its start. */
 interface BootResponse {
   readonly boot_id: string;
-  readonly uptime_ms?: number | undefined;
+  readonly uptime_ms: number;
 }
 
 /** One start of a daemon. The numbers count the hellos that this node has handled. */
@@ -48,7 +48,6 @@ export function createDuplicateCheck(
   const inspect = async (peer: PeerId, connection: string) => {
     const sentAt = clock.monotonic();
     const { boot_id: id, uptime_ms } = await identify(peer, connection);
-    if (uptime_ms === undefined) return { id };
     return { id, start: { earliest: sentAt - uptime_ms, latest: clock.monotonic() - uptime_ms } };
   };
 
@@ -81,12 +80,7 @@ export function createDuplicateCheck(
     const others = daemons.filter(({ id }) => id !== bootId);
     if (others.length === 0 && !alternates) return undefined;
     if (sender === undefined) return { isOtherOlder: false, isConfirmed: false };
-    // Earlier versions don't send their uptime: the oldest connection decides for them.
-    const isOtherOlder = others.some((other) =>
-      other.start === undefined || sender.start === undefined
-        ? other === daemons[0]
-        : other.start.latest < sender.start.earliest,
-    );
+    const isOtherOlder = others.some((other) => other.start.latest < sender.start.earliest);
     return { isOtherOlder, isConfirmed: true };
   };
 }

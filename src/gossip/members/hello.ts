@@ -1,10 +1,10 @@
 /**
  * Implements `hello`, which two members exchange when they connect, and from time to time: whether
- * each still counts as a member, whether an identity is in use twice, and how far the clocks
- * differ.
+ * each still counts as a member, whether an identity is in use twice, whether their releases fit
+ * together, and how far the clocks differ.
  */
 import { z } from "zod";
-import { AppError } from "../../domain/index.ts";
+import { AppError, isTooOld, tooOldText } from "../../domain/index.ts";
 import { checkSkew } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import { requestPeer } from "../ports/request.ts";
@@ -19,8 +19,8 @@ export const helloSchema = z.looseObject({
   type: z.literal("hello"),
   cluster_id: z.string().max(256),
   boot_id: z.string().max(64),
-  /** Wall-clock time in milliseconds. Earlier versions don't send it. */
-  now: z.number().optional(),
+  /** Wall-clock time in milliseconds. */
+  now: z.number(),
   /** Marks a member's check for a second daemon, which must not cause a check in return. */
   check: z.boolean().optional(),
 });
@@ -30,15 +30,15 @@ export const responseSchema = z.looseObject({
   status: z.enum(["member", "removed", "unknown"]),
   cluster_id: z.string(),
   boot_id: z.string(),
-  /** Decides which of two daemons with one identity stays. Earlier versions don't send it. */
-  uptime_ms: z.number().nonnegative().optional(),
+  /** Decides which of two daemons with one identity stays. The first release sends none. */
+  uptime_ms: z.number().nonnegative().default(Infinity),
   /**
    * Set if another daemon runs with the sender's identity. With `newcomer`, the other daemon
    * started first.
    */
   conflict: z.boolean(),
   newcomer: z.boolean().optional(),
-  now: z.number().optional(),
+  now: z.number(),
 });
 export type HelloResponse = z.infer<typeof responseSchema>;
 
@@ -52,13 +52,17 @@ export interface HelloDeps extends Deps {
 export interface Hello {
   /**
    * @throws AppError node_removed, cluster_mismatch, identity_copied, clock_skew, not_a_member,
-   *   peer_unreachable
+   *   peer_unreachable, upgrade_incomplete
    */
   request(peer: PeerId, options: RequestOptions): Promise<HelloResponse>;
   respond(from: PeerId, body: HelloBody): Promise<Uint8Array>;
   /** Called after a member's hello, with the problem or undefined. */
   onHeard: (peer: PeerId, problem: AppError | undefined) => void;
 }
+
+/** The error for a node of 0.1.0, which shows its operator only the messages of a few codes. */
+export const tooOldRefusal = (nodeId: string): AppError =>
+  new AppError("cluster_mismatch", tooOldText(`node ${nodeId}`));
 
 export function createHello(deps: HelloDeps): Hello {
   const { transport, members, clock } = deps;
@@ -91,12 +95,24 @@ export function createHello(deps: HelloDeps): Hello {
       return new AppError("identity_copied", `two daemons run with the identity of ${node}`);
     }
     try {
-      if (body.now !== undefined) checkSkew(clock.now(), body.now);
+      checkSkew(clock.now(), body.now);
       return undefined;
     } catch (error) {
       return error as AppError;
     }
   };
+
+  /**
+   * The hellos of 0.1.0 and 0.2.0 are alike, so the member's fact decides. A fact from before the
+   * daemon's start does not count, because the member may have been upgraded since.
+   */
+  const runsTooOld = (nodeId: string, { now, uptime_ms }: HelloResponse): boolean => {
+    const fact = deps.catalog.get(nodeId, "node", nodeId)?.value;
+    if (fact === undefined || !isTooOld(fact)) return false;
+    return Date.parse(fact.started_at) >= now - uptime_ms;
+  };
+  /** By peer: the boot id of its last daemon that was too old. */
+  const tooOldBoots = new Map<PeerId, string>();
 
   const hello: Hello = {
     onHeard: () => undefined,
@@ -116,10 +132,17 @@ export function createHello(deps: HelloDeps): Hello {
           meta: { newcomer: response.newcomer === true },
         });
       }
-      if (response.now !== undefined) checkSkew(clock.now(), response.now);
+      const nodeId = members.findNode(peer) ?? peer;
+      if (runsTooOld(nodeId, response)) {
+        tooOldBoots.set(peer, response.boot_id);
+        throw new AppError("upgrade_incomplete", tooOldText(`node ${nodeId}`));
+      }
+      checkSkew(clock.now(), response.now);
       return response;
     },
     async respond(from, body) {
+      if (tooOldBoots.get(from) === body.boot_id)
+        throw tooOldRefusal(members.findNode(from) ?? from);
       const config = members.config();
       const isKnown = members.findNode(from) !== undefined;
       // Only members are checked, so that unauthenticated peers can't fill this node's memory.

@@ -7,6 +7,7 @@ import {
   LIMITS,
   errorText,
   isAppError,
+  isTooOld,
   untilTick,
   type ErrorCode,
 } from "../../domain/index.ts";
@@ -39,6 +40,7 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
   cluster_mismatch: "the addresses of this node's members lead to another cluster",
   identity_copied: `stop the copy. ${ANOTHER_NODE}`,
   clock_skew: "set the clocks of both hosts by NTP",
+  upgrade_incomplete: "stop that node, and start it again with 0.2.0 or this release",
 };
 
 const isSameSet = (a: readonly string[], b: readonly string[]): boolean =>
@@ -167,6 +169,14 @@ export function createWelcome(deps: WelcomeDeps): {
           if (connected) void sendHello(peer);
         }),
         members.onChange(() => warnings.keepOnly((node) => members.has(node))),
+        // A member's fact shows its release, and may arrive after the first hello.
+        deps.catalog.subscribe(({ kind, owner }) => {
+          const fact = kind === "node" ? deps.catalog.get(owner, kind, owner)?.value : undefined;
+          const peer = fact !== undefined && isTooOld(fact) ? members.findPeer(owner) : undefined;
+          if (peer === undefined) return;
+          helloSentAt.delete(peer);
+          void sendHello(peer);
+        }),
       ];
       admission.onHello((peer, problem) => {
         const node = members.findNode(peer) ?? peer;

@@ -161,7 +161,6 @@ export class Comparing {
       const meeting = this.meeting(voter);
       const response = await this.#deps.request(voter, meeting, RESPONSE_MS);
       if (meeting.life !== undefined) this.#informed.add(voter);
-      // Voters of earlier releases remember nothing.
       if (!this.#stopped) this.hear(voter, { ...response, of: response.of ?? [] });
     } catch {
       // The request is retried as long as the voter is up.

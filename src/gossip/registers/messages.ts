@@ -47,7 +47,7 @@ export const requestSchema = z.looseObject({
   meet: meetingSchema.optional(),
   /**
    * Sent by a voter that has forgotten its promises (see recovery.ts). The receiver refuses ballots
-   * below this counter from now on. Earlier releases ignore it.
+   * below this counter from now on.
    */
   recover: z.number().int().nonnegative().optional(),
   ops: z.array(operationSchema).max(1_000).optional(),

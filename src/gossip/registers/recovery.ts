@@ -16,8 +16,7 @@
  *   read. It is therefore in this voter's rows, and reaches the next voters with them (see
  *   voters.ts).
  * If too many voters have forgotten data, all voters together still have what is left. Then all of
- * them are read, and a warning says that changes may be lost. Voters of earlier releases refuse
- * nothing. They are read after everything that was in progress before this start has ended.
+ * them are read, and a warning says that changes may be lost.
  */
 import {
   backoffMs,
@@ -36,11 +35,6 @@ import { Reader, emptyReading } from "./reading.ts";
 import { together, type Vote } from "./together.ts";
 
 const BACKOFF = { firstMs: 50, maxMs: 2_000 };
-/**
- * Exceeds the duration of any update that was in progress when this voter's previous incarnation
- * ended.
- */
-const UNDER_WAY_MS = 2 * LIMITS.registerTimeoutMs;
 const MICROSECONDS = 1_000;
 /** Added to the highest counter, which may have risen meanwhile. */
 const COUNTER_LEAP = 1_000_000;
@@ -73,13 +67,11 @@ interface Source extends Vote {
 
 export class Recovery {
   readonly #deps: RecoveryDeps;
-  readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #stopped = false;
 
   constructor(deps: RecoveryDeps) {
     this.#deps = deps;
-    this.#startedAt = deps.clock.monotonic();
   }
 
   /** Begins the recovery. This disk does not know these incarnations of its own voter. */
@@ -196,12 +188,10 @@ export class Recovery {
   }
 
   async #queryVoter(voter: string, voters: VoterConfig): Promise<Source | undefined> {
-    const { acceptor, request, clock } = this.#deps;
+    const { acceptor, request } = this.#deps;
     const query = { v: 1 as const, voters, ops: [], recover: 0 };
     const response = await request(voter, query, LIMITS.registerRequestTimeoutMs);
     if (response.voters !== undefined) await acceptor.install(response.voters);
-    const isLegacy = response.highest === undefined;
-    if (isLegacy && clock.monotonic() - this.#startedAt < UNDER_WAY_MS) return undefined;
     const { served: isHealthy, unmet = [], highest = 0 } = response;
     return { voter, isHealthy, unmet, highest };
   }

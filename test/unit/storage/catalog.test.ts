@@ -48,6 +48,23 @@ describe("catalog", () => {
     await expect(openOver(database)).rejects.toMatchObject({ code: "catalog_too_new" });
   });
 
+  it.each([1, "1 with access tokens, paused sandboxes: install the newer release again"])(
+    "gives a catalog with the schema %s one that 0.2.0 accepts and 0.1.0 refuses",
+    async (schema) => {
+      const database = memoryDatabase();
+      await database.batch(
+        [{ type: "put", key: "00!schema", value: `1:${JSON.stringify(schema)}` }],
+        { sync: true },
+      );
+      const catalog = await openOver(database);
+      expect(await database.get("00!schema")).toBe(
+        '1:"1 with projects: install the newer release again"',
+      );
+      expect(await database.get("00!obstacle/release")).toBe('1:"projects"');
+      await catalog.close();
+    },
+  );
+
   it("quarantines unreadable rows with their bytes, and opens", async () => {
     const database = memoryDatabase();
     const first = await openOver(database);

@@ -3,6 +3,7 @@
  */
 import {
   RECORD_LEVEL,
+  WIRE,
   formatCapabilities,
   timestampNow,
   sortKeys,
@@ -46,9 +47,6 @@ export interface NodeFactDeps {
   /** True when this node has READY replicas of all its templates. */
   readonly isFilled: () => boolean;
 }
-
-/** Oldest and newest protocol version between nodes that this daemon speaks. */
-export const WIRE = { min: 1, max: 1 } as const;
 
 /**
  * Free space is published again when it has changed by this share of the disk, or when the mode has

@@ -74,8 +74,6 @@ export class EndedSandboxes {
     const { catalog } = this.#deps;
     for await (const [key, row] of catalog.table("setting").range({ prefix: PREFIX })) {
       this.#kept.set(key.slice(PREFIX.length), row as Ended);
-      // Earlier releases kept records of any size, which may not fit into the heap together.
-      if (recordBytes(row as Ended) > LIMITS.sandboxLabelBytes) await this.trim();
     }
     await this.trim();
     const { folders, dir } = this.#deps;

@@ -63,7 +63,6 @@ export class Candidates {
       capabilities: this.#capabilitiesOf(fact),
       replica: isCold ? "ready" : verdict,
       isCold,
-      isLegacy: fact.driver_capabilities === undefined,
       isTroubled:
         fact.driver_error !== undefined ||
         !isWritable(fact.storage.mode) ||

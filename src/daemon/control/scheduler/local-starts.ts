@@ -51,8 +51,7 @@ export class LocalStarts {
   /**
    * Runs work that adds sandboxes or volumes to this node. The scheduling node may not have heard
    * of a drain yet, so this node has the last word.
-   * @throws AppError daemon_draining; no_capacity, after which members of earlier releases try
-   *   another node, too
+   * @throws AppError daemon_draining, no_capacity
    */
   async admit<T>(what: "sandboxes" | "volumes", work: () => Promise<T>): Promise<T> {
     const { nodeId, isDrained, refuseWhenDraining } = this.#deps;

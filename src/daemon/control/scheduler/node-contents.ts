@@ -10,7 +10,6 @@ import type { Inventory } from "../inventory/inventory.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
-import { sandboxProtocol } from "../sandboxes/sandbox-rpc.ts";
 import type { LocalStarts } from "./local-starts.ts";
 
 export const contentsProtocol = defineProtocol({
@@ -38,7 +37,6 @@ const oldestFirst = (a: { created_at: string }, b: { created_at: string }): numb
 export function createReadContents(deps: ContentsDeps): ReadContents {
   const { members, nodes, inventory, starts } = deps;
   const client = createRpcClient(deps, contentsProtocol);
-  const legacyClient = createRpcClient(deps, sandboxProtocol);
 
   const lastKnown = (node_id: string): NodeContents => ({
     node_id,
@@ -61,27 +59,12 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
   };
   serveRpc(deps.transport, contentsProtocol, { list: () => nodeContentsSchema.parse(own()) });
 
-  /** Members of earlier releases publish no inventory. */
-  const fromLegacy = async (nodeId: string): Promise<NodeContents> => {
-    const sandboxes: SandboxInfo[] = [];
-    let next_token: string | undefined;
-    do {
-      const page = await legacyClient.call(nodeId, "list", { filter: { next_token } });
-      sandboxes.push(...page.items);
-      ({ next_token } = page);
-    } while (next_token !== undefined);
-    const { volumes } = await legacyClient.call(nodeId, "volumes", {});
-    return { ...lastKnown(nodeId), responds: true, sandboxes, volumes };
-  };
-
   const read = async (nodeId: string): Promise<NodeContents> => {
     if (nodeId === members.self) return own();
     if (!members.has(nodeId)) throw new AppError("node_not_found", `node ${nodeId} not found`);
     const node = nodes.get(nodeId);
     if (node?.healthy !== true) return lastKnown(nodeId);
-    const isLegacy = node.driver_capabilities === undefined;
-    const requested = isLegacy ? fromLegacy(nodeId) : client.call(nodeId, "list", {});
-    return requested.catch(() => lastKnown(nodeId));
+    return client.call(nodeId, "list", {}).catch(() => lastKnown(nodeId));
   };
 
   return async (nodeId) => {

@@ -33,23 +33,13 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "daemon_draining",
 ]);
 
-/** Members of earlier releases create volumes only for their own clients. */
-const isUpgraded = (node: NodeFact): boolean => node.driver_capabilities !== undefined;
-
 const takesVolumes = (node: NodeFact): boolean =>
-  node.healthy &&
-  !node.drained &&
-  isUpgraded(node) &&
-  isWritable(node.storage.mode) &&
-  nodeCapabilities(node).volumes;
+  node.healthy && !node.drained && isWritable(node.storage.mode) && nodeCapabilities(node).volumes;
 
-/** @throws AppError node_not_found, peer_unreachable, upgrade_incomplete */
+/** @throws AppError node_not_found, peer_unreachable */
 function assertReachable(nodeId: string, node: NodeFact | undefined): void {
   if (node === undefined) throw new AppError("node_not_found", `node "${nodeId}" not found`);
   if (!node.healthy) throw new AppError("peer_unreachable", `node ${nodeId} is down`);
-  if (isUpgraded(node)) return;
-  const text = `node ${nodeId} runs an earlier release: send the request to that node`;
-  throw new AppError("upgrade_incomplete", text);
 }
 
 /** Lists the nodes to try: this node unless the request says otherwise, then by free disk space. */

@@ -35,8 +35,6 @@ export interface SchedulerDeps {
   readonly candidates: Candidates;
   readonly loads: Loads;
   readonly startOn: StartOnNode;
-  /** Starts a sandbox on a member of an earlier release. */
-  readonly startOnLegacy: StartOnNode;
   /**
    * Returns the id of a template or snapshot that the caller may run.
    * @throws AppError template_not_found, forbidden
@@ -95,17 +93,6 @@ const CHOICES = 2;
 /** When none of them has memory, the cluster is nearly full, and the next sample is larger. */
 const SAMPLE_GROWTH = 4;
 
-/** Members of f9e846cc refuse a start that has any other field. */
-const LEGACY_FIELDS: ReadonlySet<string> = new Set([
-  ...["template_id", "sandbox_id", "name", "labels", "env", "network", "public_ports", "volumes"],
-  ...["timeout_s", "on_timeout", "auto_resume"],
-]);
-
-const hasNewFields = (request: RunSandboxRequest): boolean =>
-  Object.entries(request).some(
-    ([field, value]) => value !== undefined && !LEGACY_FIELDS.has(field),
-  );
-
 const hasCode = (error: unknown, codes: ReadonlySet<ErrorCode>): error is AppError =>
   isAppError(error) && codes.has(error.code);
 
@@ -153,11 +140,6 @@ export class Scheduler {
         capabilities: neededCapabilities(request, options),
         labels: node_labels,
         nodeId,
-        // Earlier releases would let the role use replace the template's network rules.
-        needsThisRelease:
-          context.caller?.project !== undefined ||
-          hasNewFields(request) ||
-          (context.caller?.role === "use" && request.network !== undefined),
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
     };
@@ -170,7 +152,7 @@ export class Scheduler {
     const refusals = new Map<string, AppError>();
     if (plan.prefersThisNode && this.#mayTryHere(plan, options)) {
       try {
-        return await this.#send({ nodeId: self, isLegacy: false }, request, context, options);
+        return await this.#send(self, request, context, options);
       } catch (error) {
         const isOnlyChoice = needs.nodeId !== undefined || candidates.nodeIds().length === 1;
         if (isOnlyChoice || !hasCode(error, REFUSALS)) throw error;
@@ -179,7 +161,7 @@ export class Scheduler {
     }
     for (let failures = 0; ;) {
       const started = await this.#sendToBest(plan, refusals, (node) =>
-        this.#send(node, request, context, options).catch((error: unknown) => {
+        this.#send(node.nodeId, request, context, options).catch((error: unknown) => {
           const isFailure = hasCode(error, FAILURES) && ++failures < MAX_FAILURES;
           if (!isAppError(error) || !(isFailure || REFUSALS.has(error.code))) throw error;
           log.info("a node did not start a sandbox", { node_id: node.nodeId, code: error.code });
@@ -220,8 +202,7 @@ export class Scheduler {
         if (needs.nodeId === undefined) this.#deps.assertUsable(template_id);
         throw placementError(template_id, candidates.all(template_id), needs, refusals);
       }
-      // Members of earlier releases report no load.
-      if (first.isLegacy || (sample.length === 1 && first.nodeId === self)) return send(first);
+      if (sample.length === 1 && first.nodeId === self) return send(first);
       const nodeIds = sample.map(({ nodeId }) => nodeId);
       const reports = await loads.collect(nodeIds, template_id);
       const current = reports.current();
@@ -239,15 +220,15 @@ export class Scheduler {
   }
 
   async #send(
-    { nodeId, isLegacy }: Pick<Candidate, "nodeId" | "isLegacy">,
+    nodeId: string,
     request: RunSandboxRequest,
     context: CallContext,
     options: StartOptions,
   ): Promise<SandboxInfo> {
-    const { loads, startOn, startOnLegacy } = this.#deps;
+    const { loads, startOn } = this.#deps;
     context.signal?.throwIfAborted();
     loads.noteStart(nodeId);
-    return (isLegacy ? startOnLegacy : startOn)(nodeId, request, context, options);
+    return startOn(nodeId, request, context, options);
   }
 
   /**

@@ -46,7 +46,7 @@ function isVisible(caller: Caller, { data, token_id }: KeptEvent): boolean {
   return maySee(caller, { project }) && mayWorkIn(caller, { project, token_id });
 }
 
-/** A node that does not respond, or has an earlier release, adds no events. */
+/** A node that does not respond adds no events. */
 async function fetchEvents({ relay, services, clock }: E2bDeps, c: AppContext, nodeId: string) {
   if (relay === undefined) return [];
   const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);

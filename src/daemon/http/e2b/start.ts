@@ -11,7 +11,7 @@ import {
 import { json } from "../kit/response.ts";
 import { connectionLost, requestMember } from "../forward/client.ts";
 import { forwardingContext } from "../forward/context.ts";
-import { listenerKind, type AppContext } from "../kit/ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
 import { notOffered } from "./body.ts";
 import type { E2bDeps } from "./route.ts";
@@ -50,10 +50,8 @@ export async function startSandbox(
   wanted: RunSandboxRequest,
 ): Promise<Response> {
   assertOffered(deps, wanted);
-  // A member of an earlier release has chosen this node, and tries the others itself.
-  const node = listenerKind(c) === "member" ? "self" : ANY_NODE;
   const context = { ...callContext(c), signal: c.req.raw.signal };
-  const sandbox = await deps.services.sandboxes.run({ ...wanted, node }, context, {
+  const sandbox = await deps.services.sandboxes.run({ ...wanted, node: ANY_NODE }, context, {
     capabilities: wanted.network === undefined ? ["runsGuests"] : ["runsGuests", "networkRules"],
     withTokens: true,
     isMonitored: true,
@@ -79,7 +77,7 @@ async function connectThere(
     signal: c.req.raw.signal,
   });
   const body: unknown = await readJson(response).catch((cause: unknown) => {
-    throw connectionLost(node_id, "peer_unreachable", cause);
+    throw connectionLost(node_id, cause);
   });
   c.set("passedOn", true);
   const status = response.statusCode === 200 ? 201 : (response.statusCode ?? 502);

@@ -7,7 +7,7 @@ import {
 } from "node:http";
 import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { AppError, type Clock, type ErrorCode } from "../../../domain/index.ts";
+import { AppError, type Clock } from "../../../domain/index.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
 import { callerHeader, type ForwardedCaller } from "../kit/forwarded-caller.ts";
 
@@ -77,25 +77,20 @@ export interface MemberRequest extends OutgoingRequest {
   readonly signal?: AbortSignal | undefined;
   /** Limit for the time from the open connection to the response's head. */
   readonly timeout?: { readonly clock: Pick<Clock, "after">; readonly ms: number };
-  /**
-   * Code of the error for a request that was sent but got no response, and so may have been carried
-   * out. `peer_unreachable` by default, as for a member that can't be connected to.
-   */
-  readonly lostResponseCode?: ErrorCode;
 }
 
-export const connectionLost = (nodeId: string, code: ErrorCode, cause: unknown): AppError =>
-  new AppError(code, `node ${nodeId} has cut the connection`, { cause });
+export const connectionLost = (nodeId: string, cause: unknown): AppError =>
+  new AppError("peer_unreachable", `node ${nodeId} has cut the connection`, { cause });
 
 /**
  * Sends a request to another member's API, on a connection of its own. Read or destroy the
  * response: that closes the connection.
- * @throws AppError peer_unreachable, or `lostResponseCode`
+ * @throws AppError peer_unreachable
  */
 export async function requestMember(
   relay: Pick<SandboxRelay, "connect">,
   nodeId: string,
-  { onBehalfOf, signal, timeout, lostResponseCode, ...outgoing }: MemberRequest,
+  { onBehalfOf, signal, timeout, ...outgoing }: MemberRequest,
 ): Promise<IncomingMessage> {
   const connection = await relay.connect(nodeId);
   const close = () => void connection.destroy();
@@ -113,7 +108,7 @@ export async function requestMember(
     return response.once("close", close);
   } catch (cause) {
     close();
-    throw connectionLost(nodeId, lostResponseCode ?? "peer_unreachable", cause);
+    throw connectionLost(nodeId, cause);
   } finally {
     timer?.cancel();
   }

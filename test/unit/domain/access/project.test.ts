@@ -4,9 +4,7 @@ import {
   parseForwardedCaller,
 } from "../../../../src/daemon/http/kit/forwarded-caller.ts";
 import {
-  RECORD_LEVEL,
   accessTokenRecord,
-  assertAllKnowProjects,
   createProjectSchema,
   isListedServer,
   lineKey,
@@ -19,8 +17,8 @@ import {
 
 const made = { created_at: "2026-01-02T03:04:05.000Z", created_by: "socket" };
 
-describe("members of earlier releases", () => {
-  it("find no token and no webhook in the records of a project's", () => {
+describe("the released forms of a project's data", () => {
+  it("have tokens and webhooks in fields of their own", () => {
     const token = {
       ...made,
       token_id: "1",
@@ -39,18 +37,11 @@ describe("members of earlier releases", () => {
     expect(parseWebhook(webhookRecord({ ...hook, project: "acme" }))?.project).toBe("acme");
   });
 
-  it("find no role in the forwarded caller of a project", () => {
+  it("have no plain role in a forwarded caller", () => {
     const caller = { actor: "token:ci", role: "write", project: "acme" } as const;
     const header = callerHeader({ caller, from: "10.0.0.9", via: "a" });
     expect(JSON.parse(Buffer.from(header, "base64url").toString())).not.toHaveProperty("role");
     expect(parseForwardedCaller(header).caller).toEqual(caller);
-  });
-
-  it("keep the first project from being created", () => {
-    const upgraded = { node_id: "a", record_level: RECORD_LEVEL };
-    const mixed = [upgraded, { node_id: "b", record_level: 2 }, { node_id: "c" }];
-    expect(() => assertAllKnowProjects(mixed)).toThrow(/not upgraded: b, c$/);
-    expect(() => assertAllKnowProjects([upgraded])).not.toThrow();
   });
 });
 

@@ -11,8 +11,6 @@ import {
   expandText,
   neededStages,
   planCopy,
-  assertAllReadCopyOptions,
-  hasCopyOptions,
   parseStoredBuild,
   storedBuild,
   toImageRequest,
@@ -155,16 +153,9 @@ describe("options of a copy", () => {
   test("times are stored outside of the steps, which the previous release must read", () => {
     const stored = storedBuild(build({ times: hash }));
     expect(stored.stages).toEqual(build({}).stages);
-    expect(hasCopyOptions(stored)).toBe(false);
     const parsed = parseStoredBuild({ build: stored });
     expect(parsed?.stages).toEqual(build({ times: hash }).stages);
     expect(parsed && storedBuild(parsed)).toEqual(stored);
-  });
-
-  test("a symbolic mode waits for the end of an upgrade", () => {
-    expect(hasCopyOptions(storedBuild(build({ chmod: "+x" })))).toBe(true);
-    const nodes = [{ node_id: "old", record_level: 2 }];
-    expect(() => assertAllReadCopyOptions(nodes)).toThrow("not upgraded: old");
   });
 
   test("invalid ones are named", () => {

@@ -1,6 +1,5 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { projectKey, projectRecord } from "../../../../src/domain/index.ts";
 import { createAdmission } from "../../../../src/gossip/members/admission.ts";
 import { hostDeps, Net, sharedRegisters } from "../../../support/fake-net-membership.ts";
 
@@ -56,21 +55,21 @@ test("names the reason: expired or revoked token, name taken, or clock skew", as
   expect(await join()).toBe("join_token_revoked");
 });
 
-test("while there is a project, a node of an earlier release cannot join", async () => {
-  const { host, first, token, run } = await setUp(2);
-  const project = { name: "shop", created_at: "2026-01-01T00:00:00.000Z", created_by: "admin" };
-  const rows = [{ id: projectKey(project.name), value: projectRecord(project) }];
-  Object.assign(first.catalog, { list: () => rows });
+test("a node of 0.1.0 cannot join, learns how to upgrade, and uses up no token", async () => {
+  const { host, token, run } = await setUp();
   const [old, current] = [host("b"), host("c")];
   const send = old.transport.request.bind(old.transport);
-  // Both releases send this request without a record level.
+  // 0.1.0 sends this request without a record level.
   old.transport.request = (to, protocol, body, options) => {
     const text = Buffer.from(body)
       .toString()
       .replace(/"record_level":\d+,/, "");
     return send(to, protocol, Buffer.from(text), options);
   };
-  expect((await run(old.admission.join(token, old.self))).error?.code).toBe("upgrade_incomplete");
+  expect((await run(old.admission.join(token, old.self))).error).toMatchObject({
+    code: "cluster_mismatch",
+    message: expect.stringMatching(/node b runs 0.1.0.*0.2.0 first.*together/) as string,
+  });
   expect((await run(current.admission.join(token, current.self))).error).toBeUndefined();
 });
 

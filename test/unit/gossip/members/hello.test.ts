@@ -4,7 +4,7 @@ import { createHello } from "../../../../src/gossip/members/hello.ts";
 import { createWarnings } from "../../../../src/gossip/members/warnings.ts";
 import type { Transport } from "../../../../src/gossip/ports/ports.ts";
 import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
-import { bytes, text } from "../../../support/p2p.ts";
+import { text } from "../../../support/p2p.ts";
 
 /**
  * Sets up the members a and b. `start` starts one more daemon with b's identity, and `connected`
@@ -14,14 +14,12 @@ function setUp() {
   const net = new Net();
   const clusters: Record<string, string | undefined> = { a: "c1", b: "c1" };
   const connected: string[] = [];
-  const host = (name: string, { isInDoubt = false, isEarlierVersion = false } = {}) => {
+  const host = (name: string, { isInDoubt = false } = {}) => {
     const config = () => {
       const cluster_id = clusters[name === "a" ? "a" : "b"];
       return (cluster_id === undefined ? undefined : { cluster_id, removed: {} }) as never;
     };
     const deps = hostDeps(net, name, ["a", "b"], config);
-    const sent = (body: Uint8Array) =>
-      isEarlierVersion ? bytes(text(body).replace(/"uptime_ms":[^,]+,/, "")) : body;
     const transport: Transport = {
       ...deps.transport,
       // Two members that dial at the same moment have two connections.
@@ -30,8 +28,8 @@ function setUp() {
         deps.transport.request(options.connection ?? to, protocol, body, options),
     };
     const hello = createHello({ ...deps, transport, bootId: name, isInDoubt: () => isInDoubt });
-    transport.handle("join", async (_from, body) =>
-      sent(await hello.respond(name === "a" ? "pb" : "pa", JSON.parse(text(body)) as never)),
+    transport.handle("join", (_from, body) =>
+      hello.respond(name === "a" ? "pb" : "pa", JSON.parse(text(body)) as never),
     );
     const say = async () => {
       const verdict = hello.request("pa", { timeoutMs: 4_000 }).then(
@@ -78,7 +76,13 @@ test.each([
   const next = await start("next");
   connected.splice(0, 2, ...open);
   expect(await next.say()).toBe("well");
-  const late = a.hello.respond("pb", { v: 1, type: "hello", cluster_id: "c1", boot_id: "b" });
+  const late = a.hello.respond("pb", {
+    v: 1,
+    type: "hello",
+    cluster_id: "c1",
+    boot_id: "b",
+    now: a.parts.clock.now(),
+  });
   await net.line.run(5_000);
   await late;
   expect(await next.say()).toBe("well");
@@ -152,13 +156,24 @@ test("a daemon with an unverified identity does not displace one that started la
   expect([await home.say(), await moved.say()]).toEqual(["conflict", "newcomer"]);
 });
 
-test("daemons of an earlier version are judged by the order of their connections", async () => {
-  const { start, connected } = setUp();
+test("both sides report a member of 0.1.0, until it restarts with a later release", async () => {
+  const { net, a, b, start, connected } = setUp();
+  const value = { record_level: 2, started_at: new Date(b.parts.clock.now() + 1).toISOString() };
+  Object.assign(a.parts.catalog, { get: () => ({ value }) });
+  const greet = async (from: typeof a, to: string, connection = to) => {
+    const options = { timeoutMs: 4_000, connection };
+    const result = from.hello.request(to, options).catch((error: unknown) => error);
+    await net.line.run(5_000);
+    return result;
+  };
+  const message = expect.stringMatching(/node b runs 0.1.0.*0.2.0 first.*together/) as string;
+  expect(await greet(a, "pb")).toMatchObject({ code: "upgrade_incomplete", message });
+  expect(await greet(b, "pa")).toMatchObject({ code: "cluster_mismatch", message });
   connected.pop();
-  const first = await start("first", { isEarlierVersion: true });
-  const second = await start("second", { isEarlierVersion: true });
-  connected.reverse();
-  expect([await first.say(), await second.say()]).toEqual(["newcomer", "conflict"]);
+  // The stored fact is still that of 0.1.0.
+  const upgraded = await start("upgraded");
+  expect(await greet(a, "pb", "pupgraded")).toMatchObject({ status: "member" });
+  expect(await greet(upgraded, "pa")).toMatchObject({ status: "member" });
 });
 
 test("a member that has not entered its cluster yet is not in another one", async () => {

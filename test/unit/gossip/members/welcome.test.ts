@@ -20,6 +20,7 @@ function setUp(peers: readonly string[], isVerified = true, first: Record<string
   const responses = new Map(Object.entries(first));
   const contacted: string[] = [];
   const welcome = createWelcome({
+    catalog: { subscribe: () => () => undefined },
     clock,
     log: quietLog,
     // Random choices always take the first peer.

@@ -128,45 +128,6 @@ test("of five voters, three others are enough to recover, and two are not", asyn
   });
 });
 
-/** From now on, the member uses the register messages of the first release. */
-function speakAsBefore(name: string): void {
-  const decode = (body: Uint8Array) => JSON.parse(Buffer.from(body).toString()) as object;
-  const pick = (body: Uint8Array, fields: readonly string[]) => {
-    const known = Object.entries(decode(body)).filter(([field]) => fields.includes(field));
-    return Buffer.from(JSON.stringify(Object.fromEntries(known)));
-  };
-  for (const [peer, { handlers }] of net.hosts) {
-    const handler = handlers.get("register");
-    if (handler === undefined) continue;
-    handlers.set("register", async (from, body) => {
-      if (from !== `p${name}` && peer !== `p${name}`) return handler(from, body);
-      const response = await handler(from, pick(body, ["v", "voters", "ops", "dump"]));
-      return pick(response, ["v", "voters", "served", "results", "rows", "next"]);
-    });
-  }
-}
-
-test("a voter of the first release does not prevent the recovery, and helps with it", async () => {
-  const members = await voters(3);
-  const [a, b, c] = members as [Member, Member, Member];
-  await net.halt(c);
-  const copy = await c.database.copy();
-  const later = await net.again(c);
-  speakAsBefore("b");
-  await write(b, "kept", "1");
-  await net.line.run(3_000);
-  net.down.add("pb");
-  await write(a, "kept", "2");
-  await net.halt(later);
-  net.down.delete("pb");
-  const restored = await net.again(c, copy);
-  speakAsBefore("b");
-  expect(warnings(restored)).toHaveLength(1);
-  await net.until("c to vote again", () => !isWarned(restored));
-  net.down.add("pa");
-  expect(await read(b, "kept")).toBe("2");
-});
-
 test("a single voter recovers alone", async () => {
   const members = await voters(1);
   const a = at(members, 0);

@@ -7,7 +7,6 @@ const GIB = 2 ** 30;
 const many = (count: number, member: SimulatedMember = {}) =>
   Array<SimulatedMember>(count).fill(member);
 const full = { load: { free_bytes: 0 }, error: new AppError("no_capacity", "no memory") };
-const legacy = { fact: { driver: "qemu", driver_capabilities: undefined } };
 
 async function spread(members: readonly SimulatedMember[], count: number): Promise<number[]> {
   const { run, sent } = await simulateScheduler(members);
@@ -40,7 +39,6 @@ describe("starts on any node", () => {
     ["drained", { fact: { drained: true } }],
     ["without the template", { lacksReplica: true }],
     ["without memory", full],
-    ["of an earlier release", legacy],
     ["whose driver does not respond", { fact: { driver_error: "timed out" } }],
   ])("find the one good node among 40 that are %s", async (_name, bad) => {
     expect(await spread([...many(40, bad), {}], 5)).toEqual([...Array<number>(40).fill(0), 5]);
@@ -112,16 +110,6 @@ describe("a start", () => {
     for (const request of [{ volumes: on("n1", "n2") }, { volumes: on("n2"), node: "n1" }]) {
       await expect(run(request)).rejects.toMatchObject({ code: "volume_elsewhere" });
     }
-  });
-
-  it("reaches a member of an earlier release through its API, but not with what that lacks", async () => {
-    const { run } = await simulateScheduler([{ lacksReplica: true }, legacy]);
-    expect(await run()).toMatchObject({ node_id: "n1", note: "http" });
-    await expect(run({ node: "any", https_ports: [443] })).rejects.toThrow("an earlier release");
-    const caller = { actor: "token:a", project: "acme" };
-    await expect(run(undefined, {}, { caller })).rejects.toMatchObject({
-      code: "upgrade_incomplete",
-    });
   });
 
   it("that no node takes says why for each, and can be retried if one is only full", async () => {

@@ -11,7 +11,6 @@ import {
 } from "../../../../../src/daemon/http/forward/client.ts";
 import { parseForwardedCaller } from "../../../../../src/daemon/http/kit/forwarded-caller.ts";
 import { CALLER_HEADER } from "../../../../../src/daemon/http/kit/ports.ts";
-import { AppError } from "../../../../../src/domain/index.ts";
 import { realClock } from "../../../../support/http-app.ts";
 
 const onBehalfOf = { caller: { actor: "token:a", role: "use" }, from: "unix", via: "a" } as const;
@@ -63,15 +62,9 @@ test("the response arrives while the request's body is still being sent", async 
   expect(await text(response)).toBe("first second");
 });
 
-test("a lost response has another error code than a failed connection, if wanted", async () => {
+test("a member that cuts the connection is unreachable", async () => {
   const { send } = await startMember((request) => void request.socket.destroy());
-  const lostResponseCode = "wire_invalid";
   await expect(send()).rejects.toMatchObject({ code: "peer_unreachable" });
-  await expect(send({ lostResponseCode })).rejects.toMatchObject({ code: "wire_invalid" });
-  const down = { connect: () => Promise.reject(new AppError("peer_unreachable")) };
-  await expect(requestMember(down, "b", { ...REQUEST, lostResponseCode })).rejects.toMatchObject({
-    code: "peer_unreachable",
-  });
 });
 
 test("a member that does not respond in time is unreachable", async () => {

@@ -1,0 +1,16 @@
+/** Says which releases may share a cluster: this release and the previous one. */
+
+/** Oldest and newest version of the protocols between nodes. */
+export const WIRE = { min: 1, max: 1 } as const;
+
+/** Level of the records that this release reads. 0.2.0 has the same level, and 0.1.0 less. */
+export const RECORD_LEVEL = 3;
+
+/** Reports whether a node's fact or its request to join is from before the previous release. */
+export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>
+  record_level < RECORD_LEVEL;
+
+/** @param subject such as `node a` */
+export const tooOldText = (subject: string): string =>
+  `${subject} runs 0.1.0, which cannot be in one cluster with 0.3.0: ` +
+  "upgrade every node to 0.2.0 first, or stop all nodes and upgrade them together";
