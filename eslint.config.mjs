@@ -7,6 +7,16 @@ const impure = [
   { object: "Math", property: "random", message: "take a Random" },
 ];
 
+const NO_CLONES =
+  "clone no Response or Request: Node.js 20.19 cancels the original's body when it collects the clone";
+/** The parts of Hono that clone requests or responses. */
+const cloningImports = [
+  ...["cache", "etag", "method-override", "pretty-json"].map((name) => ({ name: `hono/${name}` })),
+  { name: "hono/request", importNames: ["cloneRawRequest"] },
+  // Routes of this package clone a request to find out whether it has a body.
+  { name: "@hono/zod-openapi", importNames: ["createRoute"] },
+].map((path) => ({ ...path, message: NO_CLONES }));
+
 export default tseslint.config(
   {
     ignores: ["dist", "node_modules", "coverage", "src/ui/assets"],
@@ -28,7 +38,14 @@ export default tseslint.config(
           selector: "ObjectExpression > SpreadElement > ObjectExpression",
           message: "write the properties out: a spread literal escapes the excess property check",
         },
+        {
+          // Zod's schemas have a method of the same name.
+          selector:
+            "CallExpression[arguments.length=0][callee.property.name='clone'][callee.object.name!='schema']",
+          message: NO_CLONES,
+        },
       ],
+      "no-restricted-imports": ["error", { paths: cloningImports }],
       "max-len": [
         "error",
         {

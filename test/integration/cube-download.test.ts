@@ -4,11 +4,13 @@ import { mkdirSync } from "node:fs";
 import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { downloadRootfs } from "../../src/daemon/cli/import-cubesandbox/download.ts";
 import { readExt4, ensureFreeSpace } from "../../src/daemon/cli/import-cubesandbox/rootfs.ts";
 import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { collectGarbage } from "../support/collect-garbage.ts";
 import {
   createArtifact,
   startCubeService,
@@ -61,6 +63,12 @@ test("a download continues where an earlier command ended, and has holes", async
   expect((await stat(path)).blocks * 512).toBeLessThan(rootfs.bytes.length / 2);
   await download();
   expect(service.downloads).toHaveLength(1);
+});
+
+test("a response's body survives a garbage collection before it is read", async () => {
+  const { body } = await openCubeService(service.url, signal).download(rootfs, 0, signal);
+  await collectGarbage();
+  expect((await buffer(body)).length).toBe(rootfs.bytes.length);
 });
 
 test("a download begins again where the service sends only whole files", async () => {

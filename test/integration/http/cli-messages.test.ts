@@ -22,7 +22,8 @@ beforeAll(async () => {
   shell = await openCliShell();
   dir = await mkdtemp(join(tmpdir(), "tc-words-"));
   foreignServer = createServer((request, response) => {
-    if (request.url?.startsWith("/v1/nodes") !== true) response.end("<html>hello</html>");
+    if (request.method === "POST") response.setHeader("content-type", "application/json").end();
+    else if (request.url?.startsWith("/v1/nodes") !== true) response.end("<html>hello</html>");
   });
   await new Promise<void>((done) => foreignServer.listen(0, "127.0.0.1", done));
   url = `http://127.0.0.1:${(foreignServer.address() as AddressInfo).port}`;
@@ -35,7 +36,7 @@ afterAll(async () => {
 });
 
 describe("errors", () => {
-  test.each(["tpl list", "sandbox list", "cluster status"])(
+  test.each(["tpl list", "sandbox list", "cluster status", "tpl redo web"])(
     "of `%s` name a server that is no daemon, not the JSON that it lacks",
     async (command) => {
       const { code, err } = await shell.run(`--server ${url} ${command}`);

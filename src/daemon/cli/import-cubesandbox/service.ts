@@ -228,7 +228,8 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
       }
       const [, start = "0"] =
         /^bytes (\d+)-/.exec(response.headers.get("content-range") ?? "") ?? [];
-      return { start: status === 206 ? Number(start) : 0, body };
+      // Locks the body, because Node.js cancels an unlocked body when it collects the response.
+      return { start: status === 206 ? Number(start) : 0, body: body.values() };
     },
   };
 }

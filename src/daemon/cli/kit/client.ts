@@ -160,7 +160,9 @@ export function createClient(
       const body = await readBody(response).catch((error: unknown) =>
         Promise.reject(unreachable(target, error, call.signal)),
       );
-      return body === "" ? undefined : parse(target, body);
+      const type = response.headers["content-type"] ?? "";
+      const isJsonPromised = response.statusCode !== 204 && type.includes("json");
+      return body === "" && !isJsonPromised ? undefined : parse(target, body);
     },
     close: () => agent?.destroy(),
   };

@@ -49,13 +49,18 @@ function replay(value: unknown): Response {
   return new Response(value.status === 204 ? null : value.body, { status: value.status, headers });
 }
 
-async function toStoredResponse(response: Response): Promise<StoredResponse> {
-  const headers: Record<string, string> = {};
-  for (const name of KEPT_HEADERS) {
-    const value = response.headers.get(name);
-    if (value !== null) headers[name] = value;
-  }
-  return { status: response.status, headers, body: await response.clone().text() };
+/**
+ * Reads the response, and replaces it by an unread one. A clone is no alternative: Node.js 20.19
+ * cancels the original's body when it collects the clone.
+ */
+async function captureResponse(c: AppContext): Promise<StoredResponse> {
+  const { status, headers } = c.res;
+  const body = Buffer.from(await c.res.arrayBuffer());
+  // Hono would otherwise merge both responses, which turns the body into a stream.
+  c.res = undefined;
+  c.res = new Response(body.length === 0 ? null : body, { status, headers });
+  const kept = [...headers].filter(([name]) => KEPT_HEADERS.includes(name));
+  return { status, headers: Object.fromEntries(kept), body: body.toString() };
 }
 
 /** @throws AppError invalid_request, idempotency_mismatch, idempotency_in_progress */
@@ -83,5 +88,5 @@ export const idempotency =
       throw error;
     }
     if (c.res.status >= 400) await port.abandon(key);
-    else await port.finish(key, await toStoredResponse(c.res));
+    else await port.finish(key, await captureResponse(c));
   };

@@ -1,6 +1,5 @@
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
+import { collectGarbage } from "../../../support/collect-garbage.ts";
 import { AppError, LIMITS } from "../../../../src/domain/index.ts";
 import { Proposer, type ProposerDeps } from "../../../../src/gossip/registers/proposer.ts";
 import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
@@ -107,15 +106,12 @@ test("a written value is kept for as long as a promise is valid, and no longer",
     await net.line.run(100);
     return new WeakRef(value);
   };
-  setFlagsFromString("--expose-gc");
-  const collect = runInNewContext("gc") as () => void;
   const written = [await write("template/one"), await write("template/two")];
   await net.line.run(LIMITS.promiseKeptMs / 2);
   const later = await write("template/three");
   await net.line.run(LIMITS.promiseKeptMs / 2);
   await write("template/four");
-  await new Promise((next) => setImmediate(next));
-  collect();
+  await collectGarbage();
   expect(written.map((value) => value.deref())).toEqual([undefined, undefined]);
   expect(later.deref()).toEqual({ name: "template/three" });
 });
