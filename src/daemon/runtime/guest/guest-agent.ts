@@ -1,6 +1,6 @@
 /**
- * The agent that is process 1 of each guest. Its sources are in ./agent, and the host's end is in
- * ../agent. It is shipped as a program, so that a host needs no compiler.
+ * The agent that is process 1 of each guest. Its sources are in native/guest/agent, and the host's
+ * end is in ../agent. It is shipped as a program, so that a host needs no compiler.
  */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -21,6 +21,16 @@ export const agentProgram = (): Buffer =>
  */
 export const agentVersion = (): string =>
   `1.2.0+${createHash("sha256").update(agentProgram()).digest("hex").slice(0, 8)}`;
+
+/** The agent of release 0.2.0. */
+const PREVIOUS_AGENT = "1.2.0+4619582a";
+
+/**
+ * Whether guest files with this agent can boot a base snapshot. The number does not tell, because
+ * an agent of release 0.1.0 has the same number and cannot.
+ */
+export const canBootBase = (version: string): boolean =>
+  version === agentVersion() || version === PREVIOUS_AGENT;
 
 function isSince(version: string, wanted: number): boolean {
   const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)\./.exec(version) ?? [];

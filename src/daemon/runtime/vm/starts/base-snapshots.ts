@@ -18,7 +18,7 @@ import {
   type GuestSpec,
 } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
-import { agentVersion } from "../../guest/guest-agent.ts";
+import { canBootBase } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { countBlocks } from "../guests/machine-size.ts";
 import type { RestoreDeps } from "./restore.ts";
@@ -179,7 +179,7 @@ export class BaseSnapshots {
     const { hypervisor } = this.#deps;
     const launcher = await hypervisor.launcher();
     const assets = await hypervisor.assets();
-    if (assets.versions.agent_version !== agentVersion()) {
+    if (!canBootBase(assets.versions.agent_version)) {
       const hint = `on that node, run: templatecenter guest install --dir ${dirname(assets.kernel)}`;
       const what = "the node's guest files are from another release";
       throw new AppError("size_unavailable", what, { meta: { hint } });
