@@ -38,7 +38,7 @@ const FRAMES = [
 ];
 
 function compile(): string {
-  const cwd = join(import.meta.dirname, "../../../src/daemon/runtime/guest/netfilter");
+  const cwd = join(import.meta.dirname, "../../../native/host/netfilter");
   // Without -no-pie, older sanitizers fail by chance where addresses are very random.
   const checks = ["-g", "-no-pie", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
   const fixed = ["-Dgetrandom=fixed_random", "-Dclock_gettime=fixed_clock"];

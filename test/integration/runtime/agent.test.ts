@@ -15,7 +15,7 @@ import {
   AGENT_COMPILER,
   compileAgent,
   compilerVersion,
-} from "../../../scripts/lib/agent.mjs";
+} from "../../../scripts/lib/native.mjs";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { freeBuffer } from "../../../src/daemon/host/free-buffer.ts";
 import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";

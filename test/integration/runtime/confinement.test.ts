@@ -12,7 +12,7 @@ import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { getSystemErrorName } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import * as c from "../../../scripts/lib/agent.mjs";
+import * as c from "../../../scripts/lib/native.mjs";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";

@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { AGENT } from "../../../scripts/lib/agent.mjs";
+import { AGENT } from "../../../scripts/lib/native.mjs";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";

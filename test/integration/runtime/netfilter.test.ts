@@ -15,7 +15,7 @@ import {
   compileListenShim,
   compilerVersion,
   compileNetfilter,
-} from "../../../scripts/lib/agent.mjs";
+} from "../../../scripts/lib/native.mjs";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
 import {

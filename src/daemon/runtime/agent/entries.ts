@@ -1,4 +1,4 @@
-/** Reads the entries of files as the agent writes them (../agent/files.c, `write_entry`). */
+/** Reads the entries of files as the agent writes them (native/guest/agent/files.c). */
 import { posix } from "node:path";
 import type { GuestFile } from "../../../domain/index.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Frames between the host and a guest's agent (../agent/agent.h): bytes of payload, type and
- * stream, each 4 bytes, little-endian, then the payload.
+ * Frames between the host and a guest's agent (native/guest/agent/agent.h): bytes of payload, type
+ * and stream, each 4 bytes, little-endian, then the payload.
  */
 import { AppError } from "../../../domain/index.ts";
 

@@ -1,4 +1,4 @@
-/** The daemon's connection to the filter of one guest (../guest/netfilter/control.c). */
+/** The daemon's connection to the filter of one guest (native/host/netfilter/control.c). */
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type GuestTraffic } from "../../../domain/index.ts";
 import { describeRefusal } from "./refusals.ts";

@@ -1,5 +1,5 @@
 /**
- * Writes network rules for the filter (../guest/netfilter/rules.c). In QEMU's user-mode network
+ * Writes network rules for the filter (native/host/netfilter/rules.c). In QEMU's user-mode network
  * every address of 10.0.2.0/24 but the name server's leads to the host's own loopback. The filter
  * looks all of them up as 127.0.0.1.
  */

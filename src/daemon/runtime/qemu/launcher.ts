@@ -1,4 +1,4 @@
-/** Builds the command lines of the launcher (guest/launcher), and runs its small commands. */
+/** Builds the command lines of the launcher (native/host/launcher), and runs its small commands. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { realpath } from "node:fs/promises";

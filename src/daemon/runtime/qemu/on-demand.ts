@@ -1,7 +1,7 @@
 /** QEMU's side of a root file system that the disk server gives it. */
 import { digestToHex } from "../../../domain/index.ts";
 
-/** The preloaded library answers a connection to this path: see guest/open-shim/disk.c. */
+/** The preloaded library answers a connection to this path: see native/host/open-shim/disk.c. */
 const DISK_ADDRESS = "/dev/null/disk";
 /** After this time without a server, reads would fail. */
 const RECONNECT_SECONDS = 10 * 365 * 24 * 3_600;

@@ -8,7 +8,7 @@ import type { PortMap } from "../hypervisor.ts";
 
 /**
  * Guests' filters recognize a listener with this backlog as a sandbox's port, and keep other guests
- * away from it (../guest/netfilter/host-ports.c). Node.js cannot set the mark that QEMU's have.
+ * away from it (native/host/netfilter/host-ports.c). Node.js cannot set the mark that QEMU's have.
  */
 const SANDBOX_BACKLOG = 1;
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { AGENT } from "../../../../../../scripts/lib/agent.mjs";
+import { AGENT } from "../../../../../../scripts/lib/native.mjs";
 import { realRandom } from "../../../../../../src/daemon/host/effects/random.ts";
 import { REQUEST } from "../../../../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnections } from "../../../../../../src/daemon/runtime/vm/guests/agent-connections.ts";

@@ -20,26 +20,26 @@ export const NETFILTER = join(runtime, "assets/netfilter-x86-64");
 export const LISTEN_SHIM = join(runtime, "assets/listen-shim-x86-64.so");
 
 /** Compiles the sources in the runtime's folder `guest/agent` to the file `to`. */
-export const compileAgent = (to) => compile("guest/agent", to);
-/** Compiles the sources in the folder `guest/netfilter`. */
-export const compileNetfilter = (to) => compile("guest/netfilter", to);
-/** Compiles the sources in the folder `guest/listen-shim`, to a library that names no C library. */
+export const compileAgent = (to) => compile("native/guest/agent", to);
+/** Compiles the sources in the folder `native/host/netfilter`. */
+export const compileNetfilter = (to) => compile("native/host/netfilter", to);
+/** Compiles the sources in the folder `native/host/listen-shim`, to a library that names no C library. */
 export const compileListenShim = (to) =>
-  compile("guest/listen-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
+  compile("native/host/listen-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
 
 /** The compiled program through which QEMU is started, and the library that it preloads. */
 export const LAUNCHER = join(runtime, "assets/launcher-x86-64");
 export const OPEN_SHIM = join(runtime, "assets/open-shim-x86-64.so");
-export const compileLauncher = (to) => compile("guest/launcher", to);
+export const compileLauncher = (to) => compile("native/host/launcher", to);
 export const compileOpenShim = (to) =>
-  compile("guest/open-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
+  compile("native/host/open-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
 
 /** The compiled program that grows a volume's file system in a guest. */
 export const GROW_VOLUME = join(runtime, "assets/grow-volume-x86-64");
-export const compileGrowVolume = (to) => compile("guest/grow-volume", to);
+export const compileGrowVolume = (to) => compile("native/guest/grow-volume", to);
 
 function compile(name, to, kind = ["-static"]) {
-  const folder = join(runtime, name);
+  const folder = join(runtime, "../../..", name);
   const sources = readdirSync(folder).filter((name) => name.endsWith(".c"));
   const options = [...kind, "-Os", "-s", "-Wall", "-Wextra", "-Werror", "-Wno-sign-compare"];
   // Without the build id, which depends on the output's path.

@@ -1,5 +1,5 @@
-// Compiles the programs and libraries in C after a change of their sources: node scripts/agent.mjs
-import * as c from "./lib/agent.mjs";
+// Compiles the programs and libraries in C after a change of their sources: node scripts/native.mjs
+import * as c from "./lib/native.mjs";
 
 c.compileAgent(c.AGENT);
 c.compileGrowVolume(c.GROW_VOLUME);

@@ -15,7 +15,7 @@
  *   scratch=DIR    creates the folder; may create, read and write regular files in it
  *   listen=SOCKET  passes a listener, as descriptor 7; the second as 8
  *   disk=SOCKET    passes a listener for the disk server, which the shim hands to QEMU
- *   shim=FILE      preloads the library of guest/open-shim
+ *   shim=FILE      preloads the library of native/host/open-shim
  *   private=FILE   may read, and the shim turns requests to write into requests to read
  *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
  *   offline        may accept TCP connections, but neither connect nor send datagrams
