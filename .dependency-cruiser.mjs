@@ -8,7 +8,7 @@ const only = (from, allowed, comment) => ({
 
 /** The domain's folders. Each imports only from itself and from the folders before it. */
 const DOMAIN = `base cluster access node guest image records template build sandbox maintenance
-  catalog transfer webhook service`
+  webhook catalog transfer service`
   .split(/\s+/)
   .map((folder) => `domain/${folder}`);
 

@@ -54,6 +54,7 @@ export * from "./build/ignore-patterns.ts";
 export * from "./build/step-context.ts";
 export type * from "./catalog/artifact-store.ts";
 export type * from "./catalog/catalog.ts";
+export * from "./catalog/carried.ts";
 export * from "./catalog/entry.ts";
 export * from "./catalog/status-counts.ts";
 export * from "./cluster/cluster.ts";

@@ -1,12 +1,11 @@
 /** Restores that many templates into a real daemon and backs them up again; prints JSON. */
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { writeBackup } from "../../src/daemon/control/backups/write.ts";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { toArtifactId, newTemplateId } from "../../src/domain/index.ts";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
-import { splitPieces } from "../support/backup.ts";
+import { splitPieces, rewriteBackup } from "../support/backup.ts";
 import { TestDaemon } from "../support/daemon.ts";
 
 const [main = "", count = "1000"] = process.argv.slice(2);
@@ -51,10 +50,7 @@ try {
       digest: `sha256:${hex}`,
     });
   }
-  await writeFile(
-    file,
-    writeBackup({ ...backup, open: () => Promise.reject(new Error("no files")) }),
-  );
+  await writeFile(file, rewriteBackup(backup));
   const restore = await run("restore", file, "--merge");
   const write = await run("backup", file);
   console.log(JSON.stringify({ restore, backup: write, bytes: (await stat(file)).size }));

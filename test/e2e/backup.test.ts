@@ -4,7 +4,6 @@ import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
-import { writeBackup } from "../../src/daemon/control/backups/write.ts";
 import { loadConfig } from "../../src/daemon/host/config.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { longTest } from "../support/long.ts";
@@ -17,6 +16,7 @@ import {
   runs,
   type Site,
 } from "../support/recovery.ts";
+import { rewriteBackup } from "../support/backup.ts";
 
 let site: Site;
 let old: TestDaemon;
@@ -149,7 +149,7 @@ longTest("continues after a crash, also with templates whose jobs are no longer 
   for (const template_id of ["tpl-1", "tpl-2", "tpl-3", "tpl-4"]) {
     template.set(template_id, { ...template.get(pinned)!, template_id });
   }
-  await writeFile(file("aged").FILE, writeBackup({ ...backup, open: () => expect.unreachable() }));
+  await writeFile(file("aged").FILE, rewriteBackup(backup));
   const node = await site.start("crashing");
   site.registry.delayMs = 600_000;
   expect(await node.cli(["restore", file("aged").FILE, "--detach"])).toMatchObject({ code: 0 });

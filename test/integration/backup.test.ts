@@ -8,25 +8,20 @@ import { captureRecords } from "../../src/daemon/control/backups/write.ts";
 import { pendingJob } from "../../src/daemon/control/jobs/job-record.ts";
 import {
   AWAITS_RESTORE,
-  parseAccessToken,
-  accessTokenRecord,
   emptyBackup,
   promoteTag,
   restoredTag,
+  toCarrier,
+  BUNDLE_FILE_BYTES,
   type BackupHeader,
+  type AccessToken,
 } from "../../src/domain/index.ts";
-import { openCatalog } from "../../src/storage/index.ts";
-import { HEADER, createBackup, splitPieces } from "../support/backup.ts";
-import { createBundle, sparseFile, type TestFile } from "../support/bundle.ts";
+import { HEADER, createBackup, splitPieces, emptyNode } from "../support/backup.ts";
+import { createBundle, sparseFile, aManifest, type TestFile } from "../support/bundle.ts";
 import { longTest } from "../support/long.ts";
-import { memoryRecords } from "../support/records.ts";
-import {
-  memoryDatabase,
-  realClock as clock,
-  recordedLog,
-  templateEntry,
-  templateValue,
-} from "../support/storage.ts";
+import { templateEntry, templateValue } from "../support/storage.ts";
+import { parseLine } from "../../src/daemon/control/backups/record-lines.ts";
+import { member } from "../../src/daemon/control/bundles/write.ts";
 
 let file: TestFile;
 beforeAll(async () => void (file = await sparseFile()));
@@ -34,22 +29,15 @@ afterAll(() => file.close());
 
 const read = (bytes: Uint8Array) => readBackup(splitPieces(bytes));
 const header: BackupHeader = { ...HEADER, files: "none" };
-const token = (name: string, more = {}) =>
-  accessTokenRecord({
-    token_id: name,
-    name,
-    role: "read",
-    secret_sha256: name,
-    created_at: "",
-    created_by: "",
-    ...more,
-  });
-
-async function emptyNode() {
-  const openDatabase = async () => memoryDatabase();
-  const catalog = await openCatalog({ dir: "", log: recordedLog(), clock, openDatabase });
-  return { catalog, records: memoryRecords(catalog), clock, nodes: { all: () => [] } };
-}
+const token = (name: string, more = {}): AccessToken => ({
+  token_id: name,
+  name,
+  role: "read",
+  secret_sha256: name,
+  created_at: "",
+  created_by: "",
+  ...more,
+});
 
 it("stores a shared root filesystem once, and its records for tar and zcat", async () => {
   const input = await createBackup(file);
@@ -71,16 +59,36 @@ longTest("refuses a file that is cut or changed anywhere, or goes on", async () 
 
 it("says what to do with a bundle, and with a newer format", async () => {
   await expect(read(await createBundle(file))).rejects.toThrow("templatecenter import");
-  const newer = await createBackup(file, { header: { ...header, version: 2 as 1 } });
-  await expect(read(newer)).rejects.toThrow("install a newer one");
+  const newer = member("backup.json", Buffer.from(JSON.stringify({ ...header, version: 2 })));
+  await expect(read(Buffer.concat([...newer]))).rejects.toThrow("install a newer one");
 });
 
-it("refuses ids that are paths, and a list of members", async () => {
-  const template = new Map([["../x", templateValue("../x")]]);
-  for (const some of [{ template }, { cluster: new Map([["config", token("a")]]) }]) {
-    const bytes = await createBackup(file, { header, records: { ...emptyBackup(), ...some } });
-    await expect(read(bytes)).rejects.toThrow("cannot have the id");
-  }
+const carrier = toCarrier("token", "a", token("a"));
+const deep: unknown = JSON.parse("[".repeat(200) + "]".repeat(200));
+
+it.each([
+  ["an id that is a path", "template", "../x", templateValue("../x"), "cannot have the id"],
+  ["another record's id", "template", "tpl-x", templateValue("tpl-y"), "cannot have the id"],
+  ["a list of members", "cluster", "config", carrier, "cannot have the id"],
+  ["an unreadable record", "cluster", "webhook-ci", carrier, "webhook ci cannot be read"],
+  ["a deep value", "template", "tpl-x", { ...templateValue("tpl-x"), deep }, "nested too deeply"],
+] as const)("refuses %s, and writes a warning in its place", async (_, kind, id, value, reason) => {
+  expect(() => parseLine(JSON.stringify({ kind, id, value }))).toThrow(reason);
+  const records = captureRecords({ list: () => [] });
+  records.template.set("tpl-good", templateValue("tpl-good"));
+  (records[kind] as Map<string, unknown>).set(id, value);
+  const backup = await read(await createBackup(file, { header, records }));
+  expect(backup.header.warnings).toEqual([expect.stringContaining(reason)]);
+  expect([...backup.records.template.keys()]).toEqual(["tpl-good"]);
+});
+
+it("lists files as missing if a restore would refuse their manifest", async () => {
+  const manifest = aManifest(file);
+  manifest.artifact.ext4_size_bytes = BUNDLE_FILE_BYTES + 1;
+  const open = async () => ({ manifest, body: splitPieces(Buffer.alloc(0)) });
+  const { missing } = await read(await createBackup(file, { open }));
+  expect(missing.map(({ template_id }) => template_id)).toEqual(["tpl-1", "tpl-2"]);
+  expect(missing[0]?.reason).toContain("artifact.ext4_size_bytes");
 });
 
 it("has the records of one moment, whatever changes while it is written", async () => {
@@ -124,14 +132,11 @@ it("ends the work that was in progress, and forgets the previous leaders", async
 
 it("merges revocations, but no token that the cluster may have revoked and forgotten", async () => {
   const node = await emptyNode();
-  for (const name of ["both", "new"])
-    await node.records.update("cluster", `token-${name}`, () => token(name));
+  for (const name of ["both", "new"]) await node.records.update("token", name, () => token(name));
   const saved = emptyBackup();
-  saved.cluster
-    .set("token-both", token("both", { revoked_at: "then" }))
-    .set("token-old", token("old"));
+  saved.token.set("both", token("both", { revoked_at: "then" })).set("old", token("old"));
   expect((await restoreRecords(node, saved, true)).warnings).toHaveLength(1);
-  expect([...node.records.list("cluster")].map(parseAccessToken)).toMatchObject([
+  expect([...node.records.list("token")]).toMatchObject([
     { name: "both", revoked_at: "then" },
     { name: "new" },
   ]);

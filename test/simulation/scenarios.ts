@@ -1,5 +1,11 @@
 /** Work of the nodes in each scenario, and the conditions after every step and at the end. */
-import { CLUSTER, CONFIG_ID, nextVoters, type VoterCandidate } from "../../src/domain/index.ts";
+import {
+  CLUSTER,
+  CONFIG_ID,
+  nextVoters,
+  type VoterCandidate,
+  type LeaderRecord,
+} from "../../src/domain/index.ts";
 import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
 import { bases } from "./daemon/bases.ts";
@@ -337,7 +343,11 @@ const fencing: Scenario = {
       const lease = await incarnation.leadership.acquire("t1");
       if (lease === undefined) return;
       const record = { template_id: "led", node_id: node.name, incarnation: 1, released: false };
-      const change = fenced<"leader">(lease, () => ({ ...record, epoch: lease.epoch, since: "" }));
+      const change = fenced<LeaderRecord>(lease, () => ({
+        ...record,
+        epoch: lease.epoch,
+        since: "",
+      }));
       await incarnation.registers.update("leader", "led", change, { timeoutMs: 3_000 });
       sim.world.count("led writes");
     });

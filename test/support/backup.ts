@@ -1,9 +1,16 @@
 /** Backups for tests of their file, made without a daemon. */
 import { buffer } from "node:stream/consumers";
-import { writeBackup, type BackupContent } from "../../src/daemon/control/backups/write.ts";
-import { emptyBackup, type BackupHeader } from "../../src/domain/index.ts";
+import {
+  writeBackup,
+  captureRecords,
+  type BackupContent,
+} from "../../src/daemon/control/backups/write.ts";
+import type { BackupHeader } from "../../src/domain/index.ts";
+import { openCatalog } from "../../src/storage/index.ts";
 import { aManifest, createBundle, type TestFile } from "./bundle.ts";
-import { templateValue } from "./storage.ts";
+import { memoryRecords } from "./records.ts";
+import { templateValue, memoryDatabase, realClock as clock, recordedLog } from "./storage.ts";
+import type { Backup } from "../../src/daemon/control/backups/read.ts";
 
 export const HEADER: BackupHeader = {
   format: "templatecenter-backup",
@@ -23,7 +30,7 @@ export async function* splitPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array
 
 /** Writes a backup of two templates, which both have the file as their root filesystem. */
 export function createBackup(file: TestFile, over: Partial<BackupContent> = {}): Promise<Buffer> {
-  const records = emptyBackup();
+  const records = captureRecords({ list: () => [] });
   for (const id of ["tpl-1", "tpl-2"]) records.template.set(id, templateValue(id));
   const open = async () => ({
     manifest: aManifest(file),
@@ -31,3 +38,18 @@ export function createBackup(file: TestFile, over: Partial<BackupContent> = {}):
   });
   return buffer(writeBackup({ header: HEADER, records, open, ...over }));
 }
+
+/** What a restore of records needs, over an empty catalog. */
+export async function emptyNode() {
+  const openDatabase = async () => memoryDatabase();
+  const catalog = await openCatalog({ dir: "", log: recordedLog(), clock, openDatabase });
+  return { catalog, records: memoryRecords(catalog), clock, nodes: { all: () => [] } };
+}
+
+/** Writes the templates, tags, jobs and artifacts of a backup that a test has changed. */
+export const rewriteBackup = ({ header, records }: Backup) =>
+  writeBackup({
+    header,
+    records: { ...captureRecords({ list: () => [] }), ...records },
+    open: () => Promise.reject(new Error("the backup has no files")),
+  });

@@ -1,12 +1,8 @@
 /**
  * Access tokens of the cluster. Each is a record that every node has, with the hash of its secret.
- *
- * A record has the kind `cluster` and the fields of the cluster's configuration, all of them empty,
- * because voters of earlier releases refuse messages about a kind that they don't know.
  */
 import { z } from "zod";
 import { timestampSchema, shortTextSchema } from "../base/schema-fields.ts";
-import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { projectNameSchema } from "./project.ts";
 import { ROLES } from "./roles.ts";
 
@@ -81,25 +77,6 @@ export const createdAccessTokenSchema = accessTokenViewSchema.extend({
   note: z.string().optional().describe("effects of the cluster's first token"),
 });
 export type CreatedAccessToken = z.infer<typeof createdAccessTokenSchema>;
-
-const PREFIX = "token-";
-
-export const accessTokenKey = (tokenId: string): string => PREFIX + tokenId;
-export const isAccessTokenKey = (id: string): boolean => id.startsWith(PREFIX);
-
-/**
- * Wraps the token in the record's form. A project's token is in a field that earlier releases don't
- * read: they would ignore its project, and give it its role for everything.
- */
-export const accessTokenRecord = (token: AccessToken): ClusterConfig =>
-  carrierRecord({
-    created_at: token.created_at,
-    [token.project === undefined ? "access_token" : "project_token"]: token,
-  });
-
-/** Undefined if a newer release has written something else. */
-export const parseAccessToken = (record: ClusterConfig | undefined): AccessToken | undefined =>
-  accessTokenSchema.safeParse(record?.["access_token"] ?? record?.["project_token"]).data;
 
 export function accessTokenState(
   token: Pick<AccessToken, "expires_at" | "revoked_at">,

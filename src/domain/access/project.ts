@@ -2,7 +2,6 @@
 import { z } from "zod";
 import { parseNetwork } from "../base/networks.ts";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
-import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
@@ -64,14 +63,8 @@ export type CreateProjectRequest = z.infer<typeof createProjectSchema>;
 export const projectListSchema = z.object({ items: z.array(projectSchema) });
 export type ProjectList = z.infer<typeof projectListSchema>;
 
-const PREFIX = "project-";
-
-export const projectKey = (name: string): string => PREFIX + name;
-export const isProjectKey = (id: string): boolean => id.startsWith(PREFIX);
-
-/** Wraps the project in the record's form. */
-export const projectRecord = (project: Project): ClusterConfig => carrierRecord({ project });
-
-/** Undefined for a deleted project, and if a newer release has written something else. */
-export const parseProject = (record: ClusterConfig | undefined): Project | undefined =>
-  projectSchema.safeParse(record?.["project"]).data;
+/** The record outlives its project, so that the name is never given out again. */
+export interface ProjectRecord {
+  /** Absent after the deletion. */
+  readonly project?: Project;
+}

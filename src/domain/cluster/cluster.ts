@@ -64,20 +64,6 @@ export type ClusterConfig = z.infer<typeof clusterConfigSchema>;
 
 export const CONFIG_ID = "config";
 
-/**
- * Wraps other data as a record of the kind `cluster`, with an empty configuration. Voters of
- * earlier releases keep such a record, whereas they refuse a kind that they don't know.
- */
-export const carrierRecord = (fields: Readonly<Record<string, unknown>>): ClusterConfig => ({
-  cluster_id: "",
-  created_at: "",
-  members: {},
-  voters: { number: 1, nodes: ["-"], previous: [] },
-  removed: {},
-  tokens: {},
-  ...fields,
-});
-
 /** The record `session/<node>`. The session is alive as long as `beat` keeps rising. */
 export const sessionSchema = z.looseObject({
   node_id: shortTextSchema,

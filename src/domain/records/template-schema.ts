@@ -210,3 +210,12 @@ export const resolveResultSchema = z.object({
   request: sandboxRequestSchema,
 });
 export type ResolveResult = z.infer<typeof resolveResultSchema>;
+
+/**
+ * Error of a restored template until its turn comes. It is FAILED meanwhile, because no node works on such a
+ * template, and thousands of jobs at once would run into their deadlines.
+ */
+export const AWAITS_RESTORE = "restored from a backup: its replicas are not made yet";
+
+export const awaitsRestore = (template: TemplateRecord | undefined): boolean =>
+  template?.status === "FAILED" && template.last_error === AWAITS_RESTORE;

@@ -7,7 +7,6 @@
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { inventoryItemSchema } from "./inventory.ts";
 
 const savedMarkSchema = z.looseObject({
@@ -36,7 +35,7 @@ const supersededSchema = z.looseObject({
   volumes: z.array(shortTextSchema),
 });
 
-const ownerRecordSchema = z.looseObject({
+export const ownerRecordSchema = z.looseObject({
   node_id: shortTextSchema,
   /** The subject's `move_count`. */
   epoch: z.number().int().nonnegative(),
@@ -64,12 +63,6 @@ export const ownerRecordId = (kind: "sandbox" | "volume", key: string, createdAt
 /** Returns the sandbox's id, or the volume's qualified name. */
 export const parseOwnerRecordId = (recordId: string): string =>
   recordId.replace(/^owner-\w+-|-\d+$/g, "").replace(".", "/");
-
-export const toOwnerCarrier = (owner: OwnerRecord): ClusterConfig => carrierRecord({ owner });
-
-/** @throws ZodError for a record that cannot be read, which must not count as a missing one */
-export const parseOwner = (record: ClusterConfig | undefined): OwnerRecord | undefined =>
-  record === undefined ? undefined : ownerRecordSchema.parse(record["owner"]);
 
 /** What both sides of a move know about it. */
 export const moveTicketSchema = z.object({

@@ -5,7 +5,7 @@
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import type { RecordValues } from "../catalog/entry.ts";
+import type { LogicalValues } from "../catalog/carried.ts";
 import { splitLocalImage } from "../image/local-image.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
@@ -13,20 +13,25 @@ import type { ArtifactRecord } from "../records/artifact-schema.ts";
 export const BACKUP_FORMAT = "templatecenter-backup";
 export const BACKUP_VERSION = 1;
 
-/** Kinds of records in a backup. Sessions and leaderships mean nothing in another cluster. */
-export const BACKUP_KINDS = ["cluster", "template", "tag", "job", "artifact"] as const;
+/** Kinds of records in a backup. docs/operate/recovery.md says why the others are left out. */
+export const BACKUP_KINDS = [
+  "token",
+  "project",
+  "template",
+  "tag",
+  "job",
+  "artifact",
+  "outbox",
+  "webhook",
+  "bucket-folder",
+] as const;
 export type BackupKind = (typeof BACKUP_KINDS)[number];
 
 /** Records by kind and id. */
-export type BackupRecords = { readonly [K in BackupKind]: Map<string, RecordValues[K]> };
+export type BackupRecords = { readonly [K in BackupKind]: Map<string, LogicalValues[K]> };
 
-export const emptyBackup = (): BackupRecords => ({
-  cluster: new Map(),
-  template: new Map(),
-  tag: new Map(),
-  job: new Map(),
-  artifact: new Map(),
-});
+export const emptyBackup = (): BackupRecords =>
+  Object.fromEntries(BACKUP_KINDS.map((kind) => [kind, new Map()])) as BackupRecords;
 
 export const BACKUP_FILES = ["none", "irreplaceable", "all"] as const;
 export type BackupFiles = (typeof BACKUP_FILES)[number];
@@ -107,7 +112,10 @@ export const isFromImage = (template: TemplateRecord, artifact: ArtifactRecord):
 /**
  * Reports whether the template is in service, and no registry's image would bring its files back.
  */
-export function isIrreplaceable(template: TemplateRecord, records: BackupRecords): boolean {
+export function isIrreplaceable(
+  template: TemplateRecord,
+  records: Pick<BackupRecords, "artifact">,
+): boolean {
   const artifact = records.artifact.get(template.artifact_id ?? "");
   if (artifact === undefined || !isInService(template)) return false;
   const isLocal = splitLocalImage(artifact.source_image_ref) !== undefined;

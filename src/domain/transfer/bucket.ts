@@ -1,7 +1,6 @@
 /** The optional S3 bucket, as the swarm and the API see it. docs/operate/bucket.md describes it. */
 import { z } from "zod";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
-import type { ClusterConfig } from "../cluster/cluster.ts";
 
 /** The bucket as a holder of chunks. */
 export interface BucketChunks {
@@ -61,11 +60,3 @@ export interface BucketService {
    */
   release(id: string, options: { readonly acceptDataLoss: boolean }): Promise<void>;
 }
-
-/** Id of the record of the kind `cluster` that names the cluster's folder in the bucket. */
-export const BUCKET_FOLDER_RECORD = "bucket-folder";
-
-const folderSchema = z.object({ id: z.string().regex(/^[0-9a-f]{16}$/), owner: z.string() });
-
-export const parseBucketFolder = (record: ClusterConfig | undefined) =>
-  folderSchema.safeParse(record?.["bucket_folder"]).data;

@@ -1,25 +1,16 @@
 /** Decides what a record of a backup becomes in the cluster that restores it. Pure. */
-import { parseAccessToken } from "../access/access-token.ts";
-import type { ClusterConfig } from "../cluster/cluster.ts";
+import type { AccessToken } from "../access/access-token.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
-import type { TemplateRecord } from "../records/template-schema.ts";
+import { AWAITS_RESTORE, awaitsRestore, type TemplateRecord } from "../records/template-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { TagRecord } from "../records/tag.ts";
-
-/**
- * Error of a template until its turn comes. It is FAILED meanwhile, because no node works on such a
- * template, and thousands of jobs at once would run into their deadlines.
- */
-export const AWAITS_RESTORE = "restored from a backup: its replicas are not made yet";
+import type { Outbox } from "../webhook/webhook-outbox.ts";
 
 export const NOT_IN_BACKUP =
   "its files were not in the backup: restore one with files (--merge), or let a node join that has them";
 
 export const FETCHED_FROM_BUCKET = "its files are being fetched from the bucket";
-
-export const awaitsRestore = (template: TemplateRecord | undefined): boolean =>
-  template?.status === "FAILED" && template.last_error === AWAITS_RESTORE;
 
 /** Reports whether a restore should rebuild the template: it had not failed before the backup. */
 export const needsRebuild = (template: TemplateRecord): boolean =>
@@ -64,11 +55,13 @@ export function restoredTag(saved: TagRecord, here: TagRecord | undefined): TagR
 
 /** Gives the saved token if it may be added, or if it revokes the one here. */
 export function restoredToken(
-  saved: ClusterConfig,
-  here: ClusterConfig | undefined,
+  saved: AccessToken,
+  here: AccessToken | undefined,
   mayAdd: boolean,
-): ClusterConfig | undefined {
+): AccessToken | undefined {
   if (here === undefined) return mayAdd ? saved : undefined;
-  const isRevoked = (record: ClusterConfig) => parseAccessToken(record)?.revoked_at !== undefined;
-  return isRevoked(saved) && !isRevoked(here) ? saved : undefined;
+  return saved.revoked_at !== undefined && here.revoked_at === undefined ? saved : undefined;
 }
+
+/** A restored template counts its versions anew, so its outbox forgets the last version. */
+export const restoredOutbox = (saved: Outbox): Outbox => ({ ...saved, version: 0 });

@@ -3,9 +3,8 @@
  * text of a guest or a build: those may quote the values of environment variables.
  */
 import { isActiveJob } from "../records/job.ts";
-import { awaitsRestore } from "../transfer/restore.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
-import type { TemplateRecord } from "../records/template-schema.ts";
+import { awaitsRestore, type TemplateRecord } from "../records/template-schema.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import { WEBHOOK_LIMITS, type WebhookEventType } from "./webhook.ts";
 

@@ -5,7 +5,6 @@
  */
 import { z } from "zod";
 import { backoffMs } from "../base/backoff.ts";
-import type { ClusterConfig } from "../cluster/cluster.ts";
 import { deriveEvents, isDeleted, type EventData, type Observation } from "./webhook-events.ts";
 import { WEBHOOK_LIMITS } from "./webhook.ts";
 
@@ -49,15 +48,6 @@ export const outboxSchema = z.looseObject({
 export type Outbox = z.infer<typeof outboxSchema>;
 
 export const EMPTY_OUTBOX: Outbox = { version: 0, jobs: [], sequence: 0, events: [] };
-
-/**
- * Prepares a record of a backup. A restored template counts its versions anew, perhaps from a lower
- * one, so its outbox forgets the version.
- */
-export function restoredOutbox(record: ClusterConfig): ClusterConfig {
-  const saved = outboxSchema.safeParse(record["outbox"]).data;
-  return saved === undefined ? record : { ...record, outbox: { ...saved, version: 0 } };
-}
 
 /** Reports whether the observation would add an event. */
 export function isNews(outbox: Outbox, seen: Observation): boolean {

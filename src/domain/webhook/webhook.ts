@@ -6,7 +6,6 @@ import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import { maySee, projectField, type Owned } from "../access/ownership.ts";
 import { ownerSchema } from "../access/project.ts";
-import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { e2bWebhookSchema, type E2bWebhookSettings } from "./lifecycle-events.ts";
 import { nearest } from "../base/nearest.ts";
 import { tokenNameSchema } from "../access/access-token.ts";
@@ -128,7 +127,7 @@ const publicFields = {
   created_by: z.string(),
 };
 
-const webhookSchema = z.looseObject({
+export const webhookSchema = z.looseObject({
   /** Random, so that a later webhook of the same name inherits no events. */
   webhook_id: z.string(),
   secret: z.string(),
@@ -149,19 +148,6 @@ export type E2bWebhook = Pick<Webhook, "name" | "project" | "url" | "created_at"
 
 /** With `e2b`, these settings decide the events. */
 type WithE2b<Schema extends z.ZodType> = z.infer<Schema> & { readonly e2b?: E2bWebhookSettings };
-
-/**
- * The webhooks of projects and of E2B's clients are in a field that earlier releases don't read:
- * they would send them all events, in their own form.
- */
-export const webhookRecord = (webhook: Webhook): ClusterConfig =>
-  carrierRecord({
-    [(webhook.project ?? webhook.e2b) === undefined ? "webhook" : "project_webhook"]: webhook,
-  });
-
-/** Returns undefined if a newer release has written something else. */
-export const parseWebhook = (record: ClusterConfig | undefined): Webhook | undefined =>
-  webhookSchema.safeParse(record?.["webhook"] ?? record?.["project_webhook"]).data;
 
 export const webhookViewSchema = z.object({
   ...publicFields,

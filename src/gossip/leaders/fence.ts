@@ -6,8 +6,8 @@
  * A leader sends no commands: it writes records, and each node acts on the newest one it knows. So
  * a late or duplicated message is only an older version, which every node ignores.
  */
-import { AppError, type RecordKind } from "../../domain/index.ts";
-import type { Change, Lease } from "../ports/ports.ts";
+import { AppError } from "../../domain/index.ts";
+import type { Lease } from "../ports/ports.ts";
 
 /**
  * Wraps a change made by a leader. It is refused when the leadership has ended or a later leader
@@ -15,7 +15,10 @@ import type { Change, Lease } from "../ports/ports.ts";
  * @throws (from the change) AppError leadership_lost, fenced
  */
 export const fenced =
-  <K extends RecordKind>(lease: Lease, change: Change<K>): Change<K> =>
+  <T extends object>(
+    lease: Lease,
+    change: (current: T | undefined) => T | null | undefined,
+  ): typeof change =>
   (current) => {
     if (!lease.isValid()) {
       throw new AppError("leadership_lost", `the leadership of ${lease.templateId} has ended`);

@@ -11,7 +11,6 @@ import {
   CLUSTER,
   WEBHOOK_LIMITS,
   EMPTY_OUTBOX,
-  carrierRecord,
   observeTemplate,
   restoredOutbox,
   withKnown,
@@ -229,7 +228,7 @@ describe("the outboxes of a node", () => {
   it("follow a restored template whose versions are lower than before", async () => {
     const outbox = withKnown(EMPTY_OUTBOX, observeTemplate(templateValue("t"), 1_000));
     await startStandalone();
-    await records.update("cluster", "outbox-t", () => restoredOutbox(carrierRecord({ outbox })));
+    await records.update("outbox", "t", () => restoredOutbox(outbox));
     await put("t", { status: "FAILED" });
     await pass(MINUTE);
     expect(types()).toEqual(["template.failed"]);
@@ -307,7 +306,7 @@ describe("the outboxes of a cluster", () => {
 
 it("a refused message of a member is not kept if it has a webhook's record", async () => {
   await startStandalone();
-  const text = JSON.stringify(records.get("cluster", "webhook-ci"));
+  const text = JSON.stringify(records.get("webhook", "ci"));
   expect(text).toMatch(/whsec_.*ci\.invalid/);
   const quarantine = new Quarantine({ clock, log });
   quarantine.add("peer", "changes", Buffer.from(text), "it is invalid");

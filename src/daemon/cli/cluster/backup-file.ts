@@ -4,7 +4,7 @@ import { open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { addAbortSignal, type Readable } from "node:stream";
 import { stringify } from "smol-toml";
-import { AppError, isAccessTokenKey, isIrreplaceable } from "../../../domain/index.ts";
+import { AppError, isIrreplaceable } from "../../../domain/index.ts";
 import { syncFolder } from "../../../storage/durable.ts";
 import { readBackup, type Backup } from "../../control/backups/read.ts";
 import type { CliIo } from "../kit/io.ts";
@@ -67,7 +67,7 @@ export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: t
     templates: all.length - snapshots,
     snapshots,
     tags: records.tag.size,
-    tokens: [...records.cluster.keys()].filter(isAccessTokenKey).length,
+    tokens: records.token.size,
     files,
   };
   const warnings = [...header.warnings];

@@ -5,17 +5,14 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
-  CLUSTER,
   LIMITS,
-  accessTokenKey,
-  parseAccessToken,
-  accessTokenRecord,
   accessTokenState,
   accessTokenView,
   errorText,
-  isAccessTokenKey,
   timestampNow,
   projectField,
+  findCarriedId,
+  listCarriedIds,
   type AccessToken,
   type AccessTokenService,
   type Catalog,
@@ -71,10 +68,8 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   const noting = new Set<string>();
   const now = (): string => timestampNow(clock);
 
-  const keys = (): string[] =>
-    [...catalog.list("cluster", { owner: CLUSTER })].map(({ id }) => id).filter(isAccessTokenKey);
-  const all = (): AccessToken[] =>
-    keys().flatMap((id) => parseAccessToken(records.get("cluster", id)) ?? []);
+  const keys = (): string[] => listCarriedIds(catalog, "token");
+  const all = (): AccessToken[] => [...records.list("token")];
 
   let written: Promise<unknown> = Promise.resolve();
   const setRequired = (next: boolean): void => {
@@ -86,11 +81,11 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       },
     );
   };
-  const off = catalog.subscribe(({ kind, id, value }) => {
-    if (kind !== "cluster" || !isAccessTokenKey(id)) return;
+  const off = catalog.subscribe((entry) => {
+    if (findCarriedId("token", entry) === undefined) return;
     byHash = undefined;
     // Expired tokens have records too, so only a reset removes the last record.
-    setRequired(value !== undefined || keys().length > 0);
+    setRequired(entry.value !== undefined || keys().length > 0);
   });
 
   const find = (sha256: string): AccessToken | undefined => {
@@ -104,8 +99,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     for (const token of all()) {
       const ended = Date.parse(token.revoked_at ?? token.expires_at ?? "");
       if (accessTokenState(token, clock.now()) === "active" || !(ended < before)) continue;
-      const id = accessTokenKey(token.token_id);
-      await records.update("cluster", id, (record) => (record ? null : undefined));
+      await records.update("token", token.token_id, () => null);
     }
   };
 
@@ -143,7 +137,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     isRequired: () => isRequired,
     find,
     isActive(tokenId) {
-      const token = parseAccessToken(records.get("cluster", accessTokenKey(tokenId)));
+      const token = records.get("token", tokenId);
       return token === undefined ? !isRequired : accessTokenState(token, clock.now()) === "active";
     },
     list: () => ({
@@ -172,8 +166,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
           ? {}
           : { expires_at: new Date(clock.now() + ttl * 1_000).toISOString() }),
       };
-      const record = accessTokenRecord(token);
-      await records.update("cluster", accessTokenKey(token_id), () => record, { isNew: true });
+      await records.update("token", token_id, () => token, { isNew: true });
       await dropOld();
       const view = accessTokenView(token, clock.now());
       return { ...view, token: secret, ...(isFirst ? { note: FIRST_NOTE } : {}) };
@@ -181,17 +174,14 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     async revoke(idOrName, context) {
       const { token_id } = findNamed(idOrName);
       const revoked = { revoked_at: now(), revoked_by: context.actor.slice(0, 256) };
-      await records.update("cluster", accessTokenKey(token_id), (record) => {
-        const token = parseAccessToken(record);
-        return token === undefined || token.revoked_at !== undefined
+      await records.update("token", token_id, (token) =>
+        token === undefined || token.revoked_at !== undefined
           ? undefined
-          : accessTokenRecord({ ...token, ...revoked });
-      });
+          : { ...token, ...revoked },
+      );
     },
     async reset() {
-      for (const id of keys()) {
-        await records.update("cluster", id, (record) => (record ? null : undefined));
-      }
+      for (const id of keys()) await records.update("token", id, () => null);
       // A node that has left its cluster has the setting without any record.
       setRequired(keys().length > 0);
       await written;
@@ -202,10 +192,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       noting.add(token_id);
       const last_used_at = now();
       records
-        .update("cluster", accessTokenKey(token_id), (record) => {
-          const token = parseAccessToken(record);
-          return token && accessTokenRecord({ ...token, last_used_at });
-        })
+        .update("token", token_id, (token) => token && { ...token, last_used_at })
         // Without a quorum a later use is noted.
         .catch(() => undefined)
         .finally(() => clock.after(NOTE_PAUSE_MS, () => noting.delete(token_id)));

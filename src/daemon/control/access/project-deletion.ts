@@ -1,13 +1,5 @@
 /** Deletes a project once it owns nothing. Nothing of a customer's is deleted along with it. */
-import {
-  AppError,
-  carrierRecord,
-  parseProject,
-  parseWebhook,
-  projectKey,
-  splitName,
-  type Services,
-} from "../../../domain/index.ts";
+import { AppError, splitName, type Services } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 
 export interface ProjectDeletionDeps {
@@ -33,7 +25,7 @@ async function listOwned({ records, services }: ProjectDeletionDeps, project: st
     volumes: volumes.items.some((volume) => volume.project === project),
     templates: has("template"),
     snapshots: has("snapshot"),
-    webhooks: [...records.list("cluster")].some((one) => parseWebhook(one)?.project === project),
+    webhooks: [...records.list("webhook")].some((webhook) => webhook.project === project),
   };
   const silent = (sandboxes.unanswered ?? []).map(({ node_id }) => node_id);
   return [
@@ -59,7 +51,5 @@ export async function deleteProject(deps: ProjectDeletionDeps, name: string): Pr
     if (splitName(tag.name).project !== name) continue;
     await records.update("tag", tag.name, (current) => current && null);
   }
-  await records.update("cluster", projectKey(name), (record) =>
-    parseProject(record) === undefined ? undefined : carrierRecord({ deleted_project: name }),
-  );
+  await records.update("project", name, (record) => record?.project && {});
 }

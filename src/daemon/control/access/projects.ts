@@ -1,14 +1,10 @@
 /** Projects: creates and changes them by quorum, and finds them in this node's catalog. */
 import {
   AppError,
-  CLUSTER,
   LIMITS,
-  isProjectKey,
-  parseProject,
-  projectKey,
   projectNameSchema,
-  projectRecord,
   timestampNow,
+  findCarriedId,
   type Catalog,
   type Clock,
   type Project,
@@ -38,19 +34,19 @@ function notFound(name: string): never {
 
 export function createProjects({ catalog, records, clock }: ProjectDeps): Projects {
   let byName: ReadonlyMap<string, Project> | undefined;
-  catalog.subscribe(({ kind, id }) => {
-    if (kind === "cluster" && isProjectKey(id)) byName = undefined;
+  catalog.subscribe((entry) => {
+    if (findCarriedId("project", entry) !== undefined) byName = undefined;
   });
   const all = (): ReadonlyMap<string, Project> =>
     (byName ??= new Map(
-      [...catalog.list("cluster", { owner: CLUSTER })]
-        .flatMap(({ id, value }) => (isProjectKey(id) ? (parseProject(value) ?? []) : []))
-        .map((project) => [project.name, project]),
+      [...records.list("project")].flatMap(({ project }) =>
+        project ? [[project.name, project]] : [],
+      ),
     ));
   const read = async (name: string): Promise<Project> => {
     if (!projectNameSchema.safeParse(name).success) notFound(name);
     const known = all().get(name);
-    return known ?? parseProject(await records.read("cluster", projectKey(name))) ?? notFound(name);
+    return known ?? (await records.read("project", name))?.project ?? notFound(name);
   };
 
   return {
@@ -69,25 +65,26 @@ export function createProjects({ catalog, records, clock }: ProjectDeps): Projec
         created_by: actor.slice(0, 256),
       };
       let isProposed = false;
-      await records.update("cluster", projectKey(name), (record) => {
+      await records.update("project", name, (record) => {
         if (record === undefined) {
           isProposed = true;
-          return projectRecord(project);
+          return { project };
         }
         // A retried proposal finds its own earlier write.
-        if (isProposed && parseProject(record)?.created_at === project.created_at) return undefined;
-        const holder = parseProject(record) === undefined ? "a deleted project" : "a project";
+        if (isProposed && record.project?.created_at === project.created_at) return undefined;
+        const holder = record.project === undefined ? "a deleted project" : "a project";
         throw new AppError("project_name_taken", `${name} is the name of ${holder}`);
       });
       return project;
     },
     async change(name, request) {
       await read(name);
-      const written = await records.update("cluster", projectKey(name), (record) => {
-        const before = parseProject(record);
-        return before && projectRecord({ ...before, ...request });
-      });
-      return parseProject(written) ?? notFound(name);
+      const written = await records.update(
+        "project",
+        name,
+        (record) => record?.project && { project: { ...record.project, ...request } },
+      );
+      return written?.project ?? notFound(name);
     },
   };
 }

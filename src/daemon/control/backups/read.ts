@@ -5,16 +5,11 @@ import { gunzip } from "node:zlib";
 import { z } from "zod";
 import {
   AppError,
-  BACKUP_KINDS,
   BACKUP_VERSION,
-  CONFIG_ID,
-  ENTRY_SCHEMAS,
   backupEndSchema,
   backupHeaderSchema,
   emptyBackup,
   isAppError,
-  isSafeId,
-  isTooDeep,
   parseBundleManifest,
   type BackupHeader,
   type BackupRecords,
@@ -26,7 +21,19 @@ import {
 import { MANIFEST } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
 import { Members, NOWHERE, readEnd, readFile, type FileSink } from "../bundles/read.ts";
-import { BACKUP_SUM, END, HEADER, RECORDS, RECORDS_BYTES, TEXT_BYTES } from "./format.ts";
+import {
+  BACKUP_SUM,
+  END,
+  HEADER,
+  RECORDS,
+  RECORDS_BYTES,
+  TEXT_BYTES,
+  checked,
+  invalid,
+  parseJson,
+  refusalReason,
+} from "./format.ts";
+import { parseLine } from "./record-lines.ts";
 
 export interface Backup {
   readonly header: BackupHeader;
@@ -47,26 +54,6 @@ export type OnFile = (
 
 const TEXT = { min: 2, max: TEXT_BYTES };
 
-const invalid = (why: string, cause?: unknown): AppError =>
-  new AppError("backup_invalid", `the file is damaged or not a backup: ${why}`, { cause });
-
-function checked<T>(schema: z.ZodType<T>, value: unknown, what: string): T {
-  const parsed = schema.safeParse(value);
-  if (parsed.success) return parsed.data;
-  const where = parsed.error.issues[0]?.path.join(".").slice(0, 200);
-  throw invalid(`${what} is invalid at ${JSON.stringify(where)}`);
-}
-
-function parseJson(text: string, what: string): unknown {
-  if (isTooDeep(text)) throw invalid(`${what} is nested too deeply`);
-  try {
-    return JSON.parse(text);
-  } catch {
-    // The parser's message quotes the text, which may be a secret.
-    throw invalid(`${what} is not JSON`);
-  }
-}
-
 async function readHeader(members: Members): Promise<BackupHeader> {
   const { name, bytes } = await members.next([HEADER, MANIFEST], TEXT).catch((error: unknown) => {
     throw isAppError(error, "bundle_invalid") ? invalid(`it does not begin with ${HEADER}`) : error;
@@ -83,21 +70,11 @@ async function readHeader(members: Members): Promise<BackupHeader> {
   );
 }
 
-const lineSchema = z.object({
-  kind: z.enum(BACKUP_KINDS),
-  id: z.string().regex(/^[!-~]{1,256}$/),
-  value: z.record(z.string(), z.unknown()),
-});
-const ID_FIELDS = { template: "template_id", tag: "name", job: "job_id", artifact: "artifact_id" };
-
 function addRecord(records: BackupRecords, line: string): void {
-  const { kind, id, value } = checked(lineSchema, parseJson(line, "a record"), "a record");
-  // Ids become names of files, and no backup may decide who is a member.
-  const isOwnId =
-    kind === "cluster" ? id !== CONFIG_ID : isSafeId(id) && value[ID_FIELDS[kind]] === id;
-  if (!isOwnId) throw invalid(`a record of the kind ${kind} cannot have the id ${id}`);
-  const byId: Map<string, unknown> = records[kind];
-  byId.set(id, checked<unknown>(ENTRY_SCHEMAS[kind], value, `${kind} ${id}`));
+  const record = parseLine(line);
+  if (record === undefined) return;
+  const byId: Map<string, unknown> = records[record.kind];
+  byId.set(record.id, record.value);
 }
 
 async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promise<Backup> {
@@ -144,7 +121,7 @@ export async function readBackup(
     return await readMembers(input, sum, onFile);
   } catch (error) {
     if (!isAppError(error, "bundle_invalid")) throw error;
-    throw invalid(error.message.slice(error.message.indexOf(": ") + 2));
+    throw invalid(refusalReason(error));
   } finally {
     await input.close().catch(() => undefined);
   }

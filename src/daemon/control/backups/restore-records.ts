@@ -3,9 +3,6 @@
  * restore that was cut off can be repeated.
  */
 import {
-  BUCKET_FOLDER_RECORD,
-  OWNER_PREFIX,
-  isAccessTokenKey,
   isActiveJob,
   isOutOfScope,
   restoredArtifact,
@@ -13,14 +10,14 @@ import {
   restoredTag,
   restoredTemplate,
   restoredToken,
-  parseWebhook,
   webhookView,
+  listCarriedIds,
   type BackupKind,
   type BackupRecords,
   type Catalog,
   type Clock,
   type JobRecord,
-  type RecordValues,
+  type LogicalValues,
   type Restored,
 } from "../../../domain/index.ts";
 import { failJob } from "../jobs/job-record.ts";
@@ -41,13 +38,13 @@ const AT_ONCE = 16;
 async function writeAll<K extends BackupKind>(
   { records, clock }: RecordDeps,
   kind: K,
-  saved: readonly (readonly [id: string, value: RecordValues[K]])[],
+  saved: readonly (readonly [id: string, value: LogicalValues[K]])[],
   decide: (
-    value: RecordValues[K],
-    here: RecordValues[K] | undefined,
-  ) => RecordValues[K] | undefined,
-): Promise<RecordValues[K][]> {
-  const changed = new Set<RecordValues[K]>();
+    value: LogicalValues[K],
+    here: LogicalValues[K] | undefined,
+  ) => LogicalValues[K] | undefined,
+): Promise<LogicalValues[K][]> {
+  const changed = new Set<LogicalValues[K]>();
   for (let at = 0; at < saved.length; at += AT_ONCE) {
     const writes = saved.slice(at, at + AT_ONCE).map(([id, value]) =>
       records.update(kind, id, (here) => {
@@ -63,7 +60,7 @@ async function writeAll<K extends BackupKind>(
 }
 
 const ifMissing =
-  <T>(restored: (value: T) => T) =>
+  <T>(restored = (value: T) => value) =>
   (value: T, here: T | undefined): T | undefined =>
     here === undefined ? restored(value) : undefined;
 
@@ -73,20 +70,14 @@ function restoredJob({ epoch: _epoch, ...job }: JobRecord): JobRecord {
 }
 
 async function restoreTokens(deps: RecordDeps, saved: BackupRecords, isInUse: boolean) {
-  const tokens = [...saved.cluster].filter(([id]) => isAccessTokenKey(id));
+  const tokens = [...saved.token];
   // A cluster with newer tokens may have revoked and forgotten those that it lacks.
-  const hasNewer = [...deps.catalog.list("cluster")].some(
-    ({ id }) => isAccessTokenKey(id) && !saved.cluster.has(id),
-  );
+  const hasNewer = listCarriedIds(deps.catalog, "token").some((id) => !saved.token.has(id));
   const mayAdd = !(isInUse && hasNewer);
-  const lacking = tokens.filter(([id]) => deps.records.get("cluster", id) === undefined).length;
-  await writeAll(deps, "cluster", tokens, (token, here) => restoredToken(token, here, mayAdd));
+  const lacking = tokens.filter(([id]) => deps.records.get("token", id) === undefined).length;
+  await writeAll(deps, "token", tokens, (token, here) => restoredToken(token, here, mayAdd));
   return mayAdd ? { added: lacking, left: 0 } : { added: 0, left: lacking };
 }
-
-/** Owners are nodes of the saved cluster, and its folder in the bucket may still be in use. */
-const isOfOldCluster = (id: string): boolean =>
-  id === BUCKET_FOLDER_RECORD || id.startsWith(OWNER_PREFIX);
 
 /** @param isInUse the cluster has templates already */
 export async function restoreRecords(
@@ -96,6 +87,7 @@ export async function restoreRecords(
 ): Promise<Restored> {
   // Tokens come first, so that nothing that they protect is ever open.
   const tokens = await restoreTokens(deps, saved, isInUse);
+  await writeAll(deps, "project", [...saved.project], ifMissing());
   const nodes = deps.nodes.all();
   // Templates precede tags and artifacts, which are deleted when no template belongs to them.
   const whole = [...saved.template].filter(([, { status }]) => status !== "CREATING");
@@ -112,10 +104,9 @@ export async function restoreRecords(
   const used = new Set(whole.map(([, { artifact_id }]) => artifact_id));
   const artifacts = [...saved.artifact].filter(([id]) => used.has(id));
   await writeAll(deps, "artifact", artifacts, ifMissing(restoredArtifact));
-  const settings = [...saved.cluster].filter(
-    ([id]) => !isAccessTokenKey(id) && !isOfOldCluster(id),
-  );
-  const others = await writeAll(deps, "cluster", settings, ifMissing(restoredOutbox));
+  // Outboxes precede webhooks, which would otherwise report every template as new.
+  await writeAll(deps, "outbox", [...saved.outbox], ifMissing(restoredOutbox));
+  const webhooks = await writeAll(deps, "webhook", [...saved.webhook], ifMissing());
 
   const warnings = added
     .filter((template) => isOutOfScope(template, nodes))
@@ -123,9 +114,7 @@ export async function restoreRecords(
       ({ template_id, distribution_scope = [] }) =>
         `${template_id} goes to all nodes, because none of its own is here: ${distribution_scope.join(", ")}`,
     );
-  for (const { name, origin } of others
-    .flatMap((one) => parseWebhook(one) ?? [])
-    .map(webhookView)) {
+  for (const { name, origin } of webhooks.map(webhookView)) {
     warnings.push(`the webhook ${name} is restored: this cluster sends events to ${origin} now`);
   }
   if (tokens.left > 0) {

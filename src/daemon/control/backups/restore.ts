@@ -8,7 +8,6 @@ import {
   isAppError,
   isOutOfScope,
   needsRebuild,
-  parseBucketFolder,
   type ArtifactRecord,
   type BackupHeader,
   type Restored,
@@ -140,7 +139,7 @@ export async function restoreBackup(
     );
     await installFiles({ ...deps, bucket }, backup, files, lost);
     await deps.rebuilder.begin(inOrder(lost, backup));
-    const folder = parseBucketFolder(backup.records.cluster.get(BUCKET_FOLDER_RECORD));
+    const folder = backup.records["bucket-folder"].get(BUCKET_FOLDER_RECORD);
     if (bucket && folder) warnings.push(...(await bucket.checkpoints(folder.id)));
     const { created_at, node_id, settings } = backup.header;
     deps.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });

@@ -1,32 +1,54 @@
-/** Writes a backup as a stream: the records, then the requested files. */
+/**
+ * Writes a backup as a stream: the records, then the requested files. A record or file that a
+ * restore would refuse is left out and named in the backup, so that the rest can be restored.
+ */
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import {
-  BACKUP_KINDS,
   BUNDLE_MANIFEST_BYTES,
   CLUSTER,
   CONFIG_ID,
-  emptyBackup,
   encodeChunkManifest,
   errorText,
   isAppError,
   isInService,
   isIrreplaceable,
+  AppError,
+  RECORD_KINDS,
+  backupHeaderSchema,
+  parseBundleManifest,
   type BackupHeader,
-  type BackupRecords,
   type BackupTrouble,
   type Catalog,
+  type RecordKind,
+  type RecordValues,
 } from "../../../domain/index.ts";
 import type { Export } from "../bundles/exports.ts";
 import { MANIFEST, SIGNATURE, chunksName, segmentName, splitSegments } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
 import { Members, readChunks } from "../bundles/read.ts";
 import { member, withEnd } from "../bundles/write.ts";
-import { BACKUP_SUM, BATCH_CHARACTERS, END, HEADER, RECORDS } from "./format.ts";
+import {
+  BACKUP_SUM,
+  BATCH_CHARACTERS,
+  END,
+  HEADER,
+  RECORDS,
+  RECORDS_BYTES,
+  TEXT_BYTES,
+  checked,
+  refusalReason,
+} from "./format.ts";
+import { formatLine, isBackupKind } from "./record-lines.ts";
+
+/** Records by stored kind and id. */
+type CapturedRecords = { readonly [K in RecordKind]: Map<string, RecordValues[K]> };
+
+const MAX_WARNINGS = 100;
 
 export interface BackupContent {
   readonly header: BackupHeader;
-  readonly records: BackupRecords;
+  readonly records: CapturedRecords;
   /** Exports a template or snapshot from any node that has its files. */
   readonly open: (templateId: string) => Promise<Export>;
 }
@@ -36,9 +58,11 @@ export interface BackupContent {
  * only references, because the catalog never changes a value. Members and join tokens are left out:
  * a restored cluster must not pass for the original cluster.
  */
-export function captureRecords(catalog: Pick<Catalog, "list">): BackupRecords {
-  const records = emptyBackup();
-  for (const kind of BACKUP_KINDS) {
+export function captureRecords(catalog: Pick<Catalog, "list">): CapturedRecords {
+  const records = Object.fromEntries(
+    RECORD_KINDS.map((kind) => [kind, new Map()]),
+  ) as CapturedRecords;
+  for (const kind of RECORD_KINDS.filter((one) => one === "cluster" || isBackupKind(one))) {
     const byId: Map<string, unknown> = records[kind];
     for (const { id, value } of catalog.list(kind, { owner: CLUSTER })) byId.set(id, value);
   }
@@ -46,20 +70,63 @@ export function captureRecords(catalog: Pick<Catalog, "list">): BackupRecords {
   return records;
 }
 
-const jsonMember = (name: string, value: unknown) =>
-  member(name, Buffer.from(`${JSON.stringify(value, null, 2)}\n`));
+const toJson = (value: unknown): Buffer => Buffer.from(`${JSON.stringify(value, null, 2)}\n`);
 
-function* batchRecords(records: BackupRecords): Generator<string> {
+/** @param warnings gets a line for each record that is left out */
+function* batchRecords(records: CapturedRecords, warnings: string[]): Generator<string> {
   let text = "";
-  for (const kind of BACKUP_KINDS) {
+  for (const kind of RECORD_KINDS) {
     for (const [id, value] of records[kind]) {
-      text += `${JSON.stringify({ kind, id, value })}\n`;
+      try {
+        text += formatLine({ kind, id, value });
+      } catch (error) {
+        if (!isAppError(error, "backup_invalid")) throw error;
+        warnings.push(`a record is left out: ${refusalReason(error)}`);
+      }
       if (text.length < BATCH_CHARACTERS) continue;
       yield text;
       text = "";
     }
   }
   if (text !== "") yield text;
+}
+
+/** The header names the records that are left out, so all batches are compressed before it. */
+async function* writeRecords({ header, records }: BackupContent): AsyncGenerator<Uint8Array> {
+  const warnings = [...header.warnings];
+  const batches: Buffer[] = [];
+  let total = 0;
+  for (const text of batchRecords(records, warnings)) {
+    total += Buffer.byteLength(text);
+    if (total > RECORDS_BYTES) {
+      throw new AppError(
+        "backup_invalid",
+        `a backup holds at most ${RECORDS_BYTES} bytes of records`,
+      );
+    }
+    batches.push(await promisify(gzip)(text));
+  }
+  const more = warnings.splice(MAX_WARNINGS).length;
+  if (more > 0) warnings.push(`${more} more records are left out`);
+  yield* member(HEADER, toJson(checked(backupHeaderSchema, { ...header, warnings }, HEADER)));
+  for (const batch of batches) yield* member(RECORDS, batch);
+}
+
+/** @throws AppError bundle_invalid if a restore would refuse the manifest, as for a huge file */
+async function requireRestorable(bundle: Export): Promise<Export> {
+  try {
+    parseBundleManifest(toJson(bundle.manifest));
+    return bundle;
+  } catch (error) {
+    await bundle.body.return?.();
+    throw error;
+  }
+}
+
+/** Shortens the list if it exceeds the limit of a member. */
+function encodeEnd(missing: readonly BackupTrouble[]): Buffer {
+  const bytes = toJson({ missing });
+  return bytes.length <= TEXT_BYTES ? bytes : encodeEnd(missing.slice(0, missing.length / 2));
 }
 
 /** Copies a bundle's manifest and files as they are, but no root filesystem a second time. */
@@ -90,9 +157,9 @@ async function* copyFiles(
   }
 }
 
-async function* writeMembers({ header, records, open }: BackupContent): AsyncGenerator<Uint8Array> {
-  yield* jsonMember(HEADER, header);
-  for (const text of batchRecords(records)) yield* member(RECORDS, await promisify(gzip)(text));
+async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array> {
+  const { header, records, open } = content;
+  yield* writeRecords(content);
   const missing: BackupTrouble[] = [];
   const written = new Set<string>();
   for (const [template_id, template] of header.files === "none" ? [] : records.template) {
@@ -100,15 +167,17 @@ async function* writeMembers({ header, records, open }: BackupContent): AsyncGen
       header.files === "all" ? isInService(template) : isIrreplaceable(template, records);
     const digest = records.artifact.get(template.artifact_id ?? "")?.digest ?? "";
     if (!isWanted || (template.kind === "template" && written.has(digest))) continue;
-    const bundle = await open(template_id).catch((error: unknown) => {
-      if (!isAppError(error)) throw error;
-      // The files of a template that has been deleted since do not count as missing.
-      if (error.code === "template_not_found") return;
-      missing.push({ template_id, reason: errorText(error).slice(0, 500) });
-    });
+    const bundle = await open(template_id)
+      .then(requireRestorable)
+      .catch((error: unknown) => {
+        if (!isAppError(error)) throw error;
+        // The files of a template that has been deleted since do not count as missing.
+        if (error.code === "template_not_found") return;
+        missing.push({ template_id, reason: errorText(error).slice(0, 500) });
+      });
     if (bundle !== undefined) yield* copyFiles(bundle, written);
   }
-  yield* jsonMember(END, { missing });
+  yield* member(END, encodeEnd(missing));
 }
 
 /** @throws errors of a file that has begun; the bytes so far are then no valid backup */

@@ -3,12 +3,7 @@
  * record is not restored from backups, and is replaced on a node that has left its cluster, or is
  * a clone with another name.
  */
-import {
-  BUCKET_FOLDER_RECORD,
-  carrierRecord,
-  parseBucketFolder,
-  type Random,
-} from "../../../domain/index.ts";
+import { BUCKET_FOLDER_RECORD, type Random } from "../../../domain/index.ts";
 import type { Members } from "../../../gossip/index.ts";
 import type { Records } from "../records/records.ts";
 
@@ -24,16 +19,15 @@ const standaloneOwner = (nodeId: string): string => `node:${nodeId}`;
 export async function findOwnFolder({ records, members, random }: OwnFolderDeps): Promise<string> {
   const config = members.config();
   const owner = config?.cluster_id ?? standaloneOwner(members.self);
-  const known = parseBucketFolder(records.get("cluster", BUCKET_FOLDER_RECORD));
+  const known = records.get("bucket-folder", BUCKET_FOLDER_RECORD);
   if (known?.owner === owner) return known.id;
   const fresh = Buffer.from(random.bytes(8)).toString("hex");
-  const written = await records.update("cluster", BUCKET_FOLDER_RECORD, (record) => {
-    const current = parseBucketFolder(record);
+  const written = await records.update("bucket-folder", BUCKET_FOLDER_RECORD, (current) => {
     if (current?.owner === owner) return undefined;
     // A node that founds a cluster keeps its folder, which its backups name.
     const founders = Object.keys(config?.members ?? {}).map(standaloneOwner);
     const id = current !== undefined && founders.includes(current.owner) ? current.id : fresh;
-    return carrierRecord({ bucket_folder: { id, owner } });
+    return { id, owner };
   });
-  return parseBucketFolder(written)?.id ?? fresh;
+  return written?.id ?? fresh;
 }

@@ -1,17 +1,18 @@
 /** What the owner records in this node's catalog say about checkpoints. Asks no other node. */
 import {
-  CLUSTER,
-  OWNER_PREFIX,
   isSandboxSummary,
   itemKeys,
   ownerRecordId,
-  parseOwner,
   volumeKey,
+  findCarriedId,
+  CLUSTER,
+  parseCarrier,
   type Catalog,
-  type ClusterConfig,
   type InventoryItem,
   type OwnerRecord,
   type SavedMark,
+  type ClusterConfig,
+  type Entry,
 } from "../../../domain/index.ts";
 
 export type SubjectKind = "sandbox" | "volume";
@@ -41,15 +42,15 @@ export class SavedIndex {
   readonly #listeners = new Set<(recordId: string) => void>();
 
   constructor(catalog: Pick<Catalog, "list" | "subscribe">) {
-    for (const { id, value } of catalog.list("cluster", { owner: CLUSTER, after: OWNER_PREFIX })) {
-      if (!id.startsWith(OWNER_PREFIX)) break;
-      this.#set(id, value);
-    }
-    this.stop = catalog.subscribe(({ kind, id, value }) => {
-      if (kind !== "cluster" || !id.startsWith(OWNER_PREFIX)) return;
-      this.#set(id, value as ClusterConfig | undefined);
+    const follow = (entry: Entry): void => {
+      const id = findCarriedId("owner", entry);
+      if (id === undefined) return;
+      // Every change of an unreadable record fails, so nothing is decided by its absence here.
+      this.#set(id, parseCarrier("owner", entry.value as ClusterConfig | undefined));
       for (const listener of this.#listeners) listener(id);
-    });
+    };
+    for (const entry of catalog.list("cluster", { owner: CLUSTER })) follow(entry);
+    this.stop = catalog.subscribe(follow);
   }
 
   get = (recordId: string): OwnerRecord | undefined => this.#records.get(recordId);
@@ -92,7 +93,7 @@ export class SavedIndex {
     this.#listeners.add(listener);
   }
 
-  #set(id: string, carrier: ClusterConfig | undefined): void {
+  #set(id: string, record: OwnerRecord | undefined): void {
     for (const key of toKeys(this.get(id))) {
       const others = (this.#byKey.get(key) ?? []).filter((one) => one !== id);
       if (others.length === 0) this.#byKey.delete(key);
@@ -100,13 +101,6 @@ export class SavedIndex {
     }
     this.#records.delete(id);
     this.#superseding.delete(id);
-    let record;
-    try {
-      record = parseOwner(carrier);
-    } catch {
-      // Every change of such a record fails, so nothing is decided by its absence here.
-      return;
-    }
     if (record !== undefined) this.#records.set(id, record);
     if (record?.superseded?.length) this.#superseding.add(id);
     for (const key of toKeys(record)) this.#byKey.set(key, [...(this.#byKey.get(key) ?? []), id]);

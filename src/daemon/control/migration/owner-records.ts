@@ -1,6 +1,5 @@
 /** Writes the records that decide moves, and removes those that are no longer needed. */
 import {
-  OWNER_PREFIX,
   abortMove,
   backoffMs,
   commitMove,
@@ -8,8 +7,7 @@ import {
   isCommitted,
   isNodeHolder,
   openMove,
-  parseOwner,
-  toOwnerCarrier,
+  listCarriedIds,
   type Catalog,
   type Clock,
   type Log,
@@ -18,7 +16,6 @@ import {
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
-import { namesAfter } from "../webhooks/outboxes.ts";
 
 export interface OwnerDeps {
   readonly catalog: Catalog;
@@ -89,7 +86,7 @@ export class OwnerRecords {
   async decide(move: MoveTicket): Promise<boolean> {
     const { records, nodes } = this.#deps;
     // A commit is never taken back, so a known one needs no quorum.
-    const known = parseOwner(records.get("cluster", move.record_id));
+    const known = records.get("owner", move.record_id);
     if (isCommitted(known, move, nodes.self)) return true;
     const record = await this.update(move.record_id, (now) => abortMove(now, move), true);
     return isCommitted(record, move, nodes.self);
@@ -102,12 +99,12 @@ export class OwnerRecords {
    */
   async sweep(listOwn: () => ReadonlySet<string>): Promise<void> {
     const { catalog, records, log } = this.#deps;
-    const ids = namesAfter(catalog, OWNER_PREFIX).map((name) => OWNER_PREFIX + name);
+    const ids = listCarriedIds(catalog, "owner");
     if (ids.length === 0) return;
     const own = listOwn();
     for (const id of ids) {
       try {
-        if (this.#tidy(id, parseOwner(records.get("cluster", id)), own) === undefined) continue;
+        if (this.#tidy(id, records.get("owner", id), own) === undefined) continue;
         await this.update(id, (record) => this.#tidy(id, record, listOwn()));
       } catch (error) {
         log.debug("an owner record could not be tidied yet", { id, reason: errorText(error) });
@@ -149,20 +146,11 @@ export class OwnerRecords {
    * @param everywhere also a record that stays overrules a commit that has found no quorum
    * @throws AppError no_quorum
    */
-  async update(
+  update(
     id: string,
     change: (record: OwnerRecord | undefined) => OwnerRecord | null | undefined,
     everywhere = false,
   ): Promise<OwnerRecord | undefined> {
-    const written = await this.#deps.records.update(
-      "cluster",
-      id,
-      (current) => {
-        const next = change(parseOwner(current));
-        return next && toOwnerCarrier(next);
-      },
-      { everywhere },
-    );
-    return parseOwner(written);
+    return this.#deps.records.update("owner", id, change, { everywhere });
   }
 }

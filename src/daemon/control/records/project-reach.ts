@@ -1,5 +1,5 @@
 /** Finds what the daemon may read and call in work for a project. */
-import { parseProject, projectKey, type Owned, type ProjectReach } from "../../../domain/index.ts";
+import type { Owned, ProjectReach } from "../../../domain/index.ts";
 import type { Records } from "./records.ts";
 
 /**
@@ -12,5 +12,5 @@ export function findReach(
 ): ProjectReach | undefined {
   const name = owner?.project;
   if (name === undefined) return undefined;
-  return parseProject(records.get("cluster", projectKey(name))) ?? { name };
+  return records.get("project", name)?.project ?? { name };
 }

@@ -2,7 +2,16 @@
  * Writes replicated state. A record's version comes from a quorum of the voters, a fact's version
  * from this node's own counter.
  */
-import { CLUSTER, KeyedLock } from "../../../domain/index.ts";
+import {
+  CLUSTER,
+  KeyedLock,
+  changeCarrier,
+  getCarried,
+  isCarriedKind,
+  listCarriedIds,
+  parseCarrier,
+  toCarrierId,
+} from "../../../domain/index.ts";
 import type {
   Catalog,
   Clock,
@@ -11,8 +20,8 @@ import type {
   FactKind,
   FactValues,
   LocalWrite,
-  RecordKind,
-  RecordValues,
+  LogicalKind,
+  LogicalValues,
   ReplicaStatus,
 } from "../../../domain/index.ts";
 import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
@@ -21,15 +30,20 @@ import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
 export const listReplicas = (catalog: Catalog, templateId: string): ReplicaStatus[] =>
   [...catalog.list("replica", { id: templateId })].flatMap(({ value }) => value ?? []);
 
+interface UpdateOptions {
+  readonly isNew?: boolean;
+  readonly everywhere?: boolean;
+}
+
 export interface Records {
-  get<K extends RecordKind>(kind: K, id: string): RecordValues[K] | undefined;
-  list<K extends RecordKind>(kind: K): IterableIterator<RecordValues[K]>;
+  get<K extends LogicalKind>(kind: K, id: string): LogicalValues[K] | undefined;
+  list<K extends LogicalKind>(kind: K): IterableIterator<LogicalValues[K]>;
   /**
    * Reads one record from a quorum. Unlike `get`, which reads from this node's catalog, it sees
    * every change that was acknowledged before the call, on any node.
    * @throws AppError like `update`
    */
-  read<K extends RecordKind>(kind: K, id: string): Promise<RecordValues[K] | undefined>;
+  read<K extends LogicalKind>(kind: K, id: string): Promise<LogicalValues[K] | undefined>;
   /**
    * Reads, changes and durably writes one record. The change function returns the new value, `null`
    * for a tombstone, or `undefined` to leave the record alone. It may be called several times, and
@@ -40,12 +54,12 @@ export interface Records {
    * @throws AppError no_quorum, catalog_degraded, catalog_unavailable; with a lease also fenced,
    * leadership_lost
    */
-  update<K extends RecordKind>(
+  update<K extends LogicalKind>(
     kind: K,
     id: string,
-    change: (current: RecordValues[K] | undefined) => RecordValues[K] | null | undefined,
-    options?: { readonly isNew?: boolean; readonly everywhere?: boolean },
-  ): Promise<RecordValues[K] | undefined>;
+    change: (current: LogicalValues[K] | undefined) => LogicalValues[K] | null | undefined,
+    options?: UpdateOptions,
+  ): Promise<LogicalValues[K] | undefined>;
 }
 
 interface PutOptions {
@@ -89,20 +103,26 @@ const createEntry = (
 const unchanged = () => undefined;
 
 export function createRecords(catalog: Catalog, registers: Pick<Registers, "update">): Records {
-  return {
-    get: (kind, id) => catalog.get(CLUSTER, kind, id)?.value,
-    *list(kind) {
-      for (const entry of catalog.list(kind, { owner: CLUSTER })) {
-        if (entry.value !== undefined) yield entry.value;
-      }
-    },
-    async read(kind, id) {
-      return (await registers.update(kind, id, unchanged))?.value;
-    },
-    async update(kind, id, change, options) {
-      return (await registers.update(kind, id, change, options))?.value;
-    },
-  };
+  const get = (kind: LogicalKind, id: string) =>
+    isCarriedKind(kind) ? getCarried(catalog, kind, id) : catalog.get(CLUSTER, kind, id)?.value;
+  function* list(kind: LogicalKind) {
+    if (isCarriedKind(kind))
+      yield* listCarriedIds(catalog, kind).flatMap((id) => get(kind, id) ?? []);
+    else for (const { value } of catalog.list(kind, { owner: CLUSTER })) if (value) yield value;
+  }
+  async function update(
+    kind: LogicalKind,
+    id: string,
+    change = unchanged,
+    options?: UpdateOptions,
+  ) {
+    if (!isCarriedKind(kind)) return (await registers.update(kind, id, change, options))?.value;
+    const carried = changeCarrier(kind, id, change);
+    const entry = await registers.update("cluster", toCarrierId(kind, id), carried, options);
+    return parseCarrier(kind, entry?.value);
+  }
+  // The compiler cannot narrow the type of a record by the value of `kind`.
+  return { get, list, read: update, update } as Records;
 }
 
 /**
@@ -111,7 +131,8 @@ export function createRecords(catalog: Catalog, registers: Pick<Registers, "upda
  */
 export const ledRecords = (records: Records, lease: Lease): Records => ({
   ...records,
-  read: (kind, id) => records.update(kind, id, fenced(lease, unchanged)),
+  read: (kind, id) =>
+    records.update(kind, id, fenced<LogicalValues[typeof kind]>(lease, unchanged)),
   update: (kind, id, change, options) => records.update(kind, id, fenced(lease, change), options),
 });
 

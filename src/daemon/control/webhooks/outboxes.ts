@@ -3,35 +3,20 @@
  * cluster, and those of sandboxes as rows of their node, which need no quorum.
  */
 import {
-  CLUSTER,
   EMPTY_OUTBOX,
   candidateOrder,
-  carrierRecord,
   KeyedLock,
   outboxSchema,
+  listCarriedIds,
   type Catalog,
   type Outbox,
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 import type { Outboxes } from "./ports.ts";
 
-export const OUTBOX_RECORD = "outbox-";
 const OUTBOX_ROW = "webhook-outbox/";
 /** Time that each node gives the one before it, which may be gone. */
 const TURN_MS = 1_000;
-
-const parseOutbox = (value: unknown): Outbox =>
-  value === undefined ? EMPTY_OUTBOX : (outboxSchema.safeParse(value).data ?? EMPTY_OUTBOX);
-
-/** Lists the records of the kind `cluster` whose id has the prefix, by the rest of their id. */
-export function namesAfter(catalog: Catalog, prefix: string): string[] {
-  const names: string[] = [];
-  for (const { id } of catalog.list("cluster", { owner: CLUSTER, after: prefix })) {
-    if (!id.startsWith(prefix)) break;
-    names.push(id.slice(prefix.length));
-  }
-  return names;
-}
 
 export const sharedOutboxes = (deps: {
   readonly catalog: Catalog;
@@ -40,16 +25,14 @@ export const sharedOutboxes = (deps: {
   readonly nodesUp: () => readonly string[];
 }): Outboxes => ({
   isShared: true,
-  subjects: () => namesAfter(deps.catalog, OUTBOX_RECORD),
-  get: (subject) => parseOutbox(deps.records.get("cluster", OUTBOX_RECORD + subject)?.["outbox"]),
+  subjects: () => listCarriedIds(deps.catalog, "outbox"),
+  get: (subject) => deps.records.get("outbox", subject) ?? EMPTY_OUTBOX,
   async update(subject, change) {
-    const written = await deps.records.update("cluster", OUTBOX_RECORD + subject, (record) => {
-      const before = parseOutbox(record?.["outbox"]);
+    const written = await deps.records.update("outbox", subject, (before = EMPTY_OUTBOX) => {
       const outbox = change(before);
-      if (outbox === null) return record === undefined ? undefined : null;
-      return outbox === before ? undefined : carrierRecord({ outbox });
+      return outbox === before ? undefined : outbox;
     });
-    return parseOutbox(written?.["outbox"]);
+    return written ?? EMPTY_OUTBOX;
   },
   turnMs(work, round = 0) {
     const order = candidateOrder(work, new Set([...deps.nodesUp(), deps.nodeId]));
@@ -64,7 +47,7 @@ export async function openLocalOutboxes(
   const table = catalog.table("setting");
   const held = new Map<string, Outbox>();
   for await (const [key, row] of table.range({ prefix: OUTBOX_ROW })) {
-    held.set(key.slice(OUTBOX_ROW.length), parseOutbox(row));
+    held.set(key.slice(OUTBOX_ROW.length), outboxSchema.safeParse(row).data ?? EMPTY_OUTBOX);
   }
   const inOrder = new KeyedLock();
   const get = (subject: string) => held.get(subject) ?? EMPTY_OUTBOX;

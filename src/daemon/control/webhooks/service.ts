@@ -5,14 +5,12 @@ import {
   WEBHOOK_LIMITS,
   WEBHOOK_SECRET_PREFIX,
   tokenNameSchema,
-  parseWebhook,
   webhookView,
   isListedServer,
   maySee,
   projectField,
   qualifiedName,
   splitName,
-  webhookRecord,
   whyRefusedAddress,
   toOwnEventTypes,
   type E2bWebhookSettings,
@@ -28,7 +26,6 @@ import type { CollectProgress } from "./progress.ts";
 import { wantsSandboxes } from "./sandbox-watch.ts";
 import { wantsTemplates, type TemplateWatch } from "./template-watch.ts";
 
-export const WEBHOOK_RECORD = "webhook-";
 const SECRET_BYTES = 32;
 
 export interface ServiceDeps extends WebhookDeps {
@@ -74,7 +71,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
     const found =
       webhooks().find((one) => one.name === name) ??
       // Another node may have created it a moment ago.
-      parseWebhook(await records.read("cluster", WEBHOOK_RECORD + name));
+      (await records.read("webhook", name));
     if (found === undefined) throw notFound(name);
     return found;
   };
@@ -134,10 +131,10 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
         created_at: now(),
         created_by: context.actor.slice(0, 256),
       };
-      const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) =>
-        record === undefined ? webhookRecord(webhook) : undefined,
+      const written = await records.update("webhook", name, (record) =>
+        record === undefined ? webhook : undefined,
       );
-      if (parseWebhook(written)?.webhook_id !== webhook.webhook_id) {
+      if (written?.webhook_id !== webhook.webhook_id) {
         throw new AppError("webhook_name_taken", `there is a webhook ${name} already`);
       }
       return { ...webhookView(webhook), ...(request.secret === undefined ? { secret } : {}) };
@@ -150,17 +147,17 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       }
       if (request.url !== undefined) assertMayCall(owner, request.url);
       await prepareFor(request.e2b ? eventsOf(request.e2b) : (request.events ?? []));
-      const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) => {
-        const before = parseWebhook(record);
-        return before && webhookRecord(changed(before, request, clock.now()));
-      });
-      const webhook = parseWebhook(written);
+      const webhook = await records.update(
+        "webhook",
+        name,
+        (before) => before && changed(before, request, clock.now()),
+      );
       if (webhook === undefined) throw notFound(name);
       return webhookView(webhook);
     },
     async remove(name) {
       await find(name);
-      await records.update("cluster", WEBHOOK_RECORD + name, (record) => record && null);
+      await records.update("webhook", name, (record) => record && null);
     },
     async test(name) {
       const webhook = await find(name);

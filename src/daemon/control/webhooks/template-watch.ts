@@ -8,6 +8,8 @@ import {
   observeBuild,
   observeTemplate,
   withKnown,
+  findCarriedId,
+  toCarrierId,
   type Catalog,
   type Entry,
   type JobRecord,
@@ -17,7 +19,6 @@ import {
   type Webhook,
 } from "../../../domain/index.ts";
 import type { Channel } from "./channel.ts";
-import { OUTBOX_RECORD } from "./outboxes.ts";
 import { inSlices } from "./retry.ts";
 import type { WebhookDeps } from "./ports.ts";
 
@@ -57,8 +58,8 @@ export class TemplateWatch {
 
   hear(entry: Entry): void {
     if (entry.kind !== "cluster") return this.#observe(entry);
-    if (!entry.id.startsWith(OUTBOX_RECORD) || this.#deps.webhooks().length === 0) return;
-    const subject = entry.id.slice(OUTBOX_RECORD.length);
+    const subject = findCarriedId("outbox", entry);
+    if (subject === undefined || this.#deps.webhooks().length === 0) return;
     this.#channel.plan(subject);
     // A node that is behind may have added a state which the template has left again.
     this.#observe(this.#deps.catalog.get(CLUSTER, "template", subject));
@@ -98,7 +99,7 @@ export class TemplateWatch {
       const tidy = this.#tidied(subject, outbox);
       const isMissed = this.isWatching && outbox.state && this.#isForgotten("template", subject);
       if (tidy === outbox && isMissed !== true) return;
-      const version = catalog.get(CLUSTER, "cluster", OUTBOX_RECORD + subject)?.version;
+      const version = catalog.get(CLUSTER, "cluster", toCarrierId("outbox", subject))?.version;
       this.#untidy.set(subject, version);
       if (before.get(subject) !== version) return;
       if (isMissed === true) {

@@ -4,7 +4,7 @@
  */
 import {
   errorText,
-  parseWebhook,
+  findCarriedId,
   type Webhook,
   type WebhookProgress,
   type WebhookService,
@@ -14,10 +14,10 @@ import type { EventHub } from "../records/events.ts";
 import type { Records } from "../records/records.ts";
 import { Channel } from "./channel.ts";
 import { History } from "./history.ts";
-import { namesAfter, openLocalOutboxes, sharedOutboxes } from "./outboxes.ts";
+import { openLocalOutboxes, sharedOutboxes } from "./outboxes.ts";
 import { shareProgress } from "./progress.ts";
 import { SandboxWatch, type SandboxWatchDeps } from "./sandbox-watch.ts";
-import { WEBHOOK_RECORD, createWebhookService } from "./service.ts";
+import { createWebhookService } from "./service.ts";
 import { TemplateWatch, type TemplateWatchDeps } from "./template-watch.ts";
 
 const SWEEP_MS = 5 * 60_000;
@@ -72,9 +72,7 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
     });
   };
   const followWebhooks = (): void => {
-    webhooks = namesAfter(catalog, WEBHOOK_RECORD).flatMap(
-      (name) => parseWebhook(records.get("cluster", WEBHOOK_RECORD + name)) ?? [],
-    );
+    webhooks = [...records.list("webhook")];
     history.trim();
     const planned = [shared.followWebhooks(), local.followWebhooks()];
     sandboxes.catchUp();
@@ -83,7 +81,7 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   const subscriptions = [
     hub.subscribe((event) => sandboxes.hear(event)),
     catalog.subscribe((entry) => {
-      if (entry.kind === "cluster" && entry.id.startsWith(WEBHOOK_RECORD)) followWebhooks();
+      if (findCarriedId("webhook", entry) !== undefined) followWebhooks();
       else templates.hear(entry);
     }),
   ];

@@ -4,39 +4,14 @@ import {
   parseForwardedCaller,
 } from "../../../../src/daemon/http/kit/forwarded-caller.ts";
 import {
-  accessTokenRecord,
   createProjectSchema,
   isListedServer,
   lineKey,
-  parseAccessToken,
-  parseWebhook,
-  webhookRecord,
   whyRefusedAddress,
   type TemplateRecord,
 } from "../../../../src/domain/index.ts";
 
-const made = { created_at: "2026-01-02T03:04:05.000Z", created_by: "socket" };
-
 describe("the released forms of a project's data", () => {
-  it("have tokens and webhooks in fields of their own", () => {
-    const token = {
-      ...made,
-      token_id: "1",
-      name: "ci",
-      role: "write",
-      secret_sha256: "ab",
-    } as const;
-    const ofProject = accessTokenRecord({ ...token, project: "acme" });
-    expect(accessTokenRecord(token)).toHaveProperty("access_token");
-    expect(ofProject).not.toHaveProperty("access_token");
-    expect(parseAccessToken(ofProject)?.project).toBe("acme");
-
-    const settings = { url: "https://example.com", secret: "s", events: ["*"], attempts: 1 };
-    const hook = { ...made, ...settings, webhook_id: "1", name: "acme/ci", revision: 1 };
-    expect(webhookRecord({ ...hook, project: "acme" })).not.toHaveProperty("webhook");
-    expect(parseWebhook(webhookRecord({ ...hook, project: "acme" }))?.project).toBe("acme");
-  });
-
   it("have no plain role in a forwarded caller", () => {
     const caller = { actor: "token:ci", role: "write", project: "acme" } as const;
     const header = callerHeader({ caller, from: "10.0.0.9", via: "a" });
