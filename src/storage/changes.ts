@@ -3,7 +3,7 @@
  * change of an entry has a row: the batch that writes the entry also writes its new row and deletes
  * the previous row.
  */
-import { isEntryKind, type Codec, defineCodec } from "./codec.ts";
+import { ROW_VERSION, encodeCanonicalRow, isEntryKind, type Codec, defineCodec } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
 import type { Held, HeldEntries } from "./held.ts";
 import {
@@ -14,7 +14,6 @@ import {
   spaceRange,
   type EntryAddress,
 } from "./spaces.ts";
-import { encodeCanonicalRow } from "./codec.ts";
 
 const addressCodec: Codec<readonly string[]> = defineCodec("change", (value) => {
   if (!Array.isArray(value) || value.length !== 3) throw new TypeError("not three names");
@@ -40,7 +39,7 @@ export function changeOperations(held: Held, previousSequence: number | undefine
   const { version, value } = entry;
   const row = { version, sequence, ...(value === undefined ? {} : { value }) };
   const operations: Operation[] = [
-    { type: "put", key: entryKey(entry), value: encodeCanonicalRow(entry.kind, row) },
+    { type: "put", key: entryKey(entry), value: encodeCanonicalRow(row) },
     { type: "put", key: changeKey(sequence), value: encodeAddress(entry) },
   ];
   if (previousSequence !== undefined && previousSequence !== sequence) {
@@ -104,7 +103,7 @@ export async function repairOperations(
 /** Recognises the row of an address without escapes, which is faster than parsing it. */
 const isPlainly = (value: string, address: EntryAddress | undefined): boolean =>
   address !== undefined &&
-  value === `${addressCodec.version}:["${address.kind}","${address.id}","${address.owner}"]`;
+  value === `${ROW_VERSION}:["${address.kind}","${address.id}","${address.owner}"]`;
 
 function findSequence(value: string, held: HeldEntries): number | undefined {
   try {

@@ -1,17 +1,15 @@
 /**
- * The stored form of records: a version marker, a colon, JSON. A codec knows the current format and
- * one migration from each older version to the next. It validates a value when writing and when
- * reading it, so that no invalid value gets in or out.
+ * The stored form of records: a version marker, a colon, JSON. A codec validates a value when
+ * writing and when reading it, so that no invalid value gets in or out.
  */
 import { z } from "zod";
 import { AppError, ENTRY_SCHEMAS, type EntryKind, type EntryValues } from "../domain/index.ts";
 import { parserOfSimilar } from "./similar.ts";
 
-export type Migration = (older: unknown) => unknown;
+/** Only a newer release writes a higher version. */
+export const ROW_VERSION = 1;
 
 export interface Codec<T> {
-  /** The current version. Only a newer release writes a higher one. */
-  readonly version: number;
   /** The text to store. @throws AppError internal when the value does not fit its schema */
   encode(value: T): string;
   /** @throws AppError catalog_corrupt, catalog_too_new when a newer version wrote the record */
@@ -35,34 +33,22 @@ export const tooNew = (what: string, stored: number | string, known: number | st
     { meta: { stored_version: stored, known_version: known } },
   );
 
-/**
- * @param migrations the first leads from version 1 to 2, and so on; the current version is their
- * number plus one.
- * @param parse returns the value if it fits the current schema, and throws otherwise.
- */
-export function defineCodec<T>(
-  name: string,
-  parse: (value: unknown) => T,
-  migrations: readonly Migration[] = [],
-): Codec<T> {
-  const current = migrations.length + 1;
+/** @param parse returns the value if it fits the schema, and throws otherwise. */
+export function defineCodec<T>(name: string, parse: (value: unknown) => T): Codec<T> {
   return {
-    version: current,
     encode(value) {
       try {
-        return `${current}:${JSON.stringify(parse(value))}`;
+        return `${ROW_VERSION}:${JSON.stringify(parse(value))}`;
       } catch (cause) {
         throw new AppError("internal", `the ${name} to store does not fit its schema`, { cause });
       }
     },
     decode(text) {
       const version = storedVersion(text);
-      if (version > current) throw tooNew(`the ${name}`, version, current);
+      if (version > ROW_VERSION) throw tooNew(`the ${name}`, version, ROW_VERSION);
       try {
         if (Number.isNaN(version)) throw new Error("no version marker");
-        const stored: unknown = JSON.parse(text.slice(text.indexOf(":") + 1));
-        if (version === current) return parse(stored);
-        return parse(migrations.slice(version - 1).reduce((at, migrate) => migrate(at), stored));
+        return parse(JSON.parse(text.slice(text.indexOf(":") + 1)));
       } catch (cause) {
         throw new AppError("catalog_corrupt", `a stored ${name} cannot be read`, { cause });
       }
@@ -84,23 +70,6 @@ export interface EntryRow<K extends EntryKind = EntryKind> {
   readonly value?: EntryValues[K];
 }
 
-/** Migrations of each kind's value. The row around the value has had one format so far. */
-const VALUE_MIGRATIONS: Record<EntryKind, readonly Migration[]> = {
-  template: [],
-  job: [],
-  artifact: [],
-  node: [],
-  replica: [],
-  holding: [],
-  "job-progress": [],
-  cluster: [],
-  session: [],
-  leader: [],
-  tag: [],
-  refs: [],
-  resnapshot: [],
-};
-
 const positive = (value: unknown): number => {
   if (typeof value === "number" && Number.isSafeInteger(value) && value > 0) return value;
   throw new TypeError(`${JSON.stringify(value)} is not a positive integer`);
@@ -115,13 +84,6 @@ const parseRow =
     const sequence = positive(row["sequence"]);
     if (row["value"] === undefined) return { version, sequence };
     return { version, sequence, value: parseValue(row["value"]) };
-  };
-
-const migrateValue =
-  (migrate: Migration): Migration =>
-  (row) => {
-    const { value, ...rest } = row as { value?: unknown };
-    return value === undefined ? rest : { ...rest, value: migrate(value) };
   };
 
 /** A compiled schema is several times faster, but compiling would slow a small node's start. */
@@ -146,8 +108,7 @@ function parseEntryValue(
 const createEntryCodec = (
   kind: EntryKind,
   parseValue = (value: unknown) => parseEntryValue(kind, value),
-): Codec<EntryRow> =>
-  defineCodec(`${kind} entry`, parseRow(parseValue), VALUE_MIGRATIONS[kind].map(migrateValue));
+): Codec<EntryRow> => defineCodec(`${kind} entry`, parseRow(parseValue));
 
 const ENTRY_CODECS = Object.fromEntries(
   Object.keys(ENTRY_SCHEMAS).map((kind) => [kind, createEntryCodec(kind as EntryKind)]),
@@ -182,5 +143,5 @@ export function canonicalValue<K extends EntryKind>(kind: K, value: unknown): En
 }
 
 /** Encodes a row without validation: its value must come from `canonicalValue`. */
-export const encodeCanonicalRow = (kind: EntryKind, row: EntryRow): string =>
-  `${VALUE_MIGRATIONS[kind].length + 1}:${JSON.stringify(row)}`;
+export const encodeCanonicalRow = (row: EntryRow): string =>
+  `${ROW_VERSION}:${JSON.stringify(row)}`;

@@ -9,9 +9,8 @@ export {
 } from "./catalog.ts";
 export { ChunkFiles } from "./chunks/cache.ts";
 export { ChunkImages } from "./chunks/images.ts";
-export { storedVersion, tooNew } from "./codec.ts";
+export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
-export { sidecarCodec } from "./inventory.ts";
 export { MIGRATIONS_DONE } from "./load.ts";
 export { PREEXISTING_FILES } from "./schema.ts";
 export {

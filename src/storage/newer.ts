@@ -3,7 +3,7 @@
  * orphan, so the catalog refuses to open, and nothing in it is changed before this check.
  */
 import { AppError } from "../domain/index.ts";
-import { entryCodec, isEntryKind, jsonCodec, storedVersion, tooNew } from "./codec.ts";
+import { ROW_VERSION, isEntryKind, storedVersion, tooNew } from "./codec.ts";
 import type { Database } from "./database.ts";
 import { SPACES, TABLE_SPACES, parseEntryKey, keyWithoutSpace, spaceRange } from "./spaces.ts";
 
@@ -15,8 +15,7 @@ export function assertKnownEntry(key: string, text: string): void {
   const stored = storedVersion(text);
   if (kind === undefined || Number.isNaN(stored)) return;
   if (isEntryKind(kind)) {
-    const { version } = entryCodec(kind);
-    if (stored > version) throw tooNew(`the record ${kind}/${id}`, stored, version);
+    if (stored > ROW_VERSION) throw tooNew(`the record ${kind}/${id}`, stored, ROW_VERSION);
   } else if (KIND.test(kind)) {
     throw new AppError(
       "catalog_too_new",
@@ -56,8 +55,8 @@ export async function assertKnownTables(database: Database): Promise<void> {
     for await (const page of database.pages(range)) {
       for (const [key, text] of page) {
         const stored = storedVersion(text);
-        if (!(stored > jsonCodec.version)) continue;
-        throw tooNew(`the row ${table}/${keyWithoutSpace(key)}`, stored, jsonCodec.version);
+        if (!(stored > ROW_VERSION)) continue;
+        throw tooNew(`the row ${table}/${keyWithoutSpace(key)}`, stored, ROW_VERSION);
       }
     }
   }

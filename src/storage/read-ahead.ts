@@ -1,6 +1,6 @@
 /** Lets another thread read a local table while this one loads the entries. */
 import type { LocalTableName } from "../domain/index.ts";
-import { jsonCodec } from "./codec.ts";
+import { ROW_VERSION } from "./codec.ts";
 import type { Database, SharedRows } from "./database.ts";
 import { SPACES, TABLE_SPACES, spaceRange } from "./spaces.ts";
 
@@ -24,7 +24,7 @@ export async function withReadAhead<T>(
   // Loading may put rows back from the quarantine, which the reader would miss.
   if (reader === undefined || (await hasQuarantine(database))) return load();
   const rows = await database.share?.(spaceRange(TABLE_SPACES[reader.table]));
-  const reading = rows && reader.read({ ...rows, marker: `${jsonCodec.version}:` });
+  const reading = rows && reader.read({ ...rows, marker: `${ROW_VERSION}:` });
   try {
     return await load();
   } finally {

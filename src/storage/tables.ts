@@ -7,7 +7,7 @@ import {
   type LocalTableName,
   type LocalWrite,
 } from "../domain/index.ts";
-import { jsonCodec } from "./codec.ts";
+import { ROW_VERSION, jsonCodec } from "./codec.ts";
 import type { Database, KeyRange, Operation } from "./database.ts";
 import { TABLE_SPACES, assertKeyPart, keyWithoutSpace, spaceKey, spaceRange } from "./spaces.ts";
 
@@ -28,7 +28,7 @@ export function localOperation({ table, key, value }: LocalWrite): Operation {
     : { type: "put", key: at, value: jsonCodec.encode(value) };
 }
 
-const CURRENT = `${jsonCodec.version}:`;
+const CURRENT = `${ROW_VERSION}:`;
 
 type RangeOptions = NonNullable<Parameters<LocalTable["range"]>[0]>;
 

@@ -34,8 +34,6 @@ export class InventoryNet {
   readonly clock = { ...manualClock(), monotonic: (): number => this.clock.time, time: 1.8e12 };
   /** Requests between members, and the bytes of their responses. */
   readonly traffic = { requests: 0, bytes: 0 };
-  /** Changes a request on its way, as a member that ignores some fields reads it. */
-  rewrite = (_to: string, request: Record<string, unknown>) => request;
   #names: readonly string[] = [];
   readonly #nodes = new Map<string, NetNode>();
   readonly #handlers = new Map<string, Handler>();
@@ -170,11 +168,7 @@ export class InventoryNet {
         if (handler === undefined || this.#cuts.has(`${self} ${to}`)) {
           throw new AppError("peer_unreachable");
         }
-        const request = JSON.parse(Buffer.from(body).toString()) as Record<string, unknown>;
-        const response = await handler(
-          self,
-          Buffer.from(JSON.stringify(this.rewrite(to, request))),
-        );
+        const response = await handler(self, body);
         this.traffic.requests++;
         this.traffic.bytes += response.length;
         return response;

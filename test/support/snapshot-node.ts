@@ -438,10 +438,9 @@ export async function startNode(
     log,
     isInTouch: () => true,
   });
-  const clusterRefs = { find: () => Promise.resolve({ refs: [], count: 0, unanswered: [] }) };
   const commit = (request: CommitTemplateRequest) =>
     submitCommit(
-      { records, nodes, sandboxes, clusterRefs, clock, random, jobDeadlineMs: 60_000 },
+      { records, nodes, sandboxes, clock, random, jobDeadlineMs: 60_000 },
       request,
       CONTEXT,
     );
@@ -450,7 +449,6 @@ export async function startNode(
     records,
     nodes,
     sandboxes,
-    clusterRefs,
     deletions: {
       remove: async (id) => {
         await records.update("template", id, (current) => {

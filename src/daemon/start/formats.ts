@@ -6,7 +6,7 @@ import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { slices } from "../../domain/index.ts";
-import { sidecarCodec, storedVersion, tooNew } from "../../storage/index.ts";
+import { ROW_VERSION, storedVersion, tooNew } from "../../storage/index.ts";
 
 /** Newest known format of each file. Raise it when the file's schema changes. */
 const FILES = {
@@ -57,7 +57,7 @@ function assertKnownSidecars(dir: string): void {
     if (!name.endsWith(".json")) continue;
     const path = join(dir, name);
     const stored = storedVersion(attempt(() => readFileSync(path, "utf8")) ?? "");
-    if (stored > sidecarCodec.version) throw tooNew(path, stored, sidecarCodec.version);
+    if (stored > ROW_VERSION) throw tooNew(path, stored, ROW_VERSION);
   }
 }
 

@@ -298,7 +298,7 @@ export function createControl(
       { files },
       { templates, refuseWhenDraining },
     ),
-    snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, clusterRefs, filterId }),
+    snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, filterId }),
     sandboxes: scheduling.sandboxes,
     volumes: scheduling.volumes,
     refs: createRefService({ refs, clusterRefs, templates }),

@@ -44,10 +44,7 @@ export function parseReservedBuild({ operation, build }: Pick<JobRecord, "operat
   return reservedSchema.parse(build ?? {});
 }
 
-/**
- * Nearly every Dockerfile has `times`, and nodes of record level 2 refuse unknown fields in a step.
- * So times are stored among the digests of images, under a key that is no image's reference.
- */
+/** 0.2.0 stores the `times` of a step among the digests of images, under this key. */
 const timesKey = (stage: number, step: number): string => `times of step ${stage}/${step}`;
 
 /** Returns the request of a build's job. Undefined if it has not come yet, and for other jobs. */
@@ -152,24 +149,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
 /** Returns the stored form of the request: without the password and the request id. */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, ...stored } = request;
-  if (stored.probe !== undefined) {
-    // Nodes of record level 2 would refuse the limits here. The job's image request has them.
-    const { timeout_ms: _timeout, failure_threshold: _threshold, ...probe } = stored.probe;
-    stored.probe = probe;
-  }
-  const times = request.stages.flatMap(({ steps }, stage) =>
-    steps.flatMap((step, index): [string, string][] =>
-      step.type === "copy" && step.times !== undefined
-        ? [[timesKey(stage, index), step.times]]
-        : [],
-    ),
-  );
-  if (times.length === 0) return stored;
-  return {
-    ...stored,
-    stages: stored.stages.map((stage) => ({ ...stage, steps: stage.steps.map(withoutTimes) })),
-    image_digests: { ...stored.image_digests, ...Object.fromEntries(times) },
-  };
+  return stored;
 }
 
 /** The image or template from which the result begins. */

@@ -108,7 +108,7 @@ export type Unusable = z.infer<typeof unusableSchema>;
 /** Reclaimable space on one node. */
 export const reclaimableSpaceSchema = z.object({
   orphans: z.array(orphanSchema),
-  /** Absent from nodes of earlier releases. */
+  /** Absent in the response to a removal. */
   unusable: z.array(unusableSchema).optional(),
   evictions: z.array(evictionSchema),
 });

@@ -1,5 +1,5 @@
 /** The checks of `doctor` that concern a running daemon and its cluster. */
-import { isAppError, type AppError } from "../base/errors.ts";
+import type { AppError } from "../base/errors.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -17,28 +17,11 @@ import {
   storageDetail,
 } from "./attention.ts";
 import type { GcReport } from "./collection.ts";
-import { bucketFindings } from "./bucket-findings.ts";
 import type { Finding } from "./finding.ts";
 import { isolationFindings } from "./isolation-findings.ts";
 
 /** A job without a change for this long is reported. */
 const STUCK_MS = 10 * 60_000;
-
-type Read<T> = () => T | Promise<T>;
-
-/** What the checks read of a daemon. */
-export interface DoctorSource {
-  readonly self: Read<NodeFact>;
-  /** With a fresh reading of the disk. */
-  readonly storage: Read<StorageList>;
-  readonly cluster: Read<ClusterView>;
-  readonly nodes: Read<readonly NodeFact[]>;
-  readonly jobs: Read<readonly JobInfo[]>;
-  readonly failedSnapshots: Read<readonly SnapshotInfo[]>;
-  /** Those of the daemon's own node. */
-  readonly sandboxes: Read<readonly SandboxInfo[]>;
-  readonly gcPlan: Read<GcReport>;
-}
 
 /** Reports an error of the daemon, or of the connection to the daemon. */
 export function daemonFailure({ message, meta: { hint } }: AppError): Finding {
@@ -46,29 +29,7 @@ export function daemonFailure({ message, meta: { hint } }: AppError): Finding {
   return { check: "daemon", result: "fail", detail: message, ...fix };
 }
 
-/**
- * Runs every check. A read that fails is the last finding.
- * @throws AppError forbidden for a caller who may not see the cluster
- */
-export async function runChecks(source: DoctorSource, now: number): Promise<Finding[]> {
-  const findings: Finding[] = [];
-  try {
-    findings.push(...hostFindings(await source.self(), await source.storage()));
-    findings.push(...clusterFindings(await source.cluster()));
-    const nodes = await source.nodes();
-    findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
-    findings.push(jobFinding(await source.jobs(), now));
-    findings.push(keptFinding(await source.failedSnapshots()));
-    findings.push(clockFinding(await source.sandboxes()));
-    findings.push(...gcFindings(await source.gcPlan()));
-  } catch (error) {
-    if (!isAppError(error) || (error.code === "forbidden" && findings.length === 0)) throw error;
-    findings.push(daemonFailure(error));
-  }
-  return findings;
-}
-
-function hostFindings(node: NodeFact, { items }: StorageList): Finding[] {
+export function hostFindings(node: NodeFact, { items }: StorageList): Finding[] {
   const storage = items.find(({ node_id }) => node_id === node.node_id) ?? node.storage;
   const { mode } = storage;
   const disk = mode === "healthy" ? "ok" : mode === "warn" || mode === "unknown" ? "warn" : "fail";
@@ -256,7 +217,7 @@ function drainFindings({ members }: ClusterView): Finding[] {
   ];
 }
 
-function jobFinding(items: readonly JobInfo[], now: number): Finding {
+export function jobFinding(items: readonly JobInfo[], now: number): Finding {
   const stuck = items.filter(
     (job) => isActiveJob(job) && now - Date.parse(job.updated_at) > STUCK_MS,
   );
@@ -287,7 +248,7 @@ export function keptFinding(failed: readonly Pick<SnapshotInfo, "replicas">[]): 
 }
 
 /** Nodes that do not respond are reported by another check. */
-function gcFindings(plan: GcReport): Finding[] {
+export function gcFindings(plan: GcReport): Finding[] {
   return [collectionFinding(plan), orphansFinding(plan), ...unusableFindings(plan)];
 }
 
@@ -317,16 +278,13 @@ export function orphansFinding({ orphans }: Pick<GcReport, "orphans">): Finding 
   const check = "orphans";
   const kept = orphans.filter(({ removed }) => !removed);
   if (kept.length === 0) return { check, result: "ok", detail: "no files without a record" };
-  // Nodes of an earlier version do not report `kept`, and delete a sandbox's snapshot when due.
-  const lasting = kept.filter((one) => one.kept !== undefined || one.name.startsWith("snap-"));
+  const lasting = kept.filter((one) => one.kept !== undefined);
   const [first] = lasting;
   if (first === undefined) {
     const detail = `${kept.length} without a record, see \`gc --dry-run\``;
     return { check, result: "ok", detail };
   }
-  const names = lasting.map((one) => {
-    return `${one.folder}/${one.name} on ${one.node_id} (${one.kept ?? `until ${one.due_at}`})`;
-  });
+  const names = lasting.map((one) => `${one.folder}/${one.name} on ${one.node_id} (${one.kept})`);
   return {
     check,
     result: "warn",

@@ -36,7 +36,7 @@ export type HistoryPoint = ResourceUse & { readonly at: number };
 
 const unanswered = z
   .array(z.object({ node_id: z.string(), reason: z.string() }))
-  .describe("nodes that are left out, because they did not respond or are of an earlier release");
+  .describe("nodes that are left out, because they did not respond");
 
 export const historySchema = z.object({
   since: z.number().int().describe("start of the range, in seconds since the epoch"),

@@ -44,9 +44,7 @@ export const nodeFactSchema = z.looseObject({
   guest_versions: z
     .object({ guest_image_version: shortTextSchema, agent_version: shortTextSchema })
     .optional()
-    .describe(
-      "guest image and agent version, while members of the previous release must not see them",
-    ),
+    .describe("guest image and agent version; only set by earlier releases"),
   kernel_version: shortTextSchema,
   versions_extra: z.record(shortTextSchema, textSchema),
   /** Least time between two automatic rebuilds of its stale replicas; absent: none are rebuilt. */
@@ -63,11 +61,7 @@ export const nodeFactSchema = z.looseObject({
   bucket: bucketFactSchema.optional().describe("absent without bucket_url"),
   /** The configured retention; absent when it is off. */
   retention: z.object({ keep_last: z.number(), unused_ttl_ms: z.number() }).optional(),
-  /**
-   * The configured retention of nodes that announce deletions in advance. Earlier releases delete
-   * at once and only read `retention`. A cluster with one of these nodes looks to them as if it had
-   * no retention, so they delete nothing.
-   */
+  /** The configured retention as the node publishes it. `retention` is derived from it. */
   retention_rule: z
     .looseObject({ keep_last: z.number(), unused_ttl_ms: z.number(), grace_ms: z.number() })
     .optional(),

@@ -68,10 +68,6 @@ export function parsePosition(token: string): ListPosition {
 
 const toDirection = ({ oldest_first }: SandboxFilter): number => (oldest_first === true ? 1 : -1);
 
-/** Reports whether the first position is the second, or follows it in the filter's order. */
-export const isBehind = (token: string, other: string, filter: SandboxFilter): boolean =>
-  toDirection(filter) * comparePositions(parsePosition(token), parsePosition(other)) >= 0;
-
 /** Infinity for a list without pages. */
 export const pageSize = ({ limit, next_token }: SandboxFilter): number =>
   limit === undefined && next_token === undefined

@@ -1,28 +1,45 @@
 /** Runs the checks of `doctor` on a daemon's own services, for the API and the page. */
 import type { CallContext } from "../access/call-context.ts";
+import { isAppError } from "../base/errors.ts";
+import { bucketFindings } from "../maintenance/bucket-findings.ts";
 import type { Finding } from "../maintenance/finding.ts";
-import { runChecks } from "../maintenance/findings.ts";
+import {
+  certificateFindings,
+  clockFinding,
+  clusterFindings,
+  daemonFailure,
+  gcFindings,
+  hostFindings,
+  jobFinding,
+  keptFinding,
+} from "../maintenance/findings.ts";
 import type { Services } from "./services.ts";
 
-/** @throws AppError forbidden with the services of a project */
-export const diagnose = (
+/**
+ * A read that fails is the last finding.
+ * @throws AppError forbidden with the services of a project
+ */
+export async function diagnose(
   services: Services,
   context: CallContext,
   now: number,
-): Promise<Finding[]> =>
-  runChecks(
-    {
-      self: () => services.nodes.get("self"),
-      storage: () => services.storage.refresh({ force: false }),
-      async cluster() {
-        await services.status.caughtUp?.();
-        return services.cluster.view();
-      },
-      nodes: () => services.nodes.list(),
-      jobs: () => services.jobs.list().items,
-      failedSnapshots: () => services.snapshots.list({ status: "FAILED", limit: 100 }).items,
-      sandboxes: () => services.sandboxes.listLocal(),
-      gcPlan: () => services.artifacts.collectGarbage({ dryRun: true }, context),
-    },
-    now,
-  );
+): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  try {
+    const self = services.nodes.get("self");
+    findings.push(...hostFindings(self, await services.storage.refresh({ force: false })));
+    await services.status.caughtUp?.();
+    findings.push(...clusterFindings(services.cluster.view()));
+    const nodes = services.nodes.list();
+    findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
+    findings.push(jobFinding(services.jobs.list().items, now));
+    findings.push(keptFinding(services.snapshots.list({ status: "FAILED", limit: 100 }).items));
+    findings.push(clockFinding(services.sandboxes.listLocal()));
+    const plan = await services.artifacts.collectGarbage({ dryRun: true }, context);
+    findings.push(...gcFindings(plan));
+  } catch (error) {
+    if (!isAppError(error) || (error.code === "forbidden" && findings.length === 0)) throw error;
+    findings.push(daemonFailure(error));
+  }
+  return findings;
+}

@@ -32,7 +32,7 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
     kind: z.literal("chunks"),
     digest,
     indexes: z.array(index).min(1).max(REQUEST_CHUNKS_MAX),
-    /** A guest waits for these chunks. Releases without this field ignore it. */
+    /** A guest waits for these chunks. */
     urgent: z.boolean().optional(),
     ...position,
   }),

@@ -60,7 +60,7 @@ export const stateResponseSchema = z.looseObject({
   /** Id of the feed. It changes when the peer's catalog is replaced. */
   feed: z.string().max(128),
   seq: z.number().int().nonnegative(),
-  /** Wall-clock time of the peer. Earlier versions don't send it. */
+  /** Wall-clock time of the peer. */
   now: z.number().optional(),
 });
 export const headersResponseSchema = z.looseObject({

@@ -64,7 +64,7 @@ export interface SandboxListModel {
   /** Address of the list with measurements. Absent if it has them, or there are none. */
   readonly measured?: string;
   /**
-   * Other nodes report only changes of status, and earlier releases none, so the page also polls.
+   * Other nodes report only changes of status, so the page also polls.
    */
   readonly hasOthers: boolean;
 }

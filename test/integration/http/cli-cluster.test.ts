@@ -1,7 +1,4 @@
 /** Commands for the operator of a cluster, and their output. */
-import { once } from "node:events";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
@@ -57,22 +54,6 @@ describe("looking at a cluster", () => {
     const { out, code } = await shell.run("doctor");
     expect(code).toBe(1);
     expect(out).toMatch(/^fail +members +node-4 is dead since .*\n +fix: start its daemon;/m);
-  });
-
-  test("doctor has the same findings with a daemon of a release without their route", async () => {
-    withDead();
-    const earlier = createServer(({ url = "", method }, response) => {
-      const path = url.replace("/v1/doctor", "/v1/unknown");
-      void fetch(shell.url + path, { method }).then(async (served) => {
-        response.writeHead(served.status, { "content-type": served.headers.get("content-type")! });
-        response.end(await served.text());
-      });
-    });
-    await once(earlier.listen(0, "127.0.0.1"), "listening");
-    const url = `http://127.0.0.1:${(earlier.address() as AddressInfo).port}`;
-    const viaEarlier = await shell.run(["--server", url, "doctor"]);
-    earlier.close();
-    expect(viaEarlier).toEqual(await shell.run("doctor"));
   });
 });
 

@@ -15,26 +15,20 @@ function openOver(database = memoryDatabase(), log = recordedLog(), clock = manu
 }
 
 describe("record codec", () => {
-  const codec = defineCodec(
-    "thing",
-    (value) => {
-      const thing = value as { name?: unknown };
-      if (typeof thing.name !== "string") throw new TypeError("no name");
-      return { name: thing.name };
-    },
-    [(v1) => ({ title: v1 }), (v2) => ({ name: (v2 as { title: string }).title })],
-  );
+  const codec = defineCodec("thing", (value) => {
+    const thing = value as { name?: unknown };
+    if (typeof thing.name !== "string") throw new TypeError("no name");
+    return { name: thing.name };
+  });
 
-  it("reads every older version through its migrations", () => {
-    expect(codec.encode({ name: "a" })).toBe('3:{"name":"a"}');
-    for (const text of ['1:"a"', '2:{"title":"a"}', '3:{"name":"a"}']) {
-      expect(codec.decode(text)).toEqual({ name: "a" });
-    }
+  it("stores a value behind its version", () => {
+    expect(codec.encode({ name: "a" })).toBe('1:{"name":"a"}');
+    expect(codec.decode('1:{"name":"a"}')).toEqual({ name: "a" });
   });
 
   it("refuses newer, truncated or otherwise invalid rows", () => {
-    expect(() => codec.decode('4:{"name":"a"}')).toThrow(/knows at most/);
-    for (const text of ["", "x", '0:"a"', '3:{"name":7}', '3:{"na', '{"name":"a"}']) {
+    expect(() => codec.decode('2:{"name":"a"}')).toThrow(/knows at most/);
+    for (const text of ["", "x", '0:"a"', '1:{"name":7}', '1:{"na', '{"name":"a"}']) {
       expect(() => codec.decode(text), text).toThrow(/cannot be read/);
     }
     expect(() => codec.encode({ name: 7 } as never)).toThrow(/does not fit/);

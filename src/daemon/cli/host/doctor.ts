@@ -3,9 +3,8 @@
  * to fix what is not.
  */
 import type { Command } from "commander";
-import { AppError, daemonFailure, isAppError, runChecks } from "../../../domain/core.ts";
-import type { DoctorSource, Finding, Page } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import { AppError, daemonFailure, isAppError } from "../../../domain/core.ts";
+import type { Finding, Page } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
 
@@ -29,39 +28,13 @@ export async function collectFindings(context: CliContext, command: Command): Pr
   const findings = [runtimeFinding()];
   try {
     await context.withClient(command, async (client) => {
-      findings.push(...(await fetchFindings(client, context.io.clock.now())));
+      findings.push(...((await client.json("/v1/doctor")) as Page<Finding>).items);
     });
   } catch (error) {
     if (!isAppError(error)) throw error;
     findings.push(daemonFailure(error));
   }
   return findings;
-}
-
-async function fetchFindings(client: Client, now: number): Promise<readonly Finding[]> {
-  try {
-    return ((await client.json("/v1/doctor")) as Page<Finding>).items;
-  } catch (error) {
-    if (!isAppError(error, "not_found")) throw error;
-    // During an upgrade, the daemon may still be of a release without that route.
-    return runChecks(earlierDaemon(client), now);
-  }
-}
-
-function earlierDaemon(client: Client): DoctorSource {
-  const read = async <T>(path: string, method: "GET" | "POST" = "GET") =>
-    (await client.json(path, { method })) as T;
-  const list = async <T>(path: string) => (await read<Page<T>>(path)).items;
-  return {
-    self: () => read("/v1/nodes/self"),
-    storage: () => read("/v1/storage"),
-    cluster: () => read("/v1/cluster"),
-    nodes: () => list("/v1/nodes"),
-    jobs: () => list("/v1/jobs"),
-    failedSnapshots: () => list("/v1/snapshots?status=FAILED&limit=100"),
-    sandboxes: () => list("/v1/sandboxes"),
-    gcPlan: () => read("/v1/gc?dry_run=true", "POST"),
-  };
 }
 
 /** A table of the results, followed by how to fix each problem. */

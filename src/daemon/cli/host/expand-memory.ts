@@ -1,4 +1,4 @@
-/** `templatecenter guest expand-memory`: prepares a data folder for a release without layers. */
+/** `templatecenter guest expand-memory`: turns a data folder's memory layers into full files. */
 import { access } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, errorText } from "../../../domain/index.ts";

@@ -64,7 +64,7 @@ export function registerGuest(program: Command, io: CliIo): void {
     });
   guest
     .command("expand-memory")
-    .description("turn memory layers into full files, before going back to an earlier release")
+    .description("turn memory layers into full files, while the daemon is stopped")
     .addHelpText(
       "after",
       "\nStop the daemon first. Prints the folder of each snapshot and paused sandbox that it has" +

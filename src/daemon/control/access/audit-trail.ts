@@ -92,14 +92,6 @@ export interface AuditTrailDeps extends WitnessDeps {
   readonly clock: Clock;
 }
 
-/** Members of earlier releases don't speak the protocol. */
-function describeFailure(error: unknown): string {
-  const text = errorText(error);
-  return text.includes("could not negotiate")
-    ? "it runs an earlier release, which does not show its trail to others"
-    : text;
-}
-
 /** Most nodes have noted the same. */
 const distinct = (heads: readonly AuditHead[]): AuditHead[] =>
   [...new Map(heads.map((head) => [`${head.sequence} ${head.hash}`, head])).values()]
@@ -127,7 +119,7 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
     const unanswered: { node_id: string; reason: string }[] = [];
     settled.forEach((result, at) => {
       if (result.status === "fulfilled") responses.push(result.value);
-      else unanswered.push({ node_id: nodes[at] ?? "", reason: describeFailure(result.reason) });
+      else unanswered.push({ node_id: nodes[at] ?? "", reason: errorText(result.reason) });
     });
     return { responses, unanswered };
   };

@@ -128,9 +128,7 @@ export function createCollection(deps: CollectionDeps): Collection {
 async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport> {
   const found = await findReclaimable(deps, false, name);
   const { orphans, unanswered } = found;
-  // Nodes of an earlier version ignore the name and list everything.
-  const named = orphans.filter((one) => [one.folder, one.name].filter(Boolean).join("/") === name);
-  if (named.length === 0 && unanswered.length === 0) {
+  if (orphans.length === 0 && unanswered.length === 0) {
     throw new AppError(
       "artifact_not_found",
       `${name}: no node has anything removable of that name; ` +
@@ -144,7 +142,7 @@ async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport
     nodes: [],
     bytes: 0,
   };
-  return { ...report, ...found, orphans: named };
+  return { ...report, ...found };
 }
 
 /**

@@ -29,7 +29,7 @@ export const storageProtocol = defineProtocol({
     waste: {
       request: z.object({
         sweep: z.boolean(),
-        /** Name of the file to remove. Nodes of earlier versions ignore it. */
+        /** Name of the file to remove. */
         remove: z.string().max(1_024).optional(),
       }),
       response: reclaimableSpaceSchema,
@@ -57,7 +57,7 @@ export interface DiskRpc {
   measure(nodeId: string): Promise<NodeStorage>;
   /** @throws AppError peer_unreachable, wire_invalid */
   holds(nodeId: string, artifactId: string, digest: string): Promise<boolean>;
-  /** @throws AppError peer_unreachable, wire_invalid; also if the node has an earlier release */
+  /** @throws AppError peer_unreachable, wire_invalid */
   packages(nodeId: string, digest: string): Promise<Uint8Array | undefined>;
   /** @throws AppError peer_unreachable, wire_invalid */
   reclaimable(nodeId: string, sweep: boolean, remove?: string): Promise<ReclaimableSpace>;

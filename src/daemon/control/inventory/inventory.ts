@@ -1,7 +1,6 @@
 /**
  * Says which sandboxes and volumes each member has, without a request and also while the member is
- * down. This node's part is exact. The other parts are as old as the last gossip, and members of
- * earlier releases have none.
+ * down. This node's part is exact. The other parts are as old as the last gossip.
  */
 import {
   INVENTORY_PREFIX,

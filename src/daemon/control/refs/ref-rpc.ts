@@ -128,11 +128,9 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
     const first = await client.call(nodeId, "list", filter);
     const found = [...first.refs];
     for (let last = found.at(-1); last !== undefined && found.length < first.count;) {
-      const after = last.id;
-      const { refs: more } = await client.call(nodeId, "list", { ...filter, after });
-      // Earlier releases don't know `after`, and begin at their first ref again.
-      found.push(...more.filter((ref) => ref.id > after));
-      last = found.at(-1)?.id === after ? undefined : found.at(-1);
+      const { refs: more } = await client.call(nodeId, "list", { ...filter, after: last.id });
+      found.push(...more);
+      last = more.at(-1);
     }
     return { refs: found, count: first.count };
   };

@@ -7,7 +7,6 @@ import {
   LIMITS,
   errorText,
   formatPosition,
-  isBehind,
   isSandboxSummary,
   mayTakeOver,
   pageSize,
@@ -66,21 +65,19 @@ export function ownIdsInRange(
   return ids;
 }
 
-/** Reads a node's first `count` sandboxes that fit. Earlier releases know only some filters. */
+/** Reads a node's first `count` sandboxes that fit. */
 async function readNode(
   { pageOf }: ClusterListDeps,
   nodeId: string,
   filter: SandboxFilter,
   count: number,
 ): Promise<SandboxInfo[]> {
-  const matches = sandboxMatcher(filter);
   const limit = Math.min(count, LIMITS.pageMax);
   const items: SandboxInfo[] = [];
   for (let request: SandboxFilter = { ...filter, limit }; ;) {
     const { items: more, next_token } = await pageOf(nodeId, request);
-    items.push(...more.filter(matches));
+    items.push(...more);
     if (next_token === undefined || items.length >= count) return items;
-    if (filter.until !== undefined && isBehind(next_token, filter.until, filter)) return items;
     request = { ...request, next_token };
   }
 }

@@ -7,16 +7,13 @@ import {
   parseReference,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { FoundSandbox, SandboxLocation } from "./cluster-find.ts";
-import { CHECKPOINT_COPY } from "./sandbox-rows.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
 export interface LocateDeps {
   readonly nodes: Pick<Nodes, "self">;
   readonly sandboxes: Pick<Sandboxes, "list">;
-  readonly clusterRefs: Pick<ClusterRefs, "find">;
   /** Absent without other nodes. */
   readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
 }
@@ -44,12 +41,7 @@ export async function locateSandbox(deps: LocateDeps, reference: string): Promis
   if (found.unanswered.length === 0) throw notFound(reference);
   const { key, nodeId: named } = parseReference(reference);
   if (named !== undefined) throw onSilentNode(key, named);
-  // Nodes of the first release know only this request.
-  const { refs, unanswered } = await deps.clusterRefs.find({ sandboxId: key });
-  const ref = refs.find(({ binding_type }) => binding_type !== CHECKPOINT_COPY);
-  if (ref !== undefined) return { sandboxId: key, nodeId: ref.node_id, isEnded: false };
-  const silent = unanswered.map(({ node_id }) => node_id).sort();
-  if (silent.length === 0) throw notFound(key);
+  const silent = found.unanswered.map(({ node_id }) => node_id).sort();
   const [home] = nodesOfSandboxId(key, silent);
   if (home !== undefined) throw onSilentNode(key, home);
   throw new AppError(

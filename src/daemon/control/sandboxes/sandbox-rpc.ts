@@ -1,6 +1,6 @@
 /**
  * Requests to other nodes about their sandboxes and volumes. A claim of a name travels in the
- * request that looks for the name, so that members of earlier releases answer it, too.
+ * request that looks for the name.
  */
 import { z } from "zod";
 import {
@@ -12,7 +12,6 @@ import {
   AppError,
   findSandbox,
   firstOfPage,
-  volumeKey,
   type SandboxFilter,
   type VolumeInfo,
   type SandboxPage,
@@ -30,7 +29,7 @@ import type { Sandboxes } from "./sandboxes.ts";
 import type { SignedFile } from "./signed-files.ts";
 
 const word = z.string().max(1_024);
-/** The response to a claim. Earlier releases send none. */
+/** The response to a claim. */
 const holders = z.array(holderSchema).optional();
 
 const MAX_HOPS = 3;
@@ -199,18 +198,10 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     const { items, next_token } = await call(nodeId, "list", request);
     return next_token === undefined ? { items } : { items, next_token };
   };
-  const claimSandboxOn = async (node_id: string, keys: readonly string[]): Promise<Holder[]> => {
-    for (const key of keys) {
-      const { found, holders } = await call(node_id, "find", { sandbox: key, claim: keys });
-      if (holders !== undefined) return holders;
-      if (found?.is_ended === false) return [{ key, node_id, sandbox_id: found.sandbox_id }];
-    }
-    return [];
-  };
-  const claimVolumeOn = async (node_id: string, key: string): Promise<Holder[]> => {
-    const { volumes, holders } = await call(node_id, "volumes", { name: key, claim: true });
-    return holders ?? (volumes.some((one) => volumeKey(one) === key) ? [{ key, node_id }] : []);
-  };
+  const claimSandboxOn = async (nodeId: string, keys: readonly string[]): Promise<Holder[]> =>
+    (await call(nodeId, "find", { sandbox: keys[0] ?? "", claim: keys })).holders ?? [];
+  const claimVolumeOn = async (nodeId: string, key: string): Promise<Holder[]> =>
+    (await call(nodeId, "volumes", { name: key, claim: true })).holders ?? [];
 
   return {
     find: (reference) => findInCluster({ members, inventory, findOn }, reference),

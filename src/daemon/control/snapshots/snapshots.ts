@@ -39,7 +39,6 @@ import { jobEnd } from "../jobs/job-end.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
-import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import { nodeOfSandbox } from "../sandboxes/locate.ts";
 import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
@@ -50,7 +49,6 @@ export interface SnapshotDeps {
   readonly records: Records;
   readonly nodes: Pick<Nodes, "get" | "self" | "isMember">;
   readonly sandboxes: Pick<Sandboxes, "list">;
-  readonly clusterRefs: Pick<ClusterRefs, "find">;
   /** Absent without other nodes. */
   readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
   readonly deletions: Pick<Deletions, "remove">;

@@ -36,7 +36,7 @@ export interface VolumeServiceDeps extends VolumeChangesDeps {
   readonly others: () => readonly string[];
   /**
    * Lists a node's volumes, or only the one of that name.
-   * @throws AppError peer_unreachable, also if the node has the first release
+   * @throws AppError peer_unreachable
    */
   readonly fetchVolumes: (nodeId: string, key?: string) => Promise<readonly VolumeInfo[]>;
   /** Runs the work if no node has such a volume. @throws AppError volume_already_exists */

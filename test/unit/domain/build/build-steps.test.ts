@@ -137,10 +137,9 @@ describe("copied files", () => {
   });
 });
 
-test("the limits of a probe are stored only where the previous release reads them", () => {
+test("the limits of a probe reach the job's image request", () => {
   const probe = { port: 80, timeout_ms: 90_000, failure_threshold: 180 };
   const request = buildTemplateSchema.parse({ stages: [{ image: "a", steps: [] }], probe });
-  expect(storedBuild(request).probe).toEqual({ port: 80 });
   expect(toImageRequest(request, "a").container_overrides?.probe).toMatchObject(probe);
 });
 
@@ -150,12 +149,12 @@ describe("options of a copy", () => {
   const build = (more: object) =>
     buildTemplateSchema.parse({ stages: [{ image: "a", steps: [{ ...step, ...more }] }] });
 
-  test("times are stored outside of the steps, which the previous release must read", () => {
-    const stored = storedBuild(build({ times: hash }));
-    expect(stored.stages).toEqual(build({}).stages);
-    const parsed = parseStoredBuild({ build: stored });
-    expect(parsed?.stages).toEqual(build({ times: hash }).stages);
-    expect(parsed && storedBuild(parsed)).toEqual(stored);
+  test("times are read from the steps, and from where 0.2.0 has stored them", () => {
+    const wanted = build({ times: hash });
+    const earlier = { ...build({}), image_digests: { "times of step 0/0": hash } };
+    for (const stored of [storedBuild(wanted), earlier]) {
+      expect(parseStoredBuild({ build: stored })?.stages).toEqual(wanted.stages);
+    }
   });
 
   test("invalid ones are named", () => {

@@ -91,12 +91,6 @@ describe("what doctor reports about orphan files", () => {
     expect(fix).toContain("`templatecenter gc --remove templates/snap-1`");
   });
 
-  test("says when a node of an earlier version will remove a sandbox's snapshot", () => {
-    const { result, detail } = orphansFinding({ orphans: [orphan] });
-    expect(result).toBe("warn");
-    expect(detail).toContain("templates/snap-1 on node-b (until 2026-01-01T01:00:00.000Z)");
-  });
-
   test("names kept records that cannot be used, with advice", () => {
     const one = { node_id: "node-b", what: "record", name: "catalog/template/snap-1" };
     const unusable = [{ ...one, reason: "torn", advice: "restore it" }];

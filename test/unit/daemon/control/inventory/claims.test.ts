@@ -77,15 +77,6 @@ describe("an id or name", () => {
     net.cut("a", "b");
     expect(await net.node("b").start({ sandbox_id: "web" })).toMatchObject({ node_id: "b" });
   });
-
-  it("is checked with members of earlier releases, which ignore claims", async () => {
-    const net = await InventoryNet.make("a", "b");
-    net.rewrite = (_to, { claim: _claim, ...request }) => request;
-    net.node("a").put({ sandbox_id: "one", name: "web" });
-    const b = net.node("b");
-    await expect(b.start({ sandbox_id: "two", name: "web" })).rejects.toMatchObject(taken);
-    await b.start({ sandbox_id: "two", name: "other" });
-  });
 });
 
 it("names are unique for each project, and ids for all", async () => {

@@ -10,8 +10,7 @@ const MANY = 12_345;
 const held = (node_id: string): RuntimeRef[] =>
   Array.from({ length: MANY }, (_, index) => aRef({ id: index * 2 + 1, node_id }));
 
-/** @param change edits each request on its way to the other node */
-function refsOfTwo(change: (request: Record<string, unknown>) => void) {
+function refsOfTwo() {
   const handlers = new Map<string, Handler>();
   const open = (self: string) =>
     createClusterRefs({
@@ -22,11 +21,9 @@ function refsOfTwo(change: (request: Record<string, unknown>) => void) {
       transport: {
         handle: (_protocol: string, handler: Handler) => handlers.set(self, handler),
         request: (to: string, _protocol: string, body: Uint8Array) => {
-          const request = JSON.parse(Buffer.from(body).toString()) as Record<string, unknown>;
-          change(request);
           const handler = handlers.get(to);
           if (handler === undefined) throw new AppError("peer_unreachable");
-          return handler(self, Buffer.from(JSON.stringify(request)));
+          return handler(self, body);
         },
       },
     } as unknown as Parameters<typeof createClusterRefs>[0]);
@@ -35,13 +32,6 @@ function refsOfTwo(change: (request: Record<string, unknown>) => void) {
 }
 
 it("lists all refs of all nodes", async () => {
-  const found = await refsOfTwo(() => undefined).find({ templateId: "tpl-1" });
+  const found = await refsOfTwo().find({ templateId: "tpl-1" });
   expect(found).toEqual({ refs: [...held("a"), ...held("b")], count: 2 * MANY, unanswered: [] });
-});
-
-it("lists what a node of an earlier release gives, once", async () => {
-  const old = refsOfTwo((request) => Reflect.deleteProperty(request, "after"));
-  const { refs, count } = await old.find({ templateId: "tpl-1" });
-  expect(refs).toEqual([...held("a"), ...held("b").slice(0, 5_000)]);
-  expect(count).toBe(2 * MANY);
 });

@@ -61,12 +61,8 @@ it("lists the sandboxes of a silent node as unreachable, in their places", async
   await expect(net.node("a").rpc.list({ node: "z" })).rejects.toThrow('node "z" not found');
 });
 
-it("filters for members of earlier releases, which know neither projects nor a last position", async () => {
+it("filters by project on every page", async () => {
   const net = await InventoryNet.make(...NAMES);
-  net.rewrite = (_to, request) => {
-    const { until: _until, project: _project, ...filter } = request["filter"] as SandboxFilter;
-    return { ...request, filter };
-  };
   const red = fill(net, 30).filter((id, at) => {
     if (at % 7 === 0) net.node(NAMES[at % 3] ?? "").put({ sandbox_id: id, project: "red" });
     return at % 7 === 0;
