@@ -10,8 +10,13 @@ import type { Qmp } from "./qmp.ts";
 /**
  * Opens another connection to the agent's port. VMs of earlier releases do not listen from their
  * start: they inherited a connection, which ended with its daemon.
+ * @param isSaving a new socket would let input reach a suspended guest, so none is made in a save
  */
-export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Promise<Duplex> {
+export async function connectAgent(
+  qmp: Pick<Qmp, "execute">,
+  vmDir: string,
+  isSaving: () => boolean,
+): Promise<Duplex> {
   const path = join(vmDir, VM_FILES.agent);
   // Reuse an existing socket: if QEMU replaced it, it would remove the new socket together with the
   // old.
@@ -19,6 +24,7 @@ export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Pr
   if (there !== undefined) return there;
   await rm(path, { force: true });
   const address = { type: "unix", data: { path: VM_FILES.agent } };
+  if (isSaving()) throw new Error("the guest is being saved");
   await qmp.execute("chardev-change", {
     id: "agent",
     backend: { type: "socket", data: { addr: address, server: true, wait: false } },
@@ -26,9 +32,9 @@ export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Pr
   return connectUnix(path, { largeReads: true });
 }
 
-/** Whether a program in the guest has opened the agent's port. */
-export async function isAgentListening(qmp: Pick<Qmp, "monitor">): Promise<boolean> {
+/** Returns QEMU's text about the port, which includes `guest on, host on, throttle off`. */
+export async function describeAgentPort(qmp: Pick<Qmp, "monitor">): Promise<string> {
   const tree = await qmp.monitor("info qtree");
   const [, port = ""] = tree.split(`name = "${AGENT_PORT}"`);
-  return /\bguest on\b/.test(port.slice(0, 400));
+  return port.slice(0, 400);
 }

@@ -9,8 +9,8 @@ import type { Clock } from "../../../domain/index.ts";
 import { writeLayer } from "../memory/layer-writer.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
-import type { SaveTimings } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
+import type { SaveTimings } from "../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { joinStates } from "./device-state.ts";
 import { prepareLayer, putLayer } from "./disk-layer.ts";
@@ -18,6 +18,7 @@ import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
 import { readDroppedPages } from "./layer-plan.ts";
 import { MonitorMemory } from "./monitor-memory.ts";
 import type { Qmp, QmpEvent } from "./qmp.ts";
+import { suspendGuest } from "./suspend.ts";
 import { WrittenPages } from "./written-pages.ts";
 
 /** Temporary file in the folder of the result. */
@@ -45,7 +46,7 @@ export interface Freeze {
  * @throws Error, or the signal's reason
  */
 export async function freeze(frozen: Freeze): Promise<SaveTimings> {
-  const { qmp, vmDir, to, digests, clock, signal, staySuspended } = frozen;
+  const { qmp, vmDir, to, digests, clock, signal } = frozen;
   const began = clock.monotonic();
   const from = await readSavedMemory(vmDir, backingFile);
   // The first layer over a base needs its digest, which takes a while.
@@ -62,7 +63,7 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
     const dropped = await readDroppedPages(vmDir, from);
     signal.throwIfAborted();
     const liveMs = clock.monotonic() - began;
-    const { pauseMs, written } = await pause(qmp, () => reader.take(), staySuspended);
+    const { pauseMs, written } = await pause(frozen, reader);
     await writeLayer({ from, written, dropped, to, digests, signal });
     await writeState(vmDir, to);
     return { pauseMs, liveMs };
@@ -88,22 +89,25 @@ async function openMemory(
  * Captures memory, disk and devices at one moment. QEMU handles disk and devices one by one while
  * the pages are read.
  */
-async function pause(qmp: Qmp, take: MemoryReader["take"], staySuspended: boolean) {
+async function pause({ qmp, clock, staySuspended }: Freeze, memory: MemoryReader) {
   const stood = listenForPause(qmp);
   try {
-    const stopped = qmp.execute("stop");
+    await suspendGuest(qmp, clock);
     const saved = [
       putLayer(qmp),
       // Despite its name, this works with every hypervisor. No other command saves devices without
       // memory.
       qmp.execute("xen-save-devices-state", { filename: VM_FILES.devices, live: false }),
     ];
-    const taken = stopped.then(take);
-    const results = await Promise.allSettled([taken, ...saved]);
-    const hasFailed = results.some(({ status }) => status === "rejected");
-    if (hasFailed || !staySuspended) await qmp.execute("cont");
-    for (const result of results) if (result.status === "rejected") throw result.reason;
+    const taken = memory.take();
+    for (const result of await Promise.allSettled([taken, ...saved])) {
+      if (result.status === "rejected") throw result.reason;
+    }
+    if (!staySuspended) await qmp.execute("cont");
     return { pauseMs: stood.milliseconds(), written: await taken };
+  } catch (error) {
+    await qmp.execute("cont");
+    throw error;
   } finally {
     stood.stop();
   }

@@ -18,6 +18,7 @@ import { withFilter } from "./network.ts";
 import { findOnDemand } from "./on-demand.ts";
 import { Qmp } from "./qmp.ts";
 import { assertReadOnly } from "./shared-files.ts";
+import { suspendGuest } from "./suspend.ts";
 import { spawnVm, type Spawned } from "./vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
@@ -222,11 +223,16 @@ function migrationEnd(
  * file, because the guest shares it. The processors stay paused.
  * @throws AppError snapshot_failed
  */
-export async function saveState(qmp: Qmp, dir: string, signal: AbortSignal): Promise<void> {
+export async function saveState(
+  qmp: Qmp,
+  dir: string,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> {
   const options = { timeoutMs: MIGRATE_TIMEOUT_MS, signal };
   let receiver: StateReceiver | undefined;
   try {
-    await qmp.execute("stop");
+    await suspendGuest(qmp, clock);
     const saved = migrationEnd(qmp, options);
     receiver = await receiveState(dir);
     await qmp.passConnection("state", dir, VM_FILES.incoming);

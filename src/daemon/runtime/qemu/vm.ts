@@ -5,6 +5,7 @@ import type { Duplex } from "node:stream";
 import type { Clock, GuestTraffic } from "../../../domain/index.ts";
 import { mergeOverlays } from "../disk/qcow2-merge.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
+import { roundTiming } from "../vm/folders/snapshot-folders.ts";
 import type {
   BootedVm,
   FoundVm,
@@ -19,8 +20,7 @@ import type {
   VmStatus,
   VolumeCapture,
 } from "../vm/hypervisor.ts";
-import { roundTiming } from "../vm/folders/snapshot-folders.ts";
-import { connectAgent, isAgentListening } from "./agent-channel.ts";
+import { connectAgent, describeAgentPort } from "./agent-channel.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { foldLayer } from "./disk-layer.ts";
 import type { VmFilter } from "./filter.ts";
@@ -58,6 +58,7 @@ export class QemuVm implements Vm {
   protected readonly clock: Clock;
   readonly #pid: number;
   readonly #filter: VmFilter;
+  #isSaving = false;
 
   constructor({ id, dir }: FoundVm, qmp: Qmp, filter: VmFilter, clock: Clock) {
     this.#filter = filter;
@@ -113,12 +114,15 @@ export class QemuVm implements Vm {
       vmDir: this.dir,
       digests: options.digests,
       diskBytes,
-      beforePause: options.beforeSuspend,
+      beforePause: async () => {
+        await options.beforeSuspend();
+        this.#isSaving = true;
+      },
       to,
       clock: this.clock,
       signal,
       staySuspended: options.staySuspended,
-    });
+    }).finally(() => (this.#isSaving = false));
     onStep(`the guest was paused for ${roundTiming(timings.pauseMs)} ms; copying its disk`);
     const layers = [VM_FILES.disk, BACKING_FILES.disk].map((name) => join(this.dir, name));
     await mergeOverlays(layers, join(to, VM_FILES.disk), diskBytes, ROOTFS_BACKING, { signal });
@@ -143,8 +147,9 @@ export class QemuVm implements Vm {
     await this.qmp.execute("block_resize", { "node-name": driveName(slot), size });
   }
 
-  connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir);
-  isAgentListening = (): Promise<boolean> => isAgentListening(this.qmp);
+  connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir, () => this.#isSaving);
+  isAgentListening = async (): Promise<boolean> =>
+    /\bguest on\b/.test(await describeAgentPort(this.qmp));
   addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, ports);
   removePorts = (ports: PortMap): Promise<void> => removeForwards(this.qmp, ports);
 
@@ -182,7 +187,8 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   load = (): Promise<void> => readState(this.qmp);
-  saveInPlace = (signal: AbortSignal): Promise<void> => saveState(this.qmp, this.dir, signal);
+  saveInPlace = (signal: AbortSignal): Promise<void> =>
+    saveState(this.qmp, this.dir, this.clock, signal);
 
   forwardedPorts(guestPorts: readonly number[]): Promise<PortMap> {
     return forwardedPorts(this.qmp, guestPorts);
