@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { mayPass } from "../../src/daemon/control/replicas/retries.ts";
+import { mayPass } from "../../src/daemon/control/replicas/replica-maker.ts";
 import { problem } from "../../src/daemon/http/kit/response.ts";
 import { Executable } from "../../src/daemon/runtime/exec/call.ts";
 import { AppError } from "../../src/domain/index.ts";

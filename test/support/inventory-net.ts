@@ -17,6 +17,7 @@ import type { Members, Transport } from "../../src/gossip/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { realRandom } from "./http-app.ts";
 import { manualClock, memoryDatabase, realClock, recordedLog } from "./storage.ts";
+import { createQueues } from "./work.ts";
 
 type Handler = Parameters<Transport["handle"]>[1];
 type Wanted = Partial<SandboxInfo> & Pick<SandboxInfo, "sandbox_id">;
@@ -108,7 +109,14 @@ export class InventoryNet {
     const events: ChangeEvent[] = [];
     hub.subscribe((event) => events.push(event));
     const facts = createFacts(catalog, clock, self);
-    const inventory = new Inventory({ catalog, facts, members, hub, clock, log: recordedLog() });
+    const inventory = new Inventory({
+      catalog,
+      facts,
+      members,
+      hub,
+      clock,
+      queues: createQueues(),
+    });
     const rpc = createSandboxRpc({
       transport: this.#transport(self),
       members,

@@ -44,6 +44,7 @@ import { openArtifactStore, openCatalog, type OpenedCatalog } from "../../src/st
 import { noTemplateQuota } from "./records.ts";
 import { realClock } from "./real-clock.ts";
 import { memoryDatabase, recordedLog, templateValue } from "./storage.ts";
+import { createQueues, runOnce } from "./work.ts";
 
 export const CONTEXT: CallContext = { requestId: "request", actor: "test" };
 export const NODE = "a";
@@ -381,6 +382,7 @@ export async function startNode(
     },
   };
   const replicas = new ReplicasWorker({
+    queues: createQueues(clock),
     bases: { find: async () => undefined },
     chunks: noChunkStore,
     onDemand: new OnDemandIndex(catalog),
@@ -403,6 +405,7 @@ export async function startNode(
     inUse: (id: string) => sandboxes.uses(id),
   });
   const worker = new SnapshotsWorker({
+    queues: createQueues(clock),
     templateQuota: noTemplateQuota,
     catalog,
     records,
@@ -465,7 +468,7 @@ export async function startNode(
   await sandboxes.recover();
   await replicas.start();
   worker.start();
-  await own.check();
+  await runOnce(own);
   const made = {
     own,
     records,

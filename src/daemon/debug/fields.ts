@@ -20,14 +20,14 @@ const PLAIN = toSet(`
   version guest_image_version agent_version kernel_version qemu_version accelerator driver
   level module method route door signal verb protocol log_level needs_restart check result
   display_name instance_type writable_layer_size node_ip addresses channel
-  artifact_ids origin_node_id network_type storage_backend spec
+  artifact_ids origin_node_id network_type storage_backend spec queue
 `);
 
 /** Free text, which is searched for secrets. */
 const TEXTS = toSet(`
   msg err error reason why problem detail advice fix note warning error_message last_error
   write_error driver_detail driver_error source_image_ref image_info request_id actor started_by
-  id name path dir folder host address url collector was state outcome action step webhook
+  id name path dir folder host address url collector was state outcome action step webhook subject
 `);
 
 /**

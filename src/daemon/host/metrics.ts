@@ -18,6 +18,7 @@ import { countBucket, type BucketMetrics } from "./bucket-metrics.ts";
 import { countChunks, type ChunkMetrics } from "./chunk-metrics.ts";
 import { watchCluster, type ClusterMeters } from "./cluster-metrics.ts";
 import { countWebhooks, type WebhookMetrics } from "./webhook-metrics.ts";
+import { countWork, type WorkMetrics } from "./work-metrics.ts";
 
 const PREFIX = "templatecenter_";
 const HARDLY_EVER_MS = 3_600_000;
@@ -28,7 +29,7 @@ const SECONDS = {
   resolve: [0.000_01, 0.000_05, 0.000_1, 0.000_5, 0.001, 0.005, 0.05],
 };
 
-export interface Metrics {
+export interface Metrics extends WorkMetrics {
   readonly registry: Registry;
   readonly webhooks: WebhookMetrics;
   readonly chunks: ChunkMetrics;
@@ -154,6 +155,7 @@ export function createMetrics(version: string, node: string): Metrics {
   return {
     registry,
     ...countReclaimable(registry),
+    ...countWork(registry, PREFIX),
     webhooks: countWebhooks(registry, PREFIX),
     chunks: countChunks(registry, PREFIX),
     bucket: countBucket(registry, PREFIX),

@@ -18,7 +18,7 @@ import { LostSnapshots } from "../control/bucket/lost-snapshots.ts";
 import { findOwnFolder } from "../control/bucket/own-folder.ts";
 import { BucketSnapshots } from "../control/bucket/snapshots.ts";
 import { Uploads } from "../control/bucket/uploads.ts";
-import { BucketWorker } from "../control/bucket/worker.ts";
+import { createBucketWorker } from "../control/bucket/worker.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import type { Copies } from "../control/durability/copies.ts";
 import type { CheckpointHolder } from "../control/durability/holder.ts";
@@ -58,6 +58,7 @@ export function createBucketWork(
     compress,
     clock,
     random,
+    queues: state.queues,
     graceMs: config.bucket_grace_ms,
     ownFolder: () => findOwnFolder({ records, members: cluster.members, random }),
     listUsers: () => nodes.all().filter(isUser),
@@ -80,7 +81,7 @@ export function createBucketWork(
     const found = sources.map((one) => one.findUnused(all.filter(({ kind }) => kind === one.kind)));
     return new Map((await Promise.all(found)).flat());
   };
-  const worker = new BucketWorker({
+  const worker = createBucketWorker({
     ...shared,
     uploads,
     lostSnapshots,
@@ -110,10 +111,10 @@ export function createBucketWork(
       return template.kind === "template" || snapshots.isKnownIntact(template);
     },
     start(opened) {
-      const done = worker.run();
+      worker.start();
       opened.push(() => {
         close();
-        return done;
+        return worker.stop();
       });
     },
   };

@@ -170,6 +170,7 @@ export function createBuilds(
     isHeldElsewhere: (artifact) => isHeldElsewhere({ ...state, clock }, config.node_id, artifact),
   });
   const builds = new BuildsWorker({
+    queues: state.queues,
     ...sourceDeps,
     templateQuota: state.templateQuota,
     catalog,

@@ -2,15 +2,14 @@
  * Joins services, reconcilers and their triggers over any host: without a file, a listener or a
  * driver of its own. The simulation runs exactly this.
  */
-import { parseNodeLabel, untilTick } from "../../domain/index.ts";
+import { parseNodeLabel } from "../../domain/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { createHolderMeter } from "../control/disk/holders.ts";
 import { volumeHolding } from "../control/quotas/holdings.ts";
-import { trimJobs } from "../control/jobs/job-list.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
-import { createLostImages } from "../control/templates/lost-images.ts";
+import { RETRY, type WorkQueue } from "../control/work/work-queue.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { isolatesGuests } from "./guest-network.ts";
@@ -21,12 +20,6 @@ import { createControl, type Control } from "./services.ts";
 import type { Closers, State } from "./state.ts";
 import { recoverArtifacts, startWorkers } from "./workers.ts";
 
-/** A deletion is resumed within this time when the node that ran it has died. */
-const DELETIONS_MS = 5_000;
-/** A project's new limits of time apply to its sandboxes within this time. */
-const LIMITS_MS = 5_000;
-const LOST_IMAGES_MS = 5_000;
-const RETENTION_MS = 60_000;
 /** Period of the core's heartbeat, which writes the node's fact through the catalog. */
 const ROUND_MS = 15_000;
 
@@ -59,7 +52,7 @@ export function createCore(
   host: HostDeps,
 ): Core {
   const { config, log, clock, version } = deps;
-  const { cluster, facts, jobLog, meter, records } = state;
+  const { cluster, facts, meter } = state;
   const publishNode = createNodeFact({
     facts,
     driver: runtime.driver,
@@ -108,45 +101,27 @@ export function createCore(
       await publishNode();
     },
     async work(opened) {
-      const reconcile = await startWorkers(deps, state, runtime, work, publishNode, opened);
-      opened.push(() => runtime.sandboxes.close());
-      opened.push(() => control.moves.close());
-      control.durability.start();
-      control.resnapshot.start();
-      opened.push(() => control.resnapshot.stop());
-      const round = async () => {
+      const heartbeat: WorkQueue = state.queues.start({
+        name: "node-fact",
+        settleMs: 300,
+        resyncMs: ROUND_MS,
+        waitsForResync: true,
+        retry: { ...RETRY.write, maxMs: ROUND_MS },
+        watch: () => [
+          state.catalog.subscribe(({ kind, owner }) => {
+            if (kind === "replica" && owner === config.node_id) heartbeat.add();
+          }),
+        ],
+        list: () => [""],
         // A failed round counts as a heartbeat. One that hangs in the catalog's queue does not.
-        await publishNode().finally(() => (lastRound = clock.monotonic()));
-      };
-      const timers = [
-        every(deps, ROUND_MS, round),
-        every(deps, 5_000, () => runtime.sandboxes.round()),
-        every(deps, LIMITS_MS, () => runtime.sandboxes.applyLimits()),
-        every(deps, DELETIONS_MS, () => control.deletions.resume()),
-        every(deps, RETENTION_MS, () => control.retention.pass()),
-        every(deps, LOST_IMAGES_MS, createRebuilds(deps, state, control)),
-        every(deps, 5_000, () => control.durability.worker.pass()),
-        every(deps, 30_000, reconcile),
-        every(deps, 30_000, () => state.inventory.reconcile()),
-        every(deps, 30_000, () => control.moves.sweep()),
-        every(deps, 60_000, () => trimJobs(records)),
-        every(deps, 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
-        every(deps, 60_000, () => jobLog.dropForgotten()),
-      ];
-      opened.push(async () => timers.forEach((stop) => stop()));
+        run: () => publishNode().finally(() => (lastRound = clock.monotonic())),
+      });
+      opened.push(async () => void heartbeat.stop());
+      await startWorkers(deps, state, runtime, { ...work, ...control }, opened);
     },
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
 }
-
-const createRebuilds = ({ clock, random, log }: DaemonDeps, state: State, { services }: Control) =>
-  createLostImages({
-    records: state.records,
-    nodes: state.nodes,
-    clock,
-    log: log.child({ module: "lost-images" }),
-    redo: (id) => services.templates.redo(id, {}, { requestId: random.uuid(), actor: "repair" }),
-  });
 
 /** Tells the disk meter and the quotas about this node's sandboxes and volumes. */
 function startCounting({ clock }: DaemonDeps, state: State, { sandboxes }: Runtime): void {
@@ -156,33 +131,6 @@ function startCounting({ clock }: DaemonDeps, state: State, { sandboxes }: Runti
     ...sandboxes.holdings(project),
     ...volumes.list().flatMap((one) => (one.project === project ? [volumeHolding(one)] : [])),
   ]);
-}
-
-/**
- * Repeats an activity, with a pause between the end of one run and the next, until it is stopped.
- */
-export function every(
-  { clock, log }: Pick<DaemonDeps, "clock" | "log">,
-  milliseconds: number,
-  work: () => unknown,
-): () => void {
-  let stopped = false;
-  let timer: { cancel(): void };
-  const next = () => {
-    timer = clock.after(untilTick(clock, milliseconds), () => {
-      void Promise.resolve()
-        .then(work)
-        .catch((error: unknown) => log.warn("a periodic activity failed", { err: error }))
-        .finally(() => {
-          if (!stopped) next();
-        });
-    });
-  };
-  next();
-  return () => {
-    stopped = true;
-    timer.cancel();
-  };
 }
 
 /**

@@ -21,7 +21,7 @@ import { openState, type Closers } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";
 import { openBackups } from "./backups.ts";
 import { openBuilds } from "./builds.ts";
-import { createCore, every } from "./core.ts";
+import { createCore } from "./core.ts";
 import { createDebugReport } from "./debug.ts";
 import { createDisk } from "./disk.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
@@ -74,7 +74,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const driven = await openRuntime(deps, state, opened);
   const work = await openBuilds(deps, state, driven);
   const runtime = { ...driven, snapshotWork: createSnapshotWork(deps, state, driven, work) };
-  const { catalog, membership, cluster } = state;
+  const { catalog, membership, cluster, queues } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
   const restartWanted = new Promise<string>((resolve) => (restart = resolve));
@@ -110,6 +110,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   health.opened(catalog, () => state.meter.latest());
   const hasQuorum = () => quorumView({ cluster }).available;
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
+  metrics.watchQueues(() => queues.status());
   await core.work(opened);
   bucket?.start(opened);
   const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, clock, log: deps.log });
@@ -136,31 +137,30 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
   const listening = await openListeners(
     deps,
-    { ...relayDeps, ...access, ...served, debugReport },
+    { ...relayDeps, ...access, ...served, debugReport, queues },
     opened,
   );
   http.listening = listening;
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
   const limitHeap = limitHeapGrowth(catalog);
-  const timers = [
-    every(deps, 30_000, () => limitHeap(runtime.sandboxes.list().length)),
-    every(deps, 30_000, () => disk.evictions.relieve()),
-    every(deps, SWEEP_MS, () => disk.orphans.sweep()),
-    every(deps, SWEEP_MS, () => work.uploads?.sweep()),
-    every(deps, SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
-    every(deps, USAGE_MS, () => core.usage.round()),
-    every(deps, HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
-    every(deps, MOUNTS_MS, () => state.mounts.changed()),
-  ];
-  if (work.uploads !== undefined) {
-    const log = deps.log.child({ module: "steps" });
-    timers.push(keepUploads({ ...state, uploads: work.uploads, log }));
-  }
-  opened.push(async () => timers.forEach((stop) => stop()));
+  opened.push(
+    queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
+    queues.every("eviction", 30_000, () => disk.evictions.relieve()),
+    queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
+    queues.every("expired-uploads", SWEEP_MS, () => work.uploads?.sweep()),
+    queues.every("unused-chunks", SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
+    queues.every("usage", USAGE_MS, () => core.usage.round()),
+    queues.every("history", HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
+    queues.every("mounts", MOUNTS_MS, () => state.mounts.changed()),
+  );
+  const uploadCopies = work.uploads && keepUploads({ ...state, uploads: work.uploads });
+  opened.push(async () => void uploadCopies?.stop());
   const status = () => {
-    const active =
-      work.builds.activeCount + runtime.replicas.activeCount + runtime.snapshotWork.activeCount;
+    const active = queues
+      .status()
+      .filter(({ name }) => ["builds", "replicas", "sandbox-jobs"].includes(name))
+      .reduce((sum, { running }) => sum + running, 0);
     const kinds = [...catalog.list("template")].map(({ value }) => value?.kind);
     const templates = kinds.filter((kind) => kind === "template").length;
     const snapshots = kinds.filter((kind) => kind === "snapshot").length;

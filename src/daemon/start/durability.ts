@@ -8,7 +8,7 @@ import type { State } from "./state.ts";
 
 export function createDurability(
   { config, log }: DaemonDeps,
-  { inventory, folders, hub }: State,
+  { inventory, folders, hub, queues }: State,
   { shared }: Moves,
   bucket: BucketWork | undefined,
 ): Durability {
@@ -17,6 +17,7 @@ export function createDurability(
     ...shared,
     inventory,
     folders,
+    queues,
     copiesDir: join(config.data_dir, "copies"),
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
     repairAfterMs: config.durable_repair_after_ms,

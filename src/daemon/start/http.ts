@@ -33,9 +33,9 @@ import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
 import { listen, type Listening } from "../http/server/server.ts";
 import { createPageSessions } from "../http/page/page-sessions.ts";
+import type { WorkQueues } from "../control/work/work-queues.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
-import { every } from "./core.ts";
 import { projectWebhooks } from "../http/scope/project-webhooks.ts";
 import { createServicesFor } from "../http/scope/views.ts";
 import { createOtherUploads } from "./uploads.ts";
@@ -57,6 +57,7 @@ const createFileDeps = (
 
 type ListenerDeps = RelayDeps & {
   catalog: Catalog;
+  queues: WorkQueues;
   store: Pick<ArtifactStore, "findDigest">;
   services: Services;
   guests: SandboxGuests;
@@ -121,8 +122,7 @@ export async function openListeners(
     signal: closing.signal,
   });
   const idempotency = createIdempotencyStore(catalog, clock);
-  const stopSweep = every(deps, SWEEP_MS, () => idempotency.sweep());
-  opened.push(async () => stopSweep());
+  opened.push(core.queues.every("idempotency-keys", SWEEP_MS, () => idempotency.sweep()));
   const app = createApp({
     services,
     idempotency,

@@ -28,7 +28,6 @@ import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
 import { SharedBases } from "../control/replicas/shared-base.ts";
-import { RemovedNodesWorker } from "../control/cluster/removed-nodes.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 
 /** The driver, and how this node describes it to others. */
@@ -188,6 +187,7 @@ export async function createRuntime(
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
   const replicas: ReplicasWorker = new ReplicasWorker({
+    queues: state.queues,
     bases: createSharedBases(deps, state, driver, (id) => replicas.made(id)),
     catalog,
     records,
@@ -225,6 +225,7 @@ export async function createRuntime(
   });
   const rpc = createRpcServices(deps, state, { driver, sandboxes });
   const compatScan = new CompatScanWorker({
+    queues: state.queues,
     catalog,
     facts,
     clock,
@@ -284,6 +285,7 @@ export function createSnapshotWork(
 ): SnapshotsWorker {
   const { catalog, records, facts, jobLog, dirs, store, folders, space, nodes } = state;
   return new SnapshotsWorker({
+    queues: state.queues,
     catalog,
     records,
     facts,
@@ -307,18 +309,3 @@ export function createSnapshotWork(
     release: (id, { jobId }) => cleanup.release(id, { jobId, isUrgent: true }),
   });
 }
-
-/** Fails the sandbox jobs of removed members, which nobody would finish. */
-export const createRemovedWork = (
-  { clock, log }: DaemonDeps,
-  { catalog, records, nodes }: Pick<State, "catalog" | "records" | "nodes">,
-  { cleanup }: Pick<Work, "cleanup">,
-): RemovedNodesWorker =>
-  new RemovedNodesWorker({
-    catalog,
-    records,
-    nodes,
-    clock,
-    log: log.child({ module: "removed-nodes" }),
-    release: (id, { jobId }) => cleanup.release(id, { jobId, isUrgent: true }),
-  });

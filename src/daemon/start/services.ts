@@ -80,10 +80,11 @@ interface Lifecycle extends HostLoad, HistoryHost {
 /** Renews outdated snapshots. Each one is a redo such as an operator would request. */
 const createResnapshot = (
   { clock, log }: DaemonDeps,
-  { catalog, records, nodes }: Pick<State, "catalog" | "records" | "nodes">,
+  { catalog, records, nodes, queues }: State,
   templates: () => TemplateService,
 ) =>
   new ResnapshotWorker({
+    queues,
     catalog,
     records,
     nodes,
@@ -180,7 +181,7 @@ export function createControl(
   });
   const { filterId } = templates;
   const settled = (id: string) =>
-    Promise.all([builds.settled(id), snapshotWork.settled(id)]).then(() => undefined);
+    Promise.all([builds.queue.running(id), snapshotWork.queue.running(id)]).then(() => undefined);
   const cancelJob = createCancelJob({ catalog, records, clock, settled });
   const deletions = createDeletions({
     catalog,
@@ -336,6 +337,7 @@ export function createControl(
           getJob: (id) => records.get("job", id),
           rootfsOnly: config.driver === "rootfs",
         }),
+      queues: () => state.queues.status(),
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };

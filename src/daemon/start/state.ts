@@ -306,7 +306,11 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const { pins = noPins, mounts = noMounts, preexisting } = host;
   const { buildCache = { bytes: () => 0 } } = host;
   const { volumes = new Volumes({ folders, dirs, clock, log }) } = host;
-  const queues = new WorkQueues({ clock, log: log.child({ module: "work" }) });
+  const queues = new WorkQueues({
+    clock,
+    log: log.child({ module: "work" }),
+    onRun: (...run) => metrics.workRan(...run),
+  });
   const hub = createEventHub(clock, random, createFindAudience(catalog));
   const unsubscribe = publishEntries(catalog, hub);
   opened.push(async () => unsubscribe());
@@ -344,7 +348,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   opened.push(() => cluster.stop());
   const { members, liveness, leadership, transport } = cluster;
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
-  const inventory = new Inventory({ catalog, facts, members, hub, clock, log });
+  const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });
   opened.push(async () => inventory.stop());
   const records = withJobTraces(createRecords(catalog, cluster.registers), deps.tracer);
   const leases = createLeases(leadership, clock, log);

@@ -4,7 +4,6 @@ import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { findReach } from "../control/records/project-reach.ts";
 import { SandboxHistory } from "../control/webhooks/sandbox-history.ts";
 import { startWebhooks } from "../control/webhooks/webhooks.ts";
-import { every } from "./core.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
@@ -15,7 +14,7 @@ const TRIM_HISTORY_MS = 10 * 60_000;
 /** Call this after the sandboxes were recovered, so that none is taken for new. */
 export function openSandboxHistory(
   deps: DaemonDeps,
-  { catalog, hub }: State,
+  { catalog, hub, queues }: State,
   { sandboxes }: Pick<Runtime, "sandboxes">,
   opened: Closers,
 ): SandboxHistory {
@@ -25,10 +24,9 @@ export function openSandboxHistory(
     sandboxes.list(),
   );
   const unsubscribe = hub.subscribe((event) => history.hear(event));
-  const stopTrimming = every(deps, TRIM_HISTORY_MS, () => history.trim());
+  opened.push(queues.every("sandbox-history", TRIM_HISTORY_MS, () => history.trim()));
   opened.push(async () => {
     unsubscribe();
-    stopTrimming();
     await history.save();
   });
   return history;
@@ -36,7 +34,7 @@ export function openSandboxHistory(
 
 export async function openWebhooks(
   { config, clock, random, metrics, version, log: root }: DaemonDeps,
-  { catalog, records, hub, cluster, mounts }: State,
+  { catalog, records, hub, cluster, mounts, queues }: State,
   { sandboxes }: Pick<Runtime, "sandboxes">,
   opened: Closers,
 ): Promise<WebhookService> {
@@ -51,6 +49,7 @@ export async function openWebhooks(
     transport,
     members,
     liveness,
+    queues,
     clock,
     random,
     log,

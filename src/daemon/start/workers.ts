@@ -1,142 +1,108 @@
-/** Starts the reconcilers, and the events that wake them. */
+/** Starts the work queues of the core. */
 import { isAppError, type Log } from "../../domain/index.ts";
 import type { Artifacts } from "../control/artifacts/artifacts.ts";
-import { GcWorker } from "../control/artifacts/gc.ts";
-import { ScrubWorker } from "../control/artifacts/scrub.ts";
+import { startGc } from "../control/artifacts/gc.ts";
+import { startScrub } from "../control/artifacts/scrub.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
-import { CopyRepair } from "../control/snapshots/copy-repair.ts";
+import { startCopyRepair } from "../control/snapshots/copy-repair.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../control/work/work-queue.ts";
+import { startRemovedNodes } from "../control/cluster/removed-nodes.ts";
+import { trimJobs } from "../control/jobs/job-list.ts";
+import { lostImageWork } from "../control/templates/lost-images.ts";
+import { dropForgottenTags } from "../control/templates/tags.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
 import type { DaemonDeps } from "./deps.ts";
-import { createRemovedWork, type Runtime } from "./runtime.ts";
+import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
+import type { Control } from "./services.ts";
 
-/** Collects changes of this node's replicas before its fact is published again. */
-const REPUBLISH_MS = 300;
-
-/** @returns a pass over all reconcilers, for the slow timer */
 export async function startWorkers(
-  deps: DaemonDeps,
+  { config, log, clock, random }: DaemonDeps,
   state: State,
-  { replicas, compatScan, snapshotWork }: Runtime,
-  { artifacts, builds, cleanup, grace }: Work,
-  publishNode: () => Promise<unknown>,
+  { replicas, compatScan, snapshotWork, sandboxes }: Runtime,
+  { artifacts, builds, cleanup, grace, durability, moves, ...control }: Work & Control,
   opened: Closers,
-): Promise<() => Promise<void>> {
-  const { config, log, clock } = deps;
-  const { catalog, records, facts, store, pins, mounts } = state;
-  const { cluster, swarm, nodes, leases } = state;
-  const isInTouch = () => whyOutOfTouch({ cluster, mounts }) === "";
-  const recover = () => recoverArtifacts(artifacts, log);
-  await replicas.start();
-  opened.push(() => replicas.stop());
-  compatScan.start();
-  opened.push(() => compatScan.stop());
-  snapshotWork.start();
-  opened.push(() => snapshotWork.stop());
-  const ownSnapshots = new OwnSnapshots({
-    catalog,
-    records,
-    facts,
+): Promise<void> {
+  const { catalog, records, queues } = state;
+  const depsOf = (module: string) => ({
+    ...state,
+    nodeId: config.node_id,
     replicas,
-    isInTouch,
-    clock,
-    log: log.child({ module: "own-snapshots" }),
-  });
-  void ownSnapshots.check();
-  opened.push(() => ownSnapshots.stop());
-  const copyRepair = new CopyRepair({
-    catalog,
-    records,
-    nodes,
-    listOwn: () => replicas.ofSandboxes(),
-    repairAfterMs: config.on_demand_repair_after_ms,
-    isInTouch,
-    clock,
-    log: log.child({ module: "snapshot-copies" }),
-  });
-  copyRepair.start();
-  opened.push(() => copyRepair.stop());
-  const removed = createRemovedWork(deps, state, { cleanup });
-  removed.start();
-  opened.push(() => removed.stop());
-  builds.start();
-  const placement = new PlacementWorker({
-    catalog,
-    records,
-    nodes,
-    leases,
-    onDemand: state.onDemand,
-    isInBucket: state.isInBucket,
-    repairAfterMs: config.on_demand_repair_after_ms,
-    isInTouch,
-    clock,
-    log: log.child({ module: "placement" }),
-  });
-  placement.start();
-  const scrub = new ScrubWorker({
-    catalog,
-    facts,
-    store,
-    swarm,
-    isInBucket: state.isInBucket,
-    clock,
-    log: log.child({ module: "scrub" }),
-  });
-  scrub.start();
-  const gc = new GcWorker({
-    catalog,
-    records,
-    facts,
-    nodes,
     cleanup,
     grace,
-    isInTouch,
     clock,
-    log: log.child({ module: "gc" }),
+    log: log.child({ module }),
+    repairAfterMs: config.on_demand_repair_after_ms,
+    isInTouch: () => whyOutOfTouch(state) === "",
   });
-  gc.start();
-  opened.push(() => gc.stop());
-  opened.push(() => scrub.stop());
-  opened.push(announceCluster(state, clock));
-  let republish: { cancel(): void } | undefined;
-  const unsubscribe = catalog.subscribe((entry) => {
-    if (entry.kind === "artifact" && entry.value === undefined) void recover();
-    if (entry.kind === "replica" && entry.owner === config.node_id) {
-      republish ??= clock.after(REPUBLISH_MS, () => {
-        republish = undefined;
-        publishNode().catch((error: unknown) =>
-          log.warn("the node's fact could not be published", { err: error }),
-        );
-      });
-    }
-  });
-  opened.push(async () => {
-    unsubscribe();
-    republish?.cancel();
-    placement.stop();
-    await builds.stop();
-  });
-  return async () => {
-    builds.reconcile();
-    replicas.reconcile();
-    snapshotWork.reconcile();
-    void ownSnapshots.check();
-    copyRepair.reconcile();
-    placement.reconcile();
-    gc.reconcile();
-    await pins.refresh();
-    await dropSpareCopies({ ...state, nodeId: config.node_id, cleanup, log });
-    return recover();
+  const awaitAtStop = (worker: Pick<WorkQueue, "stop">) => opened.push(() => worker.stop());
+  /** For runs that may wait for a quorum, and that any later start repeats. */
+  const leaveAtStop = (queue: WorkQueue) => opened.push(async () => void queue.stop());
+  const release = (id: string, { jobId }: { jobId: string }) =>
+    cleanup.release(id, { jobId, isUrgent: true });
+  const redo = async (id: string) => {
+    const context = { requestId: random.uuid(), actor: "repair" };
+    return (await control.services.templates.redo(id, {}, context)).job_id;
   };
+
+  await replicas.start();
+  awaitAtStop(replicas);
+  awaitAtStop(compatScan.queue.start());
+  snapshotWork.start();
+  awaitAtStop(snapshotWork);
+  awaitAtStop(queues.start(new OwnSnapshots(depsOf("own-snapshots"))));
+  awaitAtStop(startCopyRepair({ ...depsOf("snapshot-copies"), listOwn: replicas.ofSandboxes }));
+  awaitAtStop(startRemovedNodes({ ...depsOf("removed-nodes"), release }));
+  awaitAtStop(startGc(depsOf("gc")));
+  awaitAtStop(startScrub(depsOf("scrub")));
+  opened.push(announceCluster(state, clock));
+  awaitAtStop(builds.queue.start());
+  leaveAtStop(new PlacementWorker(depsOf("placement")).queue.start());
+  opened.push(() => sandboxes.close());
+  durability.start();
+  opened.push(async () => void (await Promise.all([durability.stop(), moves.close()])));
+  awaitAtStop(control.resnapshot.queue.start());
+  leaveAtStop(queues.start(control.deletions.unfinished));
+  leaveAtStop(queues.start(lostImageWork({ ...depsOf("lost-images"), redo })));
+  const recovery: WorkQueue = queues.start({
+    name: "artifact-recovery",
+    resyncMs: RESYNC_MS,
+    waitsForResync: true,
+    retry: RETRY.bulk,
+    watch: () => [
+      catalog.subscribe(({ kind, value }) => kind === "artifact" && !value && recovery.add()),
+    ],
+    list: () => [""],
+    run: () => artifacts.recover(),
+  });
+  leaveAtStop(recovery);
+  const spare = depsOf("spare-copies");
+  opened.push(
+    queues.every("sandbox-checks", 5_000, () => sandboxes.round()),
+    queues.every("sandbox-limits", 5_000, () => sandboxes.applyLimits()),
+    // Tags may be left from a deletion that was interrupted at its end.
+    queues.every("unused-tags", 5_000, () => dropForgottenTags(records)),
+    queues.every("replica-checks", RESYNC_MS, () => replicas.reconcile()),
+    queues.every("spare-copies", RESYNC_MS, async () => {
+      await state.pins.refresh();
+      await dropSpareCopies(spare);
+    }),
+    queues.every("inventory", RESYNC_MS, () => state.inventory.reconcile()),
+    queues.every("move-cleanup", RESYNC_MS, () => moves.sweep()),
+    queues.every("retention", 60_000, () => control.retention.pass()),
+    queues.every("old-jobs", 60_000, () => trimJobs(records)),
+    queues.every("old-job-logs", 60_000, () => state.jobLog.dropForgotten()),
+    queues.every("old-audit-rows", 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
+  );
 }
 
 /**
- * Brings artifacts on the disk into the catalog. Without a quorum it returns quietly: the slow
- * timer tries again.
+ * Brings artifacts on the disk into the catalog. Without a quorum it returns quietly: the queue
+ * `artifact-recovery` tries again.
  */
 export async function recoverArtifacts(artifacts: Artifacts, log: Log): Promise<void> {
   try {

@@ -1,8 +1,11 @@
 /** The summary of the node and its cluster. */
 import type { Overview } from "../records/responses.ts";
+import type { WorkQueueStatus } from "../maintenance/work-findings.ts";
 
 export interface StatusService {
   overview(): Overview;
+  /** The queues of this node's background work. */
+  readonly queues?: () => readonly WorkQueueStatus[];
   /**
    * Resolves when the overview, the cluster's view and the totals of compat include all changes.
    * With thousands of templates, their totals follow a change of a node over many turns. The wait

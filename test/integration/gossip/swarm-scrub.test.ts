@@ -1,27 +1,21 @@
 import { randomBytes } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
-import {
-  ScrubWorker,
-  type ScrubDeps,
-  type ScrubState,
-} from "../../../src/daemon/control/artifacts/scrub.ts";
+import { startScrub, type ScrubDeps } from "../../../src/daemon/control/artifacts/scrub.ts";
 import { deliverArtifact } from "../../../src/daemon/control/replicas/deliver-artifact.ts";
 import type { Holding, TemplateRecord } from "../../../src/domain/index.ts";
 import { encodeMessage } from "../../../src/gossip/swarm/messages.ts";
 import { realClock } from "../../support/real-clock.ts";
-import { waitFor, withFolder } from "../../support/storage.ts";
+import { manualClock, waitFor, withFolder } from "../../support/storage.ts";
 import { SwarmNet, type SwarmNode } from "../../support/swarm.ts";
+import { createQueues, fireUpTo, listFailures, untilIdle } from "../../support/work.ts";
 
 const MIB = 1024 * 1024;
 
-function createScrubber(
-  net: SwarmNet,
-  node: SwarmNode,
-  states: ScrubState[] = [],
-  more: Partial<ScrubDeps> = {},
-): ScrubWorker {
-  return new ScrubWorker({
+function createScrubber(net: SwarmNet, node: SwarmNode, more: Partial<ScrubDeps> = {}) {
+  const clock = manualClock();
+  const queues = createQueues(clock);
+  const { stop } = startScrub({
     catalog: net.catalog(),
     facts: {
       nodeId: node.id,
@@ -30,12 +24,13 @@ function createScrubber(
     },
     store: node.store,
     swarm: node.swarm,
-    clock: realClock,
+    clock: { ...clock, sleep: () => Promise.resolve() },
     log: node.log,
-    rateBps: 1_000 * MIB,
-    onState: (state) => states.push(state),
+    queues,
     ...more,
   });
+  const pass = (ms: number) => (fireUpTo(clock, ms), untilIdle(queues));
+  return { stop, pass, round: () => pass(Infinity), failures: () => listFailures(queues) };
 }
 
 async function flip(node: SwarmNode, at: number): Promise<void> {
@@ -54,13 +49,12 @@ describe("scrubbing", () => {
       const bytes = randomBytes(3 * MIB);
       const artifact = await net.seed(a, "rfs-1", bytes);
       await net.seed(b, "rfs-1", bytes);
-      const states: ScrubState[] = [];
-      const scrub = createScrubber(net, b, states);
+      const scrub = createScrubber(net, b);
       await scrub.round();
-      expect(scrub.state).toMatchObject({ rounds: 1, checkedBytes: 3 * MIB, damagedChunks: 0 });
+      expect(b.log.lines.filter(({ level }) => level === "error")).toEqual([]);
       await flip(b, 2 * MIB + 77);
       await scrub.round();
-      expect(states.at(-1)).toMatchObject({ damagedChunks: 1, repairedArtifacts: 1, damaged: [] });
+      expect(scrub.failures()).toEqual([]);
       expect((await readFile(b.store.find("rfs-1")?.path ?? "")).equals(bytes)).toBe(true);
       expect(b.swarm.counters()["received_bytes"]).toBe(65_536);
       await b.store.verify(artifact.digest);
@@ -79,11 +73,11 @@ describe("scrubbing", () => {
       const artifact = await net.seed(damaged, "rfs-1", bytes);
       await net.seed(good, "rfs-1", bytes);
       for (let at = 7; at < bytes.length; at += 65_536) await flip(damaged, at);
-      const states: ScrubState[] = [];
-      const scrub = createScrubber(net, damaged, states);
-      scrub.start();
+      const scrub = createScrubber(net, damaged);
       await taker.swarm.fetch(artifact, { signal: new AbortController().signal });
-      await waitFor(() => states.some(({ repairedArtifacts }) => repairedArtifacts === 1));
+      await waitFor(() =>
+        damaged.log.lines.some(({ message }) => message.includes("was repaired")),
+      );
       expect((await readFile(damaged.store.find("rfs-1")?.path ?? "")).equals(bytes)).toBe(true);
       await scrub.stop();
       await net.close();
@@ -111,10 +105,10 @@ describe("scrubbing", () => {
       await flip(a, 5);
       const put = () => Promise.reject(new Error("the disk is full"));
       const facts = { nodeId: "a", get: () => ({}) as never, put };
-      const scrub = createScrubber(net, a, [], { facts, retryMs: 10 });
+      const scrub = createScrubber(net, a, { facts });
       await scrub.round();
       await net.seed(b, "rfs-1", bytes);
-      await expect.poll(() => scrub.state.repairedArtifacts).toBe(1);
+      await scrub.pass(10_000);
       await a.store.verify(digest);
       await scrub.stop();
       await net.close();
@@ -156,11 +150,13 @@ describe("scrubbing", () => {
       await flip(a, 5);
       const scrub = createScrubber(net, a);
       await scrub.round();
-      expect(scrub.state).toMatchObject({ damaged: ["rfs-1"], repairedArtifacts: 0 });
+      expect(scrub.failures()).toMatchObject([
+        { error: "artifact rfs-1 is damaged, and no other node has it" },
+      ]);
       expect(net.holdings.get("rfs-1")?.get("a")).toBeUndefined();
       await flip(a, 5);
       await scrub.round();
-      expect(scrub.state.damaged).toEqual([]);
+      expect(scrub.failures()).toEqual([]);
       await net.close();
     }));
 });

@@ -26,6 +26,7 @@ import { realRandom } from "../../support/http-app.ts";
 import { memoryRecords } from "../../support/records.ts";
 import { memoryDatabase, recordedLog, templateValue } from "../../support/storage.ts";
 import type { HookEvent } from "../../support/webhook-receiver.ts";
+import { createQueues } from "../../support/work.ts";
 
 const NODES = ["a", "b", "c"];
 const MINUTE = 60_000;
@@ -81,6 +82,7 @@ async function start(nodeId: string, all = [nodeId], sandboxes: SandboxInfo[] = 
     return written;
   };
   const webhooks = await startWebhooks({
+    queues: createQueues(clock),
     nodeId,
     catalog,
     hub,

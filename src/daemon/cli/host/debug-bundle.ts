@@ -76,7 +76,8 @@ async function collect(context: CliContext, command: Command, version: string): 
     return findingsText(
       findings.map((one) => ({
         ...one,
-        detail: clean(one.detail),
+        // Errors of background work may quote values that only the daemon knows. Its log has them.
+        detail: clean(one.detail.replace(/( has failed \d+ times): .*/, "$1")),
         fix: one.fix && clean(one.fix),
       })),
     );

@@ -5,19 +5,15 @@
  * nothing needs it there. Every node that knows a reference takes a released artifact back, because
  * the first in order may be unable to read the reference.
  */
-import PQueue from "p-queue";
 import {
   candidateOrder,
-  errorText,
   gcStep,
-  isAppError,
   isMarked,
   takesAway,
-  type ArtifactRecord,
   type Catalog,
-  type Clock,
-  type Log,
 } from "../../../domain/index.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { stopAll, type WorkQueues } from "../work/work-queues.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -30,8 +26,7 @@ export interface GcDeps {
   readonly nodes: Nodes;
   readonly cleanup: Cleanup;
   readonly grace: Pick<GraceTimes, "see">;
-  readonly clock: Clock;
-  readonly log: Log;
+  readonly queues: WorkQueues;
   /** False while other nodes may know a reference that this node lacks. */
   readonly isInTouch: () => boolean;
 }
@@ -43,11 +38,8 @@ const SETTLE_MS = 500;
  * a fixed delay, the passes during such a change would cost the square of their number.
  */
 const SETTLE_MS_PER_SCANNED = 0.5;
-/** The daemon's regular round comes within this time. Only earlier deadlines need a timer. */
-const SOON_MS = 30_000;
 /** Artifacts per pass. The rest waits for the next round. */
 const MAX_PER_PASS = 100;
-const AT_ONCE = 5;
 
 const WATCHED = new Set(["artifact", "job", "holding", "node"]);
 const WATCHED_IN_BULK = new Set(["template", "replica"]);
@@ -57,147 +49,76 @@ const WATCHED_IN_BULK = new Set(["template", "replica"]);
  */
 const TURN_MS = 250;
 
-export class GcWorker {
-  readonly #deps: GcDeps;
-  #timer: { readonly delayMs: number; readonly pending: { cancel(): void } } | undefined;
-  #deadline: { cancel(): void } | undefined;
-  #unsubscribe: () => void = () => undefined;
-  #pass: Promise<void> | undefined;
-  /** Delay of the pass that was requested during the current pass. */
-  #againMs: number | undefined;
+export function startGc(deps: GcDeps): Pick<WorkQueue, "stop"> {
+  const { catalog, records, facts, nodes, cleanup, grace, queues } = deps;
+  /** By artifact id: the work that the last pass has found. */
+  const due = new Map<string, () => Promise<void>>();
   /** References and artifacts that the last pass has read. */
-  #scanned = 0;
-  #stopped = false;
-
-  constructor(deps: GcDeps) {
-    this.#deps = deps;
-  }
-
-  start(): void {
-    this.#unsubscribe = this.#deps.catalog.subscribe((entry) => {
-      if (entry.kind === "artifact") {
-        this.#deps.grace.see(entry.id, entry.value as ArtifactRecord | undefined);
-      }
-      if (WATCHED.has(entry.kind)) this.reconcile();
-      if (WATCHED_IN_BULK.has(entry.kind)) {
-        this.#schedule(Math.max(SETTLE_MS, this.#scanned * SETTLE_MS_PER_SCANNED));
-      }
-    });
-    this.reconcile();
-  }
-
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#timer?.pending.cancel();
-    this.#deadline?.cancel();
-    this.#unsubscribe();
-    await this.#pass;
-  }
-
-  /** Starts a pass soon. */
-  reconcile(): void {
-    this.#schedule(SETTLE_MS);
-  }
-
-  #schedule(delayMs: number): void {
-    if (this.#stopped) return;
-    if (this.#pass !== undefined) {
-      this.#againMs = Math.min(this.#againMs ?? delayMs, delayMs);
-      return;
-    }
-    if (this.#timer !== undefined && this.#timer.delayMs <= delayMs) return;
-    this.#timer?.pending.cancel();
-    const pending = this.#deps.clock.after(delayMs, () => {
-      this.#timer = undefined;
-      void this.pass();
-    });
-    this.#timer = { delayMs, pending };
-  }
-
-  /** Checks every artifact once. Continues with the others when one fails. */
-  pass(): Promise<void> {
-    this.#pass ??= this.#run().finally(() => {
-      this.#pass = undefined;
-      const delayMs = this.#againMs;
-      this.#againMs = undefined;
-      if (delayMs !== undefined) this.#schedule(delayMs);
-    });
-    return this.#pass;
-  }
-
-  async #run(): Promise<void> {
-    const { records, cleanup, facts, isInTouch } = this.#deps;
-    const references = await cleanup.survey();
-    const queue = new PQueue({ concurrency: AT_ONCE });
-    const work: Promise<unknown>[] = [];
-    let soonest = Infinity;
-    const order = this.#order();
-    const artifacts = [...records.list("artifact")];
-    this.#scanned = artifacts.length;
-    for (const { length } of references.values()) this.#scanned += length;
-    for (const artifact of artifacts) {
-      const sight = cleanup.sight(artifact, references.get(artifact.artifact_id));
-      const step = gcStep(artifact, sight);
-      const turn = step === "none" ? 0 : order(artifact.artifact_id);
-      const isSaved = step === "renew" && isMarked(artifact);
-      if (isSaved) work.push(this.#save(artifact, turn));
-      const isDue = step !== "none" && !isSaved && turn === 0;
-      const mayStep = isDue && (!takesAway(step) || isInTouch());
-      const mayClean =
-        artifact.status === "CLEANUP_PENDING"
-          ? sight.references.length === 0
-          : artifact.status === "READY" && artifact.cleaned_by?.includes(facts.nodeId) === true;
-      if (artifact.unreferenced_at !== undefined && artifact.status !== "CLEANUP_PENDING") {
-        soonest = Math.min(soonest, sight.graceLeftMs);
-      }
-      if ((!mayStep && !mayClean) || work.length >= MAX_PER_PASS) continue;
-      work.push(queue.add(() => this.#contain(artifact, mayStep, mayClean)));
-    }
-    await Promise.all(work);
-    this.#watchDeadline(soonest);
-  }
-
-  /** Returns for an artifact id how many nodes act before this one. */
-  #order(): (artifactId: string) => number {
-    const { nodes } = this.#deps;
-    const healthy = nodes.all().filter((node) => node.healthy && !node.drained);
-    const ids = healthy.map(({ node_id }) => node_id);
-    return (artifactId) => {
-      const turn = candidateOrder(artifactId, ids).indexOf(nodes.self);
-      return turn < 0 ? ids.length : turn;
-    };
-  }
+  let scanned = 0;
 
   /** Takes back an artifact in use, unless a node before this one has done it. */
-  async #save(artifact: ArtifactRecord, turn: number): Promise<void> {
-    const { records, cleanup, clock } = this.#deps;
-    const id = artifact.artifact_id;
-    if (turn > 0) await clock.sleep(TURN_MS * Math.ceil(Math.log2(turn + 1)));
+  const renew = async (id: string): Promise<void> => {
     const current = records.get("artifact", id);
-    if (current === undefined || this.#stopped) return;
+    if (current === undefined) return;
     const sight = cleanup.sight(current, cleanup.references().get(id));
-    if (gcStep(current, sight) === "renew") await this.#contain(current, true, false);
-  }
+    if (gcStep(current, sight) === "renew") await cleanup.advance(id);
+  };
 
-  async #contain(artifact: ArtifactRecord, mayStep: boolean, mayClean: boolean): Promise<void> {
-    const { cleanup, log } = this.#deps;
-    const id = artifact.artifact_id;
-    try {
-      if (mayStep) await cleanup.advance(id);
-      if (mayClean) await cleanup.clean(id);
-    } catch (error) {
-      const level = isAppError(error) && error.row.retryable ? "debug" : "warn";
-      log[level]("an artifact could not be collected; the next pass tries again", {
-        artifact_id: id,
-        reason: errorText(error),
-      });
+  const pass = async (): Promise<void> => {
+    const references = await cleanup.survey();
+    const able = nodes.all().flatMap((node) => (node.healthy && !node.drained ? node.node_id : []));
+    scanned = 0;
+    for (const { length } of references.values()) scanned += length;
+    due.clear();
+    for (const artifact of records.list("artifact")) {
+      scanned++;
+      const { artifact_id: id, status } = artifact;
+      const sight = cleanup.sight(artifact, references.get(id));
+      const step = gcStep(artifact, sight);
+      const turn =
+        step === "none" ? -1 : [...candidateOrder(id, able), nodes.self].indexOf(nodes.self);
+      const isInGrace = artifact.unreferenced_at !== undefined && status !== "CLEANUP_PENDING";
+      if (isInGrace && sight.graceLeftMs <= RESYNC_MS)
+        passes.addAfter(sight.graceLeftMs + 2 * SETTLE_MS);
+      const mayStep = turn === 0 && (!takesAway(step) || deps.isInTouch());
+      const mayClean =
+        status === "CLEANUP_PENDING"
+          ? sight.references.length === 0
+          : status === "READY" && artifact.cleaned_by?.includes(facts.nodeId) === true;
+      if (step === "renew" && isMarked(artifact)) {
+        due.set(id, () => renew(id));
+        steps.addAfter(TURN_MS * Math.ceil(Math.log2(turn + 1)), id);
+      } else if ((mayStep || mayClean) && due.size < MAX_PER_PASS) {
+        due.set(id, async () => {
+          if (mayStep) await cleanup.advance(id);
+          if (mayClean) await cleanup.clean(id);
+        });
+        steps.add(id);
+      }
     }
-  }
+  };
 
-  #watchDeadline(milliseconds: number): void {
-    this.#deadline?.cancel();
-    if (this.#stopped || milliseconds > SOON_MS) return;
-    const ms = milliseconds + SETTLE_MS;
-    this.#deadline = this.#deps.clock.after(ms, () => this.reconcile());
-  }
+  const steps = queues.start({
+    name: "gc",
+    concurrency: 5,
+    retry: RETRY.bulk,
+    isDue: (id) => due.has(id),
+    run: (id) => due.get(id)?.(),
+  });
+  const passes: WorkQueue = queues.start({
+    name: "gc-scan",
+    settleMs: SETTLE_MS,
+    resyncMs: RESYNC_MS,
+    watch: () => [
+      catalog.subscribe((entry) => {
+        if (entry.kind === "artifact") grace.see(entry.id, records.get("artifact", entry.id));
+        if (WATCHED.has(entry.kind)) passes.addAfter(SETTLE_MS);
+        if (WATCHED_IN_BULK.has(entry.kind))
+          passes.addAfter(Math.max(SETTLE_MS, scanned * SETTLE_MS_PER_SCANNED));
+      }),
+    ],
+    list: () => [""],
+    run: pass,
+  });
+  return { stop: () => stopAll([passes, steps]) };
 }

@@ -6,41 +6,37 @@ import {
   FETCHED_FROM_BUCKET,
   awaitsRestore,
   errorText,
-  isActiveJob,
   isAppError,
   isInService,
-  type Catalog,
-  type Clock,
   type Log,
   type RestoreProgress,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { jobEnd } from "../jobs/job-end.ts";
-import { listTemplateJobs } from "../jobs/find-jobs.ts";
-import { listReplicas, type Records } from "../records/records.ts";
+import { awaitRedo, type RedoDeps } from "../jobs/job-end.ts";
+import { listReplicas } from "../records/records.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 
-export interface RebuilderDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly clock: Clock;
+export interface RebuilderDeps extends RedoDeps {
   readonly log: Log;
-  /** Starts a redo, and returns the id of its job. */
-  readonly redo: (templateId: string) => Promise<string>;
+  readonly queues: WorkQueues;
 }
 
 /** Row with the ids of the last restore. */
 const ROW = "restored-templates";
-const AT_ONCE = 4;
-const RETRY_MS = 2_000;
-const POLL_MS = 60_000;
 
 export class Rebuilder {
   readonly #deps: RebuilderDeps;
-  readonly #stop = new AbortController();
-  #work: Promise<void> = Promise.resolve();
+  readonly #queue: WorkQueue;
 
   constructor(deps: RebuilderDeps) {
     this.#deps = deps;
+    this.#queue = deps.queues.start({
+      name: "restored-templates",
+      concurrency: 4,
+      isDue: (id) => this.#waits(id),
+      run: (id, signal) => this.#rebuild(id, signal),
+    });
   }
 
   /** Queues these templates, besides those still pending from an earlier restore. */
@@ -52,19 +48,13 @@ export class Rebuilder {
 
   /** Rebuilds the pending templates in the background. */
   resume(): void {
-    this.#work = this.#work
-      .then(async () => {
-        const queue = (await this.#pending()).values();
-        const take = async () => {
-          for (const id of queue) await this.#rebuild(id);
-        };
-        await Promise.all(Array.from({ length: AT_ONCE }, take));
-      })
+    this.#pending()
+      .then((ids) => ids.forEach((id) => this.#queue.add(id)))
       .catch((err: unknown) => this.#deps.log.warn("a restore cannot continue", { err }));
   }
 
   stop(): void {
-    this.#stop.abort();
+    void this.#queue.stop();
   }
 
   async progress(): Promise<RestoreProgress> {
@@ -102,40 +92,20 @@ export class Rebuilder {
   }
 
   #waits(id: string): boolean {
-    return !this.#stop.signal.aborted && awaitsRestore(this.#deps.records.get("template", id));
+    return awaitsRestore(this.#deps.records.get("template", id));
   }
 
-  async #rebuild(id: string): Promise<void> {
-    const { records, clock, log } = this.#deps;
-    while (this.#waits(id)) {
-      try {
-        const last_error = await this.#redo(id);
-        // A job that fails before it requests replicas leaves the template as it is.
-        await records.update("template", id, (current) =>
-          current && last_error !== "" && awaitsRestore(current)
-            ? { ...current, last_error }
-            : undefined,
-        );
-      } catch (error) {
-        log.debug("a restored template has to wait", { template_id: id, reason: errorText(error) });
-        await clock.sleep(RETRY_MS, { signal: this.#stop.signal }).catch(() => undefined);
-      }
-    }
-  }
-
-  /** @returns the reason of a failure, or blank @throws errors that may be transient */
-  async #redo(id: string): Promise<string> {
-    const { records, redo } = this.#deps;
-    try {
-      let job =
-        listTemplateJobs(records, id).find(isActiveJob) ?? records.get("job", await redo(id));
-      while (job !== undefined && isActiveJob(job)) {
-        job = await jobEnd(this.#deps, job, POLL_MS, this.#stop.signal);
-      }
-      return job?.error_message ?? "";
-    } catch (error) {
-      if (this.#stop.signal.aborted || (isAppError(error) && error.row.retryable)) throw error;
+  async #rebuild(id: string, signal: AbortSignal): Promise<void> {
+    const last_error = await awaitRedo(this.#deps, id, signal).catch((error: unknown) => {
+      if (signal.aborted || (isAppError(error) && error.row.retryable)) throw error;
       return errorText(error);
-    }
+    });
+    // A job that fails before it requests replicas leaves the template as it is.
+    await this.#deps.records.update("template", id, (current) =>
+      current && last_error !== "" && awaitsRestore(current)
+        ? { ...current, last_error }
+        : undefined,
+    );
+    this.#queue.add(id);
   }
 }

@@ -1,21 +1,19 @@
 /** Uploads what the bucket lacks. Of an item's holders, the first that can use the bucket does. */
-import PQueue from "p-queue";
 import {
   SCANNED_PER_TURN,
-  backoffMs,
   candidateOrder,
-  errorText,
   slicesInTurns,
   type Clock,
   type Log,
   type NodeFact,
 } from "../../../domain/index.ts";
+import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 import type { Entries } from "./entries.ts";
 import { itemKey, type BucketItem, type ItemSource } from "./items.ts";
 
-/** A small snapshot need not wait for a large image. */
-const AT_ONCE = 2;
-const RETRY = { firstMs: 2_000, maxMs: 10 * 60_000 };
+/** Period in which an upload checks whether the bucket is up again. */
+const DOWN_MS = 1_000;
 
 export interface UploadsDeps {
   readonly self: string;
@@ -23,26 +21,29 @@ export interface UploadsDeps {
   readonly entries: Pick<Entries, "isStored">;
   /** Nodes that are up and can use the bucket. */
   readonly listUsers: () => readonly NodeFact[];
-  readonly signal: AbortSignal;
+  readonly bucket: { readonly isUp: boolean };
+  readonly queues: WorkQueues;
   readonly clock: Clock;
   readonly log: Log;
 }
 
-interface Pending {
-  isQueued: boolean;
-  failures: number;
-  notBefore: number;
-  error?: string;
-}
-
 export class Uploads {
   readonly #deps: UploadsDeps;
-  readonly #queue = new PQueue({ concurrency: AT_ONCE });
+  readonly queue: WorkQueue;
   /** This node's share, by `itemKey`. */
-  readonly #pending = new Map<string, Pending>();
+  readonly #pending = new Map<string, BucketItem>();
 
   constructor(deps: UploadsDeps) {
     this.#deps = deps;
+    this.queue = deps.queues.create({
+      name: "bucket-uploads",
+      // A small snapshot need not wait for a large image.
+      concurrency: 2,
+      retry: RETRY.transfer,
+      list: () => [...this.#pending.keys()],
+      isDue: (key) => this.#pending.has(key),
+      run: (key, signal) => this.#upload(key, signal),
+    });
   }
 
   get pendingCount(): number {
@@ -51,26 +52,15 @@ export class Uploads {
 
   /** The error of any upload that has yet to succeed. */
   get error(): string | undefined {
-    return [...this.#pending.values()].find(({ error }) => error !== undefined)?.error;
+    return this.#describeFailure(this.queue.status().failures[0]?.key);
   }
-
-  idle = (): Promise<void> => this.#queue.onIdle();
 
   /** Queues this node's uploads, and does not wait for them. */
   async pass(): Promise<void> {
-    const { self, clock } = this.#deps;
-    const own = new Set<string>();
-    for (const { item } of await this.#listLacking((uploader) => uploader === self)) {
-      if (item.upload === undefined) continue;
-      const key = itemKey(item);
-      const pending = this.#pending.get(key) ?? { isQueued: false, failures: 0, notBefore: 0 };
-      own.add(key);
-      this.#pending.set(key, pending);
-      if (pending.isQueued || clock.monotonic() < pending.notBefore) continue;
-      pending.isQueued = true;
-      void this.#queue.add(() => this.#upload(item, pending));
-    }
-    for (const key of this.#pending.keys()) if (!own.has(key)) this.#pending.delete(key);
+    const own = await this.#listLacking((uploader) => uploader === this.#deps.self);
+    this.#pending.clear();
+    for (const { item } of own) if (item.upload) this.#pending.set(itemKey(item), item);
+    this.queue.addAll();
   }
 
   /** Lists what the bucket lacks in the whole cluster, each with the reason. */
@@ -78,7 +68,7 @@ export class Uploads {
     let total = 0;
     const found = await this.#listLacking(() => ++total > 0);
     const lacking = found.map(({ item, uploader }) => {
-      const error = this.#pending.get(itemKey(item))?.error;
+      const error = this.#describeFailure(itemKey(item));
       const reason =
         uploader === undefined
           ? "no node that is up and can use the bucket has it"
@@ -104,23 +94,19 @@ export class Uploads {
     return lacking;
   }
 
-  async #upload(item: BucketItem, pending: Pending): Promise<void> {
-    const { signal, clock, log } = this.#deps;
-    const { kind, id } = item;
-    // The item may have been deleted while it was queued.
-    if (signal.aborted || this.#pending.get(itemKey(item)) !== pending) return;
-    try {
-      await item.upload?.(signal);
-      this.#pending.delete(itemKey(item));
-      log.info("an upload to the bucket is complete", { kind, id });
-    } catch (error) {
-      if (signal.aborted) return;
-      const reason = errorText(error);
-      pending.error = `the upload of ${id} has failed: ${reason}`;
-      pending.notBefore = clock.monotonic() + backoffMs(RETRY, ++pending.failures);
-      log.warn("an upload to the bucket has failed, and is repeated", { kind, id, reason });
-    } finally {
-      pending.isQueued = false;
-    }
+  #describeFailure(key = ""): string | undefined {
+    const [item, error] = [this.#pending.get(key), this.queue.lastError(key)];
+    return item && error && `the upload of ${item.id} has failed: ${error}`;
+  }
+
+  async #upload(key: string, signal: AbortSignal): Promise<void> {
+    const { bucket, clock, log } = this.#deps;
+    // Attempts during an outage would only lengthen the pauses after it.
+    while (!bucket.isUp) await clock.sleep(DOWN_MS, { signal });
+    const item = this.#pending.get(key);
+    if (item === undefined) return;
+    await item.upload?.(signal);
+    this.#pending.delete(key);
+    log.info("an upload to the bucket is complete", { kind: item.kind, id: item.id });
   }
 }

@@ -1,14 +1,14 @@
 /** Decides when this node lists the bucket, uploads, fetches lost snapshots and collects. */
 import {
   candidateOrder,
-  errorText,
   type BucketFact,
   type Catalog,
   type Clock,
-  type Log,
   type NodeFact,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { stopAll, type WorkQueues } from "../work/work-queues.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { Collector } from "./collector.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";
@@ -19,8 +19,6 @@ import type { Uploads } from "./uploads.ts";
 const TICK_MS = 1_000;
 /** Listings cost money, so an idle node makes few. */
 const LIST_MS = { idle: 5 * 60_000, afterMiss: 10_000, afterFailure: 5_000 } as const;
-/** Longest time between two passes over the records. */
-const PASS_MS = 30_000;
 const MAX_COLLECT_MS = 5 * 60_000;
 const WATCHED = new Set(["template", "artifact", "holding", "replica"]);
 const MAX_TEXT = 500;
@@ -38,102 +36,76 @@ export interface BucketWorkerDeps {
   /** False while other nodes may know records that this node lacks. */
   readonly isInTouch: () => boolean;
   readonly graceMs: number;
-  readonly signal: AbortSignal;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
-export class BucketWorker {
-  readonly #deps: BucketWorkerDeps;
-  #listedAt = -Infinity;
-  #listAfterMs: number = LIST_MS.idle;
-  #passedAt = -Infinity;
-  #collectedAt = -Infinity;
-  #collecting: Promise<void> | undefined;
-  #passError: string | undefined;
-  #collectionError: string | undefined;
-
-  constructor(deps: BucketWorkerDeps) {
-    this.#deps = deps;
-  }
-
-  fact(): BucketFact {
-    const { bucket, uploads } = this.#deps;
-    const error = this.#passError ?? uploads.error ?? this.#collectionError;
-    return {
-      key_id: bucket.key?.id ?? "",
-      pending_count: uploads.pendingCount,
-      ...(bucket.problem !== undefined && { problem: bucket.problem.slice(0, MAX_TEXT) }),
-      ...(error !== undefined && { error: error.slice(0, MAX_TEXT) }),
-    };
-  }
-
-  /** Resolves when the signal has aborted and all work has ended. */
-  async run(): Promise<void> {
-    const { catalog, nodes, files, uploads, clock, signal } = this.#deps;
-    files.onMiss = () => (this.#listAfterMs = Math.min(this.#listAfterMs, LIST_MS.afterMiss));
-    const unsubscribe = [
-      catalog.subscribe(({ kind }) => {
-        if (WATCHED.has(kind)) this.#passedAt = -Infinity;
-      }),
-      // What a lost node has uploaded last is about to be needed.
-      nodes.onChange(() => (this.#listAfterMs = 0)),
-    ];
-    while (!signal.aborted) {
-      await this.#tick().catch((error: unknown) => {
-        // The bucket reports its own problem.
-        this.#passError = this.#deps.bucket.isUp ? errorText(error) : undefined;
-      });
-      await clock.sleep(TICK_MS, { signal }).catch(() => undefined);
-    }
-    for (const stop of unsubscribe) stop();
-    await Promise.all([uploads.idle(), this.#collecting]);
-  }
-
-  async #tick(): Promise<void> {
-    const { bucket, entries, uploads, lostSnapshots, isInTouch, clock } = this.#deps;
-    const now = clock.monotonic();
-    if (now - this.#listedAt >= (bucket.isUp ? this.#listAfterMs : LIST_MS.afterFailure)) {
-      this.#listedAt = now;
-      this.#listAfterMs = LIST_MS.idle;
-      await entries.refresh().catch((error: unknown) => {
-        // Another request may succeed before the next listing.
-        this.#listAfterMs = LIST_MS.afterFailure;
-        throw error;
-      });
-      this.#passedAt = -Infinity;
-    }
-    if (!bucket.isUp) return;
-    if (now - this.#passedAt >= PASS_MS || uploads.error !== undefined) {
-      this.#passedAt = now;
+export function createBucketWorker(deps: BucketWorkerDeps) {
+  const { catalog, nodes, bucket, files, entries, uploads, isInTouch, queues, clock } = deps;
+  let listedAt = -Infinity;
+  let listAfterMs: number = LIST_MS.idle;
+  files.onMiss = () => (listAfterMs = Math.min(listAfterMs, LIST_MS.afterMiss));
+  const listing: WorkQueue = queues.create({
+    name: "bucket-listing",
+    resyncMs: TICK_MS,
+    retry: { firstMs: LIST_MS.afterFailure, maxMs: LIST_MS.afterFailure },
+    // What a lost node has uploaded last is about to be needed.
+    watch: () => [nodes.onChange(() => (listAfterMs = 0))],
+    list: () => [""],
+    isDue: () =>
+      listing.lastError() !== undefined ||
+      clock.monotonic() - listedAt >= (bucket.isUp ? listAfterMs : LIST_MS.afterFailure),
+    async run() {
+      listAfterMs = LIST_MS.idle;
+      await entries.refresh();
+      const isFirst = listedAt === -Infinity;
+      listedAt = clock.monotonic();
+      scan.hurry();
+      if (isFirst) collection.add();
+    },
+  });
+  const isListed = () => bucket.isUp && listedAt > -Infinity;
+  const scan: WorkQueue = queues.create({
+    name: "bucket-scan",
+    settleMs: TICK_MS,
+    resyncMs: RESYNC_MS,
+    retry: RETRY.bulk,
+    watch: () => [catalog.subscribe(({ kind }) => WATCHED.has(kind) && scan.add())],
+    list: () => [""],
+    isDue: isListed,
+    async run() {
       await uploads.pass();
-      if (isInTouch()) await lostSnapshots.pass();
-      this.#passError = undefined;
-    }
-    this.#collectIfDue(now);
-  }
-
-  #collectIfDue(now: number): void {
-    const { nodes, listUsers, isInTouch, collector, graceMs, signal, log } = this.#deps;
-    if (this.#collecting !== undefined) return;
-    if (now - this.#collectedAt < Math.min(graceMs, MAX_COLLECT_MS)) return;
-    this.#collectedAt = now;
-    const users = listUsers().map(({ node_id }) => node_id);
-    if (candidateOrder("bucket", users)[0] !== nodes.self || !isInTouch()) {
-      this.#collectionError = undefined;
-      return;
-    }
-    this.#collecting = collector
-      .pass()
-      .then(() => (this.#collectionError = undefined))
-      .catch((error: unknown) => {
-        if (signal.aborted) return;
-        this.#collectionError = `unused data is not collected: ${errorText(error)}`;
-        log.warn("the bucket could not be collected", { reason: errorText(error) });
-      })
-      .finally(() => {
-        this.#collecting = undefined;
-        this.#passedAt = -Infinity;
-      });
-  }
+      if (isInTouch()) await deps.lostSnapshots.pass();
+    },
+  });
+  const collectMs = Math.max(TICK_MS, Math.min(deps.graceMs, MAX_COLLECT_MS));
+  const collection = queues.create({
+    name: "bucket-collection",
+    resyncMs: collectMs,
+    retry: { firstMs: collectMs, maxMs: collectMs },
+    list: () => [""],
+    isDue() {
+      const users = deps.listUsers().map(({ node_id }) => node_id);
+      return candidateOrder("bucket", users)[0] === nodes.self && isInTouch();
+    },
+    run: () => (isListed() ? deps.collector.pass().finally(() => scan.add()) : undefined),
+  });
+  const all = [uploads.queue, scan, collection, listing];
+  return {
+    start: () => all.forEach((queue) => queue.start()),
+    stop: () => stopAll(all),
+    fact(): BucketFact {
+      // A bucket that is down reports its own problem.
+      const ofPass = bucket.isUp ? (listing.lastError() ?? scan.lastError()) : undefined;
+      const uncollected = collection.lastError();
+      const error =
+        ofPass ?? uploads.error ?? (uncollected && `unused data is not collected: ${uncollected}`);
+      return {
+        key_id: bucket.key?.id ?? "",
+        pending_count: uploads.pendingCount,
+        ...(bucket.problem !== undefined && { problem: bucket.problem.slice(0, MAX_TEXT) }),
+        ...(error !== undefined && { error: error.slice(0, MAX_TEXT) }),
+      };
+    },
+  };
 }

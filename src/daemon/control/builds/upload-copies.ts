@@ -4,15 +4,15 @@
  */
 import {
   parseStoredBuild,
-  errorText,
   isActiveJob,
   type Catalog,
   type JobRecord,
-  type Log,
   type NodeFact,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
+import { activeJobIds, type Records } from "../records/records.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 import type { Uploads } from "./uploads.ts";
 
 const COPIES = 2;
@@ -37,42 +37,35 @@ const listUploads = (job: JobRecord): string[] =>
 
 export interface CopiesDeps {
   readonly catalog: Pick<Catalog, "subscribe">;
-  readonly records: Pick<Records, "list">;
+  readonly records: Pick<Records, "get" | "list">;
   readonly nodes: Pick<Nodes, "self" | "all" | "onChange">;
   readonly uploads: Pick<Uploads, "keep">;
-  readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
-/** Begins to keep copies. Returns a function that stops the copying. */
-export function keepUploads({ catalog, records, nodes, uploads, log }: CopiesDeps): () => void {
-  /** Builds whose uploads are here, or on their way. */
+export function keepUploads({ catalog, records, nodes, uploads, queues }: CopiesDeps): WorkQueue {
+  /** Active builds whose uploads are here. */
   const kept = new Set<string>();
-  const keep = async (job: JobRecord): Promise<void> => {
-    kept.add(job.job_id);
-    try {
-      for (const hash of new Set(listUploads(job))) await uploads.keep(hash);
-    } catch (error) {
-      kept.delete(job.job_id);
-      const facts = { job_id: job.job_id, reason: errorText(error) };
-      log.info("the uploads of a build have no copy here yet", facts);
-    }
-  };
-  const reconcile = (): void => {
-    const builds = [...records.list("job")].filter(
-      (job) => job.build?.["stages"] !== undefined && isActiveJob(job),
-    );
-    for (const id of kept) if (!builds.some((job) => job.job_id === id)) kept.delete(id);
-    for (const job of builds) {
-      if (!kept.has(job.job_id) && chooseKeepers(job, nodes.all()).includes(nodes.self))
-        void keep(job);
-    }
-  };
-  const unsubscribers = [
-    catalog.subscribe((entry) => {
-      if (entry.kind === "job") reconcile();
-    }),
-    nodes.onChange(reconcile),
-  ];
-  reconcile();
-  return () => unsubscribers.forEach((end) => end());
+  const queue: WorkQueue = queues.start({
+    name: "upload-copies",
+    concurrency: Infinity,
+    watch: () => [
+      catalog.subscribe(({ kind, id }) => kind === "job" && queue.add(id)),
+      nodes.onChange(() => queue.hurryAll()),
+    ],
+    list: () => activeJobIds(records),
+    isDue(id) {
+      const job = records.get("job", id);
+      if (job?.build?.["stages"] !== undefined && isActiveJob(job))
+        return !kept.has(id) && chooseKeepers(job, nodes.all()).includes(nodes.self);
+      kept.delete(id);
+      return false;
+    },
+    async run(id) {
+      const job = records.get("job", id);
+      for (const hash of new Set(job && listUploads(job))) await uploads.keep(hash);
+      kept.add(id);
+    },
+  });
+  return queue;
 }

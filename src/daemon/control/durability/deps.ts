@@ -3,6 +3,7 @@ import type { Folders, KeyedLock } from "../../../domain/index.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import type { SideDeps } from "../migration/deps.ts";
 import type { KeptBases } from "../migration/kept-bases.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 import type { CopyClient } from "./copy-rpc.ts";
 import type { CheckpointHolder } from "./holder.ts";
 import type { Outages } from "./outages.ts";
@@ -14,6 +15,7 @@ export interface DurabilityDeps extends Omit<SideDeps, "client" | "inventory"> {
   readonly baseLock: KeyedLock;
   readonly inventory: Pick<Inventory, "saved" | "updateVolume" | "findSandboxes" | "findVolumes">;
   readonly folders: Pick<Folders, "names">;
+  readonly queues: WorkQueues;
   readonly copiesDir: string;
   /** Holders that get every checkpoint besides the nodes. */
   readonly externalHolders: () => readonly CheckpointHolder[];

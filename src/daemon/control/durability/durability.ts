@@ -9,9 +9,10 @@ import { pack } from "../migration/chunk-packing.ts";
 import { sandboxRecordId } from "../migration/move-subject.ts";
 import type { RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
+import { NOT_YET, RETRY, type WorkKind, type WorkQueue } from "../work/work-queue.ts";
+import { stopAll } from "../work/work-queues.ts";
 import { Copies } from "./copies.ts";
 import { copyProtocol } from "./copy-rpc.ts";
-import { CopyWorker } from "./copy-worker.ts";
 import type { CopyDeps, DurabilityDeps } from "./deps.ts";
 import { DurableSandboxes } from "./durable-sandboxes.ts";
 import { DurableVolumes } from "./durable-volumes.ts";
@@ -28,12 +29,12 @@ import { Takeovers } from "./takeovers.ts";
 export class Durability {
   readonly copies: Copies;
   readonly takeovers: Takeovers;
-  readonly worker: CopyWorker;
   readonly lostSandboxes: LostSandboxes;
   readonly lostVolumes: LostVolumes;
   readonly #deps: CopyDeps;
   readonly #held: HeldCopies;
   readonly #polls: Polls;
+  readonly #queues: WorkQueue[];
   #isStarted = false;
 
   constructor(given: DurabilityDeps, hub: Pick<EventService, "subscribe">) {
@@ -47,30 +48,54 @@ export class Durability {
     this.lostSandboxes = new LostSandboxes(deps, this.takeovers);
     this.lostVolumes = new LostVolumes(deps, this.takeovers);
     this.#held = new HeldCopies(deps);
-    const worker = (this.worker = new CopyWorker(deps));
+    const hurry = (recordId: string) => {
+      // A run changes its own subject. These events must not end the pause after its failure.
+      for (const queue of this.#queues) if (!queue.running(recordId)) queue.hurry(recordId);
+    };
     const sandboxes = new DurableSandboxes(deps, this.copies);
     deps.sandboxes.handOver.durability.attach(sandboxes);
-    const volumes = new DurableVolumes(deps, this.copies, worker);
+    const volumes = new DurableVolumes(deps, this.copies, hurry);
     deps.volumes.copies.attach(volumes);
-    for (const kind of [new StaleCopies(deps), sandboxes, volumes, this.#held, this.takeovers])
-      worker.add(kind);
-    deps.inventory.saved.onChange((recordId) => worker.wake(recordId));
-    deps.nodes.onChange(() => deps.background(worker.pass(true)));
+    const kinds = [new StaleCopies(deps), sandboxes, volumes, this.#held, this.takeovers];
+    this.#queues = kinds.map((kind) => this.#createQueue(kind));
     hub.subscribe(({ type, data, node_id }) => {
       if (type !== "sandbox" || node_id !== undefined) return;
       volumes.follow(data as SandboxInfo);
-      if (data["durable"] === true) worker.hurry(sandboxRecordId(data as SandboxInfo));
+      if (data["durable"] === true) hurry(sandboxRecordId(data as SandboxInfo));
     });
   }
 
   /** Call this before the sandboxes are recovered. */
   load = (): Promise<void> => this.#held.load();
 
-  /** Call this when the node knows its sandboxes and volumes, and then `worker.pass` regularly. */
+  /** Call this when the node knows its sandboxes and volumes. */
   start(): void {
     this.#isStarted = true;
-    this.worker.start();
-    this.#deps.background(this.worker.pass());
+    for (const queue of this.#queues) queue.start();
+  }
+
+  /** Resolves when the runs have ended, which `closing` aborts. */
+  stop = (): Promise<void> => stopAll(this.#queues);
+
+  /** Each kind has its own queue of owner records, so that long transfers delay no other work. */
+  #createQueue(kind: Required<Pick<WorkKind, "name" | "list" | "isDue" | "run">>): WorkQueue {
+    const { queues, inventory, nodes } = this.#deps;
+    const queue = queues.create({
+      name: kind.name,
+      resyncMs: 5_000,
+      concurrency: 4,
+      retry: RETRY.bulk,
+      list: () => [...kind.list()],
+      isDue: (recordId) => kind.isDue(recordId),
+      async run(recordId, signal) {
+        await kind.run(recordId, signal);
+        // Also work that has succeeded but is due again waits, so that nothing can spin.
+        return kind.isDue(recordId) ? NOT_YET : undefined;
+      },
+    });
+    inventory.saved.onChange((recordId) => queue.add(recordId));
+    nodes.onChange(() => queue.hurryAll());
+    return queue;
   }
 
   #createHandlers(): RpcHandlers<typeof copyProtocol.methods> {

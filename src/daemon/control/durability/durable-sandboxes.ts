@@ -19,8 +19,8 @@ import type { MoveSubject } from "../migration/move-rpc.ts";
 import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../migration/move-subject.ts";
 import type { DurabilityHooks } from "../sandboxes/durability-hooks.ts";
 import { hasProcess } from "../sandboxes/hand-over.ts";
+import type { WorkKind } from "../work/work-queue.ts";
 import type { Copies } from "./copies.ts";
-import type { WorkKind } from "./copy-worker.ts";
 import type { CopyDeps } from "./deps.ts";
 import { findOwnSandbox } from "./own-subjects.ts";
 
@@ -41,7 +41,7 @@ function readSubject(deps: CopyDeps, id: string): MoveSubject {
 }
 
 export class DurableSandboxes implements WorkKind, DurabilityHooks {
-  readonly failure = "a durable sandbox could not be copied to another node yet";
+  readonly name = "durable-sandboxes";
   readonly #deps: CopyDeps;
   readonly #copies: Copies;
 

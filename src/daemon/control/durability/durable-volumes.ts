@@ -20,8 +20,8 @@ import type { VolumeCopyHooks } from "../volumes/copy-hooks.ts";
 import { copyImage, withSpace, withWriter } from "../volumes/volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "../volumes/volume-record.ts";
 import { volumeUsers } from "../volumes/volume-use.ts";
+import type { WorkKind } from "../work/work-queue.ts";
 import type { Copies, SaveOrder } from "./copies.ts";
-import type { CopyWorker, WorkKind } from "./copy-worker.ts";
 import type { CopyDeps } from "./deps.ts";
 import { orderHolders } from "./holders.ts";
 import { findOwnVolume } from "./own-subjects.ts";
@@ -30,17 +30,17 @@ const toSubject = (volume: StoredVolume) => ({ volumes: [volume] });
 const countOthers = ({ copies = 1 }: StoredVolume): number => copies - 1;
 
 export class DurableVolumes implements WorkKind, VolumeCopyHooks {
-  readonly failure = "a volume could not be copied to another node yet";
+  readonly name = "durable-volumes";
   readonly #deps: CopyDeps;
   readonly #copies: Copies;
-  readonly #worker: Pick<CopyWorker, "hurry">;
+  readonly #hurry: (recordId: string) => void;
   /** Saves under way. The worker begins no other one, which would abort them. */
   readonly #saving = new Set<{ readonly key: string }>();
 
-  constructor(deps: CopyDeps, copies: Copies, worker: Pick<CopyWorker, "hurry">) {
+  constructor(deps: CopyDeps, copies: Copies, hurry: (recordId: string) => void) {
     this.#deps = deps;
     this.#copies = copies;
-    this.#worker = worker;
+    this.#hurry = hurry;
   }
 
   assertPossible(): void {
@@ -62,7 +62,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
   }
 
   drop = (volume: StoredVolume) => this.#copies.drop(identify(toSubject(volume)));
-  saveSoon = (volume: StoredVolume): void => this.#worker.hurry(volumeRecordId(volume));
+  saveSoon = (volume: StoredVolume): void => this.#hurry(volumeRecordId(volume));
 
   /** Call this when a sandbox has changed: it may have let go of its volumes. */
   follow({ project, volumes: mounts = [] }: SandboxInfo): void {

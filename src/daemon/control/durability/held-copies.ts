@@ -4,8 +4,8 @@
  */
 import { AppError, KeyedLock, needsCheckpoint, withoutHolder } from "../../../domain/index.ts";
 import type { ChunkSource } from "../migration/fetch-file.ts";
+import type { WorkKind } from "../work/work-queue.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
-import type { WorkKind } from "./copy-worker.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { CheckpointRef, SavedCheckpoint, Transfer } from "./holder.ts";
 import { toNodeSource } from "./holders.ts";
@@ -15,7 +15,7 @@ const PREFIX = "copies/";
 const REMEMBERED_MS = 60_000;
 
 export class HeldCopies implements WorkKind {
-  readonly failure = "a copy of a checkpoint could not be collected yet";
+  readonly name = "held-copies";
   readonly #deps: CopyDeps;
   /** By record id, newest first. */
   readonly #held = new Map<string, readonly HeldCopy[]>();

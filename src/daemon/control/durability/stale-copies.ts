@@ -17,7 +17,7 @@ import {
 import { sandboxRecordId, volumeRecordId } from "../migration/move-subject.ts";
 import { imageNames, type StoredVolume } from "../volumes/volume-record.ts";
 import { volumeUsers } from "../volumes/volume-use.ts";
-import type { WorkKind } from "./copy-worker.ts";
+import type { WorkKind } from "../work/work-queue.ts";
 import type { CopyDeps } from "./deps.ts";
 import { findOwnSandbox, findOwnVolume } from "./own-subjects.ts";
 
@@ -36,7 +36,7 @@ function hasRunSince(own: SandboxInfo | StoredVolume, at: string): boolean {
 }
 
 export class StaleCopies implements WorkKind {
-  readonly failure = "an outdated copy could not be ended yet";
+  readonly name = "stale-copies";
   readonly #deps: CopyDeps;
 
   constructor(deps: CopyDeps) {

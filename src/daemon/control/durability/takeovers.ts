@@ -14,8 +14,8 @@ import {
 } from "../../../domain/index.ts";
 import { itemRecordId, type SavedRecord, type SubjectKind } from "../inventory/saved-index.ts";
 import { filterNodes, orderNodes } from "../migration/choose-target.ts";
+import type { WorkKind } from "../work/work-queue.ts";
 import type { TakeoverOrder } from "./copy-rpc.ts";
-import type { WorkKind } from "./copy-worker.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { SavedCheckpoint } from "./holder.ts";
 import { withAnyHolder } from "./holders.ts";
@@ -37,7 +37,7 @@ const toLabel = (item: InventoryItem): string =>
   isSandboxSummary(item) ? `sandbox ${item.name ?? item.sandbox_id}` : `volume ${item.name}`;
 
 export class Takeovers implements WorkKind {
-  readonly failure = "what a lost node had could not be taken over yet";
+  readonly name = "takeovers";
   readonly #deps: CopyDeps;
   /** By record id and options. */
   readonly #underWay = new Map<string, Promise<string>>();

@@ -5,16 +5,16 @@
  */
 import {
   INVENTORY_PREFIX,
-  errorText,
   isSandboxSummary,
   sortKeys,
   toInventoryFact,
   volumeKey,
   type Clock,
   type InventoryItem,
-  type Log,
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
+import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 
 /** A deleted sandbox keeps its fact for this long, so that other nodes learn why it ended. */
 const DELETED_MS = 5_000;
@@ -32,10 +32,12 @@ export const isSameItem = (a: unknown, b: unknown): boolean =>
 export interface InventoryFactDeps {
   readonly facts: Facts;
   readonly clock: Pick<Clock, "monotonic">;
-  readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
 export class InventoryFacts {
+  /** Repeats the writes that have failed, by fact id. */
+  readonly retries: WorkQueue;
   readonly #deps: InventoryFactDeps;
   /** Ids of the facts, by the keys of their items. */
   readonly #ids = new Map<string, string>();
@@ -49,6 +51,12 @@ export class InventoryFacts {
 
   constructor(deps: InventoryFactDeps) {
     this.#deps = deps;
+    this.retries = deps.queues.start({
+      name: "inventory-facts",
+      retry: RETRY.bulk,
+      isDue: (factId) => this.#unwritten.has(factId),
+      run: (factId) => this.#put(factId),
+    });
   }
 
   /** Takes over a fact of an earlier run. `item` is undefined if the fact cannot be read. */
@@ -61,7 +69,7 @@ export class InventoryFacts {
     this.#usedIds.add(factId);
   }
 
-  /** Never rejects: `reconcile` repeats a write that has failed. */
+  /** Never rejects: a write that has failed is repeated. */
   publish(item: InventoryItem): Promise<void> {
     const key = itemKey(item);
     const factId = this.#ids.get(key) ?? this.#allocate();
@@ -115,15 +123,15 @@ export class InventoryFacts {
     return factId;
   }
 
-  async #write(factId: string, item: InventoryItem | undefined): Promise<void> {
-    const { facts, log } = this.#deps;
+  #write(factId: string, item: InventoryItem | undefined): Promise<void> {
     this.#unwritten.set(factId, item);
-    try {
-      // Not flushed: the next start publishes what the rows and the volumes' files say.
-      await facts.put("refs", factId, item && toInventoryFact(item), { sync: false });
-      if (this.#unwritten.get(factId) === item) this.#unwritten.delete(factId);
-    } catch (error) {
-      log.debug("the inventory could not be published yet", { reason: errorText(error) });
-    }
+    return this.#put(factId).catch(() => this.retries.add(factId));
+  }
+
+  async #put(factId: string): Promise<void> {
+    const item = this.#unwritten.get(factId);
+    // Not flushed: the next start publishes what the rows and the volumes' files say.
+    await this.#deps.facts.put("refs", factId, item && toInventoryFact(item), { sync: false });
+    if (this.#unwritten.get(factId) === item) this.#unwritten.delete(factId);
   }
 }

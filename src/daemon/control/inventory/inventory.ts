@@ -141,6 +141,7 @@ export class Inventory {
   }
 
   stop(): void {
+    void this.#facts.retries.stop();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
   }
 

@@ -6,6 +6,7 @@ import {
   type JobRecord,
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
+import { listTemplateJobs } from "./find-jobs.ts";
 
 /**
  * Waits until the job has ended, but at most `waitMs` milliseconds, and returns the job as it is
@@ -46,4 +47,23 @@ export async function jobEnd(
   } finally {
     unsubscribe();
   }
+}
+
+export interface RedoDeps {
+  readonly catalog: Catalog;
+  readonly records: Records;
+  readonly clock: Clock;
+  /** Starts a redo, and returns the id of its job. */
+  readonly redo: (templateId: string) => Promise<string>;
+}
+
+/**
+ * Starts a redo unless the template has an active job, and waits for the job's end.
+ * @returns the reason why the job has failed, or blank
+ */
+export async function awaitRedo(deps: RedoDeps, id: string, signal: AbortSignal): Promise<string> {
+  const { records, redo } = deps;
+  let job = listTemplateJobs(records, id).find(isActiveJob) ?? records.get("job", await redo(id));
+  while (job !== undefined && isActiveJob(job)) job = await jobEnd(deps, job, 60_000, signal);
+  return job?.error_message ?? "";
 }

@@ -3,6 +3,7 @@
  * from this node's own counter.
  */
 import {
+  isActiveJob,
   CLUSTER,
   KeyedLock,
   changeCarrier,
@@ -11,6 +12,7 @@ import {
   listCarriedIds,
   parseCarrier,
   toCarrierId,
+  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type {
   Catalog,
@@ -190,3 +192,14 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
       }),
   };
 }
+
+/** Lists keys for a work queue. Templates that are left out come as undefined. */
+export function* templateIds(
+  records: Pick<Records, "list">,
+  isListed: (template: TemplateRecord) => boolean = () => true,
+): Iterable<string | undefined> {
+  for (const one of records.list("template")) yield isListed(one) ? one.template_id : undefined;
+}
+
+export const activeJobIds = (records: Pick<Records, "list">): string[] =>
+  [...records.list("job")].filter(isActiveJob).map(({ job_id }) => job_id);

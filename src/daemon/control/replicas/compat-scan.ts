@@ -15,15 +15,17 @@ import {
   type ReplicaStatus,
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
+import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 
 export interface CompatScanDeps {
   readonly catalog: Catalog;
   readonly facts: Facts;
   readonly clock: Clock;
   readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
-const SETTLE_MS = 250;
 /** An upgrade changes every replica, and each write costs about 0.1 ms. */
 const REPLICAS_PER_TURN = 100;
 
@@ -36,47 +38,34 @@ const versionsKey = (node: NodeFact): string =>
   ]);
 
 export class CompatScanWorker {
+  readonly queue: WorkQueue;
   readonly #deps: CompatScanDeps;
   #scanned = "";
-  #timer: { cancel(): void } | undefined;
   #running: Promise<NodeScan> | undefined;
   #queued: Promise<NodeScan> | undefined;
-  #stopped = false;
-  #unsubscribe: () => void = () => undefined;
 
   constructor(deps: CompatScanDeps) {
     this.#deps = deps;
-  }
-
-  /** Scans once, and again after each change of this node's versions. */
-  start(): void {
-    const { catalog, facts } = this.#deps;
-    this.#unsubscribe = catalog.subscribe((entry) => {
-      if (entry.kind === "node" && entry.owner === facts.nodeId) this.#consider();
+    this.queue = deps.queues.create({
+      name: "compat-scan",
+      settleMs: 250,
+      retry: RETRY.bulk,
+      watch: () => [
+        deps.catalog.subscribe(({ kind, owner }) => {
+          if (kind === "node" && owner === deps.facts.nodeId) this.queue.add();
+        }),
+      ],
+      list: () => [""],
+      isDue: () => {
+        const node = this.#self();
+        return node !== undefined && versionsKey(node) !== this.#scanned;
+      },
+      run: () => this.scan(),
     });
-    this.#consider();
-  }
-
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#unsubscribe();
-    this.#timer?.cancel();
-    await Promise.allSettled([this.#running, this.#queued]);
   }
 
   #self(): NodeFact | undefined {
     return this.#deps.facts.get("node", this.#deps.facts.nodeId);
-  }
-
-  #consider(): void {
-    const node = this.#self();
-    if (this.#stopped || node === undefined || versionsKey(node) === this.#scanned) return;
-    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
-      this.#timer = undefined;
-      this.scan().catch((error: unknown) => {
-        this.#deps.log.warn("the compat scan failed", { err: error });
-      });
-    });
   }
 
   /** Requests during a running scan share the next one. */

@@ -120,17 +120,17 @@ export class MadeReplicas {
     return new Set([...this.#serving.keys(), ...this.#unusable.keys()]);
   }
 
-  isOfSandbox(id: string): boolean {
-    return (this.#serving.get(id) ?? this.#unusable.get(id))?.snapshot.snapshotId !== undefined;
+  /** Finds a sandbox's snapshot. It exists only here unless it was delivered. */
+  findKept(id: string): KeptSnapshot | undefined {
+    const snapshot = (this.#serving.get(id) ?? this.#unusable.get(id))?.snapshot;
+    if (snapshot?.snapshotId === undefined) return undefined;
+    return { id, snapshot, reason: this.whyUnusable(id) };
   }
 
-  /** Snapshots of sandboxes. They exist only here unless they were delivered. */
-  *ofSandboxes(): Iterable<KeptSnapshot> {
-    for (const [id, { snapshot }] of this.#serving) {
-      if (snapshot.snapshotId !== undefined) yield { id, snapshot, reason: undefined };
-    }
-    for (const [id, { snapshot, reason }] of this.#unusable) {
-      if (snapshot.snapshotId !== undefined) yield { id, snapshot, reason };
+  /** Ids of the snapshots of sandboxes. */
+  *ofSandboxes(): Iterable<string> {
+    for (const held of [this.#serving, this.#unusable]) {
+      for (const [id, { snapshot }] of held) if (snapshot.snapshotId !== undefined) yield id;
     }
   }
 

@@ -4,11 +4,9 @@
  * leadership only to change a record, so an unchanged template costs nothing.
  */
 import {
-  errorText,
   filesGoneWith,
   inScope,
   isActiveJob,
-  isAppError,
   isCounted,
   snapshotStatus,
   statusFromReplicas,
@@ -18,14 +16,15 @@ import {
   statusFromHolders,
   type Catalog,
   type Clock,
-  type Log,
   type NodeFact,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { ledRecords, listReplicas, type Records } from "../records/records.ts";
+import { ledRecords, listReplicas, templateIds, type Records } from "../records/records.ts";
+import { NOT_YET, RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 import { HolderSights } from "./holder-sight.ts";
 
 export interface PlacementDeps {
@@ -43,25 +42,15 @@ export interface PlacementDeps {
    */
   readonly isInTouch: () => boolean;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
-/** Groups changes that arrive together. */
-const SETTLE_MS = 250;
-/** Templates to process before other tasks get a turn. */
-const SLICE = 50;
-/**
- * Bounds the writes when a new node changes every template. More at once take longer each, so they
- * may time out, and their garbage stays until a full collection.
- */
-const WRITES_AT_ONCE = 10;
-const CROWDED_MS = 20;
-/** Pause after a failure: no quorum, or another node has taken the leadership. */
-const RETRY_MS = 2_000;
+/** The key that waits until this node is in touch, on behalf of all postponed templates. */
+const POSTPONED = "";
 
 type Change = Pick<TemplateRecord, "desired_nodes" | "status" | "last_error">;
 
-/** The state by which all templates of one slice are judged. */
+/** The state by which all templates of one turn are judged. */
 interface Sight {
   /** Templates with an active job. */
   readonly busy: ReadonlySet<string>;
@@ -70,62 +59,57 @@ interface Sight {
 }
 
 export class PlacementWorker {
+  readonly queue: WorkQueue;
   readonly #deps: PlacementDeps;
   readonly #holders: HolderSights;
-  readonly #due = new Set<string>();
-  /** Templates that were not listed yet, since all of them became due. */
-  #allDue: Iterator<TemplateRecord, undefined> | undefined;
   /** Templates that can't be judged until this node is in touch. */
   readonly #postponed = new Set<string>();
-  readonly #working = new Set<string>();
   /** By node: the parts of its fact that matter for placement. */
   readonly #placedBy = new Map<string, string>();
-  readonly #unsubscribe: (() => void)[] = [];
-  #timer: { cancel(): void } | undefined;
   /** Templates with an active job; undefined since a job has changed. */
   #busy: ReadonlySet<string> | undefined;
-  #isSettling = false;
-  #stopped = false;
+  #sightOfTurn: Sight | undefined;
 
   constructor(deps: PlacementDeps) {
     this.#deps = deps;
-    this.#holders = new HolderSights(deps, () => this.reconcile());
+    this.#holders = new HolderSights(deps, () => this.queue.addAll());
+    this.queue = deps.queues.create({
+      name: "placement",
+      settleMs: 250,
+      resyncMs: RESYNC_MS,
+      keysPerTurn: 50,
+      // A new node changes every template. More writes at once take longer each, so they may time
+      // out, and their garbage stays until a full collection.
+      concurrency: 10,
+      watch: () => this.#watch(),
+      list: () => templateIds(deps.records),
+      isDue: (id) => id === POSTPONED || this.#isDue(id),
+      run: (id, signal) => (id === POSTPONED ? this.#addPostponed() : this.#write(id, signal)),
+    });
   }
 
-  start(): void {
+  #watch(): (() => void)[] {
     const { catalog, nodes, leases, onDemand } = this.#deps;
-    this.#unsubscribe.push(
+    return [
       catalog.subscribe(({ kind, id, owner, value }) => {
-        if (kind === "template" || kind === "replica") this.#markDue(id);
+        if (kind === "template" || kind === "replica") this.queue.add(id);
         if (kind === "holding" || kind === "artifact") {
-          for (const templateId of onDemand.templates(id)) this.#markDue(templateId);
+          for (const templateId of onDemand.templates(id)) this.queue.add(templateId);
         }
         if (kind === "node") this.#holders.see(owner);
-        if (kind === "node" && this.#affectsPlacement(owner)) this.reconcile();
+        if (kind === "node" && this.#affectsPlacement(owner)) this.queue.addAll();
         if (kind === "job") this.#busy = undefined;
         if (kind === "job" && value !== undefined && "template_id" in value) {
-          this.#markDue(String(value.template_id));
+          this.queue.add(String(value.template_id));
         }
       }),
       nodes.onChange((nodeId) => {
         this.#holders.see(nodeId);
-        this.reconcile();
+        this.queue.addAll();
       }),
-      leases.onOpportunity((templateId) => this.#markDue(templateId)),
-    );
-    this.reconcile();
-  }
-
-  stop(): void {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    this.#holders.stop();
-    for (const unsubscribe of this.#unsubscribe) unsubscribe();
-  }
-
-  reconcile(): void {
-    this.#allDue = this.#deps.records.list("template")[Symbol.iterator]();
-    this.#settleSoon();
+      leases.onOpportunity((templateId) => this.queue.add(templateId)),
+      () => this.#holders.stop(),
+    ];
   }
 
   /**
@@ -141,71 +125,19 @@ export class PlacementWorker {
     return true;
   }
 
-  #markDue(templateId: string): void {
-    if (!this.#stopped) this.#due.add(templateId);
-    this.#settleSoon();
-  }
-
   #postpone(templateId: string): void {
-    const { clock, isInTouch } = this.#deps;
-    const retry = (): void => {
-      if (this.#stopped) return;
-      if (!isInTouch()) return void clock.after(RETRY_MS, retry);
-      for (const id of this.#postponed) this.#markDue(id);
-      this.#postponed.clear();
-    };
-    if (this.#postponed.size === 0) clock.after(RETRY_MS, retry);
     this.#postponed.add(templateId);
+    this.queue.add(POSTPONED);
   }
 
-  #settleSoon(): void {
-    if (this.#stopped) return;
-    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
-      this.#timer = undefined;
-      void this.#settleDue();
-    });
-  }
-
-  /**
-   * Processes due templates in slices, because there may be thousands. Only one pass runs: the
-   * slices of several would share a turn.
-   */
-  async #settleDue(): Promise<void> {
-    if (this.#isSettling) return;
-    this.#isSettling = true;
-    try {
-      while (!this.#stopped && this.#settleSlice()) {
-        await this.#deps.clock.sleep(0);
-        while (this.#working.size >= WRITES_AT_ONCE) await this.#deps.clock.sleep(CROWDED_MS);
-      }
-    } finally {
-      this.#isSettling = false;
-    }
-  }
-
-  /**
-   * Alternates between changed templates and all others, so that neither kind waits for the rest.
-   * @returns false when none is left
-   */
-  #settleSlice(): boolean {
-    const sight = this.#sight();
-    const changed = this.#due.values();
-    for (let count = 0; count < SLICE && this.#working.size < WRITES_AT_ONCE;) {
-      const named = changed.next().value;
-      if (named !== undefined) this.#due.delete(named);
-      const listed = this.#allDue?.next().value?.template_id;
-      const ids = [named, listed].filter((id) => id !== undefined);
-      if (ids.length === 0) return false;
-      for (const id of ids) void this.#settle(id, sight);
-      count += ids.length;
-    }
-    return true;
+  #addPostponed(): typeof NOT_YET | void {
+    if (!this.#deps.isInTouch()) return NOT_YET;
+    for (const id of this.#postponed) this.queue.add(id);
+    this.#postponed.clear();
   }
 
   #sight(): Sight {
     const { records, nodes } = this.#deps;
-    // A stopped worker receives no change events.
-    if (this.#stopped) this.#busy = undefined;
     this.#busy ??= new Set(
       [...records.list("job")].filter(isActiveJob).map((job) => job.template_id),
     );
@@ -214,39 +146,25 @@ export class PlacementWorker {
     return { busy: this.#busy, all: nodes.all(), isInTouch };
   }
 
-  async #settle(templateId: string, sight: Sight): Promise<void> {
-    const { leases, clock, log } = this.#deps;
-    if (this.#working.has(templateId) || this.#pendingChange(templateId, sight) === undefined)
-      return;
-    this.#working.add(templateId);
-    try {
-      const led = await leases.use(templateId, async (lease) => {
-        const records = ledRecords(this.#deps.records, lease);
-        const at = timestampNow(clock);
-        await records.update("template", templateId, (current) => {
-          const now = this.#sight();
-          const change = current === undefined ? undefined : this.#wantedChange(current, now);
-          return change === undefined || current === undefined
-            ? undefined
-            : { ...current, ...change, updated_at: at };
-        });
-      });
-      if (led !== undefined) this.#markDue(templateId);
-    } catch (error) {
-      const level = isAppError(error) && error.row.retryable ? "debug" : "warn";
-      log[level]("a template's placement could not be written", {
-        template_id: templateId,
-        reason: errorText(error),
-      });
-      clock.after(RETRY_MS, () => this.#markDue(templateId));
-    } finally {
-      this.#working.delete(templateId);
-    }
+  #isDue(templateId: string): boolean {
+    const template = this.#deps.records.get("template", templateId);
+    if (template === undefined) return false;
+    if (this.#sightOfTurn === undefined) queueMicrotask(() => (this.#sightOfTurn = undefined));
+    return this.#wantedChange(template, (this.#sightOfTurn ??= this.#sight())) !== undefined;
   }
 
-  #pendingChange(templateId: string, sight: Sight): Change | undefined {
-    const template = this.#deps.records.get("template", templateId);
-    return template === undefined ? undefined : this.#wantedChange(template, sight);
+  async #write(templateId: string, signal: AbortSignal): Promise<void> {
+    const { leases, records, clock } = this.#deps;
+    const led = await leases.use(templateId, (lease) => {
+      const at = timestampNow(clock);
+      return ledRecords(records, lease).update("template", templateId, (current) => {
+        // A stopped worker does not learn of new jobs.
+        if (current === undefined || signal.aborted) return undefined;
+        const change = this.#wantedChange(current, this.#sight());
+        return change && { ...current, ...change, updated_at: at };
+      });
+    });
+    if (led !== undefined) this.queue.add(templateId);
   }
 
   /** Returns the changes that the record needs, or undefined if it is right. */

@@ -24,6 +24,8 @@ import {
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
+import { NOT_YET, type WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 import { compatTraits } from "./matrix-totals.ts";
 import { trackTemplates } from "./template-results.ts";
 
@@ -33,14 +35,13 @@ export interface ResnapshotDeps {
   readonly nodes: Nodes;
   readonly clock: Clock;
   readonly log: Log;
+  readonly queues: WorkQueues;
   /** Requests a redo of that node's replica. The root filesystem is kept. */
   readonly redo: (templateId: string, nodeId: string, requestId: string) => Promise<unknown>;
 }
 
 /** Groups changes that arrive together. */
 const SETTLE_MS = 500;
-/** Pause after a step that failed: no quorum, or another attempt is in progress. */
-const RETRY_MS = 5_000;
 const WATCHED = new Set(["template", "job", "replica", "node", "resnapshot"]);
 
 type Turn = NonNullable<ResnapshotRecord["current"]>;
@@ -84,52 +85,22 @@ export class ResnapshotWorker {
   readonly #deps: ResnapshotDeps;
   readonly #stale: ReturnType<typeof trackStale>;
   readonly #sight: () => ResnapshotSight;
-  #timer: { cancel(): void } | undefined;
-  #due: { cancel(): void } | undefined;
-  #unsubscribe: (() => void)[] = [];
-  #pass: Promise<void> | undefined;
-  #again = false;
-  #stopped = false;
+  readonly queue: WorkQueue;
 
   constructor(deps: ResnapshotDeps) {
     this.#deps = deps;
     this.#stale = trackStale(deps);
     this.#sight = () => resnapshotSight(deps, this.#stale.read);
-  }
-
-  start(): void {
-    const { catalog, nodes } = this.#deps;
-    this.#unsubscribe = [
-      catalog.subscribe(({ kind }) => {
-        if (WATCHED.has(kind)) this.reconcile();
-      }),
-      nodes.onChange(() => this.reconcile()),
-    ];
-    this.reconcile();
-  }
-
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    this.#due?.cancel();
-    for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    await this.#pass;
-  }
-
-  /** Starts a pass soon. */
-  reconcile(): void {
-    if (this.#stopped) return;
-    if (this.#pass !== undefined) {
-      this.#again = true;
-      return;
-    }
-    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
-      this.#timer = undefined;
-      this.#pass = this.#contain().finally(() => {
-        this.#pass = undefined;
-        if (this.#again) this.reconcile();
-        this.#again = false;
-      });
+    this.queue = deps.queues.create({
+      name: "resnapshot",
+      settleMs: SETTLE_MS,
+      watch: () => [
+        deps.catalog.subscribe(({ kind }) => WATCHED.has(kind) && this.queue.add()),
+        deps.nodes.onChange(() => this.queue.add()),
+      ],
+      list: () => [""],
+      isDue: () => !this.#isIdle(),
+      run: () => this.#step(),
     });
   }
 
@@ -168,21 +139,12 @@ export class ResnapshotWorker {
     return first === nodes.self;
   }
 
-  async #contain(): Promise<void> {
-    if (this.#isIdle()) return;
-    if (this.#stale.isBehind()) return this.#schedulePass(SETTLE_MS);
-    const { log } = this.#deps;
+  async #step(): Promise<typeof NOT_YET | void> {
+    if (this.#stale.isBehind()) return this.queue.add();
     const step = resnapshotStep(this.#record(), this.#sight());
-    if (step.step === "wait") return this.#schedulePass(step.ms);
+    if (step.step === "wait") return this.queue.addAfter(Math.max(step.ms, SETTLE_MS));
     if (step.step === "none" || !this.#isOurs()) return;
-    try {
-      if (step.step === "ask") await this.#requestRedo(step.turn);
-      else await this.#write();
-    } catch (error) {
-      const level = isAppError(error) && error.row.retryable ? "debug" : "warn";
-      log[level]("a stale replica could not be made again yet", { reason: errorText(error) });
-      this.#schedulePass(RETRY_MS);
-    }
+    return step.step === "ask" ? this.#requestRedo(step.turn) : this.#write();
   }
 
   /** @param failed reason why the current step can't continue */
@@ -201,21 +163,13 @@ export class ResnapshotWorker {
     log.info("making stale replicas again", { ...step, current, failure });
   }
 
-  async #requestRedo(turn: Turn): Promise<void> {
+  async #requestRedo(turn: Turn): Promise<typeof NOT_YET | void> {
     try {
       await this.#deps.redo(turn.template_id, turn.node_id, turn.request_id);
     } catch (error) {
-      const isPassing =
-        isAppError(error) && (error.row.retryable || error.code === "template_attempt_in_progress");
-      if (isPassing) throw error;
+      if (isAppError(error, "template_attempt_in_progress")) return NOT_YET;
+      if (isAppError(error) && error.row.retryable) throw error;
       await this.#write({ turn, error: errorText(error) });
     }
-  }
-
-  #schedulePass(milliseconds: number): void {
-    this.#due?.cancel();
-    if (this.#stopped) return;
-    const ms = Math.max(milliseconds, SETTLE_MS);
-    this.#due = this.#deps.clock.after(ms, () => this.reconcile());
   }
 }

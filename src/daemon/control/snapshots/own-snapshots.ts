@@ -5,9 +5,6 @@
  */
 import {
   CLUSTER,
-  SCANNED_PER_TURN,
-  errorText,
-  slicesInTurns,
   timestampNow,
   type Catalog,
   type Clock,
@@ -17,6 +14,7 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { Facts, Records } from "../records/records.ts";
+import { NOT_YET, RESYNC_MS, type WorkKind } from "../work/work-queue.ts";
 import { changeStatus } from "./sandbox-jobs.ts";
 import type { KeptSnapshot } from "../replicas/made-replicas.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
@@ -27,75 +25,43 @@ export interface OwnSnapshotDeps {
   readonly facts: Facts;
   readonly replicas: Pick<
     ReplicasWorker,
-    "adopt" | "canFetch" | "sidecars" | "isWorking" | "ofSandboxes" | "snapshot"
+    "adopt" | "canFetch" | "sidecars" | "isWorking" | "ofSandboxes" | "findKept" | "snapshot"
   >;
   /**
    * True if this node is alone or in sync with another member. Otherwise it may have missed a
    * deletion.
    */
   readonly isInTouch: () => boolean;
-  readonly clock: Pick<Clock, "now" | "after" | "sleep">;
+  readonly clock: Pick<Clock, "now">;
   readonly log: Log;
 }
 
-/**
- * Retry interval for snapshots that wait for other nodes. The slow timer alone would take too long.
- */
-const RETRY_MS = 2_000;
-
-export class OwnSnapshots {
+export class OwnSnapshots implements WorkKind {
+  readonly name = "own-snapshots";
+  readonly resyncMs = RESYNC_MS;
   readonly #deps: OwnSnapshotDeps;
   /** Snapshots without record and sidecar that were already logged. */
   readonly #nameless = new Set<string>();
-  #looking: Promise<void> | undefined;
-  #timer: { cancel(): void } | undefined;
-  #stopped = false;
 
   constructor(deps: OwnSnapshotDeps) {
     this.#deps = deps;
   }
 
-  /** Checks all snapshots. Continues with the others when one fails. */
-  check(): Promise<void> {
-    this.#looking ??= this.#checkAll().finally(() => (this.#looking = undefined));
-    return this.#looking;
-  }
-
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    await this.#looking;
-  }
-
-  async #checkAll(): Promise<void> {
-    const { catalog, records, facts, replicas, log, clock } = this.#deps;
-    const here = [...replicas.ofSandboxes()];
-    const isHere = new Set(here.map(({ id }) => id));
-    let isOpen = false;
-    const settle = async (id: string, work: () => Promise<boolean>) => {
-      if (this.#stopped || replicas.isWorking(id)) return;
-      try {
-        if (!(await work())) isOpen = true;
-      } catch (error) {
-        isOpen = true;
-        const fields = { snapshot_id: id, reason: errorText(error) };
-        log.info("a snapshot's state could not be published yet", fields);
-      }
-    };
-    for (const one of here) await settle(one.id, () => this.#settle(one));
-    const published = catalog.list("replica", { owner: facts.nodeId });
-    for await (const some of slicesInTurns(clock, published, SCANNED_PER_TURN)) {
-      for (const { id } of some) {
-        if (isHere.has(id) || records.get("template", id)?.kind !== "snapshot") continue;
-        const replica = facts.get("replica", id);
-        // The snapshot may have been taken or fetched since this pass began.
-        if (replica === undefined || replicas.snapshot(id) !== undefined) continue;
-        await settle(id, () => this.#publishGone(id, replica));
-      }
+  *list(): Iterable<string | undefined> {
+    const { catalog, records, facts, replicas } = this.#deps;
+    yield* replicas.ofSandboxes();
+    for (const { id } of catalog.list("replica", { owner: facts.nodeId })) {
+      const isSnapshot = records.get("template", id)?.kind === "snapshot";
+      yield isSnapshot && replicas.findKept(id) === undefined ? id : undefined;
     }
-    if (!isOpen || this.#stopped) return;
-    this.#timer?.cancel();
-    this.#timer = clock.after(RETRY_MS, () => void this.check());
+  }
+
+  isDue = (id: string): boolean => !this.#deps.replicas.isWorking(id);
+
+  async run(id: string): Promise<typeof NOT_YET | void> {
+    const kept = this.#deps.replicas.findKept(id);
+    if (kept === undefined) return this.#publishGone(id);
+    if (!(await this.#settle(kept))) return NOT_YET;
   }
 
   /** @returns false if it has to wait for other nodes */
@@ -108,7 +74,7 @@ export class OwnSnapshots {
       return true;
     }
     const record = entry?.value ?? (await this.#giveRecord(one));
-    if (record === undefined) return this.#isNameless(id);
+    if (record === undefined) return this.#nameless.has(id);
     // A job or a deletion is working on the snapshot.
     if (record.status === "CREATING" || record.status === "DELETING") return true;
     if (one.reason === undefined) await replicas.sidecars.write({ record, snapshot });
@@ -118,10 +84,6 @@ export class OwnSnapshots {
     if (one.reason === undefined) await this.#publishReady(wanted, snapshot);
     else await this.#publishUnusable(wanted, one.reason);
     return true;
-  }
-
-  #isNameless(id: string): boolean {
-    return this.#nameless.has(id);
   }
 
   /**
@@ -195,12 +157,12 @@ export class OwnSnapshots {
     await this.#publishFailed(record, { ...replica, kept: true }, message);
   }
 
-  async #publishGone(id: string, replica: ReplicaStatus): Promise<boolean> {
+  async #publishGone(id: string): Promise<void> {
     const { facts, records, replicas } = this.#deps;
-    const record = records.get("template", id);
-    if (record === undefined || replica.status !== "READY" || replicas.canFetch(id)) return true;
+    const [record, replica] = [records.get("template", id), facts.get("replica", id)];
+    if (record === undefined || replica?.status !== "READY") return;
+    if (replicas.snapshot(id) !== undefined || replicas.canFetch(id)) return;
     await this.#publishFailed(record, replica, `the files of ${id} are gone from ${facts.nodeId}`);
-    return true;
   }
 
   async #publishFailed(

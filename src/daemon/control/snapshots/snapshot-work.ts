@@ -11,7 +11,6 @@ import {
   abandonedDelivery,
   assertMayRollback,
   errorText,
-  inTurns,
   toGuestSpec,
   isActiveJob,
   isAppError,
@@ -20,6 +19,7 @@ import {
   projectField,
   type Catalog,
   type DriverSnapshot,
+  type Entry,
   type JobPhase,
   type JobRecord,
   type Log,
@@ -32,6 +32,9 @@ import { JobTimes, enterPhase, finishJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
+import { stopAll, type WorkQueues } from "../work/work-queues.ts";
+import { activeJobIds, templateIds } from "../records/records.ts";
 import { commitSandbox, type CommitSteps, type CommitWorkDeps } from "./commit-work.ts";
 import { deliver, type DeliveryWorkDeps } from "./delivery-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
@@ -52,157 +55,130 @@ export interface SnapshotWorkDeps
   readonly jobLog: JobLog;
   readonly clock: CommitWorkDeps["clock"];
   readonly log: Log;
+  readonly queues: WorkQueues;
   readonly templatesDir: string;
 }
 
 /** Name of the storage method in snapshots' records. The Go package's is `cubecow`. */
 const STORAGE_BACKEND = "local";
-/** Pause before a record that could not be written is written again. */
-const RETRY_MS = 2_000;
 
 /** Thrown when the operation's result can't be read now, so it has neither succeeded nor failed. */
 class ResultUnknown extends Error {}
 
-interface Running {
-  readonly abort: AbortController;
-  readonly done: Promise<void>;
-}
-
 export class SnapshotsWorker {
   readonly #deps: SnapshotWorkDeps;
-  readonly #running = new Map<string, Running>();
   readonly #times: JobTimes;
-  #stopping = false;
-  #unsubscribe: () => void = () => undefined;
+  readonly queue: WorkQueue;
+  readonly #abandoned: WorkQueue;
+  readonly #orphans: WorkQueue;
 
   constructor(deps: SnapshotWorkDeps) {
     this.#deps = deps;
     this.#times = new JobTimes(deps.clock);
+    const { catalog, records, queues } = deps;
+    const jobs = { resyncMs: RESYNC_MS, concurrency: Infinity, list: () => activeJobIds(records) };
+    this.queue = queues.create({
+      ...jobs,
+      name: "sandbox-jobs",
+      watch: () => [catalog.subscribe((entry) => this.#follow(entry))],
+      isDue: (id) => this.#findOwn(id) !== undefined,
+      run: (id, signal) => this.#run(id, signal),
+    });
+    this.#abandoned = queues.create({
+      ...jobs,
+      name: "abandoned-deliveries",
+      isDue: (id) => this.#findAbandoned(id) !== undefined,
+      run: (id) => {
+        const found = this.#findAbandoned(id);
+        return found && this.#fail(found.job, found.error);
+      },
+    });
+    this.#orphans = queues.create({
+      name: "snapshots-without-job",
+      resyncMs: RESYNC_MS,
+      keysPerTurn: SCANNED_PER_TURN,
+      list: () => templateIds(records, (one) => this.#mayBeOrphan(one)),
+      isDue: (id) => this.#mayBeOrphan(records.get("template", id)),
+      run: (id) => this.#endOrphan(id),
+    });
   }
 
   start(): void {
-    const { catalog, records } = this.#deps;
-    this.#unsubscribe = catalog.subscribe((entry) => {
-      const job = entry.kind === "job" ? records.get("job", entry.id) : undefined;
-      if (job !== undefined) this.#consider(job);
-      const template = entry.kind === "template" ? records.get("template", entry.id) : undefined;
-      if (template !== undefined) void this.#endOrphan(template);
-    });
-    this.reconcile();
-  }
-
-  reconcile(): void {
-    const { records, clock } = this.#deps;
-    for (const job of records.list("job")) this.#consider(job);
-    inTurns(clock, records.list("template"), SCANNED_PER_TURN, (one) => void this.#endOrphan(one));
-  }
-
-  /** Number of running jobs. */
-  get activeCount(): number {
-    return this.#running.size;
-  }
-
-  /** Resolves when this node has finished its work on the job. */
-  async settled(jobId: string): Promise<void> {
-    await this.#running.get(jobId)?.done;
+    for (const queue of [this.queue, this.#abandoned, this.#orphans]) queue.start();
   }
 
   /**
    * Ends all running operations as FAILED, because a partial snapshot is useless after a restart.
    */
-  async stop(): Promise<void> {
-    this.#stopping = true;
-    this.#unsubscribe();
-    const reason = new AppError("daemon_draining", "the daemon is stopping");
-    for (const { abort } of this.#running.values()) abort.abort(reason);
-    await Promise.all([...this.#running.values()].map(({ done }) => done));
+  stop(): Promise<void> {
+    return stopAll([this.queue, this.#abandoned, this.#orphans]);
   }
 
-  #isOwn(job: JobRecord): boolean {
-    return isSandboxJob(job) && isActiveJob(job) && job.node_id === this.#deps.facts.nodeId;
+  #follow({ kind, id }: Entry): void {
+    if (kind === "template") this.#orphans.add(id);
+    if (kind !== "job") return;
+    const job = this.#deps.records.get("job", id);
+    if (job === undefined || !isActiveJob(job)) return this.#times.forget(id);
+    if (job.cancel_requested === true) this.queue.abort(id, cancelledBy(job));
+    this.#abandoned.add(id);
+    this.queue.add(id);
   }
 
-  #consider(job: JobRecord): void {
-    if (!isActiveJob(job)) this.#times.forget(job.job_id);
-    if (this.#stopping || !isActiveJob(job)) return;
-    if (job.operation === "SNAPSHOT_DELIVER") void this.#endAbandoned(job);
-    if (!this.#isOwn(job)) return;
-    const running = this.#running.get(job.job_id);
-    if (running !== undefined) {
-      if (job.cancel_requested === true) running.abort.abort(cancelledBy(job));
-      return;
-    }
-    this.#times.see(job.job_id);
-    const abort = new AbortController();
-    if (job.cancel_requested === true) abort.abort(cancelledBy(job));
-    const { clock, log } = this.#deps;
-    const done = this.#run(job, abort)
-      .catch((error: unknown) => {
-        log.warn("a snapshot operation could not be settled yet", {
-          job_id: job.job_id,
-          reason: errorText(error),
-        });
-        clock.after(RETRY_MS, () => this.reconcile());
-      })
-      .finally(() => this.#running.delete(job.job_id));
-    this.#running.set(job.job_id, { abort, done });
+  #findOwn(jobId: string): JobRecord | undefined {
+    const job = this.#deps.records.get("job", jobId);
+    const isOwn = job?.node_id === this.#deps.facts.nodeId && isSandboxJob(job) && isActiveJob(job);
+    return isOwn ? job : undefined;
+  }
+
+  #mayBeOrphan(template: TemplateRecord | undefined): boolean {
+    if (template?.status !== "CREATING") return false;
+    const { origin_node_id, job_id = "" } = template;
+    return origin_node_id === this.#deps.facts.nodeId && this.queue.running(job_id) === undefined;
   }
 
   /**
    * Fails a snapshot whose job has ended without it. The record can appear after that, because the
    * next node that reads it completes a write which only a minority of the voters had accepted.
    */
-  async #endOrphan(template: TemplateRecord): Promise<void> {
-    const { facts, records, log } = this.#deps;
-    const { template_id: id, job_id: jobId = "", origin_node_id: origin, status } = template;
-    if (status !== "CREATING" || origin !== facts.nodeId || this.#running.has(jobId)) return;
-    try {
-      const job = await records.read("job", jobId);
-      if (this.#stopping || (job !== undefined && isActiveJob(job))) return;
-      const last_error = job?.error_message ?? "the job that took the snapshot has ended";
-      await changeStatus(this.#deps, id, { from: "CREATING", event: "fail" }, { last_error });
-    } catch (error) {
-      log.info("a snapshot without a job has not been failed yet", {
-        snapshot_id: id,
-        reason: errorText(error),
-      });
-    }
+  async #endOrphan(id: string): Promise<void> {
+    const { records } = this.#deps;
+    const job = await records.read("job", records.get("template", id)?.job_id ?? "");
+    if (job !== undefined && isActiveJob(job)) return;
+    const last_error = job?.error_message ?? "the job that took the snapshot has ended";
+    await changeStatus(this.#deps, id, { from: "CREATING", event: "fail" }, { last_error });
   }
 
-  /** Ends a delivery whose node can't do it. Any node that notices may call it. */
-  async #endAbandoned(job: JobRecord): Promise<void> {
-    const { nodes, log } = this.#deps;
-    const { job_id, node_id: carrier = "" } = job;
-    this.#times.see(job_id);
-    const error = abandonedDelivery(job, {
-      isUp: nodes.get(carrier)?.healthy === true,
-      leftMs: this.#times.leftMs(job),
-    });
-    if (error === undefined) return;
-    await this.#fail(job, error).catch((reason: unknown) =>
-      log.warn("an abandoned delivery could not be ended yet", {
-        job_id,
-        reason: errorText(reason),
-      }),
-    );
+  /** Finds a delivery whose node can't do it. Any node that notices may end the delivery. */
+  #findAbandoned(jobId: string) {
+    const { records, nodes } = this.#deps;
+    const job = records.get("job", jobId);
+    if (job?.operation !== "SNAPSHOT_DELIVER" || !isActiveJob(job)) return undefined;
+    this.#times.see(jobId);
+    const isUp = nodes.get(job.node_id ?? "")?.healthy === true;
+    const error = abandonedDelivery(job, { isUp, leftMs: this.#times.leftMs(job) });
+    return error && { job, error };
   }
 
-  async #run(job: JobRecord, abort: AbortController): Promise<void> {
+  async #run(jobId: string, signal: AbortSignal): Promise<void> {
     const { clock } = this.#deps;
+    const job = this.#findOwn(jobId);
+    if (job === undefined) return;
+    this.#times.see(jobId);
+    if (job.cancel_requested === true) this.queue.abort(jobId, cancelledBy(job));
     // The job is RUNNING without this worker: it began before the last start, or its result could
     // not be written.
     const isLeftOver = job.status === "RUNNING";
     const deadline = clock.after(this.#times.leftMs(job), () =>
-      abort.abort(new AppError("job_deadline_exceeded")),
+      this.queue.abort(jobId, new AppError("job_deadline_exceeded")),
     );
     try {
-      if (job.operation === "SNAPSHOT_DELIVER") await this.#deliver(job, abort.signal);
+      if (job.operation === "SNAPSHOT_DELIVER") await this.#deliver(job, signal);
       else if (isLeftOver) await this.#settle(job);
-      else if (job.operation === "COMMIT") await this.#commit(job, abort.signal);
-      else if (job.operation === "SNAPSHOT_CREATE") await this.#create(job, abort.signal);
-      else await this.#rollback(job, abort.signal);
+      else if (job.operation === "COMMIT") await this.#commit(job, signal);
+      else if (job.operation === "SNAPSHOT_CREATE") await this.#create(job, signal);
+      else await this.#rollback(job, signal);
     } catch (thrown) {
-      const error: unknown = abort.signal.aborted ? abort.signal.reason : thrown;
+      const error: unknown = signal.aborted ? signal.reason : thrown;
       // The work is done, and is recorded as soon as possible.
       if (isAppError(error, "no_quorum") || isAppError(error, "catalog_degraded")) throw error;
       if (error instanceof ResultUnknown) throw error;

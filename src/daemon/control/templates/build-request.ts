@@ -40,7 +40,6 @@ export interface BuildRequestDeps {
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly templates: Pick<TemplateService, "get">;
   readonly builds: {
-    reconcile(): void;
     keepCredentials(jobId: string, credentials: RegistryCredentials): void;
   };
   readonly jobLog: { append(jobId: string, level: "info", message: string): void };
@@ -171,6 +170,5 @@ export async function submitBuild(
   });
   deps.jobLog.append(jobId, "info", `building on ${findBuildBase(build)}`);
   await cancelOlder(deps, jobId, request.display_name);
-  deps.builds.reconcile();
   return jobId;
 }

@@ -1,6 +1,6 @@
 /**
- * Works on every active job whose template this node leads. `reconcile` checks all active jobs at
- * the start, when a job or a leadership changes, and on a slow timer, so that no job stays RUNNING
+ * Works on every active job whose template this node leads. All active jobs are checked at
+ * the start, when a leadership changes, and on a slow timer, so that no job stays RUNNING
  * without a worker.
  */
 import PQueue from "p-queue";
@@ -15,53 +15,54 @@ import {
 } from "../../../domain/index.ts";
 import type { Lease } from "../../../gossip/index.ts";
 import { JobTimes } from "../jobs/job-record.ts";
+import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
+import { activeJobIds } from "../records/records.ts";
 import { endWith, isLeftToOthers } from "./job-capacity.ts";
 import { JobRun, cancelled, type BuildDeps } from "./job-run.ts";
 
-interface Running {
-  readonly abort: AbortController;
-  readonly done: Promise<void>;
-}
-
 /** Reasons to stop a run and leave the job to the next leader, which may be this node. */
 const PARKED = new Set(["daemon_draining", "leadership_lost", "fenced", "no_quorum"]);
-/** Pause after a run was stopped for lack of a quorum. */
-const RETRY_MS = 2_000;
 
 /** Reports whether the steps of a build are still to come. */
 const awaitsSteps = (job: JobRecord): boolean =>
   parseReservedBuild(job) !== undefined && job.cancel_requested !== true;
 
+/** When the queue stops, each job stays RUNNING in its phase, and the next leader continues. */
 export class BuildsWorker {
   readonly #deps: BuildDeps;
-  readonly #running = new Map<string, Running>();
-  /** Jobs that may be active. Events come by the thousand when a node joins, and skip the rest. */
+  readonly queue: WorkQueue;
+  /** Active jobs. Events come by the thousand when a node joins, and skip the rest. */
   readonly #open = new Set<string>();
   readonly #times: JobTimes;
   readonly #credentials = new Map<string, RegistryCredentials>();
   readonly #slots: PQueue;
-  readonly #unsubscribe: (() => void)[] = [];
   readonly #stop = new AbortController();
 
-  constructor(deps: BuildDeps) {
+  constructor(deps: BuildDeps & { readonly queues: WorkQueues }) {
     this.#deps = deps;
     this.#times = new JobTimes(deps.clock);
     this.#slots = new PQueue({ concurrency: deps.concurrency });
-  }
-
-  /** Follows jobs and leaderships from now on. */
-  start(): void {
-    const { catalog, leases } = this.#deps;
-    this.#unsubscribe.push(
-      catalog.subscribe((entry) => {
-        if (entry.kind !== "job") return;
-        if (entry.value === undefined) this.#forget(entry.id);
-        this.#open.add(entry.id);
-        this.#checkOpen();
-      }),
-      leases.onOpportunity(() => this.#checkOpen()),
-    );
-    this.reconcile();
+    const { catalog, records, leases } = deps;
+    this.queue = deps.queues.create({
+      name: "builds",
+      resyncMs: RESYNC_MS,
+      // A job holds its lease and keeps its deadline while it waits for a slot.
+      concurrency: Infinity,
+      watch: () => [
+        catalog.subscribe((entry) => entry.kind === "job" && this.#follow(entry.id)),
+        leases.onOpportunity(() => {
+          for (const id of this.#open) if (!this.queue.running(id)) this.queue.hurry(id);
+        }),
+        () => this.#stop.abort(new AppError("daemon_draining", "the daemon is stopping")),
+      ],
+      list: () => activeJobIds(records),
+      isDue: (id) => this.#isDue(id),
+      run: (id, signal) => {
+        const job = records.get("job", id);
+        return job && leases.use(job.template_id, (lease) => this.#run(id, signal, lease));
+      },
+    });
   }
 
   /** Keeps credentials in memory until the job ends. They are never stored. */
@@ -74,87 +75,39 @@ export class BuildsWorker {
     return this.#credentials.get(jobId);
   }
 
-  get activeCount(): number {
-    return this.#running.size;
-  }
-
-  reconcile(): void {
-    for (const job of this.#deps.records.list("job")) this.#open.add(job.job_id);
-    this.#checkOpen();
-  }
-
-  #checkOpen(): void {
-    if (this.#stop.signal.aborted) return;
-    for (const id of [...this.#open].sort()) {
-      const job = this.#deps.records.get("job", id);
-      if (job === undefined || !isTemplateJob(job)) {
-        this.#open.delete(id);
-        continue;
-      }
-      if (!isActiveJob(job)) {
-        this.#open.delete(id);
-        this.#credentials.delete(job.job_id);
-        this.#times.forget(job.job_id);
-        continue;
-      }
-      this.#times.see(job.job_id);
-      const running = this.#running.get(job.job_id);
-      if (running === undefined) {
-        if (awaitsSteps(job) && this.#times.leftMs(job) > 0) continue;
-        if (!isLeftToOthers(job, this.#deps.nodes)) this.#start(job);
-      } else if (job.cancel_requested === true) running.abort.abort(cancelled(job));
+  #follow(id: string): void {
+    const job = this.#deps.records.get("job", id);
+    if (job !== undefined && isActiveJob(job)) {
+      if (job.cancel_requested === true) this.queue.abort(id, cancelled(job));
+      return this.queue.add(id);
     }
+    this.#open.delete(id);
+    this.#credentials.delete(id);
+    this.#times.forget(id);
+    if (job !== undefined) return;
+    this.#deps.facts.put("job-progress", id, undefined, { sync: false }).catch(() => undefined);
   }
 
-  /** Resolves when this node has finished its work on the job. */
-  async settled(jobId: string): Promise<void> {
-    await this.#running.get(jobId)?.done;
+  #isDue(id: string): boolean {
+    const job = this.#deps.records.get("job", id);
+    if (job === undefined || !isTemplateJob(job) || !isActiveJob(job)) return false;
+    this.#open.add(id);
+    this.#times.see(id);
+    if (awaitsSteps(job) && this.#times.leftMs(job) > 0) return false;
+    return !isLeftToOthers(job, this.#deps.nodes);
   }
 
-  /**
-   * Stops work on every job. Its record stays RUNNING in its phase, and the next leader continues.
-   */
-  async stop(): Promise<void> {
-    const reason = new AppError("daemon_draining", "the daemon is stopping");
-    this.#stop.abort(reason);
-    for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    for (const { abort } of this.#running.values()) abort.abort(reason);
-    await Promise.all([...this.#running.values()].map(({ done }) => done));
-  }
-
-  #forget(jobId: string): void {
-    this.#credentials.delete(jobId);
-    this.#times.forget(jobId);
-    this.#deps.facts.put("job-progress", jobId, undefined, { sync: false }).catch(() => undefined);
-  }
-
-  #start(job: JobRecord): void {
-    const { leases, clock, log } = this.#deps;
-    const abort = new AbortController();
-    const { job_id: jobId, template_id: templateId } = job;
-    const done = leases
-      .use(templateId, (lease) => this.#run(jobId, abort, lease))
-      .then(() => undefined)
-      .catch((error: unknown) => {
-        if (!isAppError(error) || !PARKED.has(error.code)) {
-          log.warn("work on a job could not begin", { job_id: jobId, err: error });
-        }
-        clock.after(RETRY_MS, () => this.reconcile());
-      })
-      .finally(() => this.#running.delete(jobId));
-    this.#running.set(jobId, { abort, done });
-  }
-
-  async #run(jobId: string, abort: AbortController, lease: Lease): Promise<void> {
+  async #run(jobId: string, aborted: AbortSignal, lease: Lease): Promise<void> {
     const { clock, records, log, leases, nodes } = this.#deps;
     const job = records.get("job", jobId);
     if (job === undefined) return;
-    const signal = AbortSignal.any([abort.signal, lease.signal]);
+    const signal = AbortSignal.any([aborted, lease.signal]);
     const deadline = clock.after(this.#times.leftMs(job), () => {
       const minutes = Math.round(
         (Date.parse(job.deadline_at) - Date.parse(job.created_at)) / 60_000,
       );
-      abort.abort(
+      this.queue.abort(
+        jobId,
         new AppError("job_deadline_exceeded", `the job did not end within ${minutes} minutes`),
       );
     });

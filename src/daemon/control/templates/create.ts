@@ -32,7 +32,6 @@ export interface CreateDeps {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
   readonly templates: Pick<TemplateService, "get">;
   readonly nodes: Pick<Nodes, "all" | "self">;
-  readonly builds: { reconcile(): void };
   readonly jobLog: { append(jobId: string, level: "info", message: string): void };
   readonly clock: Clock;
   readonly random: Random;
@@ -65,7 +64,6 @@ export async function createTemplate(
   await deps.templateQuota.assertFits(toNewTemplate(job));
   await records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
-  deps.builds.reconcile();
   const ended = await jobEnd(deps, job, deps.jobDeadlineMs, context.signal);
   if (ended.status === "READY") return templates.get(id);
   const code = ended.error_code ?? "";

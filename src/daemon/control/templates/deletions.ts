@@ -12,7 +12,6 @@ import {
   KeyedLock,
   SCANNED_PER_TURN,
   errorText,
-  slicesInTurns,
   isActiveJob,
   isAppError,
   liftDeletion,
@@ -31,8 +30,9 @@ import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
+import { templateIds, type Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
+import type { WorkKind } from "../work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 
@@ -69,11 +69,8 @@ export interface Deletions {
    * may have a ref does not respond)
    */
   remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }>;
-  /**
-   * Finishes deletions whose node has died, ends templates that have outlived their job, and
-   * deletes tags that point to nothing. Failures are retried the next time.
-   */
-  resume(): Promise<void>;
+  /** Finishes deletions whose node has died, and ends templates that have outlived their job. */
+  readonly unfinished: WorkKind;
 }
 
 export function createDeletions(deps: DeletionDeps): Deletions {
@@ -85,6 +82,19 @@ class ClusterDeletions implements Deletions {
   readonly #perTemplate = new KeyedLock();
   /** Claims that this process is carrying out. */
   readonly #atWork = new Set<string>();
+  readonly unfinished: WorkKind = {
+    name: "deletions",
+    resyncMs: 5_000,
+    // A node that has just started takes other nodes for down, and would not ask them for refs.
+    waitsForResync: true,
+    keysPerTurn: SCANNED_PER_TURN,
+    list: () =>
+      templateIds(
+        this.#deps.records,
+        ({ status }) => status === "DELETING" || status === "PENDING",
+      ),
+    run: (id) => this.#resume(id),
+  };
 
   constructor(deps: DeletionDeps) {
     this.#deps = deps;
@@ -108,34 +118,19 @@ class ClusterDeletions implements Deletions {
     return known === undefined && (await catalog.dropQuarantined("template", templateId));
   }
 
-  async resume(): Promise<void> {
-    const { records, clock, log } = this.#deps;
-    const unsettled: TemplateRecord[] = [];
-    for await (const some of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
-      unsettled.push(...some.filter(({ status }) => status === "DELETING" || status === "PENDING"));
+  async #resume(template_id: string): Promise<void> {
+    const { records, log } = this.#deps;
+    const seen = records.get("template", template_id);
+    if (seen?.status === "PENDING") await endLateRecord(this.#deps, seen, () => this.#newClaim());
+    const template = records.get("template", template_id);
+    if (template?.status !== "DELETING" || this.#isAtWork(template.deletion)) return;
+    try {
+      await this.#perTemplate.run(template_id, () => this.#takeOver(template));
+    } catch (error) {
+      if (!isAppError(error, "template_in_use") && !isAppError(error, "snapshot_in_use"))
+        throw error;
+      log.info("a deletion was cancelled", { template_id, reason: errorText(error) });
     }
-    for (const seen of unsettled) {
-      const { template_id } = seen;
-      if (seen.status === "PENDING") {
-        await endLateRecord(this.#deps, seen, () => this.#newClaim()).catch((error: unknown) => {
-          const fields = { template_id, reason: errorText(error) };
-          log.info("a template without a job has not been ended yet", fields);
-        });
-      }
-      const template = records.get("template", template_id);
-      if (template?.status !== "DELETING" || this.#isAtWork(template.deletion)) continue;
-      try {
-        await this.#perTemplate.run(template_id, () => this.#takeOver(template));
-      } catch (error) {
-        const isOver = isAppError(error, "template_in_use") || isAppError(error, "snapshot_in_use");
-        const what = isOver ? "a deletion was cancelled" : "a deletion could not be continued";
-        log[isOver ? "info" : "warn"](what, { template_id, reason: errorText(error) });
-      }
-    }
-    // Tags may be left from a deletion that was interrupted at its end.
-    await dropForgottenTags(records).catch((error: unknown) => {
-      log.info("unused tags could not be deleted yet", { reason: errorText(error) });
-    });
   }
 
   async #remove(templateId: string, options: RemoveOptions): Promise<void> {
@@ -256,7 +251,7 @@ class ClusterDeletions implements Deletions {
     await this.#drop(template, claim);
   }
 
-  /** If the record can't be written now, `resume` lifts the claim later. */
+  /** If the record can't be written now, `unfinished` lifts the claim later. */
   async #lift(templateId: string, claim: DeletionClaim): Promise<void> {
     const { records, clock, log } = this.#deps;
     const at = timestampNow(clock);

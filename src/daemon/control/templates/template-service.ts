@@ -107,7 +107,6 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
         current === undefined ? record : undefined;
       await records.update("job", job.job_id, write, { isNew: !isShared });
       deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
-      builds.reconcile();
       return jobs.get(job.job_id);
     },
     async build(request, context, job) {
@@ -133,7 +132,6 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       };
       const jobId = await submitRedo({ ...deps, onJob: keep }, id, request, context);
       deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
-      builds.reconcile();
       return jobs.get(jobId);
     },
     delete: (id, { force = false }, { actor }) => deps.deletions.remove(id, { force, actor }),

@@ -1,5 +1,6 @@
 /** Joins one kind of outboxes with its recorder, and with a dispatcher for each webhook. */
 import { mapEvents, withoutWebhook, type Outbox } from "../../../domain/index.ts";
+import { stopAll } from "../work/work-queues.ts";
 import { Dispatcher, type DispatcherDeps } from "./dispatcher.ts";
 import { inSlices } from "./retry.ts";
 import type { Outboxes } from "./ports.ts";
@@ -50,6 +51,6 @@ export class Channel {
   }
 
   async stop(): Promise<void> {
-    await Promise.all([...this.dispatchers.values()].map((dispatcher) => dispatcher.stop()));
+    await stopAll([this.recorder.queue, ...this.dispatchers.values()]);
   }
 }

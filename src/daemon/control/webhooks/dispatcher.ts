@@ -4,7 +4,6 @@
  * order. In a shared outbox a node claims the event by quorum first, so that no other sends it
  * meanwhile.
  */
-import PQueue from "p-queue";
 import {
   WEBHOOK_LIMITS,
   mapEvents,
@@ -16,9 +15,11 @@ import {
   type WebhookFailure,
   type WebhookProgress,
 } from "../../../domain/index.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import { stopAll } from "../work/work-queues.ts";
 import type { History } from "./history.ts";
 import { signedPost } from "./message.ts";
-import { pause, untilWritten } from "./retry.ts";
+import { untilWritten } from "./retry.ts";
 import type { Outboxes, PostResult, WebhookDeps } from "./ports.ts";
 
 /** Time after which another node's claim is void: its request has ended, one way or another. */
@@ -35,26 +36,28 @@ export interface DispatcherDeps extends WebhookDeps {
 interface Line {
   first: QueuedEvent;
   length: number;
-  /** The state for which the timer was set. */
-  planned: string;
-  timer?: { cancel(): void };
+  /** The next attempt, and the state for which it was planned. */
+  planned?: { readonly event: QueuedEvent; readonly state: string };
 }
 
 export class Dispatcher {
   readonly #deps: DispatcherDeps;
   readonly #id: string;
   readonly #lines = new Map<string, Line>();
-  /** Subjects with an attempt that runs, or waits for a free request. */
+  /** Subjects with an attempt that runs. */
   readonly #busy = new Set<string>();
   // Separate, so that events at which the receiver hangs don't use up the requests of the others.
-  readonly #firstAttempts = new PQueue({ concurrency: REQUESTS });
-  readonly #retries = new PQueue({ concurrency: REQUESTS });
+  readonly #firstAttempts: WorkQueue;
+  readonly #retries: WorkQueue;
   #pending = 0;
   #isStopped = false;
 
   constructor(deps: DispatcherDeps, webhookId: string) {
     this.#deps = deps;
     this.#id = webhookId;
+    const kind = { concurrency: REQUESTS, run: (subject: string) => this.#run(subject) };
+    this.#firstAttempts = deps.queues.start({ ...kind, name: "webhook-deliveries" });
+    this.#retries = deps.queues.start({ ...kind, name: "webhook-retries" });
   }
 
   get pending(): number {
@@ -62,7 +65,7 @@ export class Dispatcher {
   }
 
   /** Plans the subject's next attempt. Call it whenever its outbox or the webhook has changed. */
-  plan(subject: string, outbox: Outbox): void {
+  plan(subject: string, outbox: Outbox, delayMs = 0): void {
     const webhook = this.#webhook();
     if (webhook === undefined) return;
     const events = outbox.events.filter(({ to }) => to.includes(this.#id));
@@ -70,17 +73,22 @@ export class Dispatcher {
     const known = this.#lines.get(subject);
     this.#pending += events.length - (known?.length ?? 0);
     if (first === undefined) {
-      known?.timer?.cancel();
+      this.#cancel(subject);
       return void this.#lines.delete(subject);
     }
-    const line: Line = { planned: "", ...known, first, length: events.length };
+    const line: Line = { ...known, first, length: events.length };
     this.#lines.set(subject, line);
-    const planned = `${this.#stateKey(first)} ${webhook.revision}`;
-    if (this.#busy.has(subject) || planned === line.planned) return;
-    line.timer?.cancel();
-    line.planned = planned;
-    const waitMs = this.#waitMs(webhook, subject, first);
-    line.timer = this.#deps.clock.after(waitMs, () => void this.#run(subject, first));
+    const state = `${this.#stateKey(first)} ${webhook.revision}`;
+    if (this.#busy.has(subject) || state === line.planned?.state) return;
+    this.#cancel(subject);
+    line.planned = { event: first, state };
+    const queue = first.failed[this.#id] === undefined ? this.#firstAttempts : this.#retries;
+    queue.addAfter(delayMs + this.#waitMs(webhook, subject, first), subject);
+  }
+
+  #cancel(subject: string): void {
+    this.#firstAttempts.forget(subject);
+    this.#retries.forget(subject);
   }
 
   /** @param maxFailures how many of the latest failures to describe */
@@ -114,8 +122,7 @@ export class Dispatcher {
   /** Begins no more attempts, and resolves when the running ones have ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    for (const { timer } of this.#lines.values()) timer?.cancel();
-    await Promise.all([this.#firstAttempts.onIdle(), this.#retries.onIdle()]);
+    await stopAll([this.#firstAttempts, this.#retries]);
   }
 
   #webhook(): Webhook | undefined {
@@ -146,25 +153,21 @@ export class Dispatcher {
     return failed.pause_ms - passedMs + turnMs;
   }
 
-  async #run(subject: string, event: QueuedEvent): Promise<void> {
-    const deps = this.#deps;
-    const queue = event.failed[this.#id] === undefined ? this.#firstAttempts : this.#retries;
+  /** Fails only if the event cannot be claimed. A receiver's failures are stored in the outbox. */
+  async #run(subject: string): Promise<void> {
+    const event = this.#lines.get(subject)?.planned?.event;
+    if (this.#busy.has(subject)) return;
     this.#busy.add(subject);
-    const isSent = await queue
-      .add(() => this.#attempt(subject, event))
-      .catch((err: unknown) => deps.log.debug("an event cannot be claimed now", { err }));
-    if (isSent !== true) await pause(deps, LOST_CLAIM_MS);
-    this.#busy.delete(subject);
-    const line = this.#lines.get(subject);
-    if (line !== undefined) line.planned = "";
-    this.plan(subject, deps.outboxes.get(subject));
+    const isSent = await this.#attempt(subject, event).finally(() => this.#busy.delete(subject));
+    delete this.#lines.get(subject)?.planned;
+    this.plan(subject, this.#deps.outboxes.get(subject), isSent ? 0 : LOST_CLAIM_MS);
   }
 
   /** @returns false if the event was not this node's to send */
-  async #attempt(subject: string, planned: QueuedEvent): Promise<boolean> {
+  async #attempt(subject: string, planned: QueuedEvent | undefined): Promise<boolean> {
     const { outboxes, post, clock, meter } = this.#deps;
     const webhook = this.#webhook();
-    if (webhook === undefined || !this.#isNext(outboxes.get(subject), planned)) return false;
+    if (!webhook || !planned || !this.#isNext(outboxes.get(subject), planned)) return false;
     const event = outboxes.isShared ? await this.#claim(subject, planned) : planned;
     if (event === undefined) return false;
     const result = await post(signedPost(webhook, subject, event, clock.now()));

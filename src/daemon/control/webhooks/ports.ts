@@ -1,5 +1,6 @@
 /** Interfaces between the parts of this folder, and to the host. */
 import type { Clock, Log, Outbox, Random, Webhook } from "../../../domain/index.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 
 /** The outboxes of one kind of subjects. */
 export interface Outboxes {
@@ -51,6 +52,7 @@ export interface WebhookDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly queues: WorkQueues;
   readonly meter: WebhookMeter;
   /** Sends one request within `WEBHOOK_LIMITS.responseMs`. Never rejects. */
   readonly post: (request: Post) => Promise<PostResult>;

@@ -2,7 +2,6 @@
  * Adds what this node observes to the outboxes, in order for each subject. Observations wait in
  * memory only: after a crash the subject still differs from its outbox, and is observed again.
  */
-import PQueue from "p-queue";
 import {
   timestampNow,
   WEBHOOK_LIMITS,
@@ -14,9 +13,9 @@ import {
   type Observation,
   type Outbox,
 } from "../../../domain/index.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
 import type { Drop, History } from "./history.ts";
 import { newEventId } from "./message.ts";
-import { pause, untilWritten } from "./retry.ts";
 import type { Outboxes, WebhookDeps } from "./ports.ts";
 
 const { pending: MAX_PENDING, pendingPerSubject: MAX_PER_SUBJECT } = WEBHOOK_LIMITS;
@@ -40,10 +39,12 @@ interface PendingObservation {
 export class Recorder {
   readonly #deps: RecorderDeps;
   readonly #pending = new Map<string, PendingObservation[]>();
-  readonly #writes = new PQueue({ concurrency: WRITES });
+  readonly queue: WorkQueue;
 
   constructor(deps: RecorderDeps) {
     this.#deps = deps;
+    const run = (subject: string) => this.#writeNext(subject);
+    this.queue = deps.queues.start({ name: "webhook-events", concurrency: WRITES, run });
   }
 
   /** @param isSilent the state is older than the webhooks, so it is noted without an event */
@@ -57,22 +58,20 @@ export class Recorder {
     // While nothing can be written, the latest state replaces the one before it.
     if (queued.length >= 2 * MAX_PER_SUBJECT) queued.pop();
     queued.push({ seen, timestamp, turnAt, isSilent });
-    if (this.#pending.has(subject)) return;
     this.#pending.set(subject, queued);
-    void this.#drain(subject, queued);
+    this.queue.add(subject);
   }
 
-  async #drain(subject: string, queued: PendingObservation[]): Promise<void> {
-    const deps = this.#deps;
-    for (let next = queued[0]; next !== undefined; next = queued[0]) {
-      const one = next;
-      const leftMs = one.turnAt - deps.clock.monotonic();
-      if (leftMs > 0) await pause(deps, leftMs);
-      if (deps.stopping.aborted) break;
-      await this.#writes.add(() => untilWritten(deps, () => this.#write(subject, one)));
-      queued.shift();
-    }
-    this.#pending.delete(subject);
+  async #writeNext(subject: string): Promise<void> {
+    const queued = this.#pending.get(subject) ?? [];
+    const [next] = queued;
+    if (next === undefined) return;
+    const leftMs = next.turnAt - this.#deps.clock.monotonic();
+    if (leftMs > 0) return this.queue.addAfter(leftMs, subject);
+    await this.#write(subject, next);
+    queued.shift();
+    if (queued.length === 0) this.#pending.delete(subject);
+    else this.queue.add(subject);
   }
 
   async #write(subject: string, one: PendingObservation): Promise<void> {

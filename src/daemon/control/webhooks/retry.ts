@@ -9,7 +9,7 @@ const BACKOFF = { firstMs: 500, maxMs: 5_000 };
 const SLICE = 64;
 
 /** Waits without keeping the process alive. */
-export const pause = ({ clock }: Deps, ms: number): Promise<void> =>
+const pause = ({ clock }: Deps, ms: number): Promise<void> =>
   new Promise((resolve) => void clock.after(ms, resolve));
 
 /** Repeats a write until it succeeds or the daemon stops. Never rejects. */

@@ -3,7 +3,6 @@
  * webhook there is no timer, no record and no row.
  */
 import {
-  errorText,
   findCarriedId,
   type Webhook,
   type WebhookProgress,
@@ -12,6 +11,7 @@ import {
 import type { Liveness, Members, Transport } from "../../../gossip/index.ts";
 import type { EventHub } from "../records/events.ts";
 import type { Records } from "../records/records.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
 import { Channel } from "./channel.ts";
 import { History } from "./history.ts";
 import { openLocalOutboxes, sharedOutboxes } from "./outboxes.ts";
@@ -44,7 +44,7 @@ export interface Webhooks {
 
 /** Call this after the sandboxes were recovered, so that none is taken for deleted. */
 export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
-  const { catalog, records, hub, members, liveness, clock, log } = given;
+  const { catalog, records, hub, members, liveness, clock } = given;
   const stopping = new AbortController();
   let webhooks: readonly Webhook[] = [];
   const base = { ...given, webhooks: () => webhooks, stopping: stopping.signal };
@@ -57,26 +57,25 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   const local: Channel = new Channel({ ...deps, outboxes: rows });
   const templates = new TemplateWatch(deps, shared);
   const sandboxes = new SandboxWatch(deps, local);
-  let sweepTimer: { cancel(): void } | undefined;
-
-  /** Lets the work finish, and plans a sweep while there may be something to remove. */
-  const thenSweep = async (work: Promise<void>[]): Promise<void> => {
-    await Promise.all(work).catch((error: unknown) => {
-      log.debug("the outboxes are checked again later", { reason: errorText(error) });
-    });
-    sweepTimer?.cancel();
+  const sweeps: WorkQueue = given.queues.start({
+    name: "webhook-sweep",
+    retry: { firstMs: SWEEP_MS, maxMs: SWEEP_MS },
+    run: () =>
+      Promise.all([templates.catchUp(), templates.sweep(), sandboxes.sweep()]).then(planSweep),
+  });
+  /** Plans a sweep while there may be something to remove. */
+  const planSweep = (): void => {
+    sweeps.forget();
     const left = webhooks.length + shared.outboxes.subjects().length + rows.subjects().length;
-    if (left === 0 || stopping.signal.aborted) return;
-    sweepTimer = clock.after(SWEEP_MS + shared.outboxes.turnMs("sweep"), () => {
-      void thenSweep([templates.catchUp(), templates.sweep(), sandboxes.sweep()]);
-    });
+    if (left > 0) sweeps.addAfter(SWEEP_MS + shared.outboxes.turnMs("sweep"));
   };
   const followWebhooks = (): void => {
     webhooks = [...records.list("webhook")];
     history.trim();
     const planned = [shared.followWebhooks(), local.followWebhooks()];
     sandboxes.catchUp();
-    void thenSweep([...planned, templates.catchUp(), sandboxes.sweep()]);
+    // The next sweep repeats what fails here.
+    void Promise.allSettled([...planned, templates.catchUp(), sandboxes.sweep()]).then(planSweep);
   };
   const subscriptions = [
     hub.subscribe((event) => sandboxes.hear(event)),
@@ -98,7 +97,7 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
       ),
     async stop() {
       for (const unsubscribe of subscriptions) unsubscribe();
-      sweepTimer?.cancel();
+      void sweeps.stop();
       stopping.abort();
       const idle = new AbortController();
       void Promise.all([shared.stop(), local.stop()]).then(() => idle.abort());

@@ -11,6 +11,7 @@ import {
   type BackoffPolicy,
   type Clock,
   type Log,
+  type WorkQueueStatus,
 } from "../../../domain/index.ts";
 
 /** Result of a run that is to be repeated after a pause, but is not reported as a failure. */
@@ -20,7 +21,9 @@ export const RESYNC_MS = 30_000;
 
 export const RETRY = {
   /** For writes to the catalog, which should follow soon when a quorum is back. */
-  write: { firstMs: 1_000, maxMs: 5_000 },
+  write: { firstMs: 1_000, maxMs: 4_000 },
+  /** For work of which much may fail at once. */
+  bulk: { firstMs: 500, maxMs: 30_000 },
   /** For work that reads or sends whole files. */
   transfer: { firstMs: 2_000, maxMs: 5 * 60_000 },
   /** For costly work on data that may be lost for good. */
@@ -39,6 +42,8 @@ export interface WorkKind {
   watch?(): (() => void)[];
   /** Period in which `list` is checked, besides at the start. */
   readonly resyncMs?: number;
+  /** True if `list` is not checked at the start, when the node knows little of the others. */
+  readonly waitsForResync?: boolean;
   /** Delay that groups requests which arrive together. */
   readonly settleMs?: number;
   /** Default: 1. */
@@ -105,7 +110,7 @@ export class WorkQueue {
     this.#isActive = true;
     this.#active.add(this);
     this.#unsubscribe = this.#kind.watch?.() ?? [];
-    this.addAll();
+    if (this.#kind.waitsForResync !== true) this.addAll();
     this.#planResync();
     return this;
   }
@@ -191,7 +196,7 @@ export class WorkQueue {
     return this.#retries.get(key)?.error;
   }
 
-  status() {
+  status(): WorkQueueStatus {
     const { added, listed } = this.#waiting;
     const failures = [...this.#retries].flatMap(([key, { count, error }]) =>
       error !== undefined && (this.#running.has(key) || this.#isDue(key))
@@ -314,7 +319,8 @@ export class WorkQueue {
     const again = this.#running.get(key)?.again;
     this.#running.delete(key);
     this.#advance();
-    if (again !== undefined) this[again](key);
+    // The end of a pause checks the key anyway.
+    if (again === "hurry" || (again === "add" && !this.#retries.has(key))) this[again](key);
   }
 
   /** @returns the number of runs in a row that have not succeeded */
@@ -336,8 +342,7 @@ export class WorkQueue {
   #logFailure(key: string, error: unknown, count: number): void {
     const mayPass = isAppError(error) && error.row.retryable && count < 4;
     const level = !mayPass && Number.isInteger(Math.log2(count)) ? "warn" : "debug";
-    const cause = isAppError(error) ? { reason: errorText(error) } : { err: error };
-    const fields = { queue: this.#kind.name, key, count, ...cause };
+    const fields = { queue: this.#kind.name, subject: key, count, err: error };
     this.#deps.log[level]("background work has failed, and is repeated", fields);
   }
 }

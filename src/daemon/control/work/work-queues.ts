@@ -1,5 +1,5 @@
 /** Creates a node's work queues, and reports on all of them. */
-import { untilTick } from "../../../domain/index.ts";
+import { untilTick, type WorkQueueStatus } from "../../../domain/index.ts";
 import { WorkQueue, type WorkDeps, type WorkKind } from "./work-queue.ts";
 
 export class WorkQueues {
@@ -15,6 +15,10 @@ export class WorkQueues {
     return new WorkQueue(this.#deps, kind, this.#active);
   }
 
+  start(kind: WorkKind): WorkQueue {
+    return this.create(kind).start();
+  }
+
   /**
    * Repeats an activity, with a pause of `ms` before each run.
    * @returns a function that stops the repetition, and does not wait for the current run
@@ -25,13 +29,17 @@ export class WorkQueues {
       await work();
       plan();
     };
-    const queue = this.create({ name, run, retry: { firstMs: ms, maxMs: ms } }).start();
+    const queue = this.start({ name, run, retry: { firstMs: ms, maxMs: ms } });
     plan();
     return async () => void queue.stop();
   }
 
   /** Several queues may have the same name. */
-  status() {
+  status(): WorkQueueStatus[] {
     return [...this.#active].map((queue) => queue.status());
   }
+}
+
+export async function stopAll(queues: readonly Pick<WorkQueue, "stop">[]): Promise<void> {
+  await Promise.all(queues.map((queue) => queue.stop()));
 }

@@ -8,7 +8,7 @@ import {
 import { GraceTimes } from "../../../../../src/daemon/control/artifacts/grace-times.ts";
 import { createEvictions } from "../../../../../src/daemon/control/artifacts/eviction.ts";
 import type { Orphans } from "../../../../../src/daemon/control/disk/orphans.ts";
-import { GcWorker } from "../../../../../src/daemon/control/artifacts/gc.ts";
+import { startGc } from "../../../../../src/daemon/control/artifacts/gc.ts";
 import {
   createFacts,
   createRecords,
@@ -36,6 +36,7 @@ import {
   recordedLog,
   templateValue,
 } from "../../../../support/storage.ts";
+import { createQueues, fireUpTo, listFailures, untilIdle } from "../../../../support/work.ts";
 
 const AT = "2026-01-01T00:00:00.000Z";
 const MIB = 1024 ** 2;
@@ -293,46 +294,47 @@ describe("releasing artifacts", () => {
       await publishHolding("a", id);
     }
     removal = (id) => (id === "rfs-2" ? Promise.reject(new Error("panic")) : Promise.resolve());
-    const { facts, cleanup, grace } = sides.a;
-    const log = recordedLog();
-    const worker = new GcWorker({
-      catalog,
-      records: records(),
-      facts,
-      nodes: { self: "a", all: () => [{ node_id: "a", healthy: true, drained: false }] } as never,
-      cleanup,
-      grace,
-      clock: manualClock(),
-      log,
-      isInTouch: () => true,
-    });
-    await worker.pass();
+    expect(await collect("a", ["a"])).toEqual([{ key: "rfs-2", count: 1, error: "panic" }]);
     expect([...sides.a.files.keys()]).toEqual(["rfs-2"]);
-    expect(log.lines.filter(({ level }) => level === "warn")).toHaveLength(1);
-    await worker.stop();
   });
 });
+
+/** Runs one pass of the node's collector, with its steps. @returns the failures */
+async function collect(self: Node, members = ["a", "b"]) {
+  const all = members.map((node_id) => ({ node_id, healthy: true, drained: false }));
+  const clock = manualClock();
+  const queues = createQueues(clock);
+  const nodes = { self, all: () => all } as never;
+  const isInTouch = () => !apart.has(self);
+  const worker = startGc({ ...sides[self], catalog, records: records(), nodes, queues, isInTouch });
+  for (const ms of [500, 250]) {
+    fireUpTo(clock, ms);
+    await untilIdle(queues);
+  }
+  const failures = listFailures(queues);
+  await worker.stop();
+  return failures;
+}
 
 it("waits longer for changed replicas in a large catalog, but not for an artifact", async () => {
   const { facts, cleanup, grace } = sides.a;
   const clock = manualClock();
   const reference = { kind: "template", id: "tpl-1", status: "READY", why: "" } as const;
   const survey = async () => new Map([["rfs-0", Array.from({ length: 10_000 }, () => reference)]]);
-  const worker = new GcWorker({
+  const queues = createQueues(clock);
+  const worker = startGc({
     catalog,
     records: records(),
     facts,
     nodes: { self: "a", all: () => [] } as never,
     cleanup: { ...cleanup, survey },
     grace,
-    clock,
-    log: recordedLog(),
+    queues,
     isInTouch: () => true,
   });
-  const delays = () => clock.timers.map(({ ms }) => ms);
-  worker.start();
+  const delays = () => clock.timers.map(({ ms }) => ms).filter((ms) => ms < 20_000);
   expect(clock.fire()).toBe(500);
-  await worker.pass();
+  await untilIdle(queues);
   await replica("a", "tpl-1", "rfs-1");
   await template("tpl-1", { artifact_id: "rfs-1" });
   expect(delays()).toEqual([5_000]);
@@ -362,22 +364,6 @@ describe("a node that may lack references which other nodes know", () => {
 });
 
 describe("when the first node in order cannot see the reference", () => {
-  const workerFor = (self: Node) => {
-    const { facts, cleanup, grace } = sides[self];
-    const all = ["a", "b"].map((node_id) => ({ node_id, healthy: true, drained: false }));
-    return new GcWorker({
-      catalog,
-      records: records(),
-      facts,
-      cleanup,
-      grace,
-      log: recordedLog(),
-      nodes: { self, all: () => all } as never,
-      clock: { ...manualClock(), sleep: () => Promise.resolve() },
-      isInTouch: () => !apart.has(self),
-    });
-  };
-
   it.each([
     ["marked", { unreferenced_at: AT }],
     ["let go", GOING],
@@ -389,7 +375,7 @@ describe("when the first node in order cannot see the reference", () => {
     await publishHolding("a", "rfs-1");
     await publishHolding("b", "rfs-1");
     await template("tpl-1", { artifact_id: "rfs-1" });
-    await workerFor(second).pass();
+    await collect(second);
     expect(getArtifact("rfs-1")).toMatchObject({ status: "READY" });
     expect(getArtifact("rfs-1")?.unreferenced_at).toBeUndefined();
   });
@@ -398,7 +384,7 @@ describe("when the first node in order cannot see the reference", () => {
     const [, second] = candidateOrder("rfs-1", ["a", "b"]) as [Node, Node];
     await artifact("rfs-1", { gc_deadline: 1 });
     await template("tpl-1", { artifact_id: "rfs-1" });
-    await workerFor(second).pass();
+    await collect(second);
     expect(getArtifact("rfs-1")?.gc_deadline).toBe(1);
   });
 });

@@ -5,7 +5,8 @@ import {
   chooseKeepers,
 } from "../../../../../src/daemon/control/builds/upload-copies.ts";
 import type { Entry, JobRecord } from "../../../../../src/domain/index.ts";
-import { recordingLog } from "../../../../support/http-app.ts";
+import { createQueues } from "../../../../support/work.ts";
+import { manualClock } from "../../../../support/storage.ts";
 
 const node = (node_id: string, change = {}) => ({
   node_id,
@@ -29,7 +30,7 @@ test("nodes that are down or drained keep none", () => {
   expect(chooseKeepers({ submitted_to: "b" }, nodes)).toEqual(["d", "a"]);
 });
 
-test("a copy that fails is fetched at the next change, and one that is here is not", async () => {
+test("a copy that fails is fetched after a pause, and one that is here is not", async () => {
   const [one, two] = ["1", "2"].map((digit) => digit.repeat(64));
   const copy = (upload?: string) => ({ type: "copy", upload, sources: ["."], to: "/" });
   const steps = [copy(one), copy(two), copy(one), { type: "run", words: ["true"] }];
@@ -47,14 +48,18 @@ test("a copy that fails is fetched at the next change, and one that is here is n
   let changed: (entry: Entry) => void = () => undefined;
   const requested: string[] = [];
   let isThere = false;
-  const end = keepUploads({
+  const clock = manualClock();
+  const queue = keepUploads({
     catalog: {
       subscribe(listener) {
         changed = listener;
         return () => (changed = () => undefined);
       },
     },
-    records: { list: () => jobs } as unknown as Parameters<typeof keepUploads>[0]["records"],
+    records: {
+      list: () => jobs,
+      get: (_: string, id: string) => jobs.find(({ job_id }) => job_id === id),
+    } as never,
     nodes: {
       self: "b",
       all: () => ["a", "b", "c"].map((id) => node(id)) as never,
@@ -66,19 +71,20 @@ test("a copy that fails is fetched at the next change, and one that is here is n
         if (!isThere) throw new Error("no node has it");
       },
     },
-    log: recordingLog([]),
+    queues: createQueues(clock),
   });
   const publish = async () => {
-    changed({ kind: "job" } as Entry);
+    for (const { job_id: id } of jobs) changed({ kind: "job", id } as Entry);
     await new Promise(setImmediate);
   };
   await new Promise(setImmediate);
   expect(requested.splice(0)).toEqual([one]);
   isThere = true;
+  clock.fire();
   await publish();
   await publish();
   expect(requested.splice(0)).toEqual([one, two]);
-  end();
+  await queue.stop();
   jobs.push(job("later"));
   await publish();
   expect(requested).toEqual([]);

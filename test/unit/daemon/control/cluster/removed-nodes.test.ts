@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { pendingJob } from "../../../../../src/daemon/control/jobs/job-record.ts";
 import { createRecords } from "../../../../../src/daemon/control/records/records.ts";
-import { RemovedNodesWorker } from "../../../../../src/daemon/control/cluster/removed-nodes.ts";
+import { startRemovedNodes } from "../../../../../src/daemon/control/cluster/removed-nodes.ts";
 import {
   AppError,
   CLUSTER,
@@ -14,13 +14,14 @@ import {
 import { realClock } from "../../../../support/real-clock.ts";
 import { loneRegisters, openMemoryCatalog } from "../../../../support/snapshot-node.ts";
 import { recordedLog, templateValue, waitFor } from "../../../../support/storage.ts";
+import { createQueues } from "../../../../support/work.ts";
 
 type Catalog = Awaited<ReturnType<typeof openMemoryCatalog>>;
 let catalog: Catalog;
 let members: string[];
 let released: string[];
 let fails: Error[];
-let worker: RemovedNodesWorker;
+let worker: ReturnType<typeof startRemovedNodes>;
 let reported: () => void;
 
 beforeEach(async () => {
@@ -29,7 +30,7 @@ beforeEach(async () => {
   released = [];
   fails = [];
   const records = createRecords(catalog, loneRegisters(catalog) as never);
-  worker = new RemovedNodesWorker({
+  worker = startRemovedNodes({
     catalog,
     records,
     nodes: {
@@ -41,7 +42,8 @@ beforeEach(async () => {
         return () => undefined;
       },
     },
-    clock: { now: () => realClock.now(), after: (_ms, call) => realClock.after(1, call) },
+    clock: realClock,
+    queues: createQueues({ ...realClock, after: (_ms, call) => realClock.after(1, call) }),
     log: recordedLog(),
     release: (id) => {
       const failed = fails.pop();
@@ -50,7 +52,6 @@ beforeEach(async () => {
       return records.update("artifact", id, () => null).then(() => undefined);
     },
   });
-  worker.start();
 });
 
 afterEach(() => worker.stop());

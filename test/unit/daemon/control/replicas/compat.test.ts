@@ -25,6 +25,7 @@ import {
   templateEntry,
   waitFor,
 } from "../../../../support/storage.ts";
+import { createQueues } from "../../../../support/work.ts";
 
 type Handler = (from: string, body: Uint8Array) => Promise<Uint8Array>;
 
@@ -57,7 +58,13 @@ const publish = (id: string) => {
 
 function openHost(id: string, handlers: Map<string, Handler>): Host {
   const facts = createFacts(catalog, clock, id);
-  const worker = new CompatScanWorker({ catalog, facts, clock, log: recordedLog() });
+  const worker = new CompatScanWorker({
+    queues: createQueues(clock),
+    catalog,
+    facts,
+    clock,
+    log: recordedLog(),
+  });
   const registers = { update: () => Promise.reject(new Error("no record is written here")) };
   const all = () => [...hosts.keys()].sort();
   const get = (nodeId: string) => {
@@ -135,7 +142,7 @@ describe("scans of a node", () => {
 
   it("runs at start and when a version changes, once for several changes in a row", async () => {
     await putReplica("a", { guest_image_version: "g0" });
-    host("a").worker.start();
+    host("a").worker.queue.start();
     expect(clock.fire()).toBeLessThan(1_000);
     expect(clock.timers).toHaveLength(0);
     await waitFor(() => stored("a").compat_status === "STALE");
@@ -152,7 +159,7 @@ describe("scans of a node", () => {
     await waitFor(() => stored("a").compat_status === "OK");
     expect(writes).toBe(1);
     unsubscribe();
-    await host("a").worker.stop();
+    await host("a").worker.queue.stop();
   });
 
   it("starts one more scan for all requests that arrive during a scan", async () => {

@@ -8,6 +8,7 @@ import type { TemplateRecord } from "../../../../../src/domain/index.ts";
 import { artifactRecord } from "../../../../support/catalog-services.ts";
 import { MemberNet, type Member } from "../../../../support/members.ts";
 import { replicaEntry, templateValue } from "../../../../support/storage.ts";
+import { createQueues } from "../../../../support/work.ts";
 
 let net: MemberNet;
 let a: Member;
@@ -25,20 +26,20 @@ beforeEach(async () => {
   records = createRecords(catalog, cluster.registers);
   isInTouch = true;
   placement = new PlacementWorker({
+    queues: createQueues(clock),
     onDemand: { templates: () => [] },
     repairAfterMs: 0,
     catalog,
     records,
     clock,
-    log,
     isInTouch: () => isInTouch,
     nodes: createNodes(catalog, cluster.members, cluster.liveness),
     leases: createLeases(cluster.leadership, clock, log),
   });
-  placement.start();
+  placement.queue.start();
 });
 afterEach(async () => {
-  placement.stop();
+  void placement.queue.stop();
   await net.stop();
 });
 

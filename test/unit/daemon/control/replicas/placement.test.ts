@@ -7,14 +7,16 @@ import {
 } from "../../../../../src/daemon/control/replicas/placement.ts";
 import type { NodeFact } from "../../../../../src/domain/index.ts";
 import { aNode } from "../../../../support/fake-http-service.ts";
-import { realClock } from "../../../../support/real-clock.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
 import { manualClock } from "../../../../support/storage.ts";
+import { createQueues, fireUpTo } from "../../../../support/work.ts";
 
 test("a change of free disk space does not trigger a check, other changes do", async () => {
   const catalog = await openMemoryCatalog();
+  const clock = manualClock();
   let checks = 0;
   const worker = new PlacementWorker({
+    queues: createQueues(clock),
     catalog,
     records: { list: () => (checks++, []) },
     nodes: {
@@ -22,14 +24,15 @@ test("a change of free disk space does not trigger a check, other changes do", a
       onChange: () => () => undefined,
     },
     leases: { onOpportunity: () => () => undefined },
-    clock: realClock,
   } as unknown as PlacementDeps);
-  worker.start();
+  worker.queue.start();
+  fireUpTo(clock, 250);
   let version = 0;
   const checksAfter = async (value: NodeFact | undefined): Promise<number> => {
     const before = checks;
     const entry = { owner: "b", kind: "node", id: "b", version: ++version } as const;
     await catalog.merge([value === undefined ? entry : { ...entry, value }]);
+    fireUpTo(clock, 250);
     return checks - before;
   };
   const fact = (free_bytes: number, more = {}): NodeFact =>
@@ -40,7 +43,7 @@ test("a change of free disk space does not trigger a check, other changes do", a
   expect(await checksAfter(fact(5, { warm: true, drained: true }))).toBe(1);
   expect(await checksAfter(fact(1, { warm: true, drained: true }))).toBe(0);
   expect(await checksAfter(undefined)).toBe(1);
-  worker.stop();
+  await worker.queue.stop();
   await catalog.close();
 });
 
@@ -49,9 +52,9 @@ test("changes during a pass over all templates share its turns, and wait for no 
   const clock = manualClock();
   const all = Array.from({ length: 1_000 }, (_, at) => ({ template_id: `tpl-${at}` }));
   const turns: string[][] = [[]];
-  const sleeping: (() => void)[] = [];
   let check: (templateId: string) => void = () => undefined;
   const worker = new PlacementWorker({
+    queues: createQueues(clock),
     catalog,
     records: {
       list: (kind: string) => (kind === "template" ? all : []),
@@ -59,20 +62,19 @@ test("changes during a pass over all templates share its turns, and wait for no 
     },
     nodes: { all: () => [], onChange: () => () => undefined },
     leases: { onOpportunity: (listener: typeof check) => ((check = listener), () => undefined) },
-    clock: { ...clock, sleep: () => new Promise<void>((resolve) => sleeping.push(resolve)) },
   } as unknown as PlacementDeps);
-  worker.start();
-  clock.fire();
+  worker.queue.start();
+  fireUpTo(clock, 250);
   for (let at = 0; at < 200; at++) check(`changed-${at}`);
-  clock.fire();
-  while (sleeping.length > 0) {
+  clock.timers.pop()?.callback();
+  while (clock.timers.some(({ ms }) => ms === 0)) {
     turns.push([]);
-    for (const wake of sleeping.splice(0)) wake();
+    fireUpTo(clock, 0);
     await nextTurn();
   }
   expect(Math.max(...turns.map((ids) => ids.length))).toBe(50);
   expect(turns[1]).toEqual(expect.arrayContaining(["changed-0", "tpl-50"]));
   expect(new Set(turns.flat()).size).toBe(1_200);
-  worker.stop();
+  await worker.queue.stop();
   await catalog.close();
 });

@@ -4,10 +4,7 @@ import { join } from "node:path";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { MadeReplicas } from "../../../../../src/daemon/control/replicas/made-replicas.ts";
 import { createFacts, createRecords } from "../../../../../src/daemon/control/records/records.ts";
-import {
-  ReplicasWorker,
-  type ReplicaDeps,
-} from "../../../../../src/daemon/control/replicas/replicas.ts";
+import { ReplicasWorker } from "../../../../../src/daemon/control/replicas/replicas.ts";
 import {
   UNDER_WAY,
   publishReplica,
@@ -27,6 +24,8 @@ import {
   startWithSandbox,
 } from "../../../../support/snapshot-node.ts";
 import { manualClock, recordedLog, templateValue, waitFor } from "../../../../support/storage.ts";
+import { createQueues } from "../../../../support/work.ts";
+import type { ReplicaDeps } from "../../../../../src/daemon/control/replicas/deps.ts";
 
 it("waits before it retries when the catalog refuses its facts", async () => {
   const catalog = await openMemoryCatalog();
@@ -44,8 +43,9 @@ it("waits before it retries when the catalog refuses its facts", async () => {
     },
   };
   const records = createRecords(catalog, { update: () => Promise.reject(new Error("none")) });
-  const later: (() => void)[] = [];
+  const later = clock.timers;
   const worker = new ReplicasWorker({
+    queues: createQueues(clock),
     catalog,
     facts,
     folders: { names: async () => [], remove: async () => undefined },
@@ -54,7 +54,7 @@ it("waits before it retries when the catalog refuses its facts", async () => {
       get: (kind: "artifact", id: string) =>
         kind === "artifact" ? artifact : records.get(kind, id),
     },
-    clock: { ...clock, after: (_ms: number, work: () => void) => void later.push(work) },
+    clock,
     driver: { name: "rootfs", capabilities: toCapabilities([]) },
     jobLog: { append: () => undefined },
     log: recordedLog(),
@@ -68,7 +68,7 @@ it("waits before it retries when the catalog refuses its facts", async () => {
   for (let turn = 0; turn < 20; turn++) await new Promise((next) => setImmediate(next));
   expect(later).toHaveLength(1);
   const tried = attempts;
-  later.shift()?.();
+  clock.fire();
   await waitFor(() => later.length > 0);
   expect(attempts).toBe(2 * tried);
   await worker.stop();
@@ -85,7 +85,7 @@ it("ends an interrupted replica of a template that has failed meanwhile", async 
     isMade: false,
     local: [],
   });
-  node.replicas.reconcile();
+  await node.replicas.reconcile();
   await node.replicas.settled("tpl-2");
   expect(facts.get("replica", "tpl-2")).toMatchObject({ phase: "FAILED" });
 });
@@ -193,7 +193,7 @@ describe("a replica that is no longer wanted", () => {
     await waitFor(() => reported.length === 2);
     expect(reported[1]).toEqual(["READY", "READY", true]);
     used.clear();
-    node.replicas.reconcile();
+    await node.replicas.reconcile();
     await waitFor(() => !fake.files.has("tpl-2"));
   });
 });

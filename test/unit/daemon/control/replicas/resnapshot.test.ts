@@ -20,6 +20,7 @@ import {
   recordedLog,
   templateEntry,
 } from "../../../../support/storage.ts";
+import { createQueues } from "../../../../support/work.ts";
 
 const NAMES = ["a", "b"];
 const [FIRST = "", SECOND = ""] = candidateOrder(RESNAPSHOT, NAMES);
@@ -33,6 +34,7 @@ const fact = (id: string): NodeFact =>
   aNode({ node_id: id, resnapshot_interval_ms: 1_000, healthy: !down.has(id) });
 function workerFor(self: string, clock = manualClock()): ResnapshotWorker {
   return new ResnapshotWorker({
+    queues: createQueues(clock),
     catalog,
     records: createRecords(catalog, registers),
     nodes: {
@@ -55,9 +57,10 @@ function workerFor(self: string, clock = manualClock()): ResnapshotWorker {
 async function rescan(id: string): Promise<void> {
   const clock = manualClock();
   const worker = workerFor(id, clock);
-  worker.start();
+  worker.queue.start();
   clock.fire();
-  await worker.stop();
+  await worker.queue.running();
+  await worker.queue.stop();
 }
 
 /** The registers of a single voter: read, change, write. */

@@ -14,6 +14,7 @@ import {
   startWithSandbox,
 } from "../../../../support/snapshot-node.ts";
 import { waitFor } from "../../../../support/storage.ts";
+import { runOnce } from "../../../../support/work.ts";
 
 type Setup = Awaited<ReturnType<typeof startWithSandbox>>;
 let setup: Setup;
@@ -23,7 +24,6 @@ let id: string;
 let dir: string;
 
 const stop = async () => {
-  await node.own.stop();
   await node.worker.stop();
   await node.replicas.stop();
 };
@@ -49,7 +49,7 @@ beforeEach(async () => {
     await mkdir(dir, { recursive: true });
   };
   await made;
-  await node.own.check();
+  await runOnce(node.own);
   onTestFinished(async () => {
     await stop();
     await rm(setup.dir, { recursive: true, force: true });
@@ -63,9 +63,9 @@ describe("a sandbox's snapshot", () => {
     expect(replica()?.error_message).toMatch(/is kept on a and cannot be started now: its files/);
     expect(existsSync(dir)).toBe(true);
     setup.fake.files.add(dir);
-    node.replicas.reconcile();
+    await node.replicas.reconcile();
     await waitFor(() => node.replicas.snapshot(id) !== undefined);
-    await node.own.check();
+    await runOnce(node.own);
     expect(replica()).toMatchObject({ status: "READY" });
     expect(replica()?.kept).toBeUndefined();
     expect(setup.fake.files.has(dir)).toBe(true);
@@ -105,7 +105,7 @@ describe("a sandbox's snapshot", () => {
       desired_nodes: ["b"],
       distribution_scope: ["b"],
     }));
-    await node.own.check();
+    await runOnce(node.own);
     expect(record()).toMatchObject({ desired_nodes: ["a", "b"], distribution_scope: ["a", "b"] });
     expect(setup.fake.files.has(dir)).toBe(true);
   });

@@ -5,6 +5,7 @@ import { BuildsWorker } from "../../../../../src/daemon/control/templates/builds
 import { pendingJob } from "../../../../../src/daemon/control/jobs/job-record.ts";
 import { loneRegisters, openMemoryCatalog } from "../../../../support/snapshot-node.ts";
 import { manualClock, recordedLog } from "../../../../support/storage.ts";
+import { createQueues } from "../../../../support/work.ts";
 
 test("a cancelled job ends although the disk refuses to remove its scratch files", async () => {
   const catalog = await openMemoryCatalog();
@@ -30,6 +31,7 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
   const lease = { templateId: "tpl-1", epoch: 1, signal, isValid: () => true };
   const onJobEnd = vi.fn();
   const worker = new BuildsWorker({
+    queues: createQueues(clock),
     catalog,
     records,
     clock,
@@ -38,12 +40,15 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
     concurrency: 1,
     facts: createFacts(catalog, clock, "a"),
     nodes: { self: "a", all: () => [] },
-    leases: { use: (_: string, work: (held: unknown) => Promise<void>) => work(lease) },
+    leases: {
+      onOpportunity: () => () => undefined,
+      use: (_: string, work: (held: unknown) => Promise<void>) => work(lease),
+    },
     jobLog: { append: () => undefined },
     dropScratch: () => Promise.reject(new Error("EIO: i/o error")),
   } as never);
-  worker.reconcile();
-  await worker.settled(job.job_id);
+  worker.queue.start();
+  await worker.queue.running(job.job_id);
   const ended = { status: "FAILED", error_code: "job_cancelled" };
   expect(records.get("job", job.job_id)).toMatchObject(ended);
   expect(onJobEnd).toHaveBeenCalledOnce();

@@ -30,6 +30,8 @@ import {
   createSidecar,
   templateValue,
 } from "../../../../support/storage.ts";
+import { runOnce } from "../../../../support/work.ts";
+import { dropForgottenTags } from "../../../../../src/daemon/control/templates/tags.ts";
 
 const ID = "tpl-1";
 const random: Random = { uuid: randomUUID, bytes: (length) => new Uint8Array(length) };
@@ -326,11 +328,11 @@ it.each(["a", "b"])("resumes a deletion whose daemon on %s died", async (node) =
   await put(deleting(node));
   await putJob({ status: "READY" });
   if (node === "b") {
-    await createDeletions(deps()).resume();
+    await runOnce(createDeletions(deps()).unfinished);
     expect(template()?.status).toBe("DELETING");
     up.delete("b");
   }
-  await createDeletions(deps()).resume();
+  await runOnce(createDeletions(deps()).unfinished);
   expect([template(), records.get("job", "j1")]).toEqual([undefined, undefined]);
 });
 
@@ -338,7 +340,7 @@ it("a resumed deletion is taken back when a sandbox uses the template", async ()
   await put();
   await acquire("sb-1");
   await put(deleting("a"));
-  await createDeletions(deps()).resume();
+  await runOnce(createDeletions(deps()).unfinished);
   expect(template()).toMatchObject({ status: "READY" });
   expect(catalog.get(CLUSTER, "template", ID)?.value?.deletion).toBeUndefined();
 });
@@ -348,10 +350,10 @@ it("removes a tag that a deletion has left behind", async () => {
   const tag = { name: "web", template_id: ID, history: [step], created_at: "", updated_at: "" };
   await records.update("tag", "web", () => tag);
   await put();
-  await createDeletions(deps()).resume();
+  await dropForgottenTags(records);
   expect(records.get("tag", "web")).toBeDefined();
   await records.update("template", ID, () => null);
-  await createDeletions(deps()).resume();
+  await dropForgottenTags(records);
   expect(records.get("tag", "web")).toBeUndefined();
 });
 
@@ -399,10 +401,10 @@ it("a record that appears after its job has failed is FAILED, and can be deleted
   const deletions = createDeletions(deps());
   await putJob();
   await put({ status: "PENDING", job_id: "j1" });
-  await deletions.resume();
+  await runOnce(deletions.unfinished);
   expect(template()?.status).toBe("PENDING");
   await putJob({ status: "FAILED", error_message: "no nodes", artifact_fresh: true });
-  await deletions.resume();
+  await runOnce(deletions.unfinished);
   const failed = { status: "FAILED", last_error: "no nodes", artifact_released: true };
   expect(template()).toMatchObject(failed);
   await deletions.remove(ID, { force: false, actor: "me" });
@@ -414,12 +416,12 @@ it("a record that appears after its failed build was deleted goes again", async 
   await putJob({ status: "FAILED" });
   await deletions.remove(ID, { force: false, actor: "me" });
   await put({ status: "PENDING", job_id: "j1" });
-  await deletions.resume();
+  await runOnce(deletions.unfinished);
   expect(template()).toBeUndefined();
 });
 
 it("a PENDING record whose job is lost fails, and stays", async () => {
   await put({ status: "PENDING", job_id: "j1" });
-  await createDeletions(deps()).resume();
+  await runOnce(createDeletions(deps()).unfinished);
   expect(template()?.status).toBe("FAILED");
 });
