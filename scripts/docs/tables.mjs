@@ -1,6 +1,7 @@
 /** The references that are a table of the source: keys, errors, requests, alerts and states. */
 import { parse } from "yaml";
 import { code, page, table } from "./page.mjs";
+import { sandboxStates } from "./sandbox-states.mjs";
 
 /** @param example the example file, which has a line of description and a line for each key */
 export function configurationPage(example) {
@@ -121,6 +122,7 @@ export function statesPage(domain) {
   return page(
     "State machines",
     "the tables in `src/domain`",
+    ...sandboxStates(domain),
     ...machines.map(
       (machine) => `## ${machine.name}\n\n\`\`\`mermaid\n${domain.toMermaid(machine)}\n\`\`\``,
     ),

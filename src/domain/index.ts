@@ -22,6 +22,7 @@ export * from "./base/duration.ts";
 export type * from "./base/effects.ts";
 export * from "./base/errors.ts";
 export * from "./base/event.ts";
+export * from "./base/fields.ts";
 export * from "./base/groups.ts";
 export * from "./base/ids.ts";
 export * from "./base/keyed-lock.ts";
@@ -151,6 +152,7 @@ export * from "./sandbox/sandbox-sizes.ts";
 export * from "./sandbox/lifetime.ts";
 
 export * from "./sandbox/sandbox.ts";
+export * from "./sandbox/state.ts";
 export * from "./sandbox/snapshot.ts";
 export * from "./sandbox/snapshot-copies.ts";
 export type * from "./service/access-token-service.ts";

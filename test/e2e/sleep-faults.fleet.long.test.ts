@@ -87,7 +87,7 @@ it("a sandbox sleeps on while the disk is full, and runs on if it cannot be save
   await exec("busybox sync");
   await disk.fill();
   await Promise.all([exec("echo >/dev/shm/go"), holding]);
-  await daemon.says("could not be put to sleep", 120_000);
+  await daemon.says("sandbox-sleep", 120_000);
   await disk.free();
   await expectWhole();
 });

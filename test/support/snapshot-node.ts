@@ -16,6 +16,7 @@ import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
 import { MemoryAdmission } from "../../src/daemon/control/sandboxes/memory-admission.ts";
 import { VolumeCopies } from "../../src/daemon/control/volumes/copy-hooks.ts";
+import { WorkQueues } from "../../src/daemon/control/work/work-queues.ts";
 import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
 import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
@@ -335,6 +336,7 @@ export async function startNode(
   });
   const sandboxes = new Sandboxes({
     ...more,
+    queues: new WorkQueues({ clock: sandboxClock, log }),
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),
     volumes: {

@@ -92,7 +92,7 @@ export function createCore(
       logRename(state.catalog, state.nodes, log);
       await recoverArtifacts(work.artifacts, log);
       await control.durability.load();
-      await control.moves.recover(() => runtime.sandboxes.recover());
+      await control.moves.recover();
       startCounting(deps, state, runtime);
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),

@@ -113,7 +113,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   metrics.watchQueues(() => queues.status());
   await core.work(opened);
   bucket?.start(opened);
-  const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, clock, log: deps.log });
+  const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, queues: state.queues });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({ ...runtime, autoDelete });
   const relayDeps = { ...runtime, nodes: state.nodes, ...cluster, durability: core.durability };

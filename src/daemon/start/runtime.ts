@@ -165,6 +165,7 @@ export async function createRuntime(
   const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
   const memory = createMemoryAdmission(deps, availableMemory);
   const sandboxes = new Sandboxes({
+    queues: state.queues,
     catalog,
     ended: new EndedSandboxes({ catalog, folders, dir: dirs.ended, clock, log }),
     refs,

@@ -72,12 +72,16 @@ export class KeyedLock {
     });
   }
 
+  /** Resolves when the key's current holder has ended. Never rejects. */
+  async released(key: string): Promise<void> {
+    const holder = this.#queues.get(key)?.[0];
+    if (holder !== undefined) await ended(holder);
+  }
+
   /** Aborts the signal of the key's holder and waits until it has ended. Waiters still run. */
   async interrupt(key: string, reason: Error): Promise<void> {
-    const holder = this.#queues.get(key)?.[0];
-    if (holder === undefined) return;
-    const done = ended(holder);
-    holder.interruption.abort(reason);
+    const done = this.released(key);
+    this.#queues.get(key)?.[0]?.interruption.abort(reason);
     await done;
   }
 

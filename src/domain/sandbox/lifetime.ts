@@ -1,10 +1,10 @@
 /**
- * Applies a project's limits of time to a sandbox. The lifetime is the time that the sandbox has
- * run, so a pause neither uses it up nor renews it.
+ * Derives a sandbox's deadlines from its timeout and its project's limits. The lifetime is the time
+ * that the sandbox has run, so a pause neither uses it up nor renews it.
  */
 import { lifetimeRefusal, type Quota } from "../access/quota.ts";
 import { durationText } from "../base/duration.ts";
-import { endAfter, type SandboxInfo } from "./sandbox.ts";
+import { endAfter, type SandboxInfo, type SandboxTimeoutRequest } from "./sandbox.ts";
 
 /** Adds the current run to the time that the sandbox has run. Call this when it stops running. */
 export function endRun(info: SandboxInfo, at: string): SandboxInfo {
@@ -19,6 +19,37 @@ export function withoutTimeLimits(info: SandboxInfo): SandboxInfo {
   if (requested === undefined) return until === undefined ? info : rest;
   const { end_at: limited, ...endless } = rest;
   return requested === null || limited === undefined ? endless : { ...endless, end_at: requested };
+}
+
+/** Starts the timeout of a sandbox that begins to run. A timeout of 0 holds only for this run. */
+export const withNewDeadline = (
+  info: SandboxInfo,
+  nowMs: number,
+  timeoutS = info.timeout_s,
+): SandboxInfo => ({
+  ...withoutTimeLimits(info),
+  timeout_s: timeoutS === 0 ? info.timeout_s : timeoutS,
+  end_at: endAfter(nowMs, timeoutS),
+});
+
+/**
+ * Returns the fields that move the deadline. The timeout that applies after a resume stays, unless
+ * there was none: a sandbox that was paused by a short timeout would otherwise pause again at once.
+ */
+export function timeoutFields(
+  info: SandboxInfo,
+  { timeout_s, extend_only = false }: SandboxTimeoutRequest,
+  nowMs: number,
+): Partial<SandboxInfo> {
+  const { timeout_s: usual, end_at: previous } = withoutTimeLimits(info);
+  const given = timeout_s === null || timeout_s === 0 ? undefined : timeout_s;
+  // A paused sandbox has no deadline. Its timeout starts when it is resumed.
+  if (info.status === "PAUSED" && timeout_s !== null) return { timeout_s: given ?? usual };
+  const end_at = endAfter(nowMs, timeout_s ?? undefined);
+  const isLater = previous !== undefined && (end_at === undefined || end_at > previous);
+  if (extend_only && !isLater) return {};
+  const kept = timeout_s === null ? undefined : (usual ?? given);
+  return { timeout_s: kept, end_at, requested_end_at: undefined };
 }
 
 /** Sets the ends that the limits give to the sandbox, and removes those of earlier limits. */

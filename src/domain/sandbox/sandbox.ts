@@ -5,7 +5,6 @@ import { checkpointEveryS } from "../base/durable-setting.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
-import { defineMachine } from "../base/state-machine.ts";
 import { traceIdSchema } from "../base/tracing.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { sleepAfterS } from "../base/sleep-setting.ts";
@@ -13,14 +12,6 @@ import { volumeMountSchema } from "../guest/volume.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;
-
-export const sandboxMachine = defineMachine("sandbox", {
-  STARTING: { run: "RUNNING", delete: "DELETED" },
-  RUNNING: { pause: "PAUSED", end: "STOPPED", delete: "DELETED" },
-  PAUSED: { resume: "RUNNING", delete: "DELETED" },
-  STOPPED: { start: "RUNNING", delete: "DELETED" },
-  DELETED: {},
-});
 
 const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
 const DELETE_CONDITIONS = ["stopped", "detached"] as const;
@@ -214,6 +205,9 @@ export const sandboxSchema = z.looseObject({
     .describe("by how much its clock was ahead of its host's before the last correction"),
 });
 export type SandboxInfo = z.infer<typeof sandboxSchema>;
+
+/** The template or snapshot that a sandbox runs on. */
+export const baseSnapshotId = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
 
 /**
  * Secrets of one sandbox, which give access only to that sandbox. Never part of what other nodes

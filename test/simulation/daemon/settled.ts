@@ -6,7 +6,7 @@ import {
   type DriverSnapshot,
   type EntryKind,
 } from "../../../src/domain/index.ts";
-import { CHECKPOINT_COPY } from "../../../src/daemon/control/sandboxes/sandbox-rows.ts";
+import { CHECKPOINT_COPY } from "../../../src/daemon/control/sandboxes/hand-over.ts";
 import type { DaemonNode } from "./daemon-node.ts";
 import type { Truth } from "./truth.ts";
 

@@ -12,13 +12,13 @@ import {
   unsupportedError,
   volumeKey,
   writesVolumes,
+  hasProcess,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { saveBytes } from "../disk/space.ts";
 import type { MoveSubject } from "../migration/move-rpc.ts";
 import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../migration/move-subject.ts";
 import type { DurabilityHooks } from "../sandboxes/durability-hooks.ts";
-import { hasProcess } from "../sandboxes/hand-over.ts";
 import type { WorkKind } from "../work/work-queue.ts";
 import type { Copies } from "./copies.ts";
 import type { CopyDeps } from "./deps.ts";

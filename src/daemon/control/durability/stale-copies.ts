@@ -124,6 +124,7 @@ export class StaleCopies implements WorkKind {
         log.info("an outdated copy of a sandbox was removed", { sandbox_id: id });
       }
       await sandboxes.handOver.release(id, verdict.owner);
+      sandboxes.handOver.settle(id);
       gate.open(verdict.owner);
     } finally {
       gate.open();

@@ -9,6 +9,10 @@ import {
   timestampNow,
   unsupportedError,
   volumeKey,
+  hasProcess,
+  baseSnapshotId,
+  toSandboxModel,
+  transition,
   type MoveTicket,
   type OwnerRecord,
 } from "../../../domain/index.ts";
@@ -17,9 +21,6 @@ import { allEnded } from "../migration/fetch-file.ts";
 import { writeRow } from "../migration/move-rows.ts";
 import type { MoveSubject } from "../migration/move-rpc.ts";
 import { afterMove } from "../migration/move-subject.ts";
-import { hasProcess } from "../sandboxes/hand-over.ts";
-import { paused } from "../sandboxes/observed-state.ts";
-import { baseSnapshotId } from "../sandboxes/sandbox-rows.ts";
 import { imageNames } from "../volumes/volume-record.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
 import type { TakeoverOrder } from "./copy-rpc.ts";
@@ -99,7 +100,9 @@ function toSubject(
     checkpoint_at: taken_at,
     may_lack_work: record.saved?.is_current !== true,
   };
-  const resting = hasProcess(info) ? paused(info, at) : info;
+  const resting = hasProcess(info)
+    ? transition(toSandboxModel(info), { type: "pause" }, clock.now()).info
+    : info;
   return { ...moved, sandbox: { ...moved.sandbox, info: { ...resting, recovered } } };
 }
 

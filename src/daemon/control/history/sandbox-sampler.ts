@@ -7,12 +7,12 @@ import {
   combineUse,
   mean,
   total,
+  isAsleep,
   type Clock,
   type ResourceUse,
   type RuntimeDriver,
   type SandboxInfo,
 } from "../../../domain/index.ts";
-import { isAsleep } from "../sandboxes/observed-state.ts";
 
 export const MAX_MEASURED_PER_ROUND = 16;
 /** A sandbox whose history was read gets a point in each round for this long. */

@@ -38,7 +38,11 @@ export class Arrival {
       if (taken !== undefined) {
         throw new AppError("volume_already_exists", `${move.to} has a volume ${taken}`);
       }
-      if (subject.sandbox) this.#releases.push(sandboxes.handOver.expect(subject.sandbox.info));
+      const info = subject.sandbox?.info;
+      if (info !== undefined) {
+        sandboxes.handOver.expect(info);
+        this.#releases.push(() => sandboxes.handOver.settle(info.sandbox_id));
+      }
     } catch (error) {
       for (const release of this.#releases) release();
       throw error;

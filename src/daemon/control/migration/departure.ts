@@ -25,8 +25,7 @@ export class Departure {
     this.#gate = gate;
     this.#releaseVolumes = deps.volumes.hold(row.subject.volumes.map(volumeKey));
     deps.owners.hold(row.move);
-    const id = row.subject.sandbox?.info.sandbox_id;
-    if (id !== undefined) deps.sandboxes.handOver.unsettled.add(id);
+    if (row.subject.sandbox) deps.sandboxes.handOver.leave(row.subject.sandbox, row.move.to);
   }
 
   /**
@@ -60,7 +59,7 @@ export class Departure {
     });
     this.#gate.open();
     this.#releaseVolumes();
-    sandboxes.handOver.unsettled.delete(sandbox?.info.sandbox_id ?? "");
+    sandboxes.handOver.settle(sandbox?.info.sandbox_id ?? "");
     owners.release(move);
   }
 

@@ -22,7 +22,7 @@ import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
 
 export interface MovesDeps extends RpcDeps, Omit<OwnerDeps, "closing"> {
   readonly nodes: Nodes;
-  readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list">;
+  readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover">;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;

@@ -1,12 +1,12 @@
 /** Makes the checkpoint of a subject from the driver's export and the images of its volumes. */
 import {
   AppError,
+  baseSnapshotId,
   type Checkpoint,
   type SandboxExport,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { toReplicaVersions } from "../replicas/publish-replica.ts";
-import { baseSnapshotId } from "../sandboxes/sandbox-rows.ts";
 import { imageNames } from "../volumes/volume-record.ts";
 import type { CheckpointOffer } from "./checkpoint-offer.ts";
 import type { MovesDeps } from "./deps.ts";

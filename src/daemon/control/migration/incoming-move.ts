@@ -7,6 +7,8 @@ import {
   AppError,
   isAppError,
   misfit,
+  hasProcess,
+  baseSnapshotId,
   type Checkpoint,
   type DriverMoves,
   type KeyedLock,
@@ -14,9 +16,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { toReplicaVersions } from "../replicas/publish-replica.ts";
-import { hasProcess } from "../sandboxes/hand-over.ts";
 import type { MemoryReservation } from "../sandboxes/memory-admission.ts";
-import { baseSnapshotId } from "../sandboxes/sandbox-rows.ts";
 import { imageNames } from "../volumes/volume-record.ts";
 import { Arrival } from "./arrival.ts";
 import { CheckpointCopy } from "./checkpoint-copy.ts";

@@ -101,19 +101,19 @@ export class Moves {
   }
 
   /**
-   * Call this at the start. Nothing that an unsettled move concerns can be used until it is
-   * settled.
-   * @param recoverSandboxes finds this node's sandboxes
+   * Finds the sandboxes and the moves of the last run. Nothing that an unsettled move concerns can
+   * be used until the move is settled.
    */
-  async recover(recoverSandboxes: () => Promise<void>): Promise<void> {
+  async recover(): Promise<void> {
     let proceed: () => void = () => undefined;
     const recovered = new Promise<void>((resolve) => (proceed = resolve));
     const settling: Promise<unknown>[] = [];
-    for await (const row of readRows(this.#deps.catalog)) {
-      const isSource = row.move.from === this.#deps.nodes.self;
-      settling.push(isSource ? this.#depart(row, recovered) : this.#arrive(row, recovered));
-    }
-    await recoverSandboxes();
+    await this.#deps.sandboxes.recover(async () => {
+      for await (const row of readRows(this.#deps.catalog)) {
+        const isSource = row.move.from === this.#deps.nodes.self;
+        settling.push(isSource ? this.#depart(row, recovered) : this.#arrive(row, recovered));
+      }
+    });
     proceed();
     for (const work of settling) this.#background(work);
     this.#isStarted = true;
@@ -228,8 +228,8 @@ export class Moves {
     const { sandboxes, driver } = this.#deps;
     const { info } = row.subject.sandbox ?? {};
     const gate = sandboxes.gate.close(info === undefined ? [] : sandboxKeys(info));
-    const departure = new Departure(this.#deps, row, gate);
     const settle = async (): Promise<unknown> => {
+      const departure = new Departure(this.#deps, row, gate);
       await recovered;
       // A guest that runs was never paused for the final round, or was resumed after an abort.
       const alive = await driver.list().catch(() => []);

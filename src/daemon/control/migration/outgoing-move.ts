@@ -10,12 +10,12 @@ import {
   noTargetError,
   sandboxKeys,
   toErrorCode,
+  hasProcess,
   type Checkpoint,
   type MoveReport,
   type MoveTicket,
   type SandboxExport,
 } from "../../../domain/index.ts";
-import { hasProcess } from "../sandboxes/hand-over.ts";
 import { imageNames } from "../volumes/volume-record.ts";
 import { CheckpointOffer } from "./checkpoint-offer.ts";
 import { filterNodes, orderNodes, type MoveOrder } from "./choose-target.ts";
@@ -216,7 +216,7 @@ export class OutgoingMove {
     }
     if (sandbox !== undefined && hasProcess(sandbox.info)) {
       departure.suspendedAt = clock.monotonic();
-      await sandboxes.handOver.suspend(sandbox, closing);
+      await sandboxes.handOver.suspend(sandbox.info.sandbox_id, closing);
     }
     await this.#export(subject, false);
     const offered = { subject, checkpoint: await this.#describe(subject), memory_bytes: 0 };

@@ -1,38 +1,42 @@
 /** Deletes the sandboxes of this node whose `delete_when` has come true. */
-import {
-  errorText,
-  isAppError,
-  type Clock,
-  type EventService,
-  type Log,
-} from "../../../domain/index.ts";
+import { isAppError, type EventService } from "../../../domain/index.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
 /** Time that a client has from the sandbox's start until it starts the main command. */
 const ATTACH_MS = 60_000;
-const RETRY_MS = 10_000;
 
 export interface AutoDeleteDeps {
   readonly sandboxes: Pick<Sandboxes, "list" | "remove">;
   readonly hub: Pick<EventService, "subscribe">;
-  readonly clock: Clock;
-  readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
 export class AutoDelete {
-  readonly #deps: AutoDeleteDeps;
+  readonly #sandboxes: AutoDeleteDeps["sandboxes"];
   readonly #attached = new Set<string>();
-  readonly #timers = new Map<string, { cancel(): void }>();
-  readonly #unsubscribe: () => void;
-  #isClosed = false;
+  readonly #queue: WorkQueue;
 
   /** Create it after the sandboxes were recovered. Their clients went with the last daemon. */
-  constructor(deps: AutoDeleteDeps) {
-    this.#deps = deps;
-    this.#unsubscribe = deps.hub.subscribe(({ type, subject, node_id }) => {
-      if (type === "sandbox" && node_id === undefined) this.#check(subject);
+  constructor({ sandboxes, hub, queues }: AutoDeleteDeps) {
+    this.#sandboxes = sandboxes;
+    this.#queue = queues.create({
+      name: "sandbox-auto-delete",
+      concurrency: Infinity,
+      watch: () => [
+        hub.subscribe(({ type, subject, node_id }) => {
+          if (type === "sandbox" && node_id === undefined) this.#check(subject);
+        }),
+      ],
+      isDue: (id) => this.#find(id)?.delete_when !== undefined,
+      run: (id) =>
+        sandboxes.remove(id, "the node, because of delete_when").catch((error: unknown) => {
+          if (!isAppError(error, "sandbox_not_found")) throw error;
+        }),
     });
-    for (const { sandbox_id } of deps.sandboxes.list()) this.#check(sandbox_id);
+    this.#queue.start();
+    for (const { sandbox_id } of sandboxes.list()) this.#check(sandbox_id);
   }
 
   /**
@@ -42,57 +46,33 @@ export class AutoDelete {
   attach(sandboxId: string): () => void {
     if (this.#find(sandboxId)?.delete_when !== "detached") return () => undefined;
     this.#attached.add(sandboxId);
-    this.#cancel(sandboxId);
+    this.#queue.forget(sandboxId);
     return () => {
       if (this.#attached.delete(sandboxId)) this.#schedule(sandboxId, 0);
     };
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#unsubscribe();
-    for (const sandboxId of this.#timers.keys()) this.#cancel(sandboxId);
+    void this.#queue.stop();
   }
 
   #find(sandboxId: string) {
-    return this.#deps.sandboxes.list([sandboxId])[0];
+    return this.#sandboxes.list([sandboxId])[0];
   }
 
   #check(sandboxId: string): void {
-    const info = this.#find(sandboxId);
-    if (info?.delete_when === undefined) {
+    const { delete_when, status } = this.#find(sandboxId) ?? {};
+    const awaitsClient = delete_when === "detached" && !this.#attached.has(sandboxId);
+    if (delete_when === undefined) {
       // A later sandbox may get the same id.
       this.#attached.delete(sandboxId);
-      return this.#cancel(sandboxId);
-    }
-    if (info.status === "STOPPED") return this.#schedule(sandboxId, 0);
-    const awaitsClient = info.delete_when === "detached" && !this.#attached.has(sandboxId);
-    if (awaitsClient && info.status !== "STARTING" && !this.#timers.has(sandboxId)) {
-      this.#schedule(sandboxId, ATTACH_MS);
-    }
+      this.#queue.forget(sandboxId);
+    } else if (status === "STOPPED") this.#schedule(sandboxId, 0);
+    else if (awaitsClient && status !== "STARTING") this.#schedule(sandboxId, ATTACH_MS);
   }
 
-  #cancel(sandboxId: string): void {
-    this.#timers.get(sandboxId)?.cancel();
-    this.#timers.delete(sandboxId);
-  }
-
+  /** A second run could delete a new sandbox with the same id. */
   #schedule(sandboxId: string, afterMs: number): void {
-    this.#cancel(sandboxId);
-    if (this.#isClosed) return;
-    const timer = this.#deps.clock.after(afterMs, () => void this.#delete(sandboxId));
-    this.#timers.set(sandboxId, timer);
-  }
-
-  async #delete(sandboxId: string): Promise<void> {
-    const { sandboxes, log } = this.#deps;
-    try {
-      await sandboxes.remove(sandboxId, "the node, because of delete_when");
-    } catch (error) {
-      if (isAppError(error, "sandbox_not_found")) return;
-      const fields = { sandbox_id: sandboxId, reason: errorText(error) };
-      log.warn("a sandbox with delete_when could not be deleted yet", fields);
-      this.#schedule(sandboxId, RETRY_MS);
-    }
+    if (this.#queue.running(sandboxId) === undefined) this.#queue.addAfter(afterMs, sandboxId);
   }
 }

@@ -6,16 +6,13 @@
 import { join } from "node:path";
 import {
   LIMITS,
-  endRun,
   errorText,
-  withoutTimeLimits,
   type Catalog,
   type Clock,
   type Folders,
   type LocalWrite,
   type Log,
   type LogPart,
-  type SandboxEnd,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 
@@ -109,31 +106,22 @@ export class EndedSandboxes {
     return { position: 0, bytes: Buffer.from(text ?? "", "latin1") };
   }
 
-  /** Gives the row for the same write that deletes the sandbox's own row. */
-  row(info: SandboxInfo, end: SandboxEnd): LocalWrite {
-    const {
-      pid: _pid,
-      note: _note,
-      end_at: _endAt,
-      paused_at: _pausedAt,
-      ...rest
-    } = endRun(withoutTimeLimits(info), end.at);
-    const logBytes = this.#logBytes.get(info.sandbox_id) ?? 0;
-    const value: Ended = { info: { ...rest, status: "DELETED", ports: {}, end }, logBytes };
-    return { table: "setting", key: `${PREFIX}${info.sandbox_id}`, value };
-  }
-
-  /** Call this when the row is written. */
-  async keep(row: LocalWrite): Promise<void> {
-    const id = row.key.slice(PREFIX.length);
-    this.#logBytes.delete(id);
+  /** Adds the record of a sandbox that is deleted now. */
+  keep(info: SandboxInfo): void {
+    const { sandbox_id: id } = info;
     // The newest one is last.
     this.#kept.delete(id);
-    this.#kept.set(id, row.value as Ended);
-    await this.trim();
+    this.#kept.set(id, { info, logBytes: this.#logBytes.get(id) ?? 0 });
+    this.#logBytes.delete(id);
   }
 
-  /** Removes the oldest ones above the limits. */
+  /** Gives the record's row, for the write that deletes the sandbox's own row. */
+  toWrites(sandboxId: string): LocalWrite[] {
+    const value = this.#kept.get(sandboxId);
+    return value === undefined ? [] : [{ table: "setting", key: PREFIX + sandboxId, value }];
+  }
+
+  /** Removes the oldest ones above the limits. What a full disk keeps goes at the next start. */
   async trim(): Promise<void> {
     const all = [...this.#kept].sort(([, a], [, b]) => (endedAt(a) < endedAt(b) ? 1 : -1));
     let bytes = 0;
@@ -146,8 +134,12 @@ export class EndedSandboxes {
     if (gone.length === 0) return;
     for (const id of gone) this.#kept.delete(id);
     const local = gone.map((id): LocalWrite => ({ table: "setting", key: `${PREFIX}${id}` }));
-    await this.#deps.catalog.merge([], { local, sync: false });
-    for (const id of gone) await this.#deps.folders.remove(this.#path(id));
+    try {
+      await this.#deps.catalog.merge([], { local, sync: false });
+      for (const id of gone) await this.#deps.folders.remove(this.#path(id));
+    } catch (err) {
+      this.#deps.log.warn("old records of deleted sandboxes could not be removed", { err });
+    }
   }
 
   #isOld(one: Ended): boolean {

@@ -1,78 +1,75 @@
 /** The steps by which a sandbox leaves this node or joins it. control/migration decides on them. */
 import {
   AppError,
+  SANDBOX_STATES,
+  baseSnapshotId,
   errorText,
-  sandboxKeys,
+  hasProcess,
+  isAsleep,
+  pickFields,
   timestampNow,
   toGuestSpec,
-  type Clock,
+  toSandboxModel,
+  transition,
+  withoutFields,
   type DriverSandbox,
   type DriverVolume,
-  type KeyedLock,
   type LocalWrite,
-  type Log,
-  type RuntimeDriver,
+  type SandboxEvent,
   type SandboxInfo,
   type SandboxRequest,
 } from "../../../domain/index.ts";
-import { saveBytes, type Space } from "../disk/space.ts";
-import { isAsleep, paused, running, stopped, toStaleCopy } from "./observed-state.ts";
-import type { SandboxDisks } from "./sandbox-disks.ts";
-import type { SandboxLifecycle } from "./sandbox-lifecycle.ts";
+import type { SandboxContext } from "./context.ts";
+import { explainSighting, noteExit, surveyHost } from "./monitor.ts";
+import { withSaveSpace } from "./pause.ts";
 import { networkFacts } from "./sandbox-network.ts";
-import type { SandboxRows } from "./sandbox-rows.ts";
-import type { SandboxSleep } from "./sandbox-sleep.ts";
-import type { SandboxMeter } from "./sandbox-stats.ts";
-import type { StoredTokens } from "./sandbox-tokens.ts";
+import type { SandboxRow } from "./sandbox-row.ts";
+import { notFoundError, type Sandbox } from "./sandbox.ts";
 
-/** Everything that a node's catalog has about a sandbox. */
-export interface SandboxRow {
-  readonly info: SandboxInfo;
-  readonly spec: SandboxRequest;
-  readonly tokens?: StoredTokens | undefined;
-}
+type MovableRow = SandboxRow & { readonly spec: SandboxRequest };
 
-export interface HandOverDeps {
-  readonly rows: SandboxRows;
-  readonly queue: KeyedLock;
-  readonly lifecycle: Pick<SandboxLifecycle, "follow">;
-  readonly disks: Pick<SandboxDisks, "measure">;
-  readonly sleep: Pick<SandboxSleep, "adopt">;
-  readonly meter: Pick<SandboxMeter, "forget">;
-  /** Ids and names that no new sandbox may take. */
-  readonly starts: Set<string>;
-  readonly driver: RuntimeDriver;
-  readonly space: Pick<Space, "reserve">;
-  readonly isolateGuests: boolean;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly beforeProcessEnds: (sandboxId: string) => Promise<void>;
-}
+/** Binding that protects the snapshot of a sandbox that is moving to this node. */
+const MOVE_TARGET = "move_target";
 
-export const hasProcess = (info: SandboxInfo): boolean =>
-  info.status === "RUNNING" && !isAsleep(info);
+/** Binding that protects the snapshot of another node's sandbox whose checkpoint is here. */
+export const CHECKPOINT_COPY = "checkpoint_copy";
+
+/** What is kept of a sandbox that another node has taken over. The copy has no timeout. */
+const STALE_COPY_FIELDS = [
+  ...(["project", "template_id", "generation", "snapshot_id", "node_id", "labels"] as const),
+  ...(["cpu_count", "memory_mib", "max_cpu_count", "max_memory_mib", "limits"] as const),
+  ...(["started_by", "token_id", "network", "inherited_network", "pause_mode"] as const),
+];
+
+const toRef = (info: SandboxInfo, binding_type: string) => ({
+  snapshot_id: baseSnapshotId(info),
+  sandbox_id: info.sandbox_id,
+  binding_type,
+});
 
 export class SandboxHandOver {
-  /** Ids of sandboxes whose folder may be here without a row, because a move is not settled. */
-  readonly unsettled = new Set<string>();
-  readonly durability: SandboxRows["durability"];
-  readonly #deps: HandOverDeps;
+  readonly durability: SandboxContext["durability"];
+  readonly #context: SandboxContext;
 
-  constructor(deps: HandOverDeps) {
-    this.#deps = deps;
-    this.durability = deps.rows.durability;
+  constructor(context: SandboxContext) {
+    this.#context = context;
+    this.durability = context.durability;
   }
 
-  /** Keeps all other operations from the sandbox. The steps below need this lock. */
+  /** Keeps all other operations from the sandbox, if it exists. The steps below need this lock. */
   lock<T>(sandboxId: string, work: () => Promise<T>): Promise<T> {
-    return this.#deps.queue.run(sandboxId, work, { operation: "move" });
+    const { registry } = this.#context;
+    const sandbox = registry.get(sandboxId);
+    if (sandbox === undefined) return work();
+    // Another sandbox may have got the id during the wait.
+    return sandbox.lock("transfer", () =>
+      registry.get(sandboxId) === sandbox ? work() : this.lock(sandboxId, work),
+    );
   }
 
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
-  read(idOrName: string): SandboxRow {
-    const { rows } = this.#deps;
-    const id = rows.resolveId(idOrName);
-    const [info = rows.find(id)] = rows.current([id]);
+  read(idOrName: string): MovableRow {
+    const { id, info, row } = this.#context.registry.require(idOrName);
     if (info.status === "STARTING") {
       throw new AppError("wrong_status", `sandbox ${id} is STARTING: move it when it runs`);
     }
@@ -80,100 +77,99 @@ export class SandboxHandOver {
       const why = "it ends with its client's connection, which a move would cut";
       throw new AppError("wrong_status", `sandbox ${id} cannot be moved: ${why}`);
     }
-    const spec = rows.specs.get(id);
-    if (spec !== undefined && info.note === undefined) {
-      return { info, spec, tokens: rows.storedTokens(id) };
-    }
+    const { spec, tokens } = row;
+    if (spec !== undefined && info.note === undefined) return { info, spec, tokens };
     const why = info.note ?? "the request that started it is lost";
     throw new AppError("sandbox_unavailable", `sandbox ${id} cannot be moved now: ${why}`);
   }
 
-  /** Pauses the guest without a change of the sandbox's status. After a failure it runs on. */
-  async suspend({ info, spec }: SandboxRow, signal: AbortSignal): Promise<void> {
-    const { driver, space } = this.#deps;
-    const bytes = await saveBytes(driver, info.sandbox_id, toGuestSpec(spec));
-    const reservation = await space.reserve(bytes, "snapshot");
-    try {
-      await this.#deps.beforeProcessEnds(info.sandbox_id);
-      await driver.pause({ sandboxId: info.sandbox_id }, { signal });
-    } finally {
-      reservation.release();
+  /** Begins the last round of a move. `keep` or `release` must follow, and then `settle`. */
+  leave(row: MovableRow, to: string): void {
+    const { registry } = this.#context;
+    // After a crash, only the sandbox's folder may be left.
+    const sandbox = registry.get(row.info.sandbox_id) ?? registry.add(row, { kind: "left", to });
+    if (SANDBOX_STATES[sandbox.state.kind].accepts.includes("leave")) {
+      void sandbox.record({ type: "leave" });
     }
+  }
+
+  /** Frees the id of a sandbox that has left or has not arrived, once its folder is gone. */
+  settle = (sandboxId: string): void => this.#context.registry.dropMoved(sandboxId);
+
+  /** Pauses the guest without a change of the sandbox's status. After a failure it runs on. */
+  async suspend(sandboxId: string, signal: AbortSignal): Promise<void> {
+    const save = () => this.#context.driver.pause({ sandboxId }, { signal });
+    await withSaveSpace(this.#context, this.#require(sandboxId), save);
   }
 
   /** @throws AppError as `RuntimeDriver.resume`, also if `beforeRun` fails */
   resume(
-    { info, spec }: SandboxRow,
+    { info, spec }: MovableRow,
     options: { signal: AbortSignal; beforeRun?: () => Promise<void> },
   ): Promise<DriverSandbox> {
-    const guest = toGuestSpec(spec, this.#deps.isolateGuests);
-    return this.#deps.driver.resume({ sandboxId: info.sandbox_id, guest }, options);
+    const guest = toGuestSpec(spec, this.#context.isolateGuests);
+    return this.#context.driver.resume({ sandboxId: info.sandbox_id, guest }, options);
   }
 
-  /** Shows users why a sandbox cannot be used. */
+  /** Shows users why a leaving sandbox cannot be used. */
   async note(sandboxId: string, note: string): Promise<void> {
-    const info = this.#deps.rows.known.get(sandboxId);
-    if (info !== undefined && info.note !== note) await this.#deps.rows.see({ ...info, note });
+    const sandbox = this.#context.registry.get(sandboxId);
+    if (sandbox?.state.kind !== "leaving") return;
+    await sandbox.record({ type: "update", fields: { note } });
   }
 
-  /** Continues a sandbox whose move has failed, with the end that it had. */
-  async keep(row: SandboxRow, signal: AbortSignal): Promise<void> {
-    const { rows, lifecycle } = this.#deps;
-    const { sandbox_id: id } = row.info;
-    const now = rows.known.get(id);
-    if (now === undefined) return;
-    const { note: _note, ...plain } = now;
-    // A guest that has ended meanwhile stays STOPPED.
-    const isWanted = hasProcess(row.info) && now.status !== "STOPPED";
-    await rows.see(isWanted ? await this.#run(row, signal) : plain);
-    lifecycle.follow(id);
+  /** Continues a sandbox whose move has failed. Its deadline stays as it was. */
+  async keep(row: MovableRow, signal: AbortSignal): Promise<void> {
+    const sandbox = this.#context.registry.get(row.info.sandbox_id);
+    if (sandbox?.state.kind !== "leaving") return;
+    await sandbox.record({ type: "cancel" }, ...(await this.#continue(row, sandbox.info, signal)));
   }
 
-  /** Removes a sandbox that another node owns now. May be repeated. */
-  async release(sandboxId: string, movedTo: string): Promise<void> {
-    const { rows, lifecycle, meter } = this.#deps;
-    if (rows.known.has(sandboxId)) await rows.forgetMoved(sandboxId, movedTo);
-    meter.forget(sandboxId);
-    lifecycle.follow(sandboxId);
+  /** Removes the row of a sandbox that another node owns now. May be repeated. */
+  async release(sandboxId: string, to: string): Promise<void> {
+    const [sandbox] = this.#context.registry.listed([sandboxId]);
+    await sandbox?.commit({ type: "depart", to });
   }
 
   /**
-   * Keeps the id and the name of an arriving sandbox free, and its template from being deleted.
-   * @returns a function that ends this
+   * Takes the id and the name of an arriving sandbox, until `settle`.
    * @throws AppError sandbox_already_exists
    */
-  expect(info: SandboxInfo): () => void {
-    const { rows, starts } = this.#deps;
-    const keys = sandboxKeys(info);
-    const isTaken = (key: string) =>
-      starts.has(key) || this.unsettled.has(key) || rows.known.has(rows.resolveId(key));
-    const taken = keys.find(isTaken);
-    if (taken !== undefined) {
-      throw new AppError("sandbox_already_exists", `sandbox ${taken} already exists`);
-    }
-    for (const key of keys) starts.add(key);
-    this.unsettled.add(info.sandbox_id);
-    rows.arriving.set(info.sandbox_id, info);
-    return () => {
-      for (const key of keys) starts.delete(key);
-      this.unsettled.delete(info.sandbox_id);
-      rows.arriving.delete(info.sandbox_id);
-    };
+  expect(info: SandboxInfo): void {
+    const sandbox = this.#context.registry.claim({ info }, { kind: "arriving" });
+    sandbox.targetRef = toRef(info, MOVE_TARGET);
   }
 
-  /** Call this after `expect`. @throws AppError snapshot_not_found, snapshot_deleting */
-  protectTemplate = (info: SandboxInfo): Promise<void> => this.#deps.rows.protectArriving(info);
+  /** Keeps an arriving sandbox's template. @throws AppError snapshot_not_found, snapshot_deleting */
+  async protectTemplate(info: SandboxInfo): Promise<void> {
+    const ref = toRef(info, MOVE_TARGET);
+    this.#require(info.sandbox_id).targetRef = ref;
+    await this.#context.refs.acquire(ref, "driver");
+  }
 
   /** Keeps the template of a checkpoint. @throws AppError snapshot_not_found, snapshot_deleting */
-  protectCopy = (recordId: string, info: SandboxInfo): Promise<void> =>
-    this.#deps.rows.protectCopied(recordId, info);
+  async protectCopy(recordId: string, info: SandboxInfo): Promise<void> {
+    const { checkpointRefs } = this.#context.registry;
+    const before = checkpointRefs.get(recordId);
+    if (before?.snapshot_id === baseSnapshotId(info)) return;
+    this.noteCopy(recordId, info);
+    try {
+      await this.#context.refs.acquire(toRef(info, CHECKPOINT_COPY), "driver");
+    } catch (error) {
+      if (before === undefined) checkpointRefs.delete(recordId);
+      else checkpointRefs.set(recordId, before);
+      throw error;
+    }
+  }
 
   /** Like `protectCopy`, for a checkpoint that has its ref from an earlier run. */
-  noteCopy = (recordId: string, info: SandboxInfo): void =>
-    void this.#deps.rows.copied.set(recordId, info);
+  noteCopy(recordId: string, info: SandboxInfo): void {
+    this.#context.registry.checkpointRefs.set(recordId, toRef(info, CHECKPOINT_COPY));
+  }
 
   async releaseCopy(recordId: string): Promise<void> {
-    if (this.#deps.rows.copied.delete(recordId)) await this.#deps.rows.compareRefs();
+    const { registry } = this.#context;
+    if (registry.checkpointRefs.delete(recordId)) await registry.compareRefs();
   }
 
   /**
@@ -187,67 +183,95 @@ export class SandboxHandOver {
     volumes: readonly DriverVolume[],
     signal: AbortSignal,
   ): Promise<void> {
-    const { rows, driver, clock, log } = this.#deps;
-    const [info, spec] = [rows.find(sandboxId), rows.specs.get(sandboxId)];
-    if (spec !== undefined && hasProcess(info)) {
-      await this.suspend({ info, spec }, signal).catch((error: unknown) => {
+    const { registry, driver, clock, log } = this.#context;
+    const { info, spec } = this.#require(sandboxId).row;
+    if (hasProcess(info)) {
+      await this.suspend(sandboxId, signal).catch((err: unknown) => {
         signal.throwIfAborted();
-        log.warn("only the disk of an outdated copy is kept", {
-          sandbox_id: sandboxId,
-          err: error,
-        });
+        log.warn("only the disk of an outdated copy is kept", { sandbox_id: sandboxId, err });
       });
     }
     await driver.moves?.rename(sandboxId, names.sandbox_id, volumes);
-    if (rows.known.has(names.sandbox_id)) return;
     const isPaused = (await driver.paused()).some((one) => one.sandboxId === names.sandbox_id);
+    if (registry.listed([names.sandbox_id]).length > 0) return;
     const at = timestampNow(clock);
-    const copy = { ...toStaleCopy(info, at), ...names };
-    const end = { reason: "node_lost", detail: "another node has taken it over", at } as const;
-    const aside = isPaused ? paused(copy, at) : stopped(copy, end);
-    await (spec === undefined ? rows.store(aside) : rows.adopt({ info: aside, spec }, []));
-    await this.#deps.disks.measure(aside);
+    const copy: SandboxInfo = {
+      ...pickFields(info, STALE_COPY_FIELDS),
+      ...names,
+      status: isPaused ? "PAUSED" : "STOPPED",
+      end: info.end ?? { reason: "node_lost", detail: "another node has taken it over", at },
+      ports: {},
+      timings: {},
+      created_at: at,
+      stale_copy_of: sandboxId,
+    };
+    const aside = registry.add({ info: copy }, { kind: "arriving" });
+    await aside.run("transfer", () => this.#arrive(aside, { info: copy, spec }, []));
   }
 
   /**
-   * Makes an imported sandbox one of this node. Resumes it if it ran before, unless `resumed` says
-   * that it runs already.
+   * Makes an imported sandbox a sandbox of this node. Resumes it if it ran before, unless `resumed`
+   * says that it runs already.
    * @param options.local rows to write in the same batch
    * @throws AppError catalog_degraded; the call may be repeated
    */
   async adopt(
-    row: SandboxRow,
+    row: MovableRow,
     options: {
       readonly resumed: DriverSandbox | undefined;
       readonly local: readonly LocalWrite[];
       readonly signal: AbortSignal;
     },
   ): Promise<SandboxInfo> {
-    const { rows, lifecycle, disks, sleep } = this.#deps;
     const { resumed, local, signal } = options;
-    const { warning: _warning, pid: _pid, ...rest } = row.info;
-    const here = { ...rest, ...networkFacts(row.spec, this.#deps) };
-    let info: SandboxInfo = isAsleep(here) ? here : { ...here, ports: {} };
-    if (resumed !== undefined) info = running(here, resumed);
-    else if (hasProcess(here)) info = await this.#run({ ...row, info }, signal);
-    await rows.adopt({ ...row, info }, local);
-    if (isAsleep(info)) await sleep.adopt(info);
-    lifecycle.follow(info.sandbox_id);
-    if (!hasProcess(info)) await disks.measure(info);
-    return info;
+    const sandbox = this.#require(row.info.sandbox_id);
+    if (sandbox.state.kind !== "arriving") return sandbox.info;
+    const here = {
+      ...withoutFields(row.info, "pid"),
+      ...networkFacts(row.spec, this.#context),
+      ports: isAsleep(row.info) ? row.info.ports : {},
+    };
+    let events: SandboxEvent[] = [];
+    if (resumed !== undefined) events = [{ type: "run", found: resumed }];
+    else if (hasProcess(here)) events = await this.#continue(row, here, signal);
+    const now = this.#context.clock.now();
+    const { info } = events.reduce((at, event) => transition(at, event, now), toSandboxModel(here));
+    await this.#arrive(sandbox, { ...row, info }, local);
+    return sandbox.info;
   }
 
-  /** Finds or resumes the guest. A guest that cannot be resumed stays paused. */
-  async #run(row: SandboxRow, signal: AbortSignal): Promise<SandboxInfo> {
-    const { driver, clock, log } = this.#deps;
-    const { sandbox_id } = row.info;
-    const live = (await driver.list()).find(({ sandboxId }) => sandboxId === sandbox_id);
+  async #arrive(sandbox: Sandbox, row: SandboxRow, local: readonly LocalWrite[]): Promise<void> {
+    const { registry, driver } = this.#context;
+    const info = await sandbox.commit({ type: "arrive", info: row.info }, { ...row, local });
+    // Replaces the ref of the move by the sandbox's own ref, in one batch.
+    await registry.tryCompareRefs();
+    if (isAsleep(info)) await driver.sleep?.adopt({ sandboxId: sandbox.id, ports: info.ports });
+    if (!hasProcess(info)) await sandbox.measureDisk();
+    if (sandbox.exitedPid !== undefined) void noteExit(this.#context, sandbox, sandbox.exitedPid);
+  }
+
+  /**
+   * Resumes a guest that the move has paused. A guest that cannot be resumed stays paused.
+   * @returns the events that lead from `info` to the result
+   */
+  async #continue(row: MovableRow, info: SandboxInfo, signal: AbortSignal) {
+    const { sandbox_id } = info;
+    let sighting = (await surveyHost(this.#context)).get(sandbox_id);
     try {
-      return running(row.info, live ?? (await this.resume(row, { signal })));
+      if (hasProcess(row.info) && sighting?.kind === "paused") {
+        sighting = { kind: "running", found: await this.resume(row, { signal }) };
+      }
     } catch (error) {
       signal.throwIfAborted();
-      log.error("the sandbox stays paused after its move", { sandbox_id, why: errorText(error) });
-      return paused(row.info, timestampNow(clock));
+      const why = errorText(error);
+      this.#context.log.error("the sandbox stays paused after its move", { sandbox_id, why });
     }
+    return explainSighting(this.#context, info, sighting);
+  }
+
+  #require(sandboxId: string): Sandbox {
+    const sandbox = this.#context.registry.get(sandboxId);
+    if (sandbox === undefined) throw notFoundError(sandboxId);
+    return sandbox;
   }
 }

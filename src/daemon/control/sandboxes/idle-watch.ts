@@ -2,41 +2,11 @@
  * Watches running sandboxes for idleness: those that may sleep, and all of them while memory is
  * low. Has no timer while there are none.
  */
-import {
-  Idleness,
-  type Clock,
-  type KeyedLock,
-  type Log,
-  type RuntimeDriver,
-  type SandboxInfo,
-} from "../../../domain/index.ts";
-import type { SandboxRows } from "./sandbox-rows.ts";
+import { Idleness, hasProcess, type SandboxInfo } from "../../../domain/index.ts";
+import type { SandboxContext } from "./context.ts";
+import type { Sandbox } from "./sandbox.ts";
 
-export interface IdleWatchDeps {
-  readonly rows: Pick<SandboxRows, "known">;
-  readonly queue: Pick<KeyedLock, "isBusy">;
-  readonly driver: Pick<RuntimeDriver, "sleep" | "measure">;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Called after each reading of a sandbox that has been idle for its `sleep_after_s`. */
-  readonly onDue: (sandboxId: string) => void;
-}
-
-export interface IdleSandbox {
-  readonly sandboxId: string;
-  readonly idleMs: number;
-  /** Memory that ends with its process. */
-  readonly bytes: number;
-}
-
-interface Watched {
-  readonly pid: number | undefined;
-  readonly idleness: Idleness;
-  /** Measured once in each idle period, because that is costly. */
-  bytes?: number | undefined;
-  hasDroppedCaches?: boolean;
-  isReading?: boolean;
-}
+type Watched = NonNullable<Sandbox["readings"]["idle"]>;
 
 const TICK_MS = 1_000;
 const MAX_PERIOD_MS = 5_000;
@@ -55,20 +25,19 @@ const periodMs = ({ sleep_after_s = 0 }: SandboxInfo): number =>
   Math.min(MAX_PERIOD_MS, (sleep_after_s * 1_000) / 4 || MAX_PERIOD_MS);
 
 export class IdleWatch {
-  readonly #deps: IdleWatchDeps;
-  readonly #watched = new Map<string, Watched>();
+  readonly #context: SandboxContext;
+  readonly #onDue: (sandboxId: string) => void;
   #isMemoryLow = false;
   #timer: { cancel(): void } | undefined;
   #isClosed = false;
 
-  constructor(deps: IdleWatchDeps) {
-    this.#deps = deps;
-  }
-
-  /** Call this for each new state of a sandbox. */
-  follow(sandboxId: string): void {
-    const info = this.#deps.rows.known.get(sandboxId);
-    if (info !== undefined && this.#isWanted(info)) this.#schedule();
+  /** @param onDue called after each reading of a sandbox that has been idle for `sleep_after_s` */
+  constructor(context: SandboxContext, onDue: (sandboxId: string) => void) {
+    this.#context = context;
+    this.#onDue = onDue;
+    context.registry.follow(({ info }) => {
+      if (this.#isWanted(info)) this.#schedule();
+    });
   }
 
   /** While memory is low, idle guests drop their file caches. */
@@ -77,30 +46,24 @@ export class IdleWatch {
     if (isLow) this.#schedule();
   }
 
-  noteUse(sandboxId: string): void {
-    this.#watched.get(sandboxId)?.idleness.noteUse(this.#deps.clock.monotonic());
-  }
-
   /** Lists the sandboxes that could sleep now, the longest idle first. */
-  listIdle(): IdleSandbox[] {
-    const { rows, queue } = this.#deps;
-    const found: IdleSandbox[] = [];
-    for (const [sandboxId, { pid, idleness, bytes }] of this.#watched) {
-      const info = rows.known.get(sandboxId);
-      if (info === undefined || !maySleep(info) || !this.#isWanted(info) || info.pid !== pid)
-        continue;
-      if (idleness.idleMs < MIN_IDLE_MS || bytes === undefined || queue.isBusy(sandboxId)) continue;
-      found.push({ sandboxId, idleMs: idleness.idleMs, bytes });
-    }
+  listIdle(): { sandbox: Sandbox; idleMs: number; bytes: number }[] {
+    const found = this.#context.registry.listed().flatMap((sandbox) => {
+      const { info, readings, operation } = sandbox;
+      const [bytes, idleMs = 0] = [readings.idle?.bytes, readings.idle?.idleness.idleMs];
+      const isFree = maySleep(info) && this.#isWanted(info) && operation === undefined;
+      return isFree && idleMs >= MIN_IDLE_MS && bytes !== undefined
+        ? { sandbox, idleMs, bytes }
+        : [];
+    });
     return found.sort((a, b) => b.idleMs - a.idleMs);
   }
 
   /** Takes a reading now, and returns how long the sandbox has been idle. */
-  async readIdleMs(sandboxId: string): Promise<number> {
-    const { driver, clock } = this.#deps;
-    const watched = this.#watched.get(sandboxId);
+  async readIdleMs({ id, readings: { idle: watched } }: Sandbox): Promise<number> {
+    const { driver, clock } = this.#context;
     if (watched === undefined) return 0;
-    const reading = await driver.sleep?.activity(sandboxId).catch(() => undefined);
+    const reading = await driver.sleep?.activity(id).catch(() => undefined);
     watched.idleness.read(clock.monotonic(), reading);
     if (watched.idleness.idleMs >= MIN_IDLE_MS) return watched.idleness.idleMs;
     watched.bytes = undefined;
@@ -114,44 +77,43 @@ export class IdleWatch {
   }
 
   #isWanted(info: SandboxInfo): boolean {
-    const isAwake = info.status === "RUNNING" && info.asleep_since === undefined;
-    return isAwake && info.note === undefined && (this.#isMemoryLow || maySleep(info));
+    return hasProcess(info) && info.note === undefined && (this.#isMemoryLow || maySleep(info));
   }
 
   #schedule(): void {
-    if (this.#isClosed || this.#deps.driver.sleep === undefined) return;
-    this.#timer ??= this.#deps.clock.after(TICK_MS, () => {
+    if (this.#isClosed || this.#context.driver.sleep === undefined) return;
+    this.#timer ??= this.#context.clock.after(TICK_MS, () => {
       this.#timer = undefined;
       this.#tick();
     });
   }
 
   #tick(): void {
-    const { rows, queue, clock, log } = this.#deps;
+    const { registry, clock, log } = this.#context;
     const now = clock.monotonic();
-    for (const [id, { pid }] of this.#watched) {
-      const info = rows.known.get(id);
-      if (info === undefined || !this.#isWanted(info) || info.pid !== pid) this.#watched.delete(id);
-    }
-    for (const [id, info] of rows.known) {
-      if (!this.#isWanted(info)) continue;
-      const watched = this.#watched.get(id) ?? { pid: info.pid, idleness: new Idleness(now) };
-      this.#watched.set(id, watched);
+    for (const sandbox of registry.listed()) {
+      const { id, info, readings, operation } = sandbox;
+      if (!this.#isWanted(info)) {
+        readings.idle = undefined;
+        continue;
+      }
+      this.#schedule();
+      const watched = (readings.idle ??= { idleness: new Idleness(now) });
       const isDue = now - watched.idleness.readAt > periodMs(info) - TICK_MS / 2;
-      if (!isDue || watched.isReading === true || queue.isBusy(id)) continue;
+      if (!isDue || watched.isReading === true || operation !== undefined) continue;
       watched.isReading = true;
-      void this.#check(info, watched)
+      void this.#check(sandbox, watched)
         .catch((err: unknown) => log.debug("a guest could not be read", { sandbox_id: id, err }))
         .finally(() => (watched.isReading = false));
     }
-    if (this.#watched.size > 0) this.#schedule();
   }
 
-  async #check(info: SandboxInfo, watched: Watched): Promise<void> {
-    const { driver, log, onDue } = this.#deps;
+  async #check(sandbox: Sandbox, watched: Watched): Promise<void> {
+    const { driver, log } = this.#context;
+    const { info } = sandbox;
     const { sandbox_id: id, sleep_after_s = 0 } = info;
-    const idleMs = await this.readIdleMs(id);
-    if (maySleep(info) && idleMs >= sleep_after_s * 1_000) onDue(id);
+    const idleMs = await this.readIdleMs(sandbox);
+    if (maySleep(info) && idleMs >= sleep_after_s * 1_000) this.#onDue(id);
     if (idleMs < MIN_IDLE_MS) return;
     watched.bytes ??= (await driver.measure?.(id))?.ownMemoryBytes;
     if (watched.hasDroppedCaches === true) {

@@ -36,6 +36,22 @@ export interface MemoryReservation {
   release(): void;
 }
 
+/** Starts sandboxes once they are admitted, and frees their reservation if that fails. */
+export async function withReservation<T>(
+  admitted: Promise<MemoryReservation>,
+  start: () => Promise<T>,
+): Promise<T> {
+  const reservation = await admitted;
+  try {
+    const result = await start();
+    reservation.started();
+    return result;
+  } catch (error) {
+    reservation.release();
+    throw error;
+  }
+}
+
 /** Memory for the guest of a build, which takes it bit by bit. */
 export interface BuildReservation {
   /** Call this when the guest runs. @param measure returns the bytes that only it uses */

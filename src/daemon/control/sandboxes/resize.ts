@@ -9,19 +9,10 @@ import {
   withSize,
   type GuestSize,
   type ResizeSandboxRequest,
-  type RuntimeDriver,
   type SandboxInfo,
-  type SandboxRequest,
 } from "../../../domain/index.ts";
-import type { SandboxAdmission } from "./sandbox-admission.ts";
-import type { SandboxRows } from "./sandbox-rows.ts";
-
-export interface ResizeDeps {
-  readonly rows: Pick<SandboxRows, "specs" | "store">;
-  readonly driver: RuntimeDriver;
-  readonly admission: Pick<SandboxAdmission, "reserveGrowth">;
-  readonly isolateGuests: boolean;
-}
+import type { SandboxContext } from "./context.ts";
+import type { Sandbox } from "./sandbox.ts";
 
 /** @throws AppError size_unavailable */
 function assertReachable(info: SandboxInfo, before: GuestSize, wanted: GuestSize): void {
@@ -39,35 +30,25 @@ function assertReachable(info: SandboxInfo, before: GuestSize, wanted: GuestSize
 }
 
 /**
- * Call this while no other operation on the sandbox runs. The new size is stored first, so that
- * after a crash quotas and usage never count less memory than the guest has.
+ * The new size is stored first, so that after a crash quotas and usage never count less memory than
+ * the guest has.
  * @throws AppError driver_unsupported, size_unavailable, quota_exceeded, no_capacity,
  *   sandbox_unavailable; the earlier size then stays
  */
 export async function resizeSandbox(
-  { rows, driver, admission, isolateGuests }: ResizeDeps,
-  { info, spec }: { readonly info: SandboxInfo; readonly spec: SandboxRequest },
+  { driver, admission, isolateGuests }: SandboxContext,
+  sandbox: Sandbox,
   request: ResizeSandboxRequest,
 ): Promise<SandboxInfo> {
-  const { sandbox_id: sandboxId } = info;
-  if (driver.resize === undefined) throw unsupportedError(driver.name, "resize");
+  const { info, spec } = sandbox.requireRunning();
+  const resize = driver.resize?.bind(driver);
+  if (resize === undefined) throw unsupportedError(driver.name, "resize");
   const next = withSize(spec, request);
   const guest = toGuestSpec(next, isolateGuests);
   const size = toGuestSize(guest);
   assertReachable(info, toGuestSize(toGuestSpec(spec)), size);
-  const resized = { ...info, cpu_count: size.cpus, memory_mib: size.memoryMib };
-  const claim = await admission.reserveGrowth(info, resized);
-  try {
-    rows.specs.set(sandboxId, next);
-    await rows.store(resized);
-    await driver.resize(sandboxId, guest);
-    claim.done();
-    return resized;
-  } catch (error) {
-    rows.specs.set(sandboxId, spec);
-    await rows.store(info);
-    throw error;
-  } finally {
-    claim.cancel();
-  }
+  const fields = { cpu_count: size.cpus, memory_mib: size.memoryMib };
+  const claim = await admission.reserveGrowth(info, { ...info, ...fields });
+  const apply = () => resize(sandbox.id, guest);
+  return sandbox.reconfigure(next, fields, apply).finally(() => claim.done());
 }

@@ -1,17 +1,20 @@
 /** Admits sandboxes to run or to pause: by their project's quota, and by this node's memory. */
-import { assertLifetimeLeft, type Quota, type SandboxInfo } from "../../../domain/index.ts";
+import {
+  assertLifetimeLeft,
+  baseSnapshotId,
+  type Quota,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
 import type { Claim } from "../quotas/claims.ts";
 import { restingHolding, runningHolding } from "../quotas/holdings.ts";
 import { NO_CLAIM, type Quotas } from "../quotas/quotas.ts";
 import type { MemoryAdmission, MemoryReservation } from "./memory-admission.ts";
-import type { SandboxDisks } from "./sandbox-disks.ts";
-import { baseSnapshotId } from "./sandbox-rows.ts";
+import type { Sandbox } from "./sandbox.ts";
 
-export interface AdmissionDeps {
+interface AdmissionDeps {
   /** Absent where there are no projects. */
   readonly quotas?: Pick<Quotas, "claim" | "limits">;
   readonly memory: Pick<MemoryAdmission, "reserve" | "assertHolds">;
-  readonly disks: Pick<SandboxDisks, "measure">;
 }
 
 const MIB = 1_048_576;
@@ -88,11 +91,12 @@ export class SandboxAdmission {
    * @param memoryBytes the most that its saved memory can take
    * @throws AppError quota_exceeded
    */
-  async claimPause(info: SandboxInfo, memoryBytes: number): Promise<Claim> {
-    const { quotas, disks } = this.#deps;
+  async claimPause(sandbox: Sandbox, memoryBytes: number): Promise<Claim> {
+    const { quotas } = this.#deps;
+    const { info } = sandbox;
     if (quotas === undefined || typeof this.limits(info).max_disk_bytes !== "number")
       return NO_CLAIM;
-    const bytes = memoryBytes + ((await disks.measure(info)) ?? 0);
+    const bytes = memoryBytes + ((await sandbox.measureDisk()) ?? 0);
     return quotas.claim(info.project, { holdings: [restingHolding(info, bytes)] });
   }
 }

@@ -4,22 +4,20 @@ import {
   toGuestSpec,
   limitsWarning,
   networkWarning,
-  type Log,
-  type RuntimeDriver,
+  withChangedNetwork,
   type SandboxInfo,
   type SandboxRequest,
+  type Caller,
+  type NetworkConfig,
 } from "../../../domain/index.ts";
-
-export interface NetworkDeps {
-  readonly driver: RuntimeDriver;
-  /** True if no guest gets a network, whatever its request says. */
-  readonly isolateGuests: boolean;
-}
+import type { WorkQueue } from "../work/work-queue.ts";
+import type { SandboxContext } from "./context.ts";
+import type { Sandbox } from "./sandbox.ts";
 
 /** Describes the network in a sandbox's view, and what this node does not enforce. */
 export function networkFacts(
   { cube_network_config: network, inherited_network = [], limits }: SandboxRequest,
-  { driver, isolateGuests }: NetworkDeps,
+  { driver, isolateGuests }: SandboxContext,
 ): Pick<SandboxInfo, "network" | "inherited_network" | "warning"> {
   const warning = [
     networkWarning(network, driver, isolateGuests),
@@ -28,9 +26,9 @@ export function networkFacts(
     .filter((text) => text !== "")
     .join("; ");
   return {
-    ...(network === undefined ? {} : { network }),
-    ...(inherited_network.length === 0 ? {} : { inherited_network }),
-    ...(warning === "" ? {} : { warning }),
+    network,
+    inherited_network: inherited_network.length === 0 ? undefined : inherited_network,
+    warning: warning === "" ? undefined : warning,
   };
 }
 
@@ -39,40 +37,31 @@ export function networkFacts(
  * after a crash does not bring back the old ones.
  * @throws AppError driver_unsupported, sandbox_unavailable; the old rules then stay
  */
-export async function changeNetwork(
-  change: {
-    readonly sandboxId: string;
-    readonly spec: SandboxRequest;
-    readonly next: SandboxRequest;
-    readonly keep: (spec: SandboxRequest) => Promise<SandboxInfo>;
-  },
-  { driver, isolateGuests }: NetworkDeps,
+export function changeNetwork(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  { network, caller }: { readonly network: NetworkConfig; readonly caller?: Caller },
 ): Promise<SandboxInfo> {
-  const { sandboxId, spec, next, keep } = change;
+  const { driver, isolateGuests } = context;
+  const spec = withChangedNetwork(sandbox.requireRunning().spec, network, caller);
   assertCapability(driver, "networkRules");
-  const info = await keep(next);
-  try {
-    await driver.setNetwork(sandboxId, toGuestSpec(next, isolateGuests));
-    return info;
-  } catch (error) {
-    await keep(spec);
-    throw error;
-  }
+  const apply = () => driver.setNetwork(sandbox.id, toGuestSpec(spec, isolateGuests));
+  return sandbox.reconfigure(spec, networkFacts(spec, context), apply);
 }
 
-/**
- * Gives a filter to each sandbox that the driver lists as unfiltered.
- * @param apply gives a sandbox its current rules again
- */
-export async function repairNetworks(
-  apply: (sandboxId: string) => Promise<boolean>,
-  { driver, log }: { readonly driver: RuntimeDriver; readonly log: Log },
-): Promise<void> {
-  for (const sandbox_id of driver.listUnfiltered?.() ?? []) {
-    try {
-      if (await apply(sandbox_id)) log.info("a sandbox has a new network filter", { sandbox_id });
-    } catch (err) {
-      log.warn("a sandbox has no network filter", { sandbox_id, err });
-    }
-  }
+/** Gives a new filter to each sandbox that the driver lists as unfiltered. */
+export function watchFilters(context: SandboxContext): WorkQueue {
+  const { queues, registry, driver, isolateGuests, log } = context;
+  const repair = async ({ id, state, info, row: { spec } }: Sandbox): Promise<void> => {
+    if (state.kind !== "running" || info.note !== undefined || spec === undefined) return;
+    await driver.setNetwork(id, toGuestSpec(spec, isolateGuests));
+    log.info("a sandbox has a new network filter", { sandbox_id: id });
+  };
+  const list = () => driver.listUnfiltered?.() ?? [];
+  const isDue = (id: string) => list().includes(id);
+  const run = (id: string) => {
+    const sandbox = registry.get(id);
+    return sandbox?.lock("update", () => repair(sandbox));
+  };
+  return queues.create({ name: "sandbox-filters", concurrency: 4, list, isDue, run }).start();
 }

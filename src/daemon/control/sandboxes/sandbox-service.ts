@@ -112,7 +112,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     },
     async delete(id, { actor, caller }) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
-      await sandboxes.remove(sandboxes.resolveId(id), actor);
+      await sandboxes.remove(id, actor);
     },
     async resume(id, request) {
       refuseWhenDraining();
@@ -137,11 +137,11 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     },
     async fork(id, request) {
       refuseWhenDraining();
-      return sandboxes.fork(sandboxes.resolveId(id), request);
+      return sandboxes.fork(id, request);
     },
     async setNetwork(id, network, { caller }) {
       assertNetwork(network);
-      return sandboxes.setNetwork(sandboxes.resolveId(id), network, caller);
+      return sandboxes.setNetwork(id, { network, caller });
     },
   };
 }

@@ -3,7 +3,7 @@
  * and the audit trail can name the caller.
  */
 import { createHmac } from "node:crypto";
-import type { SandboxInfo, SandboxTokens } from "../../../domain/index.ts";
+import type { SandboxInfo, SandboxTokens, Random } from "../../../domain/index.ts";
 
 /** A caller that has obtained tokens of a sandbox. */
 export interface TokenHolder {
@@ -15,7 +15,7 @@ export interface HeldTokens extends SandboxTokens {
   readonly holder: TokenHolder;
 }
 
-/** The two secrets are the tokens of the caller that started the sandbox, as in 0.1.0. */
+/** The two secrets are the tokens of the caller that started the sandbox. */
 export interface StoredTokens extends SandboxTokens {
   /** All other holders, oldest first. */
   readonly holders?: readonly TokenHolder[];
@@ -23,6 +23,13 @@ export interface StoredTokens extends SandboxTokens {
 
 /** A signed URL is tried with the token of each holder. One more holder replaces the oldest. */
 const MAX_HOLDERS = 32;
+
+const TOKEN_BYTES = 32;
+
+export function createTokens(random: Random): SandboxTokens {
+  const make = () => Buffer.from(random.bytes(TOKEN_BYTES)).toString("base64url");
+  return { envd: make(), traffic: make() };
+}
 
 const holderKey = ({ token_id, actor }: TokenHolder): string => token_id ?? actor;
 

@@ -3,7 +3,6 @@
  * signed URL may name no sandbox: the token identifies the sandbox.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
-import type { SandboxTokens } from "../../../domain/index.ts";
 
 export interface SignedFile {
   /** Exactly as in the URL; blank when it is absent. */
@@ -28,12 +27,3 @@ export function computeSignature(
 /** Compares in constant time. Does not check the expiry. */
 export const isSignedWith = (token: string, signed: SignedFile): boolean =>
   timingSafeEqual(hash(computeSignature(token, signed)), hash(signed.signature));
-
-/** Returns the id of the sandbox with whose token the request was signed. */
-export function findSigner(
-  all: Iterable<readonly [sandboxId: string, tokens: SandboxTokens]>,
-  signed: SignedFile,
-): string | undefined {
-  for (const [id, { envd }] of all) if (isSignedWith(envd, signed)) return id;
-  return undefined;
-}

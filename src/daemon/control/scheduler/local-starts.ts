@@ -1,6 +1,7 @@
 /** Starts sandboxes and creates volumes here for any node's scheduler, and reports the load. */
 import {
   AppError,
+  isAsleep,
   type CallContext,
   type CreateVolumeRequest,
   type NodeLoad,
@@ -11,7 +12,6 @@ import {
   type VolumeService,
 } from "../../../domain/index.ts";
 import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
-import { isAsleep } from "../sandboxes/observed-state.ts";
 import type { LocalSandboxService } from "../sandboxes/sandbox-service.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 

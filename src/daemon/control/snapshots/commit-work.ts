@@ -100,10 +100,13 @@ export async function commitSandbox(
   const dir = join(deps.workDir, `commit-${id}`);
   let frozen: DriverSnapshot | undefined;
   try {
-    frozen = await sandboxes.snapshot(
-      { sandboxId, snapshotId: id, dir, sync: true },
-      { signal: steps.signal, onStep: (step) => steps.say(step) },
-    );
+    frozen = await sandboxes.snapshot(sandboxId, {
+      snapshotId: id,
+      dir,
+      sync: true,
+      signal: steps.signal,
+      onStep: (step) => steps.say(step),
+    });
     const pause = Math.round(frozen.timings["pause_ms"] ?? 0);
     steps.say(
       `memory and disk of ${sandboxId} were snapshotted; the sandbox paused for ${pause} ms`,

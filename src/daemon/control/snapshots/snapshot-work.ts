@@ -279,7 +279,7 @@ export class SnapshotsWorker {
     try {
       const dir = join(templatesDir, id);
       const isDiskOnly = snapshot_mode === "filesystem";
-      return await sandboxes.snapshot({ sandboxId, snapshotId: id, dir, isDiskOnly }, { signal });
+      return await sandboxes.snapshot(sandboxId, { snapshotId: id, dir, isDiskOnly, signal });
     } finally {
       reservation.release();
     }
@@ -347,10 +347,13 @@ export class SnapshotsWorker {
     const generation = Math.max(refs.nextGeneration(sandboxId), Math.max(0, ...past) + 1);
     const from_id = info.snapshot_id ?? info.template_id;
     await this.#enter(job, "ROLLBACK_DRIVING", undefined, { sandbox_gen: generation, from_id });
-    const after = await sandboxes.rollback(
-      { sandboxId, snapshotId: id, snapshot, generation },
-      { signal, onRestored: () => this.#enter(job, "ROLLBACK_RECOVERING") },
-    );
+    const after = await sandboxes.rollback(sandboxId, {
+      snapshotId: id,
+      snapshot,
+      generation,
+      signal,
+      onRestored: () => this.#enter(job, "ROLLBACK_RECOVERING"),
+    });
     const took = Math.round(after.timings["running_ms"] ?? 0);
     this.#say(job, "info", `${sandboxId} runs on ${id} again, after ${took} ms`);
     await this.#finish(job);

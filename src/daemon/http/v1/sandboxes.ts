@@ -5,6 +5,7 @@ import {
   networkConfigSchema,
   resizeSandboxSchema,
   stopSandboxSchema,
+  isAppError,
   type SandboxFilter,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -117,8 +118,14 @@ async function tokensFor({ guests, auth }: RouteDeps, c: AppContext, sandbox: Sa
   const isAllowed =
     mayChange({ trusted: c.get("trusted") }, auth) && mayWorkIn(c.get("caller"), sandbox);
   if (!isAllowed || guests === undefined || sandbox.status === "DELETED") return {};
-  const { envd, traffic } = await guests.tokens(sandbox.sandbox_id, c.get("caller"));
-  return { envd_token: envd, traffic_token: traffic };
+  try {
+    const { envd, traffic } = await guests.tokens(sandbox.sandbox_id, c.get("caller"));
+    return { envd_token: envd, traffic_token: traffic };
+  } catch (error) {
+    // A full disk cannot store a new holder, but the operator must still see the sandbox.
+    if (isAppError(error, "catalog_degraded")) return {};
+    throw error;
+  }
 }
 
 const info = route(

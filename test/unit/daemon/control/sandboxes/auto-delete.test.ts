@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { SILENT_LOG } from "../../../../../src/daemon/cli/kit/silent-log.ts";
 import { createEventHub } from "../../../../../src/daemon/control/records/events.ts";
 import { AutoDelete } from "../../../../../src/daemon/control/sandboxes/auto-delete.ts";
+import { WorkQueues } from "../../../../../src/daemon/control/work/work-queues.ts";
 import { realRandom } from "../../../../../src/daemon/host/effects/random.ts";
 import type { SandboxInfo } from "../../../../../src/domain/index.ts";
 import { aSandbox } from "../../../../support/fake-http-service.ts";
@@ -21,7 +22,11 @@ function open(...found: Partial<SandboxInfo>[]) {
       hub.publish("sandbox", id, { deleted: true });
     },
   };
-  const autoDelete = new AutoDelete({ sandboxes, hub, clock, log: SILENT_LOG });
+  const autoDelete = new AutoDelete({
+    sandboxes,
+    hub,
+    queues: new WorkQueues({ clock, log: SILENT_LOG }),
+  });
   async function leftAfter(ms: number): Promise<string[]> {
     clock.advance(ms);
     await new Promise(setImmediate);

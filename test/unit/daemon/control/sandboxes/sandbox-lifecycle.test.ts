@@ -2,7 +2,6 @@
 import { rm } from "node:fs/promises";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import { toRunRequest } from "../../../../../src/daemon/http/e2b/create-request.ts";
-import { Deadlines } from "../../../../../src/daemon/control/sandboxes/deadlines.ts";
 import type {
   AppError,
   DriverSnapshot,
@@ -104,8 +103,8 @@ describe("a paused sandbox", () => {
     await sandboxes.refresh();
     await sandboxes.lifecycle.setTimeout("short", { timeout_s: 600 });
     const woken = await Promise.all([
-      sandboxes.lifecycle.resume("short"),
-      sandboxes.lifecycle.resume("short"),
+      sandboxes.lifecycle.resume("short", {}),
+      sandboxes.lifecycle.resume("short", {}),
     ]);
     expect(woken.map(({ resumed }) => resumed)).toEqual([true, false]);
     const { end_at = "", status } = woken[1].sandbox;
@@ -135,13 +134,15 @@ describe("a paused sandbox", () => {
 
   it("refuses what needs a running one, and wakes by itself only if it may", async () => {
     const { sandboxes } = setup.node;
-    await sandboxes.lifecycle.pause("sb-1");
-    await expect(sandboxes.lifecycle.pause("sb-1")).rejects.toMatchObject({ code: "wrong_status" });
+    await sandboxes.lifecycle.pause("sb-1", {});
+    await expect(sandboxes.lifecycle.pause("sb-1", {})).rejects.toMatchObject({
+      code: "wrong_status",
+    });
     expect(() => sandboxes.running("sb-1")).toThrow("is PAUSED, not RUNNING: resume it first");
     await sandboxes.wake("sb-1");
     expect(getStatus(setup.node)).toBe("PAUSED");
     await run({ sandbox_id: "sb-2", name: "sleeper", auto_resume: true });
-    await sandboxes.lifecycle.pause("sb-2");
+    await sandboxes.lifecycle.pause("sb-2", {});
     await Promise.all([sandboxes.wake("sleeper"), sandboxes.wake("sleeper")]);
     expect(getStatus(setup.node, "sb-2")).toBe("RUNNING");
   });
@@ -150,7 +151,7 @@ describe("a paused sandbox", () => {
     const { sandboxes } = setup.node;
     await run({ sandbox_id: "sb-2", auto_resume: true });
     const { begun, end } = blockStep();
-    const pausing = sandboxes.lifecycle.pause("sb-2");
+    const pausing = sandboxes.lifecycle.pause("sb-2", {});
     await begun;
     const woken = sandboxes.wake("sb-2");
     setup.fake.before = () => Promise.resolve();
@@ -169,7 +170,7 @@ describe("a paused sandbox", () => {
           resolve();
         };
       });
-      void node.sandboxes.lifecycle[what]("sb-1");
+      void node.sandboxes.lifecycle[what]("sb-1", {});
       await reached;
       fake.after = () => Promise.resolve();
       return restart();
@@ -183,7 +184,7 @@ describe("a paused sandbox", () => {
   it("can be deleted, also while it is being paused", async () => {
     const { sandboxes } = setup.node;
     const { begun } = blockStep();
-    const pausing = sandboxes.lifecycle.pause("sb-1");
+    const pausing = sandboxes.lifecycle.pause("sb-1", {});
     const refused = expect(pausing).rejects.toThrow("sandbox sb-1 is being deleted");
     await begun;
     await sandboxes.remove("sb-1");
@@ -242,33 +243,5 @@ describe("a deleted sandbox", () => {
     await sandboxes.remove("sb-1");
     await run({ sandbox_id: "sb-1" });
     expect(sandboxes.ended()).toEqual([]);
-  });
-});
-
-describe("a deadline", () => {
-  it("may be further away than a timer of the host can be", () => {
-    let now = 0;
-    const timers: { at: number; call: () => void }[] = [];
-    const clock = {
-      now: () => now,
-      monotonic: () => now,
-      sleep: () => Promise.resolve(),
-      after(ms: number, call: () => void) {
-        const timer = { at: now + ms, call };
-        timers.push(timer);
-        return { cancel: () => void timers.splice(timers.indexOf(timer), 1) };
-      },
-    };
-    const due: number[] = [];
-    const deadlines = new Deadlines(clock, () => void due.push(now));
-    const end = 90 * 24 * 3_600_000;
-    deadlines.set("one", new Date(end).toISOString());
-    while (timers.length > 0) {
-      const next = timers.shift()!;
-      expect(next.at - now).toBeLessThan(2 ** 31);
-      now = next.at;
-      next.call();
-    }
-    expect(due).toEqual([end]);
   });
 });

@@ -254,9 +254,9 @@ it("removes a sandbox that failed to start as soon as the catalog accepts writes
     snapshot,
   });
   await expect(start).rejects.toThrow("does not start");
-  expect(node.sandboxes.list()).toHaveLength(2);
-  await node.sandboxes.refresh();
-  expect(node.sandboxes.list()).toHaveLength(2);
+  expect(node.sandboxes.list()).toHaveLength(1);
+  await expect(node.sandboxes.refresh()).rejects.toThrow("full");
+  expect(node.refs.active()).toHaveLength(2);
   node.refs.releaseBySandbox = releaseBySandbox;
   await node.sandboxes.refresh();
   expect(node.sandboxes.list().map(({ sandbox_id }) => sandbox_id)).toEqual(["sb-1"]);

@@ -1,0 +1,38 @@
+/** What the operations on this node's sandboxes depend on. */
+import type { ForeignSandboxes, Tracer } from "../../../domain/index.ts";
+import type { Space } from "../disk/space.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
+import type { SandboxDurability } from "./durability-hooks.ts";
+import type { MemoryAdmission } from "./memory-admission.ts";
+import type { PoolDemand } from "./pool-demand.ts";
+import type { SandboxRegistry } from "./registry.ts";
+import type { SandboxAdmission } from "./sandbox-admission.ts";
+import type { SandboxDeps } from "./sandbox.ts";
+
+export interface SandboxesDeps extends SandboxDeps {
+  /** Sandboxes of other drivers. Absent if there is only one driver. */
+  readonly foreignSandboxes?: ForeignSandboxes;
+  readonly space: Pick<Space, "reserve">;
+  readonly volumes: Pick<Volumes, "has" | "get" | "imagePath" | "assertNotHeld" | "copies">;
+  readonly memory: MemoryAdmission;
+  readonly queues: WorkQueues;
+  readonly nodeId: string;
+  readonly dir: string;
+  /** VM processes to keep prepared for a template's snapshot, from its first sandbox on. */
+  readonly poolSize: number | "auto";
+  readonly tracer?: Tracer;
+  /** True if no guest gets a network, whatever its request says. */
+  readonly isolateGuests: boolean;
+  readonly onStarted: (milliseconds: number) => void;
+  readonly onWoken?: (milliseconds: number) => void;
+}
+
+export interface SandboxContext extends SandboxesDeps {
+  readonly registry: SandboxRegistry;
+  readonly admission: SandboxAdmission;
+  readonly durability: SandboxDurability;
+  readonly demand: PoolDemand;
+  /** Runs before a deletion, a pause or a rollback. Never rejects. */
+  beforeProcessEnds: (sandboxId: string) => Promise<void>;
+}

@@ -1,0 +1,44 @@
+/**
+ * Deletes sandboxes whose lock the caller holds. The files go first, because that needs no space on
+ * a full disk. From then on the sandbox is deleted, even if its row cannot be removed yet: a daemon
+ * that finds a row without files removes the row.
+ */
+import type { SandboxEnd } from "../../../domain/index.ts";
+import type { SandboxContext } from "./context.ts";
+import type { Sandbox } from "./sandbox.ts";
+
+/** Also removes the checkpoints of a durable sandbox. @throws AppError fenced, no_quorum */
+export async function deleteSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  end: SandboxEnd,
+): Promise<void> {
+  const { info } = sandbox;
+  if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);
+  await deleteLocally(context, sandbox, end);
+}
+
+/** The reason and the sandbox's log are kept for a while. */
+export async function deleteLocally(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  end: SandboxEnd,
+): Promise<void> {
+  const { foreignSandboxes, driver, ended } = context;
+  const { id } = sandbox;
+  await context.beforeProcessEnds(id);
+  if (sandbox.isForeign) await foreignSandboxes?.stop(id);
+  else await driver.stop(id, { onLog: (log) => ended.keepLog(id, log) });
+  await sandbox.record({ type: "delete", end });
+  await ended.trim();
+}
+
+/** Removes a sandbox whose start has failed. After an error, the next refresh tries again. */
+export async function undoStart({ driver, log }: SandboxContext, sandbox: Sandbox): Promise<void> {
+  try {
+    if (sandbox.state.kind === "starting") await driver.stop(sandbox.id);
+    await sandbox.record({ type: "delete" });
+  } catch (err) {
+    log.warn("a failed start could not be undone yet", { sandbox_id: sandbox.id, err });
+  }
+}

@@ -1,0 +1,80 @@
+/** Saves a sandbox, whose lock the caller holds, and ends its process. */
+import {
+  assertCapability,
+  refuseEvent,
+  toGuestSpec,
+  type PauseMode,
+  type PauseSandboxRequest,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
+import { saveBytes } from "../disk/space.ts";
+import type { SandboxContext } from "./context.ts";
+import { wakeSandbox } from "./resume.ts";
+import type { Sandbox } from "./sandbox.ts";
+
+const measureSave = ({ driver }: SandboxContext, sandbox: Sandbox): Promise<number> =>
+  saveBytes(driver, sandbox.id, toGuestSpec(sandbox.requireSpec()));
+
+/** Reserves the space for a save that ends the process. @throws AppError disk_space_low */
+export async function withSaveSpace<T>(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  save: () => Promise<T>,
+  bytes?: number,
+): Promise<T> {
+  bytes ??= await measureSave(context, sandbox);
+  const reservation = await context.space.reserve(bytes, "snapshot");
+  try {
+    await context.beforeProcessEnds(sandbox.id);
+    return await save();
+  } finally {
+    reservation.release();
+  }
+}
+
+/** After a failure the sandbox keeps running. */
+export async function pauseLocally(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  mode: PauseMode | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  const { driver, admission } = context;
+  const isDiskOnly = mode === "filesystem";
+  if (sandbox.info.status !== "RUNNING") throw refuseEvent(sandbox, "pause");
+  if (isDiskOnly) await wakeSandbox(context, sandbox, signal);
+  sandbox.requireRunning();
+  assertCapability(driver, "pause");
+  if (isDiskOnly) assertCapability(driver, "restart");
+  const isSaved = sandbox.state.kind === "asleep";
+  const bytes = isDiskOnly || isSaved ? 0 : await measureSave(context, sandbox);
+  const claim = await admission.claimPause(sandbox, bytes);
+  try {
+    if (isSaved) {
+      // Only the row tells a paused sandbox from a sleeping sandbox.
+      await sandbox.commit({ type: "pause" });
+      await driver.sleep?.end(sandbox.id);
+    } else {
+      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly }, { signal });
+      await withSaveSpace(context, sandbox, save, bytes);
+      await sandbox.record({ type: "pause", mode });
+    }
+    await sandbox.measureDisk();
+  } finally {
+    claim.done();
+  }
+}
+
+/** Also waits for the copy of a durable sandbox. If only that fails, the pause may be repeated. */
+export async function pauseSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  { mode }: PauseSandboxRequest,
+  signal: AbortSignal,
+): Promise<SandboxInfo> {
+  const hooks = context.durability.of(sandbox.info);
+  const isRepeated = sandbox.state.kind === "paused" && hooks?.isSaved(sandbox.info) === false;
+  if (!isRepeated) await pauseLocally(context, sandbox, mode, signal);
+  await hooks?.save(sandbox.info, signal);
+  return context.durability.withCheckpoint(sandbox.info);
+}

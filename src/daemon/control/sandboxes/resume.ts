@@ -1,0 +1,117 @@
+/** Gives a process to a sleeping, paused or stopped sandbox, whose lock the caller holds. */
+import {
+  AppError,
+  assertCapability,
+  assertNoDurableSharing,
+  assertTimeoutAllowed,
+  baseSnapshotId,
+  refuseEvent,
+  toGuestSpec,
+  unsupportedError,
+  timeoutFields,
+  type ResumedSandbox,
+  type ResumeSandboxRequest,
+  type SandboxInfo,
+  type StartSandboxRequest,
+} from "../../../domain/index.ts";
+import { snapshotBytes } from "../disk/space.ts";
+import { beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
+import type { SandboxContext } from "./context.ts";
+import { withReservation } from "./memory-admission.ts";
+import type { Sandbox } from "./sandbox.ts";
+
+/**
+ * Does nothing for a sandbox that does not sleep.
+ * @throws AppError no_capacity, restore_failed; the sandbox then stays asleep
+ */
+export async function wakeSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  signal: AbortSignal,
+): Promise<void> {
+  const { driver, memory, clock, durability } = context;
+  const { id: sandboxId, info, state } = sandbox;
+  const began = clock.monotonic();
+  sandbox.readings.idle?.idleness.noteUse(began);
+  if (state.kind !== "asleep") return;
+  const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  // A sleeping sandbox has kept its share of its project's quota.
+  await withReservation(memory.reserve(baseSnapshotId(info)), async () => {
+    await durability.of(info)?.beforeRun(info);
+    const found = await driver.resume({ sandboxId, guest }, { signal });
+    // The timings stay those of its start.
+    await sandbox.record({ type: "run", found: { ...found, timings: {} } });
+  });
+  context.onWoken?.(clock.monotonic() - began);
+}
+
+/** Only extends the timeout of a sandbox that is RUNNING. */
+export async function resumeSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  { timeout_s, boot: boots = false }: ResumeSandboxRequest,
+  signal: AbortSignal,
+): Promise<ResumedSandbox> {
+  const { driver, admission, durability, clock } = context;
+  const { id: sandboxId, info } = sandbox;
+  if (info.status === "RUNNING") {
+    if (timeout_s === undefined) return { sandbox: info, resumed: false };
+    const fields = timeoutFields(info, { timeout_s, extend_only: true }, clock.now());
+    return { sandbox: await sandbox.commit({ type: "update", fields }), resumed: false };
+  }
+  if (info.status === "STOPPED") {
+    const what = `sandbox ${sandboxId} is STOPPED, and its memory is gone: start it from its disk`;
+    const hint = `templatecenter sandbox start ${sandboxId}`;
+    throw new AppError("wrong_status", what, { meta: { hint } });
+  }
+  if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
+  const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  assertCapability(driver, boots ? "restart" : "pause");
+  await withReservation(admission.reserve(info), async () => {
+    await durability.of(info)?.beforeRun(info);
+    const found = await driver.resume({ sandboxId, guest, boots }, { signal });
+    await sandbox.record({ type: "run", found, timeoutS: timeout_s });
+  });
+  return { sandbox: sandbox.info, resumed: true };
+}
+
+/**
+ * Boots a stopped sandbox from its disk.
+ * @throws AppError wrong_status, driver_unsupported, quota_exceeded, no_capacity, disk_space_low,
+ *   volume_not_found, volume_in_use, restore_failed; the sandbox then stays stopped
+ */
+export async function restartSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  { idle: isIdle = false, timeout_s }: StartSandboxRequest,
+  signal: AbortSignal,
+): Promise<SandboxInfo> {
+  const { registry, driver, space, admission, durability } = context;
+  const { id: sandboxId, info } = sandbox;
+  assertTimeoutAllowed(info, admission.limits(info), timeout_s);
+  if (info.status !== "STOPPED") {
+    const advice = info.status === "PAUSED" ? ": resume it instead" : "";
+    const what = `sandbox ${sandboxId} is ${info.status}, not STOPPED${advice}`;
+    throw new AppError("wrong_status", what);
+  }
+  const restart = driver.restart?.bind(driver);
+  if (restart === undefined) throw unsupportedError(driver.name, "restart");
+  const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  const volumes = takeVolumes(info.volumes ?? [], context.volumes, registry.infos(), info.project);
+  assertNoDurableSharing(info, registry.infos());
+  await sandbox.record({ type: "restart" });
+  try {
+    await durability.of(info)?.beforeRun(info);
+    await beforeMounting(info, context.volumes);
+    const { diskBytes = 0 } = (await driver.measure?.(sandboxId)) ?? {};
+    // The disk is copied, and the memory of the booted guest is saved beside it.
+    const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
+    return await withReservation(admission.reserve(info), async () => {
+      const found = await restart({ sandboxId, guest, volumes, isIdle }, { signal });
+      return sandbox.record({ type: "run", found, timeoutS: timeout_s });
+    }).finally(() => disk.release());
+  } catch (error) {
+    await sandbox.record({ type: "cancel" }, { type: "update", fields: { note: info.note } });
+    throw error;
+  }
+}

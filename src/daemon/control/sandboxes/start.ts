@@ -1,0 +1,243 @@
+/** Starts new sandboxes: from a snapshot, or as copies of a running sandbox. */
+import { join } from "node:path";
+import {
+  AppError,
+  assertCapability,
+  assertNoDurableSharing,
+  assertNoProblems,
+  assertSandboxSizes,
+  assertTimeoutAllowed,
+  baseSnapshotId,
+  choosesSize,
+  chosenMemoryBytes,
+  errorText,
+  inSpan,
+  isAppError,
+  newSandboxId,
+  pickFields,
+  sandboxLabelProblems,
+  sleepField,
+  timestampNow,
+  toErrorCode,
+  toGuestSize,
+  toGuestSpec,
+  toMaxSize,
+  traceIdField,
+  withoutFields,
+  type DriverSandbox,
+  type DriverSnapshot,
+  type ForkedSandbox,
+  type ForkSandboxRequest,
+  type RunSandboxRequest,
+  type SandboxInfo,
+  type SandboxRequest,
+  type Sizing,
+  type SleepSetting,
+} from "../../../domain/index.ts";
+import { assertNoVolumes, beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
+import type { SandboxContext } from "./context.ts";
+import { undoStart } from "./deletion.ts";
+import { learnUse, withReservation } from "./memory-admission.ts";
+import { bindChosenPorts } from "./published-ports.ts";
+import { sizedBase } from "./sandbox-admission.ts";
+import { networkFacts } from "./sandbox-network.ts";
+import { createTokens } from "./sandbox-tokens.ts";
+import type { Sandbox } from "./sandbox.ts";
+
+export interface RunInput {
+  readonly request: RunSandboxRequest;
+  readonly templateId: string;
+  readonly effective: SandboxRequest;
+  readonly snapshot: DriverSnapshot;
+  /** Generation of the template's replica on this node. */
+  readonly generation?: number;
+  /** True if the snapshot has work of a sandbox, which a new start of the image would lose. */
+  readonly isFrozen?: boolean;
+  /** Applies if the request has no such setting, and the driver can put sandboxes to sleep. */
+  readonly defaultSleep?: SleepSetting;
+  /** As the request, its template or its project say. */
+  readonly durability?: Pick<SandboxInfo, "durable" | "checkpoint_every_s">;
+  readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id" | "project">;
+  readonly signal?: AbortSignal;
+}
+
+/** Fields that a sandbox takes from its start request as they are. */
+const REQUEST_FIELDS = [
+  ...(["sandbox_id", "name", "labels", "node_labels", "volumes", "delete_when"] as const),
+  ...(["timeout_s", "on_timeout", "timeout_pause_mode"] as const),
+  ...(["auto_resume", "auto_resume_timeout_s"] as const),
+  ...(["public_ports", "request_host", "https_ports"] as const),
+];
+
+/** A copy has its own name, lifetime and history. */
+const UNCOPIED_FIELDS = [
+  ...(["name", "trace_id", "end_at", "requested_end_at", "ran_s", "running_since"] as const),
+  ...(["rolled_back_at", "move_count", "moved_from", "recovered"] as const),
+];
+
+const describeNew = ({ random, nodeId, clock, tracer }: SandboxContext, id?: string) => ({
+  sandbox_id: id ?? newSandboxId(random, nodeId),
+  node_id: nodeId,
+  status: "STARTING" as const,
+  ports: {},
+  timings: {},
+  created_at: timestampNow(clock),
+  ...traceIdField(tracer?.current()),
+});
+
+function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
+  const { request, snapshot, effective } = input;
+  const { cpus, memoryMib } = toGuestSize(toGuestSpec(effective));
+  return {
+    ...describeNew(context, request.sandbox_id),
+    // A snapshot names the template of its sandbox.
+    template_id: snapshot.snapshotId === undefined ? input.templateId : snapshot.templateId,
+    snapshot_id: snapshot.snapshotId,
+    generation: input.generation,
+    labels: {},
+    ...pickFields(request, REQUEST_FIELDS),
+    cpu_count: cpus,
+    memory_mib: memoryMib,
+    limits: effective.limits,
+    ...networkFacts(effective, context),
+    ...(context.driver.capabilities.sleep ? sleepField(request, input.defaultSleep) : {}),
+    ...input.durability,
+    ...input.startedBy,
+  };
+}
+
+/** @throws AppError invalid_request, driver_unsupported */
+function toSizing({ driver }: SandboxContext, input: RunInput): Sizing | undefined {
+  if (!choosesSize(input.request)) return undefined;
+  assertCapability(driver, "resize");
+  const max = toMaxSize(input.request, toGuestSize(toGuestSpec(input.effective)));
+  return { max, mayStartAnew: input.isFrozen !== true };
+}
+
+/** @throws AppError sandbox_already_exists */
+const claim = ({ registry, random }: SandboxContext, info: SandboxInfo, spec: SandboxRequest) =>
+  registry.claim({ info, spec, tokens: createTokens(random) }, { kind: "reserved" });
+
+/**
+ * Holds a new sandbox's lock until the sandbox runs, or until nothing is left of it.
+ * @param start stores the sandbox's first row, and starts its process
+ */
+function runStart(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  start: (signal: AbortSignal) => Promise<DriverSandbox>,
+): Promise<SandboxInfo> {
+  return sandbox.lock("start", async (signal) => {
+    try {
+      const found = await start(signal);
+      signal.throwIfAborted();
+      const info = await sandbox.commit({ type: "run", found });
+      // The scheduler of another node asks by the template alone.
+      learnUse([baseSnapshotId(info), sizedBase(info)], sandbox.id, context);
+      return info;
+    } catch (error) {
+      // A deletion that waits for the lock removes the sandbox, and records who has requested that.
+      if (!isAppError(signal.reason, "sandbox_not_found")) await undoStart(context, sandbox);
+      // After the driver's own error, the scheduler would start a deleted sandbox on another node.
+      signal.throwIfAborted();
+      throw error;
+    }
+  });
+}
+
+/** @throws AppError sandbox_already_exists, no_capacity, restore_failed */
+export async function startSandbox(context: SandboxContext, input: RunInput): Promise<SandboxInfo> {
+  const { driver, clock, admission, registry } = context;
+  const { request, effective, snapshot } = input;
+  registry.closing.throwIfAborted();
+  assertSandboxSizes(request, effective);
+  const sizing = toSizing(context, input);
+  context.memory.assertHolds(chosenMemoryBytes(request));
+  if (request.on_timeout === "pause" && !driver.capabilities.pause) {
+    const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
+    throw new AppError("driver_unsupported", what);
+  }
+  if ((request.sleep_after_s ?? 0) > 0) assertCapability(driver, "sleep");
+  const began = clock.monotonic();
+  const sandbox = claim(context, describeStart(context, input), effective);
+  const { id: sandboxId, info } = sandbox;
+  return runStart(context, sandbox, (interrupted) => {
+    context.durability.of(info)?.assertPossible();
+    assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
+    return withReservation(admission.reserve(info), async () => {
+      const others = request.volumes === undefined ? [] : registry.infos();
+      const volumes = takeVolumes(request.volumes ?? [], context.volumes, others, info.project);
+      assertNoDurableSharing(info, others);
+      await sandbox.commit({ type: "start" });
+      await beforeMounting(info, context.volumes);
+      const guest = toGuestSpec(effective, context.isolateGuests);
+      const dir = join(context.dir, sandboxId);
+      const wanted = { sandboxId, snapshot, guest, dir, volumes, sizing, isIdle: request.idle };
+      const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
+      const restore = () => driver.restore(wanted, { signal });
+      const started = await inSpan(context.tracer, "restore", restore);
+      const totalMs = clock.monotonic() - began;
+      context.onStarted(totalMs);
+      // Volumes need a new process, and so does a size that has needed another snapshot.
+      if (volumes.length === 0 && started.timings["base_ms"] === undefined) {
+        context.demand.note(snapshot, guest, began);
+      }
+      const found = await bindChosenPorts(driver, started, request);
+      return { ...found, timings: { ...found.timings, total_ms: Math.round(totalMs) } };
+    });
+  });
+}
+
+/**
+ * Starts copies of a running sandbox. Each has its own id, names, randomness and clock.
+ * @returns one entry for each copy; copies fail independently
+ * @throws AppError driver_unsupported, quota_exceeded, no_capacity, snapshot_failed when none could
+ * be started
+ */
+export async function forkSandbox(
+  context: SandboxContext,
+  original: Sandbox,
+  request: ForkSandboxRequest,
+  signal: AbortSignal,
+): Promise<ForkedSandbox[]> {
+  const { driver, admission } = context;
+  const { info, spec } = original.requireRunning();
+  assertNoVolumes(info, "forks");
+  const labels = { ...info.labels, ...request.labels };
+  if (request.labels !== undefined) assertNoProblems(sandboxLabelProblems(labels));
+  assertCapability(driver, "fork");
+  assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
+  const describe = (): SandboxInfo => ({
+    ...withoutFields(info, ...UNCOPIED_FIELDS),
+    ...describeNew(context),
+    // No client is attached to a copy.
+    delete_when: info.delete_when && "stopped",
+    forked_from: original.id,
+    labels,
+    timeout_s: request.timeout_s ?? info.timeout_s,
+  });
+  const [first, more] = [describe(), Array.from({ length: (request.count ?? 1) - 1 }, describe)];
+  const sandboxes = [first, ...more].map((copy) => claim(context, copy, spec));
+  // The work begins after the admission, when each copy below has taken its lock.
+  const forked = withReservation(admission.reserve(first, ...more), async () => {
+    for (const sandbox of sandboxes) await sandbox.commit({ type: "start" });
+    const copies = sandboxes.map(({ id }) => ({ sandboxId: id, dir: join(context.dir, id) }));
+    const guest = toGuestSpec(spec, context.isolateGuests);
+    return driver.fork({ sandboxId: original.id, copies, guest }, { signal });
+  });
+  const results = await Promise.all(
+    sandboxes.map((copy, index) =>
+      runStart(context, copy, async () => {
+        const found = (await forked)[index] ?? new Error("the copy did not start");
+        if (found instanceof Error) throw found;
+        return found;
+      }).then(
+        (sandbox) => ({ sandbox }),
+        (error: unknown) => ({ error: { code: toErrorCode(error), detail: errorText(error) } }),
+      ),
+    ),
+  );
+  // An error that all copies share is the error of the request.
+  await forked;
+  return results;
+}

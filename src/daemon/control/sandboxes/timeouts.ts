@@ -1,0 +1,116 @@
+/**
+ * Pauses or deletes sandboxes when their time is over. A deadline is stored as wall-clock time, but
+ * measured by the monotonic clock, so that a host whose clock is set ends no sandbox too early.
+ */
+import {
+  AppError,
+  assertTimeoutAllowed,
+  isAppError,
+  isListed,
+  timestampNow,
+  withTimeLimits,
+  timeoutFields,
+  withoutTimeLimits,
+  withoutUndefined,
+  type SandboxInfo,
+  type SandboxTimeoutRequest,
+} from "../../../domain/index.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import type { SandboxContext } from "./context.ts";
+import { deleteSandbox } from "./deletion.ts";
+import { pauseLocally } from "./pause.ts";
+import type { Sandbox } from "./sandbox.ts";
+
+/** Timers of the host cannot be longer than 24 days. */
+const MAX_TIMER_MS = 24 * 60 * 60_000;
+const LIMIT_FIELDS = ["end_at", "paused_until", "running_since"] as const;
+
+export function changeTimeout(
+  { admission, clock }: SandboxContext,
+  sandbox: Sandbox,
+  request: SandboxTimeoutRequest,
+): Promise<SandboxInfo> {
+  const { id, info } = sandbox;
+  if (info.status === "STOPPED") {
+    throw new AppError("wrong_status", `cannot change the timeout of sandbox ${id}: it is STOPPED`);
+  }
+  assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
+  return sandbox.commit({ type: "update", fields: timeoutFields(info, request, clock.now()) });
+}
+
+/** Gives the sandboxes of projects the deadlines that follow from their projects' current limits. */
+export async function applyLimits({ registry, admission, clock }: SandboxContext): Promise<void> {
+  for (const sandbox of registry.listed()) {
+    const { info, operation } = sandbox;
+    const limited = withTimeLimits(info, admission.limits(info), clock.now());
+    // The next pass gets to a busy sandbox, so that one long operation delays no other.
+    if (operation !== undefined || LIMIT_FIELDS.every((at) => limited[at] === info[at])) continue;
+    await sandbox.run("update", () => sandbox.record({ type: "update", fields: {} }));
+  }
+}
+
+export function watchDeadlines(context: SandboxContext): WorkQueue {
+  const { registry, clock } = context;
+  const leftMs = ({ deadline }: Sandbox) => (deadline?.monotonic ?? Infinity) - clock.monotonic();
+  const plan = (sandbox: Sandbox): void => {
+    if (sandbox.deadline === undefined) return;
+    queue.addAfter(Math.max(0, Math.min(leftMs(sandbox), MAX_TIMER_MS)), sandbox.id);
+  };
+  const queue = context.queues.create({
+    name: "sandbox-timeouts",
+    concurrency: Infinity,
+    retry: { firstMs: 10_000, maxMs: 10_000 },
+    isDue: (id) => registry.get(id)?.deadline !== undefined,
+    run(id) {
+      const sandbox = registry.get(id);
+      // The timeout may be extended during the wait for the lock.
+      return sandbox?.run(pausesAtEnd(sandbox.info) ? "pause" : "delete", async (signal) => {
+        if (leftMs(sandbox) > 0) plan(sandbox);
+        else await expire(context, sandbox, signal);
+      });
+    },
+  });
+  queue.start();
+  registry.follow((sandbox) => {
+    const { id, info, state, deadline } = sandbox;
+    const end = info.status === "PAUSED" ? info.paused_until : info.end_at;
+    const at = isListed(state) ? end : undefined;
+    if (at !== deadline?.at) {
+      const monotonic = clock.monotonic() + Date.parse(at ?? "") - clock.now();
+      sandbox.deadline = Number.isNaN(monotonic) ? undefined : { at, monotonic };
+      queue.forget(id);
+    }
+    plan(sandbox);
+  });
+  return queue;
+}
+
+const pausesAtEnd = ({ status, on_timeout }: SandboxInfo): boolean =>
+  status !== "PAUSED" && on_timeout === "pause";
+
+async function expire(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
+  const { clock, log, admission } = context;
+  const { info } = sandbox;
+  const { sandbox_id, status, project = "" } = info;
+  const remove = (detail: string | undefined) => {
+    const end = { reason: "timed_out", detail, at: timestampNow(clock) } as const;
+    return deleteSandbox(context, sandbox, withoutUndefined(end));
+  };
+  const action = pausesAtEnd(info) ? "pause" : "stop";
+  if (action === "pause" && status !== "RUNNING") return;
+  const isLimited = info.requested_end_at !== undefined;
+  const limit = status === "PAUSED" ? "max_paused_s" : isLimited ? "max_lifetime_s" : undefined;
+  const detail = limit && `by ${limit} of project ${project}`;
+  log.info("the sandbox has timed out", { sandbox_id, action, detail });
+  if (action === "stop") return remove(detail);
+  try {
+    await pauseLocally(context, sandbox, info.timeout_pause_mode, signal);
+  } catch (error) {
+    // Without disk quota for the pause it keeps running, but not beyond its lifetime.
+    const endless = { ...withoutTimeLimits(info), end_at: undefined };
+    const { end_at } = withTimeLimits(endless, admission.limits(info), clock.now());
+    const isOver = isLimited || (end_at !== undefined && Date.parse(end_at) <= clock.now());
+    if (!isOver || !isAppError(error, "quota_exceeded")) throw error;
+    await remove(`by max_lifetime_s, and it could not be paused: ${error.message}`);
+  }
+}
