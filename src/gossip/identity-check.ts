@@ -35,7 +35,7 @@ export function suspendUntilVerified(
       },
     },
     suspend() {
-      if (!identity.isVerified()) release = opened.gate.close(WHY);
+      if (!identity.isVerified()) release = opened.gate.close();
     },
     registers: {
       gate: opened.gate,

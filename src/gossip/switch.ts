@@ -9,7 +9,6 @@ export interface TransportSwitch extends Transport {
   attach(real: Transport): void;
   /** Closes the transport. The node is standalone again. */
   detach(): Promise<void>;
-  readonly isAttached: boolean;
 }
 
 type MessageHandler = (from: PeerId, body: Uint8Array) => Verdict;
@@ -37,9 +36,6 @@ export function createTransportSwitch(): TransportSwitch {
         onPipe = handler;
         real?.pipes?.accept(handler);
       },
-    },
-    get isAttached() {
-      return real !== undefined;
     },
     attach(next) {
       real = next;

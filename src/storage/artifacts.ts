@@ -323,17 +323,9 @@ class FileArtifactStore implements ArtifactStore {
     return this.#partials.manifest(parseDigestHex(digest));
   }
 
-  partials(): Promise<readonly string[]> {
-    return this.#partials.list();
-  }
-
   isPartialOpen(digest: string): boolean {
     const hex = DIGEST.exec(digest)?.[1];
     return hex !== undefined && this.#partials.isOpen(hex);
-  }
-
-  discardPartial(digest: string): Promise<void> {
-    return this.#partials.discard(parseDigestHex(digest));
   }
 
   async verify(

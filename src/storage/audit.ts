@@ -61,8 +61,6 @@ export interface AuditSlice {
 export interface Audit {
   /** Resolves when the row is on disk. @throws AppError catalog_degraded, catalog_unavailable */
   append(input: AuditInput): Promise<AuditRow>;
-  /** Rows after sequence `after`, oldest first; at most 100 by default. */
-  list(options?: { after?: number; limit?: number }): Promise<readonly AuditRow[]>;
   /**
    * Matching rows before sequence `before`, newest first, or after sequence `after`, oldest first.
    * Scans a limited number of rows.
@@ -80,7 +78,6 @@ export interface Audit {
 }
 
 const START = "0".repeat(64);
-const PAGE = 100;
 /** Rows that one search scans: some tens of milliseconds. */
 const SEARCHED = 20_000;
 /** The clock may have been set back, so a few older rows do not end a search. */
@@ -157,13 +154,6 @@ export function createAudit(
 
   return {
     append,
-    async list({ after = 0, limit = PAGE } = {}) {
-      const rows: AuditRow[] = [];
-      for await (const [, row] of table.range({ after: rowKey(after), limit })) {
-        if (isAuditRow(row)) rows.push(row);
-      }
-      return rows;
-    },
     async search(filter, range) {
       const { sequence: newest } = await readHead();
       return { ...(await searchRows(table, filter, range, newest)), head: newest };

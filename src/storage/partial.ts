@@ -8,7 +8,7 @@
  * artifact hashes those chunks again all the same, because a disk may return wrong bytes and
  * nothing else checks them before they are served.
  */
-import { mkdir, open, readFile, readdir, rm, type FileHandle } from "node:fs/promises";
+import { mkdir, open, readFile, rm, type FileHandle } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
@@ -33,7 +33,6 @@ import { findCorruptChunks } from "./scrub.ts";
 
 const HAVE = "have.bin";
 const FILE_MODE = 0o640;
-const HEX = /^[0-9a-f]{64}$/;
 /** Saves a checkpoint after this many new bytes: the most that a crash can lose. */
 const CHECKPOINT_BYTES = 32 * 1024 * 1024;
 
@@ -75,18 +74,8 @@ export class Partials {
     await syncFolder(dirname(this.#dir));
   }
 
-  async list(): Promise<readonly string[]> {
-    const names = await readdir(this.#dir);
-    return names.filter((name) => HEX.test(name)).map((name) => `sha256:${name}`);
-  }
-
   isOpen(hex: string): boolean {
     return this.#open.has(hex);
-  }
-
-  async discard(hex: string): Promise<void> {
-    if (this.#open.has(hex)) throw new AppError("wrong_status", `partial ${hex} is open`);
-    await rm(join(this.#dir, hex), { recursive: true, force: true });
   }
 
   async manifest(hex: string): Promise<ChunkManifest | undefined> {

@@ -52,10 +52,7 @@ export class SwarmNet {
   async open(
     id: string,
     options: Partial<
-      Pick<
-        SwarmDeps,
-        "uploadLimitBps" | "downloadLimitBps" | "compress" | "dataChannels" | "chunks" | "bucket"
-      >
+      Pick<SwarmDeps, "uploadLimitBps" | "compress" | "dataChannels" | "chunks" | "bucket">
     > = {},
   ): Promise<SwarmNode> {
     const log = recordedLog();

@@ -12,8 +12,6 @@ export interface SignIns {
    * @throws AppError unauthorized, too_many_requests, forbidden
    */
   signIn(token: string, from: string): { readonly secret: string; readonly name: string };
-  /** The name of the session's token; undefined when the session is unknown or has ended. */
-  whoIs(secret: string): string | undefined;
   /** The session's caller, with the token's role, as long as the token is valid. */
   findCaller(secret: string): Caller | undefined;
   signOut(secret: string): void;

@@ -120,12 +120,8 @@ export interface ArtifactStore {
   openPartial(artifact: ArtifactRecord, manifest: ChunkManifest): Promise<PartialArtifact>;
   /** The manifest stored with a partial artifact. */
   partialManifest(digest: string): Promise<ChunkManifest | undefined>;
-  /** Digests of all partial artifacts on disk. */
-  partials(): Promise<readonly string[]>;
   /** True while it is being fetched or served. */
   isPartialOpen(digest: string): boolean;
-  /** Does nothing if it is gone. */
-  discardPartial(digest: string): Promise<void>;
   /**
    * Removes the artifact id, and the bytes with their last id. While a snapshot is based on the
    * bytes, that id and the bytes stay.

@@ -29,11 +29,6 @@ export interface ChunkStore {
   prepare(artifact: ArtifactRecord, options: { signal: AbortSignal }): Promise<StoredArtifact>;
   isPrepared(digest: string): boolean;
   /**
-   * The share of a prepared artifact's chunks that are cached, from 0 to 1; estimated from a sample
-   * for large artifacts. 0 for an artifact that is not prepared.
-   */
-  cachedShare(digest: string): Promise<number>;
-  /**
    * Forgets the manifest now, unless a snapshot or sandbox here is based on it; otherwise that
    * happens an hour after its last use. The chunks stay until they are evicted.
    */
@@ -47,7 +42,6 @@ export interface ChunkStore {
 export const noChunkStore: ChunkStore = {
   prepare: () => Promise.reject(new AppError("driver_unsupported", "this node has no chunk store")),
   isPrepared: () => false,
-  cachedShare: () => Promise.resolve(0),
   release: () => Promise.resolve(),
   usage: () => ({ bytes: 0, limitBytes: 0, images: 0 }),
   reclaim: () => Promise.resolve(0),

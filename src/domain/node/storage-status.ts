@@ -77,7 +77,6 @@ export const storageStatusSchema = storageSchema.extend({
   /** True when the node accepts snapshots, rollbacks, commits and imports. */
   writable: z.boolean(),
 });
-export type StorageStatus = z.infer<typeof storageStatusSchema>;
 
 /** All nodes by id. `error` is the first failure to get a node's state. */
 export const storageListSchema = z.object({

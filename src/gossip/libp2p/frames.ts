@@ -264,10 +264,6 @@ export class Caller {
     });
   }
 
-  close(): void {
-    this.#stream.abort(new Error("closed"));
-  }
-
   #hear({ kind, number, body }: Frame): void {
     const waiting = this.#waiting.get(number);
     if (kind === RESPONSE) waiting?.resolve(body);

@@ -64,7 +64,7 @@ export class Comparing {
   /** Closes the gate at once, and opens it when the reachable voters have responded. */
   start(): void {
     const { clock, gate, members, transport } = this.#deps;
-    const open = gate.close("this voter is still comparing its state with the other voters");
+    const open = gate.close();
     const timeout = clock.after(FIRST_MS, open);
     const again = () => {
       this.again();
@@ -113,13 +113,12 @@ export class Comparing {
 
   /** Processes what another voter reports in a request or a response. */
   hear(voter: string, { life: incarnation, of }: Meeting): void {
-    const { incarnations, members, gate } = this.#deps;
+    const { incarnations, members } = this.#deps;
     const peer = members.findPeer(voter);
     if (peer !== undefined) incarnations.hear(peer, incarnation);
     const forgotten = incarnations.forgotten(of);
     if (forgotten.length > 0) this.#deps.onForgotten(forgotten);
     this.#met.add(voter);
-    gate.compared();
   }
 
   /** Returns what this node has to report to that voter. */
@@ -143,10 +142,10 @@ export class Comparing {
   }
 
   async #report(): Promise<void> {
-    const { incarnations, log, clock, gate } = this.#deps;
+    const { incarnations, log, clock } = this.#deps;
     this.#reportedAt = clock.monotonic();
     const others = this.#others();
-    if (others.length === 0) return gate.compared();
+    if (others.length === 0) return;
     await incarnations.advance().catch((error: unknown) => {
       log.debug("this voter's incarnation could not be written yet", { reason: errorText(error) });
     });

@@ -13,8 +13,7 @@ const MAX_WAIT_MS = 1_000;
 
 export class VoteGate {
   readonly #clock: Clock;
-  readonly #closures = new Set<{ readonly reason: string }>();
-  readonly #untilCompared: (() => void)[] = [];
+  readonly #closures = new Set<symbol>();
   #waiting: (() => void)[] = [];
 
   constructor(clock: Clock) {
@@ -23,11 +22,10 @@ export class VoteGate {
 
   /**
    * Closes the gate. Call this before the cluster starts, or the node may already have voted.
-   * @param reason reason why this node does not vote, for operators
-   * @returns a function that withdraws this reason; it may be called several times
+   * @returns a function that withdraws this closure; it may be called several times
    */
-  close(reason: string): () => void {
-    const held = { reason };
+  close(): () => void {
+    const held = Symbol();
     this.#closures.add(held);
     return () => {
       this.#closures.delete(held);
@@ -35,26 +33,8 @@ export class VoteGate {
     };
   }
 
-  /**
-   * Closes the gate until another voter has reported what it remembers about this node, however
-   * long that takes (see comparing.ts). The only voter of a cluster needs nobody.
-   */
-  closeUntilCompared(reason: string): void {
-    this.#untilCompared.push(this.close(reason));
-  }
-
-  /** Call this when another voter's memory was compared with this node's disk. */
-  compared(): void {
-    for (const letGo of this.#untilCompared.splice(0)) letGo();
-  }
-
   get isOpen(): boolean {
     return this.#closures.size === 0;
-  }
-
-  /** Reasons why the gate is closed; empty if it is open. */
-  reasons(): readonly string[] {
-    return [...this.#closures].map(({ reason }) => reason);
   }
 
   /** Resolves when the gate is open, or after the time that a requesting node waits. */

@@ -136,11 +136,6 @@ export class Proposer {
     }
   }
 
-  /** Drops promises of another configuration, or after the node has stopped. */
-  forget(): void {
-    this.#promised.clear();
-  }
-
   async #attempt(round: Round, change: RegisterChange): Promise<Decision> {
     const promised = this.#promised.get(round.key);
     if (promised?.number === round.voters.number && this.#isFresh(promised)) {

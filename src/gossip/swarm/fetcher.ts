@@ -26,7 +26,6 @@ import type { Liveness, Deps } from "../ports/ports.ts";
 import { fetchChunks, type Arrival } from "./arrival.ts";
 import { BucketReads } from "./bucket-reads.ts";
 import type { Compressor } from "../channels/compression.ts";
-import type { Limiter } from "./limiter.ts";
 import { BUCKET_SOURCE, Holders } from "./holders.ts";
 import { createRequester, findManifest, type Requester } from "./manifest.ts";
 import { decodeMessage, haveResponseSchema } from "./messages.ts";
@@ -41,7 +40,6 @@ const POLL_MS = { busy: 250, idle: 1_000 } as const;
 const CHECKPOINT_MS = 1_000;
 const REQUEST_TIMEOUT_MS = 20_000;
 const HAVE_TIMEOUT_MS = 4_000;
-const LIMITED_MS = 20;
 /** A chunk requested this long ago may be requested from one other neighbour. */
 const RESCUE_MS = 2_000;
 
@@ -55,7 +53,6 @@ export interface FetchDeps extends Deps {
   readonly dataChannels?: Pick<DataChannels, "open">;
   readonly pool?: ConnectionPool;
   readonly rng: () => number;
-  readonly download: Limiter;
   readonly onReceived: (digest: string, nodeId: string, bytes: number) => void;
   readonly onReused: (digest: string, chunks: number) => void;
   readonly onMismatch: (digest: string, nodeId: string, index: number) => void;
@@ -83,7 +80,6 @@ export class FetchTask {
   #chunksLeft = 0;
   /** Chunks that have been subtracted from `#chunksLeft`. */
   #counted = new Bitfield(0);
-  #limited = false;
   #reservation: SpaceReservation | undefined;
   #sink: ChunkSink | undefined;
   #bucket: BucketReads | undefined;
@@ -309,19 +305,8 @@ export class FetchTask {
       neighbour.hasNothing = !fresh && indexes.length === 0;
       if (neighbour.hasNothing) return;
       const count = fresh ? limit : indexes.length;
-      if (!this.#deps.download.tryTake(count * chunkSizeBytes)) return this.#pumpSoon();
       void this.#request(neighbour, partial, { fresh, indexes, count });
     }
-  }
-
-  /** Continues shortly after the download limit was reached. */
-  #pumpSoon(): void {
-    if (this.#limited) return;
-    this.#limited = true;
-    this.#deps.clock.after(LIMITED_MS, () => {
-      this.#limited = false;
-      this.#pump();
-    });
   }
 
   #choose(neighbour: Neighbour, limit: number): number[] {

@@ -86,17 +86,6 @@ export class Limiter {
     this.#pump();
   }
 
-  /**
-   * Takes bytes without waiting. @returns false when none are left: the caller may try again later
-   */
-  tryTake(bytes: number): boolean {
-    if (this.#rateBps === Infinity) return true;
-    this.#fill();
-    if (this.#tokens <= 0) return false;
-    this.#tokens -= bytes;
-    return true;
-  }
-
   close(): void {
     this.#timer?.cancel();
     for (const { waiting } of this.#queues.values()) for (const { grant } of waiting) grant();

@@ -61,7 +61,6 @@ export interface SwarmDeps extends Deps {
   readonly bucket?: BucketChunks;
   /** Bytes per second; 0: no limit. */
   readonly uploadLimitBps: number;
-  readonly downloadLimitBps?: number;
   /** Absent: chunks are sent uncompressed. */
   readonly compress?: Compressor;
   /** Absent: chunks travel over the transport. */
@@ -93,9 +92,6 @@ function assertFetchable({ artifact_id: id, digest, ext4_size_bytes }: ArtifactR
   throw new AppError("artifact_not_ready", `artifact ${id} lacks ${missing.join(" and ")}`);
 }
 
-const toRateLimit = (bps: number | undefined): number =>
-  bps === undefined || bps <= 0 ? Infinity : bps;
-
 export const createSwarm = (deps: SwarmDeps): RunningSwarm => new NodeSwarm(deps);
 
 class NodeSwarm implements RunningSwarm {
@@ -103,7 +99,6 @@ class NodeSwarm implements RunningSwarm {
   readonly #running = new Map<string, Running>();
   readonly #published = new Map<string, number>();
   readonly #upload: Limiter;
-  readonly #download: Limiter;
   readonly #server: SwarmServer;
   readonly #tallies: Tallies;
   readonly #rng: () => number;
@@ -122,8 +117,7 @@ class NodeSwarm implements RunningSwarm {
     const seed = new DataView(Uint8Array.from(deps.random.bytes(4)).buffer).getUint32(0);
     const random = seededRandom(seed);
     this.#rng = random;
-    this.#upload = new Limiter(clock, toRateLimit(deps.uploadLimitBps));
-    this.#download = new Limiter(clock, toRateLimit(deps.downloadLimitBps));
+    this.#upload = new Limiter(clock, deps.uploadLimitBps > 0 ? deps.uploadLimitBps : Infinity);
     this.#tallies = new Tallies(clock);
     this.#pool = deps.dataChannels && new ConnectionPool(deps, deps.dataChannels);
     this.#demandPools = deps.dataChannels &&
@@ -225,7 +219,6 @@ class NodeSwarm implements RunningSwarm {
       task.cancel(new AppError("daemon_draining", "the daemon is stopping"));
     }
     this.#upload.close();
-    this.#download.close();
     await Promise.allSettled(running.map(({ done }) => done));
     await this.#deps.dataChannels?.close();
   }
@@ -320,7 +313,6 @@ class NodeSwarm implements RunningSwarm {
       cache: this.#deps.chunks?.cache,
       pool: this.#pool,
       rng: this.#rng,
-      download: this.#download,
       onReceived: (_digest, nodeId, bytes) => this.#tallies.received(digest, nodeId, bytes),
       onReused: (_digest, chunks) => this.#tallies.reused(digest, chunks),
       onMismatch: (_digest, nodeId, index) => {

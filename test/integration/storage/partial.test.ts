@@ -53,7 +53,7 @@ describe("a partial artifact", () => {
       await partial.close();
       expect((await readFile(stored.path)).equals(bytes)).toBe(true);
       expect((await stat(stored.path)).blocks * 512).toBeLessThan(30 * CHUNK_SIZE_BYTES);
-      expect(await store.partials()).toEqual([]);
+      expect(await readdir(join(root, "artifacts", "partial"))).toEqual([]);
       await store.verify(stored.digest);
     }));
 
@@ -75,7 +75,6 @@ describe("a partial artifact", () => {
       for (const i of [0, 2, 3]) await first.writeChunk(i, chunkBytes(i));
       await first.close();
       const store = await openStore(root);
-      expect(await store.partials()).toEqual([artifact.digest]);
       expect(await store.partialManifest(artifact.digest)).toEqual(manifest);
       const second = await store.openPartial(artifact, manifest);
       expect([0, 2, 3, 5].map((i) => second.have.has(i))).toEqual([true, true, true, false]);
@@ -89,8 +88,6 @@ describe("a partial artifact", () => {
       const fourth = await store.openPartial(artifact, manifest);
       expect(fourth.have.count).toBe(14);
       await fourth.close();
-      await store.discardPartial(artifact.digest);
-      expect(await readdir(join(root, "artifacts", "partial"))).toEqual([]);
     }));
 
   it("has all chunks of the last checkpoint after the process was killed", () =>

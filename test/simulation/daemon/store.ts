@@ -155,16 +155,8 @@ export class SimStore implements ArtifactStore {
     return this.#machine.partials.get(digest)?.manifest;
   }
 
-  async partials(): Promise<readonly string[]> {
-    return [...this.#machine.partials.keys()];
-  }
-
   isPartialOpen(digest: string): boolean {
     return this.#open.has(digest);
-  }
-
-  async discardPartial(digest: string): Promise<void> {
-    this.#machine.partials.delete(digest);
   }
 
   async remove(artifactId: string): Promise<void> {

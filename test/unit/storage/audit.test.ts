@@ -53,7 +53,7 @@ describe("a cut", () => {
     await write(3);
     expect(await audit.trim(100)).toBeGreaterThan(0);
     expect(await audit.verify()).toMatchObject({ intact: true });
-    const [first] = await audit.list({ limit: 1 });
+    const [first] = (await audit.search({}, { after: 0, limit: 1 })).rows;
     await table.delete(rowKey(first!.sequence));
     expect(await audit.verify()).toMatchObject({
       intact: false,
@@ -84,7 +84,11 @@ it("counts rows from before the chain, and continues after them", async () => {
   for (const sequence of [1, 2]) await table.put(rowKey(sequence), { ...old, at: "2026-01-01" });
   await write(2);
   expect(await audit.verify()).toMatchObject({ intact: true, rows: 4, unchained: 2 });
-  const { hash: _hash, previous: _previous, ...bare } = (await audit.list({ after: 2 }))[0]!;
+  const {
+    hash: _hash,
+    previous: _previous,
+    ...bare
+  } = (await audit.search({}, { after: 2, limit: 1 })).rows[0]!;
   const head = (await audit.head())!;
   await table.put(rowKey(3), bare);
   // The row does not pass for an old one, because the next one names its hash.
@@ -103,7 +107,7 @@ it("finds rows by their parts, newest first, or those that came later", async ()
   expect(next.rows[0]?.sequence).toBe(2);
   const later = await audit.search({}, { limit: 10, after: 3 });
   expect(later.rows.map(({ sequence }) => sequence)).toEqual([4, 5]);
-  const since = (await audit.list({ after: 3 }))[0]!.at;
+  const since = (await audit.search({}, { after: 3, limit: 1 })).rows[0]!.at;
   expect((await audit.search({ since }, { limit: 10 })).rows).toHaveLength(2);
   expect((await audit.search({ until: since }, { limit: 10 })).rows).toHaveLength(3);
 });

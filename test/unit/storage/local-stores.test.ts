@@ -116,10 +116,9 @@ describe("audit log", () => {
     const again = createAudit((await open()).table("audit"), clock);
     const last = await again.append({ ...input("d"), details: { z: 1, a: 2 } });
     expect(last.sequence).toBe(4);
-    expect((await again.list({ after: 1, limit: 2 })).map((row) => row.subject)).toEqual([
-      "b",
-      "c",
-    ]);
+    expect((await again.search({}, { after: 1, limit: 2 })).rows.map((row) => row.subject)).toEqual(
+      ["b", "c"],
+    );
     expect(await again.verify()).toEqual({ intact: true, rows: 4, head: last.hash });
   });
 
@@ -128,7 +127,7 @@ describe("audit log", () => {
     const table = catalog.table("audit");
     const audit = createAudit(table, clock);
     for (const subject of ["a", "b", "c"]) await audit.append(input(subject));
-    const [, second] = await audit.list();
+    const [, second] = (await audit.search({}, { after: 0, limit: 2 })).rows;
     await table.put("0000000000000002", { ...second, subject: "x" });
     expect(await audit.verify()).toMatchObject({ intact: false, sequence: 2 });
     await table.delete("0000000000000002");

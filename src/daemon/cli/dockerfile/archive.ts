@@ -10,7 +10,7 @@ import { ARCHIVE_END, joinPieces, paddingFor, tarHeaders } from "../../images/ta
 import { toHostPath, type ContextFile, type Tree } from "./context-files.ts";
 
 /**
- * The year 2000, which files keep if a node of an earlier release runs the step. Programs that make
+ * The year 2000, which files keep if their step comes without `times`. Programs that make
  * ZIP files refuse times before 1980.
  */
 const TIME_SECONDS = 946_684_800;

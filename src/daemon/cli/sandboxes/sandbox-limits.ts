@@ -29,7 +29,7 @@ export const addLimitFlags = (command: Command): Command =>
       bytesPerSecond,
     );
 
-/** Undefined without any of the flags, so that nodes of earlier releases accept the request. */
+/** Undefined without any of the flags. */
 export function toLimits(flags: LimitFlags): SandboxLimits | undefined {
   const limits = {
     cpu_millis: flags.cpuLimit,

@@ -333,5 +333,3 @@ export function createImports(deps: ImportDeps) {
     },
   };
 }
-
-export type Imports = ReturnType<typeof createImports>;

@@ -121,6 +121,7 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     return { artifactId, digest, path, sizeBytes } satisfies StoredArtifact;
   }
 
+  /** The share of an artifact's chunks that are cached, from 0 to 1; estimated from a sample. */
   async cachedShare(digest: string): Promise<number> {
     const { images, cache } = this.#deps;
     if (!this.isPrepared(digest)) return 0;

@@ -40,7 +40,7 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
       const made = await operations.create(await idOfSandbox(deps, sandboxId), request, context);
       if (request.copies === undefined) return made;
       const { snapshot_id: id } = made;
-      // A node of an earlier release takes the snapshot without the number.
+      // This also brings this node's copy of the record up to date.
       const copying = setCopies(deps, id, request.copies).then(() => copy(id, context));
       const { holders, skipped } = await copying.catch((error: unknown) => {
         if (!isAppError(error)) throw error;

@@ -62,10 +62,6 @@ export function createPageSessions(deps: {
       trim(sha256(token));
       return { secret, name: tokenName(caller) };
     },
-    whoIs(secret) {
-      const caller = findCaller(secret);
-      return caller === undefined ? undefined : tokenName(caller);
-    },
     findCaller,
     signOut(secret) {
       sessions.delete(sha256(secret));

@@ -89,10 +89,10 @@ describe("the rate limiter", () => {
     const { clock, advance } = steppedClock();
     const limiter = new Limiter(clock, 1_000);
     await limiter.take("a", 10_000);
-    expect(limiter.tryTake(1)).toBe(false);
+    const second = limiter.take("a", 10_000);
+    expect(limiter.countWaiting("a")).toBe(1);
     limiter.giveBack(10_000);
-    expect(limiter.tryTake(1)).toBe(true);
-    await limiter.take("a", 10_000);
+    await second;
     const waiting = limiter.take("b", 1);
     limiter.close();
     await waiting;

@@ -3,7 +3,7 @@
  */
 import { expect, test } from "vitest";
 import { createPageSessions } from "../../../../../src/daemon/http/page/page-sessions.ts";
-import { LIMITS } from "../../../../../src/domain/index.ts";
+import { LIMITS, type SignIns } from "../../../../../src/domain/index.ts";
 import { realRandom, tokenHash } from "../../../../support/http-app.ts";
 
 const auth = { tokens: [{ name: "api", sha256: tokenHash("right-token-0123") }] };
@@ -17,6 +17,8 @@ function sessions(tokens = auth) {
   const made = createPageSessions({ auth: tokens, clock, random: realRandom });
   return { made, pass: (ms: number) => (now += ms) };
 }
+const nameOf = (made: SignIns, secret: string) =>
+  made.findCaller(secret)?.actor.replace("token:", "");
 const code = (act: () => unknown): string => {
   try {
     act();
@@ -33,17 +35,17 @@ test("the right token opens a session with its own secret, until sign-out or exp
   expect(secret).not.toContain("right");
   const other = made.signIn("right-token-0123", "10.0.0.2").secret;
   expect(other).not.toBe(secret);
-  expect([made.whoIs(secret), made.whoIs(""), made.whoIs("f".repeat(64))]).toEqual([
+  expect([nameOf(made, secret), nameOf(made, ""), nameOf(made, "f".repeat(64))]).toEqual([
     "api",
     undefined,
     undefined,
   ]);
   made.signOut(other);
-  expect([made.whoIs(other), made.whoIs(secret)]).toEqual([undefined, "api"]);
+  expect([nameOf(made, other), nameOf(made, secret)]).toEqual([undefined, "api"]);
   pass(LIMITS.pageSessionMs - 1);
-  expect(made.whoIs(secret)).toBe("api");
+  expect(nameOf(made, secret)).toBe("api");
   pass(1);
-  expect(made.whoIs(secret)).toBeUndefined();
+  expect(nameOf(made, secret)).toBeUndefined();
 });
 
 test("an address that guesses must wait, even with the right token; others need not", () => {
@@ -68,7 +70,7 @@ test("the number of sessions is limited: the oldest one is dropped", () => {
   for (let at = 0; at < LIMITS.pageSessions; at += 1) {
     last = made.signIn("right-token-0123", "a").secret;
   }
-  expect([made.whoIs(first), made.whoIs(last)]).toEqual([undefined, "api"]);
+  expect([nameOf(made, first), nameOf(made, last)]).toEqual([undefined, "api"]);
 });
 
 test("without configured tokens no sign-in is required, and none is possible", () => {
@@ -82,7 +84,7 @@ test("one token's many sessions end no session of another token", () => {
   const { made } = sessions({ tokens });
   const { secret } = made.signIn("one", "a");
   for (let at = 0; at <= LIMITS.pageSessions; at += 1) made.signIn("two", "a");
-  expect(made.whoIs(secret)).toBe("one");
+  expect(nameOf(made, secret)).toBe("one");
 });
 
 test("a session ends when the configured token is replaced", () => {
@@ -90,5 +92,5 @@ test("a session ends when the configured token is replaced", () => {
   const { made } = sessions({ tokens });
   const { secret } = made.signIn("first", "a");
   tokens[0] = { name: "api", sha256: tokenHash("second") };
-  expect(made.whoIs(secret)).toBeUndefined();
+  expect(nameOf(made, secret)).toBeUndefined();
 });
