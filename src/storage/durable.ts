@@ -68,6 +68,14 @@ export async function replaceFile(
   if (flush === "file-and-folder") await syncFolder(dirname(path));
 }
 
+/** Flushes a complete file, and gives it its name in one durable step. */
+export async function commitFile(scratch: string, path: string): Promise<void> {
+  const file = await open(scratch, "r");
+  await file.sync().finally(() => file.close());
+  await rename(scratch, path);
+  await syncFolder(dirname(path));
+}
+
 /** Removes a folder at a file's path: no file can be renamed over it. */
 export async function dropFolder(path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);

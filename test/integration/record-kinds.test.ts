@@ -11,12 +11,16 @@ import {
   EMPTY_OUTBOX,
   RECORD_KINDS,
   promoteTag,
+  KIND_LEVELS,
+  RECORD_LEVEL,
   type LogicalKind,
   type LogicalValues,
 } from "../../src/domain/index.ts";
 import { HEADER, emptyNode } from "../support/backup.ts";
 import { artifactRecord, jobRecord } from "../support/catalog-services.ts";
 import { templateValue } from "../support/storage.ts";
+import { createRecords, holdBackNewKinds } from "../../src/daemon/control/records/records.ts";
+import { loneRegisters } from "../support/snapshot-node.ts";
 
 interface Case<T> {
   /** By id. A kind that projects can own has a sample of the project `acme`. */
@@ -219,4 +223,24 @@ describe("carried records", () => {
       await expect(records.update(kind, id, () => null)).rejects.toThrow(`${kind} record ${id}`);
     },
   );
+});
+
+it("holds a new kind back until every member knows it", async () => {
+  expect(Math.max(...Object.values(KIND_LEVELS))).toBeLessThanOrEqual(RECORD_LEVEL);
+  const { catalog } = await emptyNode();
+  const old = { node_id: "b", record_level: 3 };
+  const nodes = { all: () => [{ node_id: "a", record_level: 4 }, old] };
+  const registers = holdBackNewKinds(loneRegisters(catalog) as never, nodes, {
+    ...KIND_LEVELS,
+    tag: 4,
+  });
+  const records = createRecords(catalog, registers);
+  const write = () => records.update("tag", "web", () => tag("web"));
+  await expect(write()).rejects.toMatchObject({
+    code: "upgrade_incomplete",
+    meta: { nodes: ["b"] },
+  });
+  expect(await records.update("token", "1", () => token)).toEqual(token);
+  old.record_level = 4;
+  expect(await write()).toEqual(tag("web"));
 });

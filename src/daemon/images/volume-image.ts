@@ -1,8 +1,7 @@
 /** The file systems of volumes, in sparse files. */
-import { open, rename, rm, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { open, rm, stat } from "node:fs/promises";
 import type { Random } from "../../domain/index.ts";
-import { syncFolder } from "../../storage/durable.ts";
+import { commitFile } from "../../storage/durable.ts";
 import { copySparse } from "../host/effects/file-copy.ts";
 import {
   blocksFor,
@@ -29,7 +28,7 @@ async function makeVolumeImage(path: string, bytes: number, random: Random): Pro
   });
   try {
     await writer.finish();
-    await rename(work, path);
+    await commitFile(work, path);
   } catch (error) {
     await writer.abort();
     throw error;
@@ -61,18 +60,35 @@ async function replaceImage(path: string, write: (to: string) => Promise<void>):
   await rm(work, { force: true });
   try {
     await write(work);
-    const file = await open(work, "r");
-    await file.sync().finally(() => file.close());
-    await rename(work, path);
+    await commitFile(work, path);
   } catch (error) {
     await rm(work, { force: true });
     throw error;
   }
-  await syncFolder(dirname(path));
+}
+
+/** Offsets in the image of the superblock's fields. */
+const SUPERBLOCK = { blocks: 0x404, logBlockSize: 0x418, magic: 0x438, end: 0x800 } as const;
+const EXT4_MAGIC = 0xef53;
+
+async function checkImage(path: string): Promise<void> {
+  const file = await open(path, "r");
+  try {
+    const { buffer } = await file.read(Buffer.alloc(SUPERBLOCK.end), 0, SUPERBLOCK.end, 0);
+    if (buffer.readUInt16LE(SUPERBLOCK.magic) !== EXT4_MAGIC)
+      throw new Error("it has no ext4 superblock");
+    const blockBytes = 1024 * 2 ** buffer.readUInt32LE(SUPERBLOCK.logBlockSize);
+    const needed = blockBytes * buffer.readUInt32LE(SUPERBLOCK.blocks);
+    const { size } = await file.stat();
+    if (size < needed) throw new Error(`it has ${size} of its file system's ${needed} bytes`);
+  } finally {
+    await file.close();
+  }
 }
 
 export const createVolumeImages = (random: Random) => ({
   make: (path: string, bytes: number) => makeVolumeImage(path, bytes, random),
+  check: checkImage,
   grow: growImage,
   copy: copySparse,
   replace: replaceImage,

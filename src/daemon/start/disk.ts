@@ -67,7 +67,14 @@ export function createDisk(
   });
   state.space.onShort((bytes) => evictions.reclaim(bytes));
   const unusable = () =>
-    findUnusable({ nodeId: config.node_id, catalog, store, mounts, preexisting });
+    findUnusable({
+      nodeId: config.node_id,
+      catalog,
+      store,
+      mounts,
+      preexisting,
+      volumes: state.volumes,
+    });
   const remove = createRemoval({
     nodeId: config.node_id,
     catalog,

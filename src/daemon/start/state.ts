@@ -51,6 +51,7 @@ import { createNodes, type Nodes } from "../control/records/nodes.ts";
 import {
   createFacts,
   createRecords,
+  holdBackNewKinds,
   type Facts,
   type Records,
 } from "../control/records/records.ts";
@@ -350,7 +351,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
   const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });
   opened.push(async () => inventory.stop());
-  const records = withJobTraces(createRecords(catalog, cluster.registers), deps.tracer);
+  const registers = holdBackNewKinds(cluster.registers, nodes);
+  const records = withJobTraces(createRecords(catalog, registers), deps.tracer);
   const leases = createLeases(leadership, clock, log);
   const jobRpc = createJobRpc({ transport, members });
   const reclaimable: ReclaimableSource = {

@@ -74,6 +74,7 @@ export const ERRORS = {
   name_ambiguous: row(409, 4, "several nodes have a sandbox or volume of that name"),
   volume_in_use: row(409, 4, "a sandbox has the volume"),
   volume_busy: row(409, 4, "another operation on the volume is under way", "info", true),
+  volume_damaged: row(409, 4, "a file of the volume is damaged", "error"),
   volume_elsewhere: row(409, 4, "the volume is on another node"),
   no_capacity: row(503, 75, "the node has no capacity for another sandbox", "info", true),
   sandbox_unavailable: row(503, 75, "the sandbox cannot be used at the moment", "warn", true),

@@ -9,3 +9,7 @@ export function noneIfMissing(error: unknown): [] {
   if (isNoFile(error)) return [];
   throw error;
 }
+
+/** Like `noneIfMissing`, for a path that may also be a plain file. */
+export const noneIfNoFolder = (error: unknown): [] =>
+  error instanceof Error && "code" in error && error.code === "ENOTDIR" ? [] : noneIfMissing(error);

@@ -21,6 +21,8 @@ export interface CheckpointFiles {
   open(path: string, sizeBytes: number): Promise<WritableFile>;
   /** Makes the file and its name durable. */
   flush(path: string): Promise<void>;
+  /** Flushes the file, and gives it the name `to` in one durable step. */
+  replace(from: string, to: string): Promise<void>;
   /** Creates a hard link, or else a copy, and its folder. @returns false if `from` is missing */
   link(from: string, to: string): Promise<boolean>;
   /** Removes a file or a folder. Does nothing if it is gone. */

@@ -72,6 +72,21 @@ const RECORD_SCHEMAS = {
   tag: tagRecordSchema,
 } as const satisfies Record<RecordKind, unknown>;
 
+/**
+ * The record level from which nodes know each kind. A new kind raises RECORD_LEVEL and gets that
+ * level here, which holds its records back until all members are upgraded.
+ */
+export const KIND_LEVELS: Readonly<Record<RecordKind, number>> = {
+  template: 1,
+  job: 1,
+  artifact: 1,
+  cluster: 1,
+  session: 1,
+  leader: 1,
+  resnapshot: 1,
+  tag: 1,
+};
+
 const FACT_SCHEMAS = {
   node: nodeFactSchema,
   replica: replicaSchema,

@@ -5,10 +5,12 @@ export const WIRE = { min: 1, max: 1 } as const;
 
 /** Level of the records that this release reads. 0.2.0 has the same level, and 0.1.0 less. */
 export const RECORD_LEVEL = 3;
+/** Level of the previous release, which stays when a new kind of record raises RECORD_LEVEL. */
+const PREVIOUS_LEVEL = 3;
 
 /** Reports whether a node's fact or its request to join is from before the previous release. */
 export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>
-  record_level < RECORD_LEVEL;
+  record_level < PREVIOUS_LEVEL;
 
 /** @param subject such as `node a` */
 export const tooOldText = (subject: string): string =>

@@ -96,7 +96,7 @@ export type Orphan = z.infer<typeof orphanSchema>;
 /** Something that a node keeps but cannot use now, and what an operator can do about it. */
 export const unusableSchema = z.object({
   node_id: text,
-  /** `record`, `artifact` or `folders`. */
+  /** `record`, `artifact`, `volume`, `files` or `folders`. */
   what: text,
   /** A record as `template/snap-1`, an artifact as its digest. */
   name: text,

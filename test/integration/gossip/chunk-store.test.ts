@@ -10,16 +10,19 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test, describe } from "vitest";
 import {
   CHUNK_SIZE_BYTES,
   chunkName,
   chunkPath,
+  imageFolder,
+  manifestPath,
   type ArtifactRecord,
 } from "../../../src/domain/index.ts";
 import { MIB, openChunkNode, randomChunks, range, type ChunkNode } from "../../support/chunks.ts";
 import { createManifest } from "../../support/storage.ts";
 import { SwarmNet } from "../../support/swarm.ts";
+import { DAMAGES } from "../../support/file-damage.ts";
 
 let net: SwarmNet;
 const { signal } = new AbortController();
@@ -212,3 +215,29 @@ test("a manifest stays while something is based on it", async () => {
   await expect.poll(release, POLL).toBe(0);
   expect(existsSync(join(node.cache.dir, "images", artifact.digest.slice(7)))).toBe(false);
 });
+
+describe.each(DAMAGES)(
+  "an image is read whole after a restart with a file that is %s",
+  (how, damage) => {
+    test.each(["chunk", "manifest", "artifact-id", "start.json"])("its %s", async (file) => {
+      const bytes = randomChunks(2);
+      const artifact = await hold(bytes);
+      const first = await prepared(artifact);
+      await readAll(first, artifact);
+      await first.kill();
+      const { dir } = first.cache;
+      const folder = imageFolder(dir, artifact.digest);
+      writeFileSync(join(folder, "start.json"), "[0,1]");
+      const path =
+        { chunk: chunkPath(dir, first.files()[0]!), manifest: manifestPath(dir, artifact.digest) }[
+          file
+        ] ?? join(folder, file);
+      await damage(path);
+      const node = await prepared(artifact);
+      expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+      // A chunk that cannot be opened counts as evicted, and the other two files are only hints.
+      const isLogged = file === "manifest" || (file === "chunk" && !/missing|unreadable/.test(how));
+      expect(JSON.stringify(node.log).includes(path)).toBe(isLogged);
+    });
+  },
+);

@@ -19,6 +19,7 @@ import {
   templateEntry,
   withFolder,
 } from "../../support/storage.ts";
+import { makeUnreadable } from "../../support/file-damage.ts";
 
 const HEX = "a".repeat(64);
 const OTHER = "b".repeat(64);
@@ -69,6 +70,16 @@ describe("an artifact's bytes stay without a record of it", () => {
       await keeps.refresh();
       expect(keeps.whyBytes(DIGEST)).toBe("templates/snap-1 uses it");
       expect(keeps.whyBytes(`sha256:${OTHER}`)).toBeUndefined();
+    }),
+  );
+
+  it.each(["sandboxes/box", "sandboxes/box/vm.json"])("while %s cannot be read", (path) =>
+    withPins(async ({ put, pins, dataDir }) => {
+      await put("sandboxes/a-plain-file", "");
+      await put("sandboxes/box/vm.json", recordOn(HEX));
+      await makeUnreadable(join(dataDir, path));
+      await pins.refresh();
+      expect(pins.whyBytes(DIGEST)).toBe("sandboxes/box may use it: its record cannot be read");
     }),
   );
 

@@ -221,6 +221,7 @@ export class DaemonNode extends SimNode {
       },
       images: {
         make: (path) => write(path, `image ${path} of ${this.name} at ${this.host.world.now}`),
+        check: async () => undefined,
         grow: async () => undefined,
         copy: (from, to) => write(to, files.get(from) ?? ""),
         replace: (path, fill) => fill(path),

@@ -60,6 +60,12 @@ function createFiles(machine: Machine): CheckpointFiles {
       machine.unflushedVolumes.delete(path);
       machine.unflushedCopies.delete(path);
     },
+    async replace(from, to) {
+      await machine.takes(1, 20);
+      write(to, read(from));
+      machine.moveFiles.delete(from);
+      for (const path of [from, to]) machine.unflushedCopies.delete(path);
+    },
     async link(from, to) {
       if (holder(from).has(from)) write(to, read(from));
       return holder(from).has(from);

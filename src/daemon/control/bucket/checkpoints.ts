@@ -18,8 +18,7 @@ import {
   type SavedCheckpoint,
 } from "../durability/holder.ts";
 import type { SavedIndex } from "../inventory/saved-index.ts";
-import { fetchManifest, type ChunkSource } from "../migration/fetch-file.ts";
-import { RESPONSE_BYTES } from "../migration/move-rpc.ts";
+import { fetchManifest } from "../migration/fetch-file.ts";
 import type { Records } from "../records/records.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";
@@ -27,6 +26,7 @@ import type { Entries } from "./entries.ts";
 import type { BucketItem, ItemSource } from "./items.ts";
 import { folderOf, type BucketEntry, type EntryKey } from "./layout.ts";
 import type { LocalFile } from "./upload-file.ts";
+import { type ChunkSource, RESPONSE_BYTES } from "../migration/transfer-rpc.ts";
 
 export interface CheckpointDeps {
   readonly bucket: EncryptedBucket;

@@ -92,12 +92,17 @@ export class StepCache {
   }
 
   async #load(): Promise<void> {
-    const { folders, dir, driver } = this.#deps;
-    for (const name of await folders.names(dir)) {
+    const { folders, dir, driver, log } = this.#deps;
+    const skip = (err: unknown): null => {
+      log.warn("results of build steps cannot be read, and are kept", { dir, err });
+      return null;
+    };
+    for (const name of (await folders.names(dir).catch(skip)) ?? []) {
       // The driver removes its unfinished folders itself.
       if (name.endsWith(".new")) continue;
       const own = join(dir, name);
-      const text = await folders.read(join(own, RECORD)).catch(() => undefined);
+      const text = await folders.read(join(own, RECORD)).catch(skip);
+      if (text === null) continue;
       const found = schema.safeParse(parseJson(text ?? ""));
       const isOwn = found.success && found.data.snapshot.driver === driver.name;
       if (isOwn) {

@@ -15,6 +15,8 @@ import {
   planReadAhead,
   slices,
   wholeFilePath,
+  chunkPath,
+  manifestPath,
   type ArtifactRecord,
   type ArtifactStore,
   type ChunkCache,
@@ -168,12 +170,8 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     indexes: readonly number[],
     { signal, damaged = [] }: { signal: AbortSignal; damaged?: readonly number[] },
   ): Promise<void> {
-    const { cache, log } = this.#deps;
     await this.#use(digest, signal, async (image) => {
-      if (damaged.length > 0) {
-        log.warn("damaged chunks are fetched again", { digest, chunks: damaged.length });
-      }
-      for (const index of damaged) await cache.remove(chunkName(image.manifest, index));
+      for (const index of damaged) await this.#dropDamaged(image, index);
       const arrived = this.#fetch(image, indexes, "demand");
       const ahead = planReadAhead(image.run, indexes).slice(0, this.#maxPrefetched());
       this.#fetch(image, ahead, "prefetch").catch(() => undefined);
@@ -181,6 +179,15 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
       this.#touch(digest).missedChunks += missed;
       this.#completeIfInDemand(image);
     });
+  }
+
+  #dropDamaged({ digest, manifest }: OpenImage, index: number): Promise<void> {
+    const name = chunkName(manifest, index);
+    this.#deps.log.warn("a damaged chunk is fetched again", {
+      digest,
+      path: chunkPath(this.dir, name),
+    });
+    return this.#deps.cache.remove(name);
   }
 
   async *readAll(digest: string, signal: AbortSignal) {
@@ -199,7 +206,7 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
       let bytes = await cache.read(name);
       // The chunk may be damaged, or evicted by now.
       while (bytes === undefined || hash("sha256", bytes) !== name) {
-        await cache.remove(name);
+        await (bytes === undefined ? cache.remove(name) : this.#dropDamaged(image, index));
         await this.#fetch(image, [index], "background");
         bytes = await cache.read(name);
       }
@@ -325,6 +332,11 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     const { images, records, store, swarm } = this.#deps;
     const stored = await images.read(digest);
     if (stored !== undefined) return stored;
+    if (this.#deps.prepared.includes(digest) && this.isPrepared(digest)) {
+      this.#deps.log.warn("a damaged manifest is fetched again", {
+        path: manifestPath(this.dir, digest),
+      });
+    }
     const artifact = wanted ?? [...records.list("artifact")].find((one) => one.digest === digest);
     if (artifact === undefined) {
       throw new AppError("artifact_not_found", `no artifact has the digest ${digest}`);

@@ -5,6 +5,7 @@ import {
   CHUNK_STORE_FOLDER,
   isActiveJob,
   isBuildGuest,
+  noneIfNoFolder,
   type ArtifactStore,
   type Catalog,
   type DriverSnapshot,
@@ -50,7 +51,7 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
   let sandboxes: ReadonlySet<string> = new Set();
   let held: ReadonlySet<string> = new Set();
   /** Digests whose only sidecar can't be read. */
-  let unread: ReadonlySet<string> = new Set();
+  let unread: Pick<ReadonlySet<string>, "has"> = new Set();
 
   const isWanted = (digest: string): boolean => {
     if (store.inventory().some(({ artifact }) => artifact.digest === digest)) return false;
@@ -101,7 +102,9 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
       for await (const [id] of catalog.table("sandbox").range()) running.add(id);
       sandboxes = running;
       held = new Set(store.inventory().map(({ artifact }) => artifact.digest));
-      unread = await findUnread(join(deps.dataDir, "artifacts/sha256"), (hex) => isHeld(hex));
+      unread = await findUnread(join(deps.dataDir, "artifacts/sha256"), isHeld).catch(
+        () => ALL_DIGESTS,
+      );
       if (withReasons) await pins.refresh();
     },
     layout: [
@@ -154,15 +157,20 @@ function scratchEntries({ records, facts }: DataLayoutDeps): LayoutEntry[] {
   return layout.map((entry) => ({ ...entry, quietMs: SCRATCH_MS }));
 }
 
+const ALL_DIGESTS = { has: () => true };
+
 async function findUnread(
   dir: string,
   isHeld: (digest: string) => boolean,
 ): Promise<ReadonlySet<string>> {
   const found = new Set<string>();
-  for (const hex of await readdir(dir).catch(() => [])) {
+  for (const hex of await readdir(dir).catch(noneIfNoFolder)) {
     if (isHeld(`sha256:${hex}`)) continue;
-    const names = await readdir(join(dir, hex)).catch(() => []);
-    if (names.some((name) => /\.json(\.bad)?$/.test(name))) found.add(`sha256:${hex}`);
+    const names = await readdir(join(dir, hex))
+      .catch(noneIfNoFolder)
+      .catch(() => undefined);
+    // A folder that cannot be listed may have a sidecar.
+    if (names?.some((name) => /\.json(\.bad)?$/.test(name)) !== false) found.add(`sha256:${hex}`);
   }
   return found;
 }

@@ -11,6 +11,7 @@ import {
   noneIfMissing,
   shareEqual,
   slices,
+  noneIfNoFolder,
   type Catalog,
   type QuarantinedRow,
 } from "../../../domain/index.ts";
@@ -71,7 +72,7 @@ export function createPins({ catalog, dataDir, preexisting }: PinDeps): Pins {
   let seen = new Map<string, { at: bigint | undefined; digests: readonly string[] }>();
   /** Folder that uses a digest. */
   let users = new Map<string, string>();
-  /** Snapshot folders without a readable record of their root filesystem. */
+  /** Folders without a readable record of their root filesystem. */
   let silent: readonly string[] = [];
   let begun = 0;
   let finished = 0;
@@ -132,15 +133,16 @@ export function createPins({ catalog, dataDir, preexisting }: PinDeps): Pins {
           return;
         }
         const parent = join(dataDir, folder);
-        const all: (readonly string[])[] = [];
+        const all: (readonly string[] | undefined)[] = [];
         for (const some of slices(names, AT_ONCE)) {
-          all.push(...(await Promise.all(some.map((name) => inspect(`${parent}/${name}`)))));
+          const reads = some.map((name) => inspect(`${parent}/${name}`).catch(() => undefined));
+          all.push(...(await Promise.all(reads)));
         }
         for (const [at, name] of names.entries()) {
           const digests = all[at] ?? [];
           for (const digest of digests) found.set(digest, `${folder}/${name}`);
-          const isSilent = digests.length === 0 && isSnapshotFolder(name);
-          if (isSilent && folder !== "sandboxes") unclear.push(`${folder}/${name}`);
+          const isSilent = digests.length === 0 && isSnapshotFolder(name) && folder !== "sandboxes";
+          if (isSilent || all[at] === undefined) unclear.push(`${folder}/${name}`);
         }
       }
       // A refresh that began later has seen more.
@@ -192,13 +194,16 @@ const changedAt = (dir: string): Promise<bigint | undefined> =>
     () => undefined,
   );
 
+/** @throws Error if the folder or a record is there, but cannot be read */
 async function readDigests(dir: string): Promise<readonly string[]> {
   // Opening a missing file costs more than listing the folder.
-  const names: readonly string[] = await readdir(dir).catch(() => RECORDS);
+  const names: readonly string[] = await readdir(dir).catch(noneIfNoFolder);
   const texts = await Promise.all(
     RECORDS.filter((name) => names.includes(name)).map((name) =>
-      readFile(join(dir, name), "utf8").catch(() => ""),
+      readFile(join(dir, name), "utf8").catch(noneIfMissing),
     ),
   );
-  return texts.flatMap((text) => [...text.matchAll(LIES_ON)].map(([, hex]) => `sha256:${hex}`));
+  return texts
+    .flat()
+    .flatMap((text) => [...text.matchAll(LIES_ON)].map(([, hex]) => `sha256:${hex}`));
 }

@@ -19,6 +19,7 @@ export function findUnusable(deps: {
   readonly catalog: Pick<Catalog, "quarantinedRows">;
   readonly store: Pick<ArtifactStore, "unusable">;
   readonly mounts: Pick<Mounts, "changed">;
+  readonly volumes: { listDamage(): readonly { volume: string; reason: string }[] };
   readonly preexisting?: PreexistingFiles | undefined;
 }): Unusable[] {
   const { nodeId: node_id, catalog, store, mounts, preexisting } = deps;
@@ -56,6 +57,13 @@ export function findUnusable(deps: {
       advice:
         "what it describes is kept: restore the catalog from a copy, or drop both for good: " +
         `\`templatecenter gc --remove catalog/${kind}/${id}\``,
+    })),
+    ...deps.volumes.listDamage().map(({ volume, reason }) => ({
+      node_id,
+      what: "volume",
+      name: volume,
+      reason,
+      advice: "restore the file, roll the volume back to a snapshot, or delete what is damaged",
     })),
     ...store.unusable().map(({ digest, reason }) => ({
       node_id,

@@ -18,7 +18,6 @@ import {
 } from "../../../domain/index.ts";
 import { CheckpointOffer } from "../migration/checkpoint-offer.ts";
 import { describeCheckpoint } from "../migration/describe-checkpoint.ts";
-import type { ChunkSource } from "../migration/fetch-file.ts";
 import type { MoveSubject } from "../migration/move-rpc.ts";
 import { identify, type Identity } from "../migration/move-subject.ts";
 import type { CopyDeps } from "./deps.ts";
@@ -29,7 +28,9 @@ import {
   type CheckpointRef,
   type SavedCheckpoint,
 } from "./holder.ts";
-import { orderHolders, toLocalSource, toNodeHolder } from "./holders.ts";
+import { orderHolders, toNodeHolder } from "./holders.ts";
+import type { ChunkSource } from "../migration/transfer-rpc.ts";
+import { imageNames } from "../volumes/volume-record.ts";
 
 /** Nodes that are tried for one save besides the wanted number. */
 const MAX_SPARES = 3;
@@ -170,15 +171,16 @@ export class Copies {
     identity: Identity,
     order: SaveOrder & { readonly takenAt: string; readonly signal: AbortSignal },
   ): Promise<SavedMark> {
-    const { owners, random, files } = this.#deps;
+    const { owners, random, files, volumes } = this.#deps;
     const { record_id, epoch, label } = identity;
     const { subject, signal } = order;
     const checkpoint_id = random.uuid();
     await owners.update(record_id, (now) => beginSave(now, this.#toClaim(identity), checkpoint_id));
-    const offer = new CheckpointOffer({ files, compress: undefined });
-    const checkpoint = await describeCheckpoint(this.#deps, offer, order);
+    // A damaged image must not replace its intact copies.
+    for (const image of subject.volumes.flatMap(imageNames)) await volumes.assertIntact(image);
+    const source = new CheckpointOffer(files);
+    const checkpoint = await describeCheckpoint(this.#deps, source, order);
     const saved = { record_id, checkpoint_id, epoch, taken_at: order.takenAt, subject, checkpoint };
-    const source = toLocalSource(offer);
     this.#sources.set(checkpoint_id, source);
     const holders = await this.#distribute(saved, source, order.copies, signal).finally(() =>
       this.#sources.delete(checkpoint_id),

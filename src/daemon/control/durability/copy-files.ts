@@ -1,7 +1,8 @@
 /**
  * The files of the checkpoints that this node holds for one subject. A file is named after its
  * content and never changed, so checkpoints share what they have in common, and a new one cannot
- * damage the one that the record names.
+ * damage the one that the record names. Such a file may be the only copy, so only a verified file
+ * ever replaces it.
  */
 import { hash } from "node:crypto";
 import { join } from "node:path";
@@ -12,15 +13,10 @@ import {
   type SandboxFile,
 } from "../../../domain/index.ts";
 import { CheckpointOffer } from "../migration/checkpoint-offer.ts";
-import {
-  allEnded,
-  fetchFile,
-  type ChunkSource,
-  type FetchedFile,
-} from "../migration/fetch-file.ts";
+import { allEnded, fetchFile, verifyFile, type FetchedFile } from "../migration/fetch-file.ts";
 import type { DurabilityDeps } from "./deps.ts";
 import type { SavedCheckpoint, Transfer } from "./holder.ts";
-import { toLocalSource } from "./holders.ts";
+import type { ChunkSource } from "../migration/transfer-rpc.ts";
 
 /** A checkpoint whose files are all flushed. */
 export interface HeldCopy {
@@ -43,11 +39,16 @@ const toVolumeFile = (volume: CheckpointFile): CheckpointFile => ({
 /** Equal files with different names stay apart: after a takeover a guest writes to them. */
 const toFileName = ({ name, digest }: CheckpointFile): string => hash("sha256", name + digest);
 
+type CopyFileDeps = Pick<
+  DurabilityDeps,
+  "bases" | "closing" | "copiesDir" | "files" | "folders" | "log" | "replicas" | "space"
+>;
+
 export class CopyFiles {
-  readonly #deps: DurabilityDeps;
+  readonly #deps: CopyFileDeps;
   readonly #dir: string;
 
-  constructor(deps: DurabilityDeps, recordId: string) {
+  constructor(deps: CopyFileDeps, recordId: string) {
     this.#deps = deps;
     this.#dir = join(deps.copiesDir, recordId);
   }
@@ -82,7 +83,7 @@ export class CopyFiles {
     return { saved, chunk_bytes };
   }
 
-  /** Hashes the files, and serves them. @throws AppError artifact_corrupt */
+  /** Hashes the files, and serves them. @throws AppError artifact_corrupt, artifact_source_missing */
   async open(copy: HeldCopy): Promise<ChunkSource> {
     const { files, closing } = this.#deps;
     const wanted = listFiles(copy.saved);
@@ -92,10 +93,10 @@ export class CopyFiles {
       chunkBytes: copy.chunk_bytes[file.digest] ?? CHUNK_SIZE_BYTES,
       isBase: file.is_base === true,
     }));
-    const offer = new CheckpointOffer({ files, compress: undefined });
+    const offer = new CheckpointOffer(files);
     const found = await offer.replace(own, [], closing);
     const damaged = wanted.find(({ digest }, at) => found.files[at]?.digest !== digest);
-    if (damaged === undefined) return toLocalSource(offer);
+    if (damaged === undefined) return offer;
     throw new AppError(
       "artifact_corrupt",
       `the copy of ${damaged.name} in ${this.#dir} is damaged`,
@@ -118,21 +119,24 @@ export class CopyFiles {
     file: CheckpointFile,
     earlier: readonly HeldCopy[],
     transfer: Transfer,
-  ): Promise<FetchedFile> {
+  ): Promise<Pick<FetchedFile, "manifest">> {
     const known = await this.#findEarlier(file, earlier, transfer.signal);
     if (known?.path === this.#path(file)) return known;
-    return this.#write(file, known, transfer);
+    const { name, digest, size_bytes: sizeBytes } = file;
+    const wanted = { name, digest, sizeBytes, isChanging: false, keepsEarlier: true };
+    return this.#replace(file, (path) =>
+      fetchFile({ ...this.#deps, ...transfer }, { ...wanted, path }, known),
+    );
   }
 
-  async #write(file: CheckpointFile, known: FetchedFile | undefined, transfer: Transfer) {
-    const { files, space } = this.#deps;
-    const { digest, size_bytes: sizeBytes } = file;
-    const path = this.#path(file);
-    await files.remove(path);
-    const wanted = { digest, sizeBytes, path, isChanging: false, keepsEarlier: true };
-    const fetched = await fetchFile({ files, space, ...transfer }, wanted, known);
-    await files.flush(path);
-    return fetched;
+  /** `keepOnly` removes what a failure leaves. @param write creates the file at a temporary path */
+  async #replace<T>(file: CheckpointFile, write: (path: string) => Promise<T>): Promise<T> {
+    const { files } = this.#deps;
+    const scratch = `${this.#path(file)}.part`;
+    await files.remove(scratch);
+    const written = await write(scratch);
+    await files.replace(scratch, this.#path(file));
+    return written;
   }
 
   /** Finds the file itself, or else its latest version, and verifies it. */
@@ -150,9 +154,8 @@ export class CopyFiles {
     if (found === undefined) return undefined;
     const path = this.#path(found.one);
     const chunkBytes = found.copy.chunk_bytes[found.one.digest] ?? CHUNK_SIZE_BYTES;
-    const options = { chunkBytes, isConstant: false, signal };
-    const read = await this.#deps.files.manifest(path, options).catch(() => undefined);
-    return read?.digest === found.one.digest ? { ...read, path } : undefined;
+    const options = { chunkBytes, isConstant: file.is_base === true, signal };
+    return verifyFile(this.#deps, { ...found.one, path }, options);
   }
 
   async #fetchBase(
@@ -161,21 +164,13 @@ export class CopyFiles {
     earlier: readonly HeldCopy[],
     transfer: Transfer,
   ): Promise<void> {
-    const { bases, baseLock, replicas, files, driver } = this.#deps;
-    const path = this.#path(file);
-    const isHeld = ({ saved }: HeldCopy) =>
-      saved.checkpoint.files.some((one) => this.#path(one) === path);
-    if (earlier.some(isHeld)) return;
+    const { bases, replicas } = this.#deps;
+    const known = await this.#findEarlier(file, earlier, transfer.signal);
+    if (known?.path === this.#path(file)) return;
     const { template_id = "", snapshot_id = "" } = subject.sandbox?.info ?? {};
     const own = [snapshot_id, template_id].flatMap((id) => replicas.snapshot(id) ?? []);
-    const find = async (): Promise<void> => {
-      await files.remove(path);
-      if (await bases.link(file.digest, path, own)) return files.flush(path);
-      await this.#write(file, undefined, transfer);
-      await bases.keep(file.digest, path);
-    };
-    await baseLock.run(file.digest, find, { signal: transfer.signal });
-    // Shortens the resume after a takeover.
-    await driver.moves?.prepareBase?.(path);
+    await this.#replace(file, (path) =>
+      bases.provide({ ...this.#deps, ...transfer }, file, path, own),
+    );
   }
 }

@@ -1,19 +1,12 @@
 /** Requests between the owner of a checkpoint, its holders, and a node that takes it over. */
 import { z } from "zod";
-import { digestSchema } from "../../../domain/index.ts";
-import { MIN_CHUNK_BYTES, POLL_MS, RESPONSE_BYTES } from "../migration/move-rpc.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import type { RpcClient } from "../rpc/rpc.ts";
 import { checkpointRefSchema, savedCheckpointSchema } from "./holder.ts";
-
-const count = z.number().int().nonnegative();
-const file = checkpointRefSchema.extend({ digest: digestSchema });
+import { POLL_TIMEOUT_MS, defineChunkMethods, pollSchema } from "../migration/transfer-rpc.ts";
 
 /** The caller asks again until the work is done. */
-const polled = {
-  response: z.object({ is_done: z.boolean(), progress: count }),
-  timeoutMs: POLL_MS + 8_000,
-};
+const polled = { response: pollSchema, timeoutMs: POLL_TIMEOUT_MS };
 
 const takeoverSchema = checkpointRefSchema.extend({
   /** An operator says that the owner's guest does not run. */
@@ -37,12 +30,7 @@ export const copyProtocol = defineProtocol({
       response: z.object({ saved: savedCheckpointSchema }),
     },
     verify: { request: checkpointRefSchema, ...polled },
-    manifest: { request: file.extend({ offset: count }), response: "bytes", timeoutMs: 10_000 },
-    chunks: {
-      request: file.extend({ indexes: z.array(count).max(RESPONSE_BYTES / MIN_CHUNK_BYTES) }),
-      response: "bytes",
-      timeoutMs: 20_000,
-    },
+    ...defineChunkMethods(checkpointRefSchema.shape),
     /** The subject was deleted. The holder would also notice that by itself, a moment later. */
     collect: { request: checkpointRefSchema.pick({ record_id: true }), response: z.object({}) },
     /** The node may have to fetch the checkpoint and the image first. */

@@ -1,5 +1,5 @@
 /** What the parts of this folder work with. */
-import type { Folders, KeyedLock } from "../../../domain/index.ts";
+import type { Folders } from "../../../domain/index.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import type { SideDeps } from "../migration/deps.ts";
 import type { KeptBases } from "../migration/kept-bases.ts";
@@ -12,7 +12,6 @@ export interface DurabilityDeps extends Omit<SideDeps, "client" | "inventory"> {
   /** The same objects as the moves have. A takeover is a move without a source. */
   readonly moveDeps: SideDeps;
   readonly bases: KeptBases;
-  readonly baseLock: KeyedLock;
   readonly inventory: Pick<Inventory, "saved" | "updateVolume" | "findSandboxes" | "findVolumes">;
   readonly folders: Pick<Folders, "names">;
   readonly queues: WorkQueues;

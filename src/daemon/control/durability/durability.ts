@@ -5,7 +5,6 @@ import {
   type EventService,
   type SandboxInfo,
 } from "../../../domain/index.ts";
-import { pack } from "../migration/chunk-packing.ts";
 import { sandboxRecordId } from "../migration/move-subject.ts";
 import type { RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
@@ -25,6 +24,7 @@ import { Polls } from "./polls.ts";
 import { StaleCopies } from "./stale-copies.ts";
 import { takeOverHere } from "./take-over.ts";
 import { Takeovers } from "./takeovers.ts";
+import { serveChunks } from "../migration/transfer-rpc.ts";
 
 export class Durability {
   readonly copies: Copies;
@@ -39,7 +39,7 @@ export class Durability {
 
   constructor(given: DurabilityDeps, hub: Pick<EventService, "subscribe">) {
     this.#polls = new Polls(given);
-    const handlers = this.#createHandlers();
+    const handlers = this.#createHandlers(given);
     serveRpc(given.transport, copyProtocol, handlers);
     const client = createRpcClient(given, copyProtocol, handlers);
     const deps = (this.#deps = { ...given, client, outages: new Outages(given) });
@@ -98,7 +98,7 @@ export class Durability {
     return queue;
   }
 
-  #createHandlers(): RpcHandlers<typeof copyProtocol.methods> {
+  #createHandlers({ compress }: DurabilityDeps): RpcHandlers<typeof copyProtocol.methods> {
     const findSource = async (ref: CheckpointRef) =>
       this.copies.findSource(ref.checkpoint_id) ?? this.#started().open(ref);
     return {
@@ -109,10 +109,7 @@ export class Durability {
       verify: (ref) =>
         this.#polls.poll(`verify ${ref.checkpoint_id}`, async () => this.#started().open(ref)),
       open: (ref) => ({ saved: this.#started().get(ref).saved }),
-      manifest: async ({ digest, offset, ...ref }) =>
-        pack(this.#deps.compress, await (await findSource(ref)).manifest(digest, offset)),
-      chunks: async ({ digest, indexes, ...ref }) =>
-        pack(this.#deps.compress, await (await findSource(ref)).chunks(digest, indexes)),
+      ...serveChunks(compress, findSource),
       collect: async ({ record_id }) => {
         await this.#started().run(record_id);
         return {};

@@ -3,12 +3,12 @@
  * until a quorum says that they are no longer needed.
  */
 import { AppError, KeyedLock, needsCheckpoint, withoutHolder } from "../../../domain/index.ts";
-import type { ChunkSource } from "../migration/fetch-file.ts";
 import type { WorkKind } from "../work/work-queue.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { CheckpointRef, SavedCheckpoint, Transfer } from "./holder.ts";
 import { toNodeSource } from "./holders.ts";
+import type { ChunkSource } from "../migration/transfer-rpc.ts";
 
 const PREFIX = "copies/";
 /** For how long the manifests of a served checkpoint are kept. */
@@ -35,9 +35,11 @@ export class HeldCopies implements WorkKind {
     for await (const [key, row] of catalog.table("setting").range({ prefix: PREFIX })) {
       this.#remember(key.slice(PREFIX.length), row as HeldCopy[]);
     }
-    // The folders of interrupted first transfers are collected like the others.
-    for (const name of await folders.names(copiesDir)) {
-      if (!this.#held.has(name)) this.#held.set(name, []);
+    // The folders of interrupted first transfers are collected like the others, unless their row
+    // is only unreadable. If the folders cannot be listed, none is collected.
+    const unread = new Set(catalog.quarantinedRows().map(({ id }) => id));
+    for (const name of await folders.names(copiesDir).catch(() => [])) {
+      if (!this.#held.has(name) && !unread.has(PREFIX + name)) this.#held.set(name, []);
     }
   }
 
@@ -61,6 +63,8 @@ export class HeldCopies implements WorkKind {
     if (known !== undefined) return known;
     const opening = new CopyFiles(this.#deps, record_id).open(this.get(ref));
     this.#sources.set(id, opening);
+    // The next request checks again, because the file may have been repaired.
+    opening.catch(() => this.#sources.delete(id));
     this.#deps.clock.after(REMEMBERED_MS, () => this.#sources.delete(id));
     return opening;
   }

@@ -12,8 +12,8 @@ import {
   volumeKey,
   type SavedMark,
 } from "../../../domain/index.ts";
-import type { ChunkSource } from "../migration/fetch-file.ts";
 import { subjectSchema, type MoveSubject } from "../migration/move-rpc.ts";
+import type { ChunkSource } from "../migration/transfer-rpc.ts";
 
 export const checkpointRefSchema = z.object({
   /** Also the name of a folder. */

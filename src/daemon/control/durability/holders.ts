@@ -6,21 +6,12 @@ import {
   findMoveObstacle,
   type Checkpoint,
 } from "../../../domain/index.ts";
-import type { CheckpointOffer } from "../migration/checkpoint-offer.ts";
 import { filterNodes } from "../migration/choose-target.ts";
-import { unpack } from "../migration/chunk-packing.ts";
-import type { ChunkSource } from "../migration/fetch-file.ts";
 import type { MoveSubject } from "../migration/move-rpc.ts";
 import { identify } from "../migration/move-subject.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { CheckpointHolder, CheckpointRef, OpenedCheckpoint } from "./holder.ts";
-import { pollUntilDone } from "./polls.ts";
-
-/** @param offer one that does not compress */
-export const toLocalSource = (offer: CheckpointOffer): ChunkSource => ({
-  manifest: async (...request) => unpack(undefined, await offer.manifest(...request)),
-  chunks: async (...request) => unpack(undefined, await offer.chunks(...request)),
-});
+import { pollUntilDone, toRemoteSource, type ChunkSource } from "../migration/transfer-rpc.ts";
 
 /** Reads from the node that is saving the checkpoint, or from one that holds it. */
 export function toNodeSource(
@@ -29,35 +20,25 @@ export function toNodeSource(
   { record_id, checkpoint_id }: CheckpointRef,
   signal: AbortSignal,
 ): ChunkSource {
-  const ref = { record_id, checkpoint_id };
-  return {
-    manifest: async (digest, offset) =>
-      unpack(
-        compress,
-        await client.call(nodeId, "manifest", { ...ref, digest, offset }, { signal }),
-      ),
-    chunks: async (digest, indexes) =>
-      unpack(
-        compress,
-        await client.call(nodeId, "chunks", { ...ref, digest, indexes }, { signal }),
-      ),
-  };
+  return toRemoteSource(compress, (method, request) =>
+    client.call(nodeId, method, { record_id, checkpoint_id, ...request }, { signal }),
+  );
 }
 
 export const toNodeHolder = (deps: CopyDeps, id: string): CheckpointHolder => ({
   id,
   isUp: () => deps.outages.isUp(id),
   // The node fetches the chunks by its own requests.
-  store(saved, _source, signal) {
+  async store(saved, _source, signal) {
     const request = { saved, from: deps.nodes.self };
-    return pollUntilDone(deps.clock, () => deps.client.call(id, "hold", request, { signal }));
+    await pollUntilDone(deps.clock, () => deps.client.call(id, "hold", request, { signal }));
   },
   async open(ref, signal) {
     const { client, clock } = deps;
     const { saved } = await client.call(id, "open", ref, { signal });
     const source = toNodeSource(deps, id, ref, signal);
     // The holder hashes its files first, which may take longer than one request.
-    let verified: Promise<void> | undefined;
+    let verified: Promise<unknown> | undefined;
     const verify = () => pollUntilDone(clock, () => client.call(id, "verify", ref, { signal }));
     const manifest: ChunkSource["manifest"] = async (...request) => {
       await (verified ??= verify());

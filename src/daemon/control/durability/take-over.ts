@@ -149,7 +149,9 @@ async function install(deps: CopyDeps, copy: HeldCopy): Promise<void> {
   for (const volume of subject.volumes) await volumes.discard(volumeKey(volume));
   const linkImage = async ({ name, path }: { name: string; path: string }): Promise<void> => {
     const to = volumes.imagePath(name);
-    if (!(await files.link(path, to))) throw new Error(`${path} is missing`);
+    if (!(await files.link(path, to))) {
+      throw new AppError("artifact_source_missing", `the copy of volume ${name} is gone: ${path}`);
+    }
     await files.flush(to);
   };
   await allEnded(located.images.map(linkImage));

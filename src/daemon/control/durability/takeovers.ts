@@ -19,7 +19,7 @@ import type { TakeoverOrder } from "./copy-rpc.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { SavedCheckpoint } from "./holder.ts";
 import { withAnyHolder } from "./holders.ts";
-import { pollUntilDone } from "./polls.ts";
+import { pollUntilDone } from "../migration/transfer-rpc.ts";
 
 /** Nodes that are tried with each set of needs. */
 const MAX_TARGETS = 5;

@@ -1,10 +1,8 @@
 /** This node's copy of another node's checkpoint. Each update fetches only what has changed. */
 import { join } from "node:path";
 import type {
-  KeyedLock,
   Checkpoint,
   CheckpointFile,
-  DriverMoves,
   DriverSnapshot,
   SandboxFile,
 } from "../../../domain/index.ts";
@@ -12,10 +10,7 @@ import { allEnded, fetchFile, type FetchedFile, type FetchFileDeps } from "./fet
 import type { KeptBases } from "./kept-bases.ts";
 
 export interface CopyDeps extends FetchFileDeps {
-  readonly moves: Pick<DriverMoves, "prepareBase">;
   readonly bases: KeptBases;
-  /** Shared by all copies, so that sandboxes that arrive together fetch their base once. */
-  readonly baseLock: KeyedLock;
   /** Folder for the driver's files. */
   readonly dir: string;
   readonly imagePath: (volume: string) => string;
@@ -23,7 +18,7 @@ export interface CopyDeps extends FetchFileDeps {
 
 export class CheckpointCopy {
   readonly #deps: CopyDeps;
-  /** Like the next field, by name. */
+  /** The driver's files and the images of volumes, by name. */
   readonly #files = new Map<string, FetchedFile & Pick<CheckpointFile, "series">>();
   readonly #volumes = new Map<string, FetchedFile>();
   /** Paths by digest. */
@@ -51,7 +46,7 @@ export class CheckpointCopy {
       return [{ name: file.name, path }];
     });
     const images = volumes.map(async ({ name, digest, size_bytes: sizeBytes }) => {
-      const wanted = { digest, sizeBytes, path: this.#deps.imagePath(name), isChanging };
+      const wanted = { name, digest, sizeBytes, path: this.#deps.imagePath(name), isChanging };
       this.#volumes.set(name, await fetchFile(this.#deps, wanted, this.#volumes.get(name)));
       return [];
     });
@@ -68,7 +63,7 @@ export class CheckpointCopy {
     await allEnded([...fetched.values()].map(({ path }) => this.#deps.files.flush(path)));
   }
 
-  /** Gives each new file of a series the largest file that has left it as its earlier version. */
+  /** Lets a new file reuse the chunks of the largest file of its series that is gone. */
   #follow(files: readonly CheckpointFile[]): void {
     const left = [...this.#files]
       .filter(([name]) => !files.some((file) => file.name === name))
@@ -82,9 +77,9 @@ export class CheckpointCopy {
     }
   }
 
-  #wanted({ digest, size_bytes: sizeBytes }: CheckpointFile) {
+  #wanted({ name, digest, size_bytes: sizeBytes }: CheckpointFile) {
     const path = join(this.#deps.dir, String(this.#count++));
-    return { digest, sizeBytes, path, isChanging: false };
+    return { name, digest, sizeBytes, path, isChanging: false };
   }
 
   async #file(file: CheckpointFile): Promise<string> {
@@ -94,18 +89,11 @@ export class CheckpointCopy {
   }
 
   async #base(file: CheckpointFile, replicas: readonly DriverSnapshot[]): Promise<string> {
-    const { bases, baseLock, signal } = this.#deps;
     const known = this.#bases.get(file.digest);
     if (known !== undefined) return known;
-    const wanted = this.#wanted(file);
-    const find = async (): Promise<void> => {
-      if (await bases.link(file.digest, wanted.path, replicas)) return;
-      await fetchFile(this.#deps, wanted, undefined);
-      await bases.keep(file.digest, wanted.path);
-    };
-    await baseLock.run(file.digest, find, { signal });
-    await this.#deps.moves.prepareBase?.(wanted.path);
-    this.#bases.set(file.digest, wanted.path);
-    return wanted.path;
+    const { path } = this.#wanted(file);
+    await this.#deps.bases.provide(this.#deps, file, path, replicas);
+    this.#bases.set(file.digest, path);
+    return path;
   }
 }

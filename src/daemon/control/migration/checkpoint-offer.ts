@@ -9,15 +9,8 @@ import {
   type ChunkManifest,
   type SandboxFile,
 } from "../../../domain/index.ts";
-import type { Compressor } from "../../../gossip/index.ts";
-import { pack } from "./chunk-packing.ts";
 import { toRuns } from "./chunk-runs.ts";
-import { RESPONSE_BYTES } from "./move-rpc.ts";
-
-export interface OfferDeps {
-  readonly files: CheckpointFiles;
-  readonly compress: Compressor | undefined;
-}
+import { RESPONSE_BYTES, type ChunkSource } from "./transfer-rpc.ts";
 
 interface OfferedFile {
   readonly path: string;
@@ -25,18 +18,19 @@ interface OfferedFile {
   encoded?: Uint8Array;
 }
 
-export class CheckpointOffer {
-  /** Bytes of all responses so far. */
-  sentBytes = 0;
-  readonly #deps: OfferDeps;
+export class CheckpointOffer implements ChunkSource {
+  readonly #files: CheckpointFiles;
   /** The files of the latest checkpoint, by digest. */
-  #files = new Map<string, OfferedFile>();
+  #offered = new Map<string, OfferedFile>();
 
-  constructor(deps: OfferDeps) {
-    this.#deps = deps;
+  constructor(files: CheckpointFiles) {
+    this.#files = files;
   }
 
-  /** Hashes the files, and serves them instead of the earlier ones. */
+  /**
+   * Hashes the files, and serves them instead of the earlier ones.
+   * @throws AppError artifact_source_missing, or the signal's reason
+   */
   async replace(
     own: readonly SandboxFile[],
     images: readonly SandboxFile[],
@@ -46,7 +40,14 @@ export class CheckpointOffer {
     const describe = async (file: SandboxFile) => {
       const { name, path, chunkBytes = CHUNK_SIZE_BYTES, series, isBase = false } = file;
       const options = { chunkBytes, isConstant: isBase || series !== undefined, signal };
-      const { digest, manifest } = await this.#deps.files.manifest(path, options);
+      const { digest, manifest } = await this.#files
+        .manifest(path, options)
+        .catch((cause: unknown) => {
+          signal.throwIfAborted();
+          throw new AppError("artifact_source_missing", `${name} cannot be read at ${path}`, {
+            cause,
+          });
+        });
       offered.set(digest, { path, manifest });
       return { name, digest, size_bytes: manifest.sizeBytes, series, is_base: isBase };
     };
@@ -54,15 +55,14 @@ export class CheckpointOffer {
       Promise.all(own.map(describe)),
       Promise.all(images.map(describe)),
     ]);
-    this.#files = offered;
+    this.#offered = offered;
     return { files, volumes };
   }
 
-  /** Returns a part of the encoded manifest. Only the last part is shorter than the maximum. */
-  manifest(digest: string, offset: number): Promise<Uint8Array> {
+  async manifest(digest: string, offset: number): Promise<Uint8Array> {
     const file = this.#find(digest);
     file.encoded ??= encodeChunkManifest(file.manifest);
-    return this.#send(file.encoded.subarray(offset, offset + RESPONSE_BYTES));
+    return file.encoded.subarray(offset, offset + RESPONSE_BYTES);
   }
 
   /** @throws AppError wire_invalid, artifact_source_missing */
@@ -73,23 +73,17 @@ export class CheckpointOffer {
       throw new AppError("wire_invalid", `the request for chunks of ${digest} is not valid`);
     }
     const reads = toRuns(manifest, indexes).map(({ start, length }) =>
-      this.#deps.files.read(path, start, length),
+      this.#files.read(path, start, length),
     );
     const parts = await Promise.all(reads).catch((cause: unknown) => {
       throw new AppError("artifact_source_missing", `${path} cannot be read`, { cause });
     });
-    return this.#send(Buffer.concat(parts));
+    return Buffer.concat(parts);
   }
 
   #find(digest: string): OfferedFile {
-    const file = this.#files.get(digest);
+    const file = this.#offered.get(digest);
     if (file !== undefined) return file;
     throw new AppError("artifact_source_missing", `${digest} is no longer offered`);
-  }
-
-  async #send(bytes: Uint8Array): Promise<Uint8Array> {
-    const packed = await pack(this.#deps.compress, bytes);
-    this.sentBytes += packed.length;
-    return packed;
   }
 }

@@ -1,6 +1,6 @@
 /** Groups chunks, so that neighbours share one read or write. */
 import { chunkLength, type ChunkManifest } from "../../../domain/index.ts";
-import { RESPONSE_BYTES } from "./move-rpc.ts";
+import { RESPONSE_BYTES } from "./transfer-rpc.ts";
 
 /** A range of bytes, and the position of its first chunk in the list that was grouped. */
 export interface ChunkRun {

@@ -8,20 +8,16 @@ import {
   decodeChunkManifest,
   planChunks,
   slices,
+  errorText,
   type CheckpointFiles,
   type ChunkManifest,
   type ChunkPlan,
   type WritableFile,
+  type Log,
 } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
 import { toRuns } from "./chunk-runs.ts";
-import { MIN_CHUNK_BYTES, RESPONSE_BYTES } from "./move-rpc.ts";
-
-/** A node that has the files of a checkpoint. */
-export interface ChunkSource {
-  manifest(digest: string, offset: number): Promise<Uint8Array>;
-  chunks(digest: string, indexes: readonly number[]): Promise<Uint8Array>;
-}
+import { MIN_CHUNK_BYTES, RESPONSE_BYTES, type ChunkSource } from "./transfer-rpc.ts";
 
 export interface FetchFileDeps {
   readonly files: CheckpointFiles;
@@ -40,6 +36,8 @@ export interface FetchedFile {
 }
 
 export interface WantedFile {
+  /** For messages. Default: the digest. */
+  readonly name?: string;
   readonly digest: string;
   readonly sizeBytes: number;
   /** For a new file. If it is the earlier version's path, that is always changed in place. */
@@ -106,6 +104,28 @@ export async function fetchFile(
   }
 }
 
+/**
+ * Hashes a file that this node has stored.
+ * @returns undefined if the file is missing, unreadable or has other content, which is logged
+ * @throws the signal's reason: an interrupted check says nothing about the file
+ */
+export async function verifyFile(
+  { files, log }: { readonly files: CheckpointFiles; readonly log: Log },
+  { name, path, digest }: { readonly name: string; readonly path: string; readonly digest: string },
+  options: Parameters<CheckpointFiles["manifest"]>[1],
+): Promise<FetchedFile | undefined> {
+  let reason = `it does not match ${digest}`;
+  try {
+    const found = await files.manifest(path, options);
+    if (found.digest === digest) return { ...found, path };
+  } catch (error) {
+    options.signal.throwIfAborted();
+    reason = errorText(error);
+  }
+  log.warn("a file of a checkpoint is damaged", { file: name, path, reason });
+  return undefined;
+}
+
 /** Like `Promise.all`, but no work is under way any more when it rejects. */
 export async function allEnded<T>(work: readonly Promise<T>[]): Promise<T[]> {
   await Promise.allSettled(work);
@@ -139,7 +159,7 @@ async function writeKnownChunks(
 /** @returns false if a chunk had changed. The manifest then has the hash of what was written. */
 async function fetchChunks(
   { source, signal, onProgress }: FetchFileDeps,
-  { digest, isChanging }: WantedFile,
+  { digest, name = digest, isChanging }: WantedFile,
   { manifest, file }: Output,
   indexes: readonly number[],
 ): Promise<boolean> {
@@ -154,7 +174,7 @@ async function fetchChunks(
       const found = hash("sha256", chunk, "buffer");
       if (found.equals(chunkHash(manifest, index))) continue;
       if (!isChanging || chunk.length !== length) {
-        throw new AppError("chunk_mismatch", `chunk ${index} of ${digest} does not match its hash`);
+        throw new AppError("chunk_mismatch", `chunk ${index} of ${name} does not match its hash`);
       }
       manifest.hashes.set(found, index * CHUNK_HASH_BYTES);
       isExact = false;

@@ -11,7 +11,6 @@ import {
   baseSnapshotId,
   type Checkpoint,
   type DriverMoves,
-  type KeyedLock,
   type SandboxFile,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -20,12 +19,12 @@ import type { MemoryReservation } from "../sandboxes/memory-admission.ts";
 import { imageNames } from "../volumes/volume-record.ts";
 import { Arrival } from "./arrival.ts";
 import { CheckpointCopy } from "./checkpoint-copy.ts";
-import { unpack } from "./chunk-packing.ts";
 import type { SideDeps } from "./deps.ts";
 import { allEnded } from "./fetch-file.ts";
 import type { KeptBases } from "./kept-bases.ts";
 import { writeRow } from "./move-rows.ts";
-import { POLL_MS, type Round, type RoundProgress } from "./move-rpc.ts";
+import type { Round, RoundProgress } from "./move-rpc.ts";
+import { toRemoteSource, withinPoll, POLL_MS } from "./transfer-rpc.ts";
 
 /**
  * The source may need long between two rounds, to save and hash a large guest. It may also have
@@ -38,7 +37,6 @@ const MAX_UNANSWERED = 4;
 export interface IncomingDeps extends SideDeps {
   readonly moves: DriverMoves;
   readonly bases: KeptBases;
-  readonly baseLock: KeyedLock;
 }
 
 type Outcome = Pick<RoundProgress, "sandbox"> & { readonly runningSince?: number };
@@ -70,19 +68,15 @@ export class IncomingMove {
     const signal = (this.#signal = AbortSignal.any([this.#abort.signal, deps.closing]));
     const { client, compress } = deps;
     const { move_id, from } = move;
-    const unpacked = async (response: Promise<Uint8Array>) => unpack(compress, await response);
     this.#copy = new CheckpointCopy({
       ...deps,
       signal,
       dir: join(deps.sandboxesDir, `.incoming-${move_id}`),
       imagePath: deps.volumes.imagePath,
       onProgress: () => this.#progress++,
-      source: {
-        manifest: (digest, offset) =>
-          unpacked(client.call(from, "manifest", { move_id, digest, offset }, { signal })),
-        chunks: (digest, indexes) =>
-          unpacked(client.call(from, "chunks", { move_id, digest, indexes }, { signal })),
-      },
+      source: toRemoteSource(compress, (method, request) =>
+        client.call(from, method, { move_id, ...request }, { signal }),
+      ),
     });
   }
 
@@ -97,12 +91,7 @@ export class IncomingMove {
       this.#current = { round: round.round, outcome };
       outcome.catch(() => this.#end(() => this.#arrival.settle()));
     }
-    const { outcome } = this.#current;
-    let timer: { cancel(): void } | undefined;
-    const late = new Promise<undefined>((resolve) => {
-      timer = clock.after(POLL_MS, () => resolve(undefined));
-    });
-    const result = await Promise.race([outcome, late]).finally(() => timer?.cancel());
+    const result = await withinPoll(clock, this.#current.outcome);
     const { sandbox, runningSince } = result ?? {};
     const running_ms = runningSince === undefined ? undefined : clock.monotonic() - runningSince;
     return { is_done: result !== undefined, progress: this.#progress, sandbox, running_ms };

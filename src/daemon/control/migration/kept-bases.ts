@@ -1,11 +1,16 @@
 /** Finds base memory on this node by its digest, and keeps the bases that moves have brought. */
 import { join } from "node:path";
-import type {
-  ArtifactStore,
-  CheckpointFiles,
-  DriverSnapshot,
-  RuntimeDriver,
+import {
+  CHUNK_SIZE_BYTES,
+  KeyedLock,
+  type ArtifactStore,
+  type CheckpointFiles,
+  type DriverSnapshot,
+  type RuntimeDriver,
+  type CheckpointFile,
+  type Log,
 } from "../../../domain/index.ts";
+import { fetchFile, verifyFile, type FetchFileDeps } from "./fetch-file.ts";
 
 /** A base stays this long after its last sandbox, because a drain is often followed by a return. */
 const KEPT_MS = 60 * 60_000;
@@ -15,35 +20,67 @@ export interface BaseDeps {
   readonly store: Pick<ArtifactStore, "findDigest" | "isSuspect">;
   readonly driver: Pick<RuntimeDriver, "moves">;
   readonly dir: string;
+  readonly log: Log;
 }
 
 export class KeptBases {
   readonly #deps: BaseDeps;
+  /** By digest, so that sandboxes that arrive together fetch their base once. */
+  readonly #lock = new KeyedLock();
 
   constructor(deps: BaseDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Links the base to `to`, if this node has it.
+   * Creates `path` as a link to an intact base on this node, or else fetches the base and keeps it.
    * @param replicas this node's snapshots that the sandbox may have begun with
    */
-  async link(digest: string, to: string, replicas: readonly DriverSnapshot[]): Promise<boolean> {
+  async provide(
+    transfer: FetchFileDeps,
+    file: CheckpointFile,
+    path: string,
+    replicas: readonly DriverSnapshot[],
+  ): Promise<void> {
+    const { files, driver } = this.#deps;
+    const { name, digest, size_bytes: sizeBytes } = file;
+    const { signal } = transfer;
+    const find = async (): Promise<void> => {
+      if (await this.#link(file, path, replicas, signal)) return;
+      await fetchFile(transfer, { name, digest, sizeBytes, path, isChanging: false }, undefined);
+      await files.flush(path);
+      await files.link(path, this.#path(digest));
+    };
+    await this.#lock.run(digest, find, { signal });
+    // Shortens the resume.
+    await driver.moves?.prepareBase?.(path);
+  }
+
+  async #link(
+    file: CheckpointFile,
+    to: string,
+    replicas: readonly DriverSnapshot[],
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const { files, store, driver } = this.#deps;
-    if (await files.link(this.#path(digest), to)) return true;
+    const { digest } = file;
+    const options = { chunkBytes: CHUNK_SIZE_BYTES, isConstant: true, signal };
+    const linkIntact = async (path: string): Promise<boolean> => {
+      if (!(await files.link(path, to))) return false;
+      if (await verifyFile(this.#deps, { ...file, path }, options)) return true;
+      await files.remove(to);
+      return false;
+    };
+    if (await linkIntact(this.#path(digest))) return true;
+    // Frees the name of a damaged base. Sandboxes and copies have links of their own.
+    await files.remove(this.#path(digest));
     const stored = store.isSuspect(digest) ? undefined : store.findDigest(digest);
-    if (stored !== undefined && (await files.link(stored.path, to))) return true;
+    if (stored !== undefined && (await linkIntact(stored.path))) return true;
     for (const replica of replicas) {
       const found = await driver.moves?.findBase?.(replica).catch(() => undefined);
       if (found?.digest === digest && (await files.link(found.path, to))) return true;
     }
     return false;
-  }
-
-  /** @param path a verified file */
-  async keep(digest: string, path: string): Promise<void> {
-    await this.#deps.files.flush(path);
-    await this.#deps.files.link(path, this.#path(digest));
   }
 
   sweep = (): Promise<void> => this.#deps.files.removeUnlinked(this.#deps.dir, KEPT_MS);

@@ -5,7 +5,6 @@
 import { z } from "zod";
 import {
   checkpointSchema,
-  digestSchema,
   moveTicketSchema,
   sandboxSchema,
   type SandboxRequest,
@@ -13,12 +12,7 @@ import {
 import { defineProtocol } from "../rpc/protocol.ts";
 import type { RpcClient } from "../rpc/rpc.ts";
 import { storedVolumeSchema } from "../volumes/volume-record.ts";
-
-/** The target responds within this time, also if the round goes on. The source then asks again. */
-export const POLL_MS = 2_000;
-/** Most bytes of chunks or of a manifest in one response. */
-export const RESPONSE_BYTES = 1024 * 1024;
-export const MIN_CHUNK_BYTES = 4_096;
+import { POLL_TIMEOUT_MS, defineChunkMethods, pollSchema } from "./transfer-rpc.ts";
 
 const text = z.string().max(1_024);
 const count = z.number().int().nonnegative();
@@ -53,42 +47,25 @@ const roundSchema = z.object({
 });
 export type Round = z.infer<typeof roundSchema>;
 
-const progressSchema = z.object({
-  is_done: z.boolean(),
-  /** Rises while the round advances. */
-  progress: count,
+const progressSchema = pollSchema.extend({
   /** After the final round: the sandbox on the target, and for how long its guest has run there. */
   sandbox: sandboxSchema.optional(),
   running_ms: z.number().optional(),
 });
 export type RoundProgress = z.infer<typeof progressSchema>;
 
-const offered = { move_id: z.uuid(), digest: digestSchema };
-
 export const moveProtocol = defineProtocol({
   id: "move",
   subject: "a request about a move",
   methods: {
-    round: { request: roundSchema, response: progressSchema, timeoutMs: POLL_MS + 8_000 },
+    round: { request: roundSchema, response: progressSchema, timeoutMs: POLL_TIMEOUT_MS },
     cancel: { request: z.object({ move_id: z.uuid() }), response: z.object({}) },
     /** Asks a silent source whether it still works on the move. */
     status: {
       request: z.object({ move_id: z.uuid() }),
       response: z.object({ is_active: z.boolean() }),
     },
-    manifest: {
-      request: z.object({ ...offered, offset: count }),
-      response: "bytes",
-      timeoutMs: 10_000,
-    },
-    chunks: {
-      request: z.object({
-        ...offered,
-        indexes: z.array(count).max(RESPONSE_BYTES / MIN_CHUNK_BYTES),
-      }),
-      response: "bytes",
-      timeoutMs: 20_000,
-    },
+    ...defineChunkMethods({ move_id: z.uuid() }),
     /** Tells a drained node to move everything away. */
     evacuate: { request: z.object({}), response: z.object({}) },
   },

@@ -1,7 +1,6 @@
 /** Moves this node's sandboxes and volumes away, takes those of other nodes, and settles both. */
 import {
   AppError,
-  KeyedLock,
   assertCapability,
   errorText,
   parseReference,
@@ -33,6 +32,7 @@ import {
 } from "./move-subject.ts";
 import { OutgoingMove, type MoveResult } from "./outgoing-move.ts";
 import { OwnerRecords } from "./owner-records.ts";
+import { serveChunks } from "./transfer-rpc.ts";
 
 /** A move that has ended still gives its result to a source that asks again. */
 const ENDED_MS = 60_000;
@@ -45,7 +45,6 @@ export class Moves {
   /** By move id. */
   readonly #incoming = new Map<string, IncomingMove>();
   readonly #bases: KeptBases;
-  readonly #baseLock = new KeyedLock();
   readonly #evacuator: Evacuator;
   #isStarted = false;
 
@@ -67,10 +66,11 @@ export class Moves {
       status: ({ move_id }: { move_id: string }) => ({
         is_active: [...this.#outgoing].some(({ move }) => move?.move_id === move_id),
       }),
-      manifest: (request: { move_id: string; digest: string; offset: number }) =>
-        this.#findOffer(request.move_id).manifest(request.digest, request.offset),
-      chunks: (request: { move_id: string; digest: string; indexes: number[] }) =>
-        this.#findOffer(request.move_id).chunks(request.digest, request.indexes),
+      ...serveChunks<{ move_id: string }>(
+        given.compress,
+        ({ move_id }) => this.#findOutgoing(move_id).offer,
+        ({ move_id }, bytes) => (this.#findOutgoing(move_id).sentBytes += bytes),
+      ),
       evacuate,
     };
     serveRpc(given.transport, moveProtocol, handlers);
@@ -147,7 +147,7 @@ export class Moves {
 
   /** What a takeover shares with moves, so that neither begins while the other is unsettled. */
   get shared() {
-    return { moveDeps: this.#deps, bases: this.#bases, baseLock: this.#baseLock };
+    return { moveDeps: this.#deps, bases: this.#bases };
   }
 
   evacuation = (): Evacuation | undefined => this.#evacuator.status();
@@ -196,8 +196,8 @@ export class Moves {
     return result;
   }
 
-  #findOffer(moveId: string) {
-    for (const { move, offer } of this.#outgoing) if (move?.move_id === moveId) return offer;
+  #findOutgoing(moveId: string): OutgoingMove {
+    for (const outgoing of this.#outgoing) if (outgoing.move?.move_id === moveId) return outgoing;
     throw new AppError("move_failed", `${this.#deps.nodes.self} has given up the move`);
   }
 
@@ -213,7 +213,7 @@ export class Moves {
     const deps = { ...this.#deps, moves: driver.moves, bases: this.#bases };
     return new Promise<Awaited<ReturnType<IncomingMove["poll"]>>>((resolve, reject) => {
       const work = async (): Promise<void> => {
-        const incoming = new IncomingMove({ ...deps, baseLock: this.#baseLock }, round);
+        const incoming = new IncomingMove(deps, round);
         this.#incoming.set(move_id, incoming);
         resolve(incoming.poll(round));
         await incoming.ended;

@@ -25,6 +25,7 @@ import { describeCheckpoint } from "./describe-checkpoint.ts";
 import { writeRow } from "./move-rows.ts";
 import type { MoveSubject, Round, RoundProgress } from "./move-rpc.ts";
 import { afterMove, identify } from "./move-subject.ts";
+import { pollUntilDone } from "./transfer-rpc.ts";
 
 /** Rounds while the guest runs. Another one follows if a round has taken long to send. */
 const MAX_PREVIEWS = 3;
@@ -42,6 +43,8 @@ export interface MoveResult extends MoveReport {
 
 export class OutgoingMove {
   readonly offer: CheckpointOffer;
+  /** Bytes of all responses with chunks so far. */
+  sentBytes = 0;
   /** The attempt with the current target. */
   move: MoveTicket | undefined;
   readonly #deps: SideDeps;
@@ -57,7 +60,7 @@ export class OutgoingMove {
     this.#read = read;
     this.#first = read();
     this.#began = deps.clock.monotonic();
-    this.offer = new CheckpointOffer(deps);
+    this.offer = new CheckpointOffer(deps.files);
   }
 
   async run(order: MoveOrder): Promise<MoveResult> {
@@ -91,7 +94,7 @@ export class OutgoingMove {
       await owners.open(move);
       this.move = move;
       for (let count = 1; ; count++) {
-        const before = this.offer.sentBytes;
+        const before = this.sentBytes;
         try {
           await this.#send(move, preview, false);
         } catch (error) {
@@ -104,7 +107,7 @@ export class OutgoingMove {
           obstacles.unshift(toObstacle(to, error));
           break;
         }
-        const isSmall = this.offer.sentBytes - before < SMALL_ROUND_BYTES;
+        const isSmall = this.sentBytes - before < SMALL_ROUND_BYTES;
         if (isSmall || count === MAX_PREVIEWS || !this.#isRunning(preview.subject)) return move;
         preview = await this.#preview();
       }
@@ -161,14 +164,9 @@ export class OutgoingMove {
     const { client, clock, closing: signal } = this.#deps;
     const round = { ...offered, move, round: this.#round++, is_final };
     const maxMs = is_final ? STALLED_MS.final : STALLED_MS.preview;
-    for (let seen = { progress: -1, at: 0 }; ;) {
-      const response = await client.call(move.to, "round", round, { signal });
-      if (response.is_done) return response;
-      const at = clock.monotonic();
-      if (response.progress !== seen.progress) seen = { progress: response.progress, at };
-      if (at - seen.at < maxMs) continue;
-      throw new AppError("move_failed", `${move.to} has made no progress for ${maxMs / 1_000} s`);
-    }
+    const stalled = (text: string) => new AppError("move_failed", `${move.to} has made ${text}`);
+    const poll = () => client.call(move.to, "round", round, { signal });
+    return pollUntilDone(clock, poll, maxMs, stalled);
   }
 
   async #switch(move: MoveTicket): Promise<MoveResult> {
@@ -209,7 +207,7 @@ export class OutgoingMove {
   async #finalRound(move: MoveTicket, subject: MoveSubject, departure: Departure) {
     const { sandboxes, clock, closing } = this.#deps;
     const { sandbox } = subject;
-    departure.sentBefore = this.offer.sentBytes;
+    departure.sentBefore = this.sentBytes;
     // They leave under the sandbox's record, so no node may take them over under their own.
     for (const volume of sandbox === undefined ? [] : subject.volumes) {
       await this.#deps.volumes.copies.of(volume)?.beforeChange(volume);
@@ -234,8 +232,8 @@ export class OutgoingMove {
       subject,
       nodeId: move.to,
       from_node_id: move.from,
-      sent_bytes: this.offer.sentBytes,
-      final_bytes: this.offer.sentBytes - sentBefore,
+      sent_bytes: this.sentBytes,
+      final_bytes: this.sentBytes - sentBefore,
       stopped_ms: suspendedAt === undefined ? 0 : Math.round(now - suspendedAt - runningMs),
       total_ms: Math.round(now - this.#began),
     };

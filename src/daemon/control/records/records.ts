@@ -13,6 +13,8 @@ import {
   parseCarrier,
   toCarrierId,
   type TemplateRecord,
+  AppError,
+  KIND_LEVELS,
 } from "../../../domain/index.ts";
 import type {
   Catalog,
@@ -24,6 +26,7 @@ import type {
   LocalWrite,
   LogicalKind,
   LogicalValues,
+  NodeFact,
   ReplicaStatus,
 } from "../../../domain/index.ts";
 import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
@@ -103,6 +106,25 @@ const createEntry = (
 
 /** The change of an update that only reads. */
 const unchanged = () => undefined;
+
+/**
+ * Refuses updates of a kind that some member does not know, with `upgrade_incomplete`. That member
+ * could not vote on the record, and would stay out of sync. Members that are down count too.
+ */
+export const holdBackNewKinds = (
+  registers: Pick<Registers, "update">,
+  nodes: { all(): readonly Pick<NodeFact, "node_id" | "record_level">[] },
+  levels = KIND_LEVELS,
+): Pick<Registers, "update"> => ({
+  update(kind, ...rest) {
+    const behind = (levels[kind] === 1 ? [] : nodes.all())
+      .filter(({ record_level = 1 }) => record_level < levels[kind])
+      .map(({ node_id }) => node_id);
+    if (behind.length === 0) return registers.update(kind, ...rest);
+    const text = `${kind} records need this release on every node; not upgraded: ${behind.join(", ")}`;
+    return Promise.reject(new AppError("upgrade_incomplete", text, { meta: { nodes: behind } }));
+  },
+});
 
 export function createRecords(catalog: Catalog, registers: Pick<Registers, "update">): Records {
   const get = (kind: LogicalKind, id: string) =>

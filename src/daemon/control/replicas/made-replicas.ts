@@ -254,7 +254,8 @@ export class MadeReplicas {
     for (const held of [this.#unusable, this.#retired]) {
       for (const { snapshot } of held.values()) known.add(snapshot.dir);
     }
-    for (const name of await folders.names(templatesDir)) {
+    // If the folder cannot be listed, nothing is removed.
+    for (const name of await folders.names(templatesDir).catch(() => [])) {
       const dir = join(templatesDir, name);
       if (known.has(dir) || name.endsWith(IN_WORK)) continue;
       if (!isOfSandbox(name)) {

@@ -14,7 +14,10 @@ export interface SandboxesDeps extends SandboxDeps {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;
   readonly space: Pick<Space, "reserve">;
-  readonly volumes: Pick<Volumes, "has" | "get" | "imagePath" | "assertNotHeld" | "copies">;
+  readonly volumes: Pick<
+    Volumes,
+    "has" | "get" | "imagePath" | "assertNotHeld" | "assertIntact" | "copies"
+  >;
   readonly memory: MemoryAdmission;
   readonly queues: WorkQueues;
   readonly nodeId: string;

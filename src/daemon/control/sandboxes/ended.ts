@@ -74,7 +74,7 @@ export class EndedSandboxes {
     }
     await this.trim();
     const { folders, dir } = this.#deps;
-    for (const name of await folders.names(dir)) {
+    for (const name of await folders.names(dir).catch(() => [])) {
       if (!this.#kept.has(name.replace(/\.log(\.new)?$/, "")))
         await folders.remove(join(dir, name));
     }

@@ -11,6 +11,7 @@ import {
   timestampNow,
   splitName,
   volumeKey,
+  errorText,
   type Clock,
   type Folders,
   type Log,
@@ -31,6 +32,8 @@ export type { StoredVolume };
 export interface VolumeImages {
   /** Creates an empty file system. On failure there is no file. */
   make(path: string, bytes: number): Promise<void>;
+  /** @throws Error when the file is unreadable, cut off, or has no file system */
+  check(path: string): Promise<void>;
   /** Makes an image large enough for that much free space. Does nothing if it is already. */
   grow(path: string, bytes: number): Promise<void>;
   copy(from: string, to: string): Promise<void>;
@@ -62,6 +65,10 @@ export class Volumes {
   readonly copies = new VolumeCopies();
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
+  /** Why files were unusable when they were last read, by their paths. */
+  readonly #damage = new Map<string, { readonly volume: string; readonly reason: string }>();
+  /** Volumes whose record may be intact, although reading it has failed. */
+  readonly #unread = new Set<string>();
   readonly #making = new Set<string>();
   /** What is being done to volumes, by their names: see `hold`. */
   readonly #held = new Map<string, string>();
@@ -72,15 +79,19 @@ export class Volumes {
 
   /** Finds the volumes of earlier runs, and removes what they left unfinished. */
   async load(): Promise<void> {
-    const { folders, dirs } = this.#deps;
-    const copies = await folders.names(dirs["volume-snapshots"]);
+    const { folders, dirs, log } = this.#deps;
+    const copies = await this.#listFiles(dirs["volume-snapshots"]);
     const snapshots = copies.filter((file) => file.endsWith(IMAGE)).map(toName);
-    const files = new Set(await folders.names(dirs.volumes));
+    const files = new Set(await this.#listFiles(dirs.volumes));
     for (const file of files) {
       // A record without its image would be taken for that of a volume that arrives later.
       const isRecord = file.endsWith(RECORD) && files.has(file.slice(0, -RECORD.length) + IMAGE);
       if (file.endsWith(IMAGE)) await this.#find(toName(file), snapshots);
-      else if (!isRecord) await folders.remove(join(dirs.volumes, file));
+      else if (!isRecord) {
+        if (file.endsWith(RECORD))
+          log.warn("a volume's record has no image, and is removed", { file });
+        await folders.remove(join(dirs.volumes, file));
+      }
     }
     const listed = new Set(this.list().flatMap(imageNames));
     for (const file of copies) {
@@ -93,22 +104,40 @@ export class Volumes {
     }
   }
 
+  /** @throws AppError config_invalid: a new volume could overwrite an image that was not listed */
+  async #listFiles(dir: string): Promise<string[]> {
+    const names = await this.#deps.folders.names(dir).catch((cause: unknown) => {
+      throw new AppError("config_invalid", `the folder ${dir} cannot be read`, { cause });
+    });
+    // If the folder is a disk of its own, fsck puts recovered images there.
+    return names.filter((name) => name !== "lost+found");
+  }
+
   /** @param snapshots the names of all images of snapshots */
   async #find(name: string, snapshots: readonly string[]): Promise<void> {
     const { folders, images, clock, log } = this.#deps;
+    const path = this.#file(name, RECORD);
+    const isIntact = (image: string) =>
+      this.assertIntact(image).then(
+        () => true,
+        () => false,
+      );
     try {
-      const text = await folders.read(this.#file(name, RECORD));
-      const record = recordSchema.parse(JSON.parse(text ?? ""));
-      this.#known.set(name, { ...splitName(name), ...record });
+      this.#unread.add(name);
+      const text = await folders.read(path);
+      this.#unread.delete(name);
+      if (text === undefined) throw new Error("it is missing");
+      const volume = { ...splitName(name), ...recordSchema.parse(JSON.parse(text)) };
+      this.#known.set(name, volume);
+      const [mayGrow] = await Promise.all(imageNames(volume).map(isIntact));
+      // Growing an image that was cut off would hide the damage.
+      if (mayGrow !== true) return;
       // Completes a resize that a crash has interrupted.
-      await images?.grow(this.imagePath(name), record.size_bytes).catch((err: unknown) => {
+      await images?.grow(this.imagePath(name), volume.size_bytes).catch((err: unknown) => {
         log.warn("a volume's image cannot be given its size", { volume: name, err });
       });
     } catch (error) {
-      log.warn("a volume's record cannot be read; the volume is kept", {
-        volume: name,
-        err: error,
-      });
+      this.#noteDamage(name, path, error);
       const created_at = timestampNow(clock);
       const prefix = snapshotImageName(name, "");
       const found: StoredSnapshot[] = [];
@@ -118,6 +147,31 @@ export class Volumes {
       const { size_bytes } = await this.#measure(name);
       this.#known.set(name, withSnapshots({ ...splitName(name), size_bytes, created_at }, found));
     }
+  }
+
+  #noteDamage(image: string, path: string, cause: unknown): AppError {
+    const damage = { volume: image, reason: `${path} is damaged: ${errorText(cause)}` };
+    if (!this.#damage.has(path))
+      this.#deps.log.warn("a volume's file is damaged, and is kept", damage);
+    this.#damage.set(path, damage);
+    return new AppError("volume_damaged", `volume ${image}: ${damage.reason}`);
+  }
+
+  /** @param image one of a volume's `imageNames` @throws AppError volume_damaged */
+  async assertIntact(image: string): Promise<void> {
+    const path = this.imagePath(image);
+    await this.#deps.images?.check(path).catch((cause: unknown) => {
+      throw this.#noteDamage(image, path, cause);
+    });
+    this.#damage.delete(path);
+  }
+
+  /** Lists the damage that the start or a later use has found. */
+  listDamage = () => [...this.#damage.values()];
+
+  async #removeFile(path: string): Promise<void> {
+    await this.#deps.folders.remove(path);
+    this.#damage.delete(path);
   }
 
   async #measure(image: string): Promise<Pick<StoredSnapshot, "size_bytes" | "used_bytes">> {
@@ -190,6 +244,7 @@ export class Volumes {
 
   /** The caller holds the volume, as for the next three methods. */
   async grow(name: string, sizeBytes: number): Promise<void> {
+    await this.assertIntact(name);
     // The record comes first, so that no volume is larger than its quota counts.
     await this.accept({ ...this.require(name), size_bytes: sizeBytes });
     await this.#images.grow(this.imagePath(name), sizeBytes);
@@ -204,6 +259,7 @@ export class Volumes {
   ): Promise<void> {
     const image = snapshotImageName(key, name);
     const created_at = timestampNow(this.#deps.clock);
+    await this.assertIntact(key);
     await this.#images.replace(this.imagePath(image), write);
     const volume = this.require(key);
     const sizes = { size_bytes: volume.size_bytes, used_bytes: await this.usedBytes(image) };
@@ -216,7 +272,7 @@ export class Volumes {
     const volume = this.require(key);
     const others = (volume.snapshots ?? []).filter((one) => one.name !== name);
     await this.accept(withSnapshots(volume, others));
-    await this.#deps.folders.remove(this.imagePath(snapshotImageName(key, name)));
+    await this.#removeFile(this.imagePath(snapshotImageName(key, name)));
   }
 
   /** Replaces the volume's image by a copy of a snapshot's image. */
@@ -225,11 +281,14 @@ export class Volumes {
   copyImage = (name: string, to: string): Promise<void> =>
     this.#images.copy(this.imagePath(name), to);
 
-  #fill(volume: StoredVolume, from: string): Promise<void> {
-    return this.#images.replace(this.imagePath(volumeKey(volume)), async (to) => {
+  async #fill(volume: StoredVolume, from: string): Promise<void> {
+    const path = this.imagePath(volumeKey(volume));
+    await this.assertIntact(from);
+    await this.#images.replace(path, async (to) => {
       await this.copyImage(from, to);
       await this.#images.grow(to, volume.size_bytes);
     });
+    this.#damage.delete(path);
   }
 
   /** From the moment of the call no sandbox gets the volume. @throws AppError volume_not_found */
@@ -242,15 +301,14 @@ export class Volumes {
       // Snapshots go first: those without a volume would be kept.
       if (gone.snapshots !== undefined) await this.#writeRecord((left = withSnapshots(gone, [])));
       await this.#removeSnapshots(name);
-      await this.#deps.folders.remove(this.imagePath(name));
+      await this.#removeFile(this.imagePath(name));
     } catch (error) {
       this.#known.set(name, left);
       this.#making.delete(name);
       throw error;
     }
-    await this.#deps.folders
-      .remove(this.#file(name, RECORD))
-      .finally(() => this.#making.delete(name));
+    this.#unread.delete(name);
+    await this.#removeFile(this.#file(name, RECORD)).finally(() => this.#making.delete(name));
     return gone;
   }
 
@@ -281,19 +339,29 @@ export class Volumes {
   }
 
   /** Forgets an image that `load` has found, and that a move has not handed over yet. */
-  conceal = (name: string): void => void this.#known.delete(name);
+  conceal(name: string): void {
+    this.#known.delete(name);
+    this.#unread.delete(name);
+  }
 
   /** Stores a volume's record. This makes the images that a move has written a volume. */
   async accept(volume: StoredVolume): Promise<void> {
+    const key = volumeKey(volume);
+    const path = this.#file(key, RECORD);
+    if (this.#unread.has(key)) {
+      const advice = "repair or remove that file, and restart the daemon";
+      throw new AppError("volume_damaged", `volume ${key}: ${path} could not be read: ${advice}`);
+    }
     await this.#writeRecord(volume);
-    this.#known.set(volumeKey(volume), volume);
+    this.#damage.delete(path);
+    this.#known.set(key, volume);
   }
 
   /** Removes what a failed move has written. */
   async discard(name: string): Promise<void> {
     if (this.#known.has(name)) return;
     await this.#removeSnapshots(name);
-    for (const end of [IMAGE, RECORD]) await this.#deps.folders.remove(this.#file(name, end));
+    for (const end of [IMAGE, RECORD]) await this.#removeFile(this.#file(name, end));
   }
 
   #writeRecord(volume: StoredVolume): Promise<void> {
@@ -307,7 +375,7 @@ export class Volumes {
     const prefix = this.#file(snapshotImageName(name, ""), "");
     for (const file of await folders.names(dirs["volume-snapshots"])) {
       const path = join(dirs["volume-snapshots"], file);
-      if (path.startsWith(prefix)) await folders.remove(path);
+      if (path.startsWith(prefix)) await this.#removeFile(path);
     }
   }
 

@@ -53,16 +53,19 @@ export function takeVolumes(
 
 /**
  * Call this when the sandbox is among the others, before its guest gets the volumes.
- * @throws AppError fenced, no_quorum
+ * @throws AppError fenced, no_quorum, volume_damaged
  */
 export async function beforeMounting(
   { project, durable, volumes: mounts = [] }: SandboxInfo,
-  volumes: Pick<Volumes, "get" | "copies">,
+  volumes: Pick<Volumes, "get" | "copies" | "assertIntact">,
 ): Promise<void> {
   for (const { name, read_only } of mounts) {
-    const volume = volumes.get(qualifiedName(project, name));
+    const key = qualifiedName(project, name);
+    const volume = volumes.get(key);
+    if (volume === undefined) continue;
+    await volumes.assertIntact(key);
     // A durable sandbox takes its volumes to another node, also those that it only reads.
-    if (volume === undefined || (read_only === true && durable !== true)) continue;
+    if (read_only === true && durable !== true) continue;
     await volumes.copies.of(volume)?.beforeChange(volume);
   }
 }

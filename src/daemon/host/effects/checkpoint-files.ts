@@ -1,6 +1,6 @@
 /** The files of checkpoints on the host's file system. */
 import { constants } from "node:fs";
-import { link, open, readdir, rename, rm, stat, type FileHandle } from "node:fs/promises";
+import { link, lstat, open, readdir, rm, stat, type FileHandle } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   isNoFile,
@@ -10,7 +10,7 @@ import {
   type FileManifest,
   type ReadManifest,
 } from "../../../domain/index.ts";
-import { makeFolders, syncFolder } from "../../../storage/durable.ts";
+import { makeFolders, syncFolder, commitFile } from "../../../storage/durable.ts";
 import { copySparse } from "./file-copy.ts";
 
 /** Manifests that are remembered, by the sum of their sizes. */
@@ -59,8 +59,7 @@ async function linkOrCopySparse(from: string, to: string): Promise<boolean> {
     if ((error as NodeJS.ErrnoException).code === "EEXIST") return true;
     // The name must never mean a part of the file.
     await copySparse(from, `${to}.new`);
-    await withFile(`${to}.new`, (file) => file.sync());
-    await rename(`${to}.new`, to);
+    await commitFile(`${to}.new`, to);
   }
   return true;
 }
@@ -100,12 +99,13 @@ export const createCheckpointFiles = (deps: Deps): CheckpointFiles => ({
     await withFile(path, (file) => file.sync());
     await syncFolder(dirname(path));
   },
+  replace: commitFile,
   link: linkOrCopySparse,
   remove: (path) => rm(path, { recursive: true, force: true }),
   async removeUnlinked(dir, ageMs) {
     for (const name of await readdir(dir).catch(noneIfMissing)) {
       // The removal of another link sets the time of change.
-      const { nlink, ctimeMs } = await stat(join(dir, name));
+      const { nlink, ctimeMs } = await lstat(join(dir, name));
       if (nlink === 1 && deps.clock.now() - ctimeMs > ageMs) await rm(join(dir, name));
     }
   },

@@ -1,5 +1,5 @@
 import { readFile, readdir, rm } from "node:fs/promises";
-import { KeyedLock, isNoFile } from "../../../domain/core.ts";
+import { KeyedLock, isNoFile, noneIfMissing } from "../../../domain/core.ts";
 import type { Folders } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import { linkOrCopy } from "./file-copy.ts";
@@ -9,7 +9,7 @@ const writing = new KeyedLock();
 
 /** The host's file system. */
 export const realFolders: Folders = {
-  names: (dir) => readdir(dir).catch(() => []),
+  names: (dir) => readdir(dir).catch(noneIfMissing),
   remove: (path) => rm(path, { recursive: true, force: true }),
   link: linkOrCopy,
   read: (path) =>

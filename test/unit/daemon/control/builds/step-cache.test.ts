@@ -11,6 +11,7 @@ import {
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import type { DriverSnapshot } from "../../../../../src/domain/index.ts";
 import { realRandom, recordingLog } from "../../../../support/http-app.ts";
+import { makeUnreadable } from "../../../../support/file-damage.ts";
 
 let dir: string;
 let now = 0;
@@ -136,4 +137,11 @@ test("a result whose record cannot be written is not held", async () => {
   rmSync(snapshot.dir, { recursive: true });
   await expect(cache.find(["base"])).rejects.toMatchObject({ code: "ENOENT" });
   expect(await cache.reclaim(1)).toBe(40);
+});
+
+test("keeps a result whose record cannot be read now", async () => {
+  const { id, snapshot } = await keep(open(), "a");
+  for (const name of readdirSync(snapshot.dir)) await makeUnreadable(join(snapshot.dir, name));
+  await open().load();
+  expect(readdirSync(dir)).toEqual([id]);
 });

@@ -1,4 +1,6 @@
 import { beforeEach, expect, it } from "vitest";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
 import { noPins } from "../../../../../src/daemon/control/disk/pins.ts";
 import {
   createDataLayout,
@@ -9,24 +11,28 @@ import type { ArtifactStore } from "../../../../../src/domain/index.ts";
 import type { OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { loneRegisters, openMemoryCatalog } from "../../../../support/snapshot-node.ts";
 import { realClock } from "../../../../support/real-clock.ts";
-import { replicaEntry, templateEntry } from "../../../../support/storage.ts";
+import { replicaEntry, templateEntry, withFolder } from "../../../../support/storage.ts";
+import { makeUnreadable } from "../../../../support/file-damage.ts";
 
 let catalog: OpenedCatalog;
 let layout: DataLayout;
 const working = new Set<string>();
 
-beforeEach(async () => {
-  working.clear();
-  catalog = await openMemoryCatalog();
-  layout = createDataLayout({
+const openLayout = (dataDir: string) =>
+  createDataLayout({
     catalog,
     records: createRecords(catalog, loneRegisters(catalog) as never),
     facts: createFacts(catalog, realClock, "a"),
     store: { inventory: () => [] } as unknown as ArtifactStore,
-    dataDir: "/nowhere",
+    dataDir,
     pins: noPins,
     isWorking: (id) => working.has(id),
   });
+
+beforeEach(async () => {
+  working.clear();
+  catalog = await openMemoryCatalog();
+  layout = openLayout("/nowhere");
 });
 
 const row = (key: string, folder: string) =>
@@ -73,3 +79,14 @@ it("does not know the scratch files of ended jobs, and leaves other work alone",
   expect(knows("work", "artifacts")).toBe(true);
   expect(knows("work/artifacts", "import-1.rootfs")).toBe(true);
 });
+
+it.each(["artifacts/sha256", "artifacts/sha256/ab"])("keeps bytes if %s was unreadable", (path) =>
+  withFolder(async (dataDir) => {
+    await mkdir(join(dataDir, path), { recursive: true });
+    await makeUnreadable(join(dataDir, path));
+    const own = openLayout(dataDir);
+    await own.prepare();
+    const entry = own.layout.find(({ folder }) => folder === "artifacts/sha256");
+    expect(entry?.whyKept?.("ab")).toBe("the record beside it cannot be read");
+  }),
+);

@@ -3,7 +3,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { CheckpointOffer } from "../../../../../src/daemon/control/migration/checkpoint-offer.ts";
-import { unpack } from "../../../../../src/daemon/control/migration/chunk-packing.ts";
 import {
   fetchFile,
   type FetchedFile,
@@ -37,16 +36,15 @@ interface Options {
 async function send(text: string, { earlier, changed = text, isChanging = false }: Options = {}) {
   const path = join(dir, "source");
   await writeFile(path, toPages(text));
-  const offer = new CheckpointOffer({ files, compress: undefined });
+  const offer = new CheckpointOffer(files);
   const offered = await offer.replace([{ name: "file", path, chunkBytes: PAGE }], [], signal);
   await writeFile(path, toPages(changed));
   const fetched: number[] = [];
   const source = {
-    manifest: async (digest: string, at: number) =>
-      unpack(undefined, await offer.manifest(digest, at)),
+    manifest: async (digest: string, at: number) => offer.manifest(digest, at),
     async chunks(digest: string, indexes: readonly number[]) {
       fetched.push(...indexes);
-      return unpack(undefined, await offer.chunks(digest, indexes));
+      return offer.chunks(digest, indexes);
     },
   };
   const space = { reserve: () => Promise.reject(new Error("not for small files")) };

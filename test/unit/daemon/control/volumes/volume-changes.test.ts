@@ -1,21 +1,25 @@
 /** Snapshots and resizing of volumes that no guest writes to, with real images. */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { open, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { open, readdir, rm, stat, writeFile, readlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test, describe } from "vitest";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import {
   Volumes,
   type VolumeImages,
 } from "../../../../../src/daemon/control/volumes/volume-store.ts";
-import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
+import {
+  takeVolumes,
+  beforeMounting,
+} from "../../../../../src/daemon/control/volumes/volume-use.ts";
 import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import { realRandom } from "../../../../../src/daemon/host/effects/random.ts";
 import { createVolumeImages } from "../../../../../src/daemon/images/volume-image.ts";
 import { AppError, toCapabilities, type SandboxInfo } from "../../../../../src/domain/index.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
+import { DAMAGES, makeUnreadable } from "../../../../support/file-damage.ts";
 
 const MIB = 1024 ** 2;
 const context = { requestId: "r", actor: "socket" };
@@ -174,4 +178,85 @@ test("a start does not change the image of a volume that was never resized", asy
     await realImages.grow(image("any"), mib * MIB);
     expect((await stat(image("any"))).size).toBe(size);
   }
+});
+
+describe.each(DAMAGES)("a file that is %s", (how, damage) => {
+  const mount = (volumes: Volumes, name: string) =>
+    beforeMounting({ volumes: [{ name, path: "/data" }] } as SandboxInfo, volumes);
+  const naming = (path: string) => ({
+    code: "volume_damaged",
+    message: expect.stringContaining(path) as string,
+  });
+
+  /** Damages a file of the volume `own`, which has the snapshot `one`. */
+  async function startDamaged(file: string) {
+    const node = await start();
+    await node.service.create({ name: "own", size_bytes: 16 * MIB }, context);
+    await node.service.createSnapshot("own", { name: "one" }, context);
+    await mark("own", "new");
+    const path = join(dir, file);
+    await damage(path);
+    return { ...node, path };
+  }
+
+  test("is named if it is a volume's image, which a rollback repairs", async () => {
+    const { service, volumes, path } = await startDamaged("volumes/own.ext4");
+    const { volumes: restarted } = await start();
+    await mount(restarted, "data");
+    // A volume exists as long as its image.
+    expect(restarted.listDamage()).toMatchObject(how === "missing" ? [] : [{ volume: "own" }]);
+    await expect(mount(volumes, "own")).rejects.toMatchObject(naming(path));
+    await expect(service.createSnapshot("own", {}, context)).rejects.toMatchObject(naming(path));
+    await expect(service.resize("own", { size_bytes: 64 * MIB }, context)).rejects.toMatchObject(
+      naming(path),
+    );
+    await service.rollback("own", { snapshot: "one" }, context);
+    expect(volumes.listDamage()).toEqual([]);
+    await mount(volumes, "own");
+  });
+
+  test("is named if it is a snapshot, and never replaces the volume", async () => {
+    const { path } = await startDamaged("snapshots/own:one.ext4");
+    const { service, volumes } = await start();
+    expect(volumes.listDamage()).toMatchObject([{ volume: "own:one" }]);
+    await expect(service.rollback("own", { snapshot: "one" }, context)).rejects.toMatchObject(
+      naming(path),
+    );
+    await expect(service.create({ name: "copy", from: "own:one" }, context)).rejects.toMatchObject(
+      naming(path),
+    );
+    await mount(volumes, "own");
+    await service.deleteSnapshot("own", "one", context);
+    expect([await mark("own"), volumes.listDamage()]).toEqual(["new", []]);
+  });
+
+  test("is named if it is a volume's record, and the volume keeps its snapshots", async () => {
+    const { path } = await startDamaged("volumes/own.json");
+    const { service, volumes } = await start();
+    expect(volumes.listDamage()[0]?.reason).toContain(path);
+    await mount(volumes, "own");
+    expect(await service.get("own")).toMatchObject({ snapshots: [{ name: "one" }] });
+    await service.delete("own", context);
+    expect(volumes.listDamage()).toEqual([]);
+  });
+});
+
+test("a record that could not be read is not overwritten by a guess", async () => {
+  await start();
+  const path = join(dir, "volumes/data.json");
+  await makeUnreadable(path);
+  const { service } = await start();
+  await expect(service.resize("data", { size_bytes: 500 * MIB }, context)).rejects.toThrow(path);
+  expect(await readlink(path)).toBe(path);
+});
+
+test("a folder that cannot be listed does not count as empty", async () => {
+  await makeUnreadable(join(dir, "volumes"));
+  await expect(start()).rejects.toThrow(`the folder ${join(dir, "volumes")} cannot be read`);
+});
+
+test("a start keeps what fsck has recovered", async () => {
+  mkdirSync(join(dir, "volumes/lost+found"));
+  await start();
+  expect(await readdir(join(dir, "volumes"))).toContain("lost+found");
 });

@@ -26,6 +26,7 @@ afterEach(() => rmSync(dir, { recursive: true }));
 
 const images: VolumeImages = {
   make: (path) => writeFile(path, "image", { flag: "wx" }),
+  check: () => Promise.resolve(),
   grow: () => Promise.resolve(),
   copy: copyFile,
   replace: (path, write) => write(path),
