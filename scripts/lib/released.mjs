@@ -7,10 +7,11 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
-/** Both report the version 0.1.0, so they are named by their commits. */
+/** The first two both report the version 0.1.0, so releases are named by their commits. */
 const COMMITS = new Map([
   ["b0686d1", "b0686d1e81d5a45931545e6ac016f0e3d5a19164"],
   ["f9e846cc", "f9e846ccb594818ec6743fdb50f3949c28bef470"],
+  ["799d1cc9", "799d1cc9e62b65f9bfa3939970edc7890248da2f"],
 ]);
 
 /** The releases, oldest first. */

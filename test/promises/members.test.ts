@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, onTestFinished } from "vitest";
 import type { Release } from "../../scripts/lib/released.mjs";
 import type { ClusterState } from "../support/cluster.ts";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
@@ -74,16 +74,19 @@ longTest(
   },
 );
 
-it("members of f9e846cc find each other by themselves, with their data and tokens", async () => {
-  const cluster = await startMembers("f9e846cc", 23_011);
-  await expectCompleteCluster(cluster);
-  const { admin, read, revoked } = THREE_TOKENS;
-  for (const node of cluster.nodes) {
-    const responses = [admin, read, revoked, undefined].map((token) =>
-      cluster.loopback.request("GET", `${node.url}/v1/tokens`, token),
-    );
-    expect((await Promise.all(responses)).map(({ status }) => status)).toEqual([
-      200, 403, 401, 401,
-    ]);
-  }
-});
+longTest(
+  "members of f9e846cc find each other by themselves, with their data and tokens",
+  async () => {
+    const cluster = await startMembers("f9e846cc", 23_011);
+    await expectCompleteCluster(cluster);
+    const { admin, read, revoked } = THREE_TOKENS;
+    for (const node of cluster.nodes) {
+      const responses = [admin, read, revoked, undefined].map((token) =>
+        cluster.loopback.request("GET", `${node.url}/v1/tokens`, token),
+      );
+      expect((await Promise.all(responses)).map(({ status }) => status)).toEqual([
+        200, 403, 401, 401,
+      ]);
+    }
+  },
+);

@@ -108,8 +108,11 @@ describe.each(RELEASES)("the configuration of %s", (release) => {
   );
 
   it.each(cases)("accepts %s = %j in the file and in the environment", (key, value) => {
-    // The "exec" driver requires the path of its executable.
-    const needed = value === "exec" ? { [environmentName("exec_driver")]: "/usr/lib/driver" } : {};
+    // These settings require another one.
+    const needed = {
+      ...(value === "exec" && { [environmentName("exec_driver")]: "/usr/lib/driver" }),
+      ...(key === "bucket_url" && { [environmentName("bucket_key_file")]: "/etc/bucket.key" }),
+    };
     const base = { flags: {}, environment: needed, hostname: "host-a" };
     const file = { path: "config.toml", text: `${key} = ${JSON.stringify(value)}\n` };
     const { config } = loadConfig({ ...base, file });

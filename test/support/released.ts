@@ -56,6 +56,7 @@ const MAY_CHANGE = new Set([
   "disk_bytes",
   "artifact_disk_bytes",
   "used_bytes",
+  "last_used_at",
   // A webhook's attempts go on, and the time of its last delivery is kept in memory only.
   "failures",
   "last_delivered_at",
@@ -89,6 +90,7 @@ function projectItems(then: readonly unknown[], now: readonly unknown[]): unknow
 const ID_FIELDS = [
   "sequence",
   "job_id",
+  "sandbox_id",
   "snapshot_id",
   "change_id",
   "name",

@@ -344,6 +344,7 @@ export async function startNode(
       get: () => undefined,
       copies: new VolumeCopies(),
       assertNotHeld: () => undefined,
+      assertIntact: async () => undefined,
       imagePath: (name) => name,
     },
     refs,

@@ -107,7 +107,7 @@ describe("the only copy of a checkpoint stays whole", () => {
       openDatabase: async () => database,
     });
     const key = spaceKey(TABLE_SPACES.setting, "copies/owner-a");
-    await database.batch([{ type: "put", key, value: "1:[{" }], true);
+    await database.batch([{ type: "put", key, value: "1:[{" }], { sync: true });
     const copies = new HeldCopies({
       ...deps,
       catalog,
