@@ -1,9 +1,10 @@
-// Compiles the programs and libraries in C after a change of their sources: node scripts/native.mjs
-import * as c from "./lib/native.mjs";
+// Compiles the C code after a change, and records its digests: node scripts/native.mjs
+import { writeFileSync } from "node:fs";
+import { BINARIES, MANIFEST, compile, computeDigests, describeToolchain } from "./lib/native.mjs";
 
-c.compileAgent(c.AGENT);
-c.compileGrowVolume(c.GROW_VOLUME);
-c.compileNetfilter(c.NETFILTER);
-c.compileLauncher(c.LAUNCHER);
-c.compileOpenShim(c.OPEN_SHIM);
-c.compileListenShim(c.LISTEN_SHIM);
+const manifest = { toolchain: describeToolchain(), digests: {} };
+for (const [name, binary] of Object.entries(BINARIES)) {
+  compile(binary, binary.path);
+  manifest.digests[name] = computeDigests(binary);
+}
+writeFileSync(MANIFEST, `${JSON.stringify(manifest, undefined, 2)}\n`);

@@ -1,14 +1,22 @@
+export interface Binary {
+  /** The folder of its sources, relative to `SOURCES`. */
+  readonly folder: string;
+  /** The compiled file in the repository. */
+  readonly path: string;
+  readonly flags: readonly string[];
+}
+type Name = "agent" | "grow-volume" | "launcher" | "netfilter" | "listen-shim" | "open-shim";
+
+export const SOURCES: string;
+export const MANIFEST: string;
+export const SANITIZERS: readonly string[];
+export const BINARIES: Readonly<Record<Name, Binary>>;
 export const AGENT: string;
-export function compileAgent(to: string): void;
-export const AGENT_COMPILER: string;
-export function compilerVersion(): string;
 export const NETFILTER: string;
-export function compileNetfilter(to: string): void;
-export const LISTEN_SHIM: string;
-export function compileListenShim(to: string): void;
-export const LAUNCHER: string;
-export function compileLauncher(to: string): void;
-export const OPEN_SHIM: string;
-export function compileOpenShim(to: string): void;
-export const GROW_VOLUME: string;
-export function compileGrowVolume(to: string): void;
+export function compile(binary: Binary, to: string): void;
+export function compileSanitized(binary: Binary, to: string): void;
+export function computeDigests(
+  binary: Binary,
+  sources?: string,
+): { sources: string; binary: string };
+export function describeToolchain(): { gcc: string; ld: string; musl: string };

@@ -18,7 +18,7 @@ const OLD_MS = 24 * 3_600_000;
 const sourceUrls = {
   name: "source-urls",
   transform: {
-    filter: { id: /\.ts$/, code: "import.meta." },
+    filter: { id: /(\.ts|\/lib\/native\.mjs)$/, code: "import.meta." },
     handler: (code, id) =>
       code
         .replaceAll("import.meta.url", JSON.stringify(pathToFileURL(id).href))

@@ -87,7 +87,9 @@ test("a fresh clone's tarball is installed without a warning about Node.js, and 
   expect((await run(old, ["version"])).stdout).toMatch(/^cubemastercli of templatecenter \d/);
   await run(join(prefix, "bin/templatecenter"), [...install, "--remove"]);
   expect(existsSync(old)).toBe(false);
-  await mainJob(join(prefix, "lib/node_modules/templatecenter"));
+  const installed = join(prefix, "lib/node_modules/templatecenter");
+  expect(existsSync(join(installed, "dist/daemon/runtime/assets/musl-licence.txt"))).toBe(true);
+  await mainJob(installed);
 });
 
 test("a git repository is built by its installation, and works", async () => {

@@ -3,6 +3,7 @@
  * covers on no kernel or only on new ones. QEMU adds a filter of its own (`-sandbox`).
  */
 #include "launcher.h"
+#include "../seccomp.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -12,16 +13,6 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-
-/* From linux/seccomp.h, linux/filter.h and linux/audit.h, which musl does not bring. */
-struct step { uint16_t code; uint8_t yes, no; uint32_t value; };
-struct steps { uint16_t count; const struct step *first; };
-enum { LOAD = 0x20, AND = 0x54, IS_EQUAL = 0x15, IS_AT_LEAST = 0x35, RETURN = 0x06 };
-enum { NUMBER_AT = 0, MACHINE_AT = 4, ARGUMENTS_AT = 16, FILTERED = 2 };
-#define X86_64 0xc000003eu
-#define ALLOW 0x7fff0000u
-#define KILL 0x80000000u
-#define REFUSE(error) (0x00050000u | (error))
 
 /* The first call of Linux 5.1. From here on only named calls pass, which also excludes x32. */
 enum { FIRST_NEW_CALL = 424, CLOSE_RANGE = 436, FACCESSAT2 = 439, EPOLL_PWAIT2 = 441 };
@@ -148,11 +139,6 @@ static void restrict_ioctls(void) {
   return_if(KVM_GROUP, ALLOW);
   return_if(FILE_GROUP, ALLOW);
   end(begun, REFUSE(ENOTTY));
-}
-
-int has_seccomp(void) {
-  /* A kernel that has filters tries to read this one. */
-  return prctl(PR_SET_SECCOMP, FILTERED, 0) < 0 && errno == EFAULT;
 }
 
 void restrict_calls(int is_offline, int are_signals_scoped) {

@@ -21,7 +21,6 @@ void allow_path(const char *path, enum use use);
 void restrict_files(void);
 
 /* calls.c */
-int has_seccomp(void);
 void restrict_calls(int is_offline, int are_signals_scoped);
 
 /* sockets.c */

@@ -22,6 +22,7 @@
  */
 #include "launcher.h"
 #include "../open-shim/open-shim.h"
+#include "../seccomp.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -129,7 +130,7 @@ static void confine(char **options, int count) {
   if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)) fail("no_new_privs");
   drop_capabilities(options, count);
   restrict_files();
-  if (has_seccomp()) restrict_calls(is_offline, landlock_version() >= LANDLOCK_WITH_SCOPES);
+  restrict_calls(is_offline, landlock_version() >= LANDLOCK_WITH_SCOPES);
 }
 
 int spare(int fd) {

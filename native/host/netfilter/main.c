@@ -9,6 +9,7 @@
  */
 #define _GNU_SOURCE
 #include "netfilter.h"
+#include "../seccomp.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -203,6 +204,8 @@ int main(int count, char **words) {
   int listeners[SOCKETS];
   signal(SIGPIPE, SIG_IGN);
   umask(077);
+  /* `confine` runs too late to give a reason, or to keep QEMU from starting. */
+  if (!has_seccomp()) return fail("seccomp");
   if (count > 2) return become(words[1], words + 2);
   if (!read_start(0)) return 2;
   for (int at = 0; at < SOCKETS; at++) listeners[at] = listen_at(names[at]);

@@ -16,7 +16,17 @@ export const isolationFindings = (isolation: HostIsolation | undefined): Finding
 
 function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolation): Finding {
   const check = "confinement";
-  if (landlock > 0 && seccomp && reaches_open_api === true) {
+  if (!seccomp) {
+    return {
+      check,
+      result: "fail",
+      detail: "no VM can start, because QEMU's launcher cannot install a seccomp filter",
+      fix:
+        "use a kernel with CONFIG_SECCOMP_FILTER, and let the unit or the container allow the " +
+        "system calls prctl and seccomp; see docs/operate/isolation.md",
+    };
+  }
+  if (landlock > 0 && reaches_open_api === true) {
     return {
       check,
       result: "warn",
@@ -25,24 +35,20 @@ function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolati
       fix: "set api_token_file, or run `templatecenter token create`; see docs/operate/isolation.md",
     };
   }
-  if (landlock > 0 && seccomp) {
+  if (landlock > 0) {
     return {
       check,
       result: "ok",
       detail: `each QEMU is confined by Landlock ${landlock} and seccomp`,
     };
   }
-  const reach = [
-    ...(landlock > 0 ? [] : ["all files of the daemon's user (no Landlock)"]),
-    ...(seccomp ? [] : ["the admin socket and other sandboxes (no seccomp filters)"]),
-  ];
   return {
     check,
     result: "warn",
-    detail: `a guest that escapes QEMU reaches ${reach.join(" and ")}`,
+    detail: "a guest that escapes QEMU reaches all files of the daemon's user (no Landlock)",
     fix:
       "use Linux 5.13 or later with landlock in /sys/kernel/security/lsm, and let the unit or " +
-      "the container allow the system calls landlock_* and seccomp; see docs/operate/isolation.md",
+      "the container allow the system calls landlock_*; see docs/operate/isolation.md",
   };
 }
 

@@ -2,6 +2,7 @@
 import { execFileSync, spawn } from "node:child_process";
 import type { Socket } from "node:net";
 import { join } from "node:path";
+import { BINARIES, SANITIZERS, SOURCES } from "../../../scripts/lib/native.mjs";
 import { scratchPath, type Target } from "../target.ts";
 
 const hex = (text: string): Buffer => Buffer.from(text.replaceAll(" ", ""), "hex");
@@ -38,9 +39,7 @@ const FRAMES = [
 ];
 
 function compile(): string {
-  const cwd = join(import.meta.dirname, "../../../native/host/netfilter");
-  // Without -no-pie, older sanitizers fail by chance where addresses are very random.
-  const checks = ["-g", "-no-pie", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
+  const cwd = join(SOURCES, BINARIES.netfilter.folder);
   const fixed = ["-Dgetrandom=fixed_random", "-Dclock_gettime=fixed_clock"];
   const own = join(import.meta.dirname, "packets.c");
   const sources = [
@@ -55,7 +54,7 @@ function compile(): string {
     "traffic.c",
   ];
   const program = scratchPath("packets");
-  execFileSync("gcc", [...checks, ...fixed, "-I.", "-o", program, ...sources], { cwd });
+  execFileSync("gcc", [...SANITIZERS, ...fixed, "-I.", "-o", program, ...sources], { cwd });
   return program;
 }
 

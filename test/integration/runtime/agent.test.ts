@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,32 +10,31 @@ import type { Duplex } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
-import {
-  AGENT,
-  AGENT_COMPILER,
-  compileAgent,
-  compilerVersion,
-} from "../../../scripts/lib/native.mjs";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { freeBuffer } from "../../../src/daemon/host/free-buffer.ts";
 import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
 import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
 import { AgentClient } from "../../../src/daemon/runtime/agent/agent-client.ts";
+import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-agent-"));
 afterAll(() => rmSync(dir, { recursive: true }));
 const agents: ChildProcess[] = [];
+/** What agents and their workers write to stderr, as sanitizers do. */
+const reports: string[] = [];
 afterEach(() => {
   for (const agent of agents.splice(0)) agent.kill();
+  expect(reports.splice(0).join("")).toBe("");
 });
 
-async function openLink(
-  onLog: (position: number, bytes: Buffer) => void = () => undefined,
-  program = AGENT,
-) {
-  const agent = spawn(program, [], { stdio: ["ignore", "inherit", "inherit", "pipe"] });
+async function openLink(onLog: (position: number, bytes: Buffer) => void = () => undefined) {
+  const agent = spawn(underTest.agent, [], {
+    env: SANITIZER_ENV,
+    stdio: ["ignore", "inherit", "pipe", "pipe"],
+  });
+  agent.stderr?.on("data", (bytes: Buffer) => reports.push(bytes.toString()));
   agents.push(agent);
   const channel = agent.stdio[3] as unknown as Duplex;
   const link = new AgentConnection(channel, { clock: realClock, random: realRandom, onLog });
@@ -59,15 +58,6 @@ const textOf = async (stream: GuestStream) => {
   const { bytes, end } = await stream.collect();
   return { text: bytes.toString(), ...end };
 };
-
-test("the program in the repository is the one that its sources give", async () => {
-  const compiled = join(dir, "agent");
-  compileAgent(compiled);
-  const isSame = readFileSync(compiled).equals(readFileSync(AGENT));
-  expect(isSame || compilerVersion() !== AGENT_COMPILER).toBe(true);
-  const link = await openLink(() => undefined, compiled);
-  expect(await textOf(run(link, ["echo", "works"]))).toMatchObject({ text: "works\n", code: 0 });
-});
 
 describe("a process", () => {
   test("has its words, environment and folder, and tells how it ended", async () => {

@@ -2,24 +2,27 @@
  * What a program can reach when it is launched as a sandbox's QEMU is. Its targets are files,
  * servers and a process of the test's own.
  */
-import { execFileSync, spawn, type ChildProcess } from "node:child_process";
+import { execFileSync, spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
-import { createServer, type AddressInfo } from "node:net";
+import { connect, createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { getSystemErrorName } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import * as c from "../../../scripts/lib/native.mjs";
+import { NETFILTER } from "../../../scripts/lib/native.mjs";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rules.ts";
 import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
 import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/launcher.ts";
+import { withFilter } from "../../../src/daemon/runtime/qemu/network.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import { endProcess } from "../../../src/daemon/runtime/vm/process-id.ts";
-import { longTest } from "../../support/long.ts";
+import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));
 const at = (path: string) => join(root, path);
@@ -81,8 +84,10 @@ async function launch({ isolated = true, hasLandlock = true } = {}) {
     command: [PROBE, []],
     cwd,
     access: toAccess(vm, at("template/state")),
-    withHelpers: async ([program, args]) =>
-      hasLandlock ? [program, args] : [PROBE, [program, ...args]],
+    withHelpers: async ([, args]) =>
+      hasLandlock
+        ? [underTest.launcher, args]
+        : [PROBE, ["no-landlock", underTest.launcher, ...args]],
   });
   onTestFinished(() => endProcess(probe.id, realClock));
   const lines = createInterface({ input: probe.qmp })[Symbol.asyncIterator]();
@@ -106,16 +111,75 @@ async function launch({ isolated = true, hasLandlock = true } = {}) {
 const each = (action: string, paths: string[]) => paths.map((path) => `${action} ${at(path)}`);
 const port = () => (servers.tcp.address() as AddressInfo).port;
 
-longTest("the programs in the repository are those that their sources give", () => {
-  const programs = [
-    [c.compileLauncher, c.LAUNCHER],
-    [c.compileOpenShim, c.OPEN_SHIM],
-  ] as const;
-  for (const [compile, shipped] of programs) {
-    compile(at("compiled"));
-    const isSame = fs.readFileSync(at("compiled")).equals(fs.readFileSync(shipped));
-    expect(isSame || c.compilerVersion() !== c.AGENT_COMPILER, shipped).toBe(true);
-  }
+function runToEnd([program = "", ...args]: readonly string[]) {
+  const options = { cwd: root, env: SANITIZER_ENV, encoding: "utf8", timeout: 60_000 } as const;
+  const { status, stdout, stderr } = spawnSync(program, args, options);
+  return { status, stdout, stderr };
+}
+
+describe("when seccomp cannot be used", () => {
+  const refusal = { status: 2, stdout: "", stderr: expect.stringMatching(/: seccomp: .+\n$/) };
+
+  test.each(["no-seccomp", "seccomp-fails"])("the launcher runs nothing (%s)", async (fault) => {
+    const [, args] = await withConfinement(["/bin/echo", ["ran"]], {});
+    expect(runToEnd([underTest.launcher, ...args]).stdout).toBe("ran\n");
+    expect(runToEnd([PROBE, fault, underTest.launcher, ...args])).toEqual(refusal);
+  });
+
+  test("the launcher's probe says so", () => {
+    const { stdout } = runToEnd([PROBE, "no-seccomp", underTest.launcher, "probe"]);
+    expect(JSON.parse(stdout)).toMatchObject({ seccomp: false });
+  });
+
+  test("the network filter starts neither with a VM nor alone", async () => {
+    const withVm = await withFilter(["/bin/echo", ["ran"]], root, "");
+    expect(runToEnd([PROBE, "no-seccomp", ...withVm.flat()])).toEqual(refusal);
+    expect(runToEnd([PROBE, "no-seccomp", NETFILTER])).toEqual(refusal);
+  });
+
+  test("a network filter that fails to confine itself exits", async () => {
+    const filter = spawn(PROBE, ["seccomp-fails", NETFILTER], { cwd: root });
+    onTestFinished(() => void filter.kill());
+    filter.stdin.write(
+      `${formatNodeRules({ mode: "open", allow: [], deny: [], hosts: [] })}start\n`,
+    );
+    await once(filter.stdout, "data");
+    for (const side of ["guest", "host"]) connect(at(`net-${side}.sock`)).resume();
+    await expect.poll(() => filter.exitCode).toBe(3);
+  });
+});
+
+describe("the launcher", () => {
+  const run = (...args: string[]) => runToEnd([underTest.launcher, ...args]);
+
+  test("lists the extents of a file", () => {
+    expect(run("extents", "rootfs")).toEqual({ status: 0, stdout: "0 7\n", stderr: "" });
+  });
+
+  test("sends a connection through its channel", async () => {
+    const child = spawn(underTest.launcher, ["send", "admin.sock"], {
+      cwd: root,
+      env: SANITIZER_ENV,
+      stdio: ["ignore", "ignore", "inherit", "pipe"],
+    });
+    const sent = text(child.stdio[3] as Readable);
+    await Promise.all([once(child, "exit"), once(servers.admin, "connection")]);
+    expect([child.exitCode, await sent]).toEqual([0, " "]);
+  });
+
+  test.each([
+    ["the command line", []],
+    ["unknown", ["confine", "unknown"]],
+    ["missing", ["confine", "read=missing"]],
+    ["listen=c", ["confine", "disk=d", "listen=a", "listen=b", "listen=c"]],
+    ["x{200}", ["confine", `listen=${"x".repeat(200)}`]],
+    ["layer=rootfs", ["confine", ...Array<string>(100).fill("layer=rootfs")]],
+    ["no-value", ["enter", "first-group", "no-value"]],
+    ["cgroup.procs", ["enter", "second-group", "pids.max=1"]],
+  ])("names what is wrong, and runs nothing: %s", (subject, args) => {
+    const stderr = expect.stringMatching(`^launcher: ${subject}: .+\\n$`);
+    expect(run(...args, "--", "/bin/echo", "ran")).toEqual({ status: 2, stdout: "", stderr });
+  });
 });
 
 describe("with Landlock", () => {
@@ -145,12 +209,9 @@ describe("with Landlock", () => {
   });
 
   test("it still reads its name servers when their file is replaced", async () => {
-    const [launcher, args] = await withConfinement(
-      ["sed", ["-u", "", "-", "/etc/resolv.conf"]],
-      {},
-    );
+    const [, args] = await withConfinement(["sed", ["-u", "", "-", "/etc/resolv.conf"]], {});
     const own = 'mount -t tmpfs etc /etc && echo first > /etc/resolv.conf && exec "$@"';
-    const child = spawn("unshare", ["--mount", "sh", "-c", own, "sh", launcher, ...args]);
+    const child = spawn("unshare", ["--mount", "sh", "-c", own, "sh", underTest.launcher, ...args]);
     child.stdin.write("confined\n");
     await once(child.stdout, "readable");
     const etc = `/proc/${child.pid}/root/etc`;

@@ -1,21 +1,12 @@
 /** The network filter as an ordinary process, with the test in QEMU's place. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import {
-  AGENT_COMPILER,
-  GROW_VOLUME,
-  LISTEN_SHIM,
-  NETFILTER,
-  compileGrowVolume,
-  compileListenShim,
-  compilerVersion,
-  compileNetfilter,
-} from "../../../scripts/lib/native.mjs";
+import { BINARIES, NETFILTER } from "../../../scripts/lib/native.mjs";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
 import {
@@ -40,17 +31,6 @@ beforeAll(async () => {
 afterAll(() => {
   service.close();
   rmSync(dir, { recursive: true });
-});
-
-test.each([
-  ["filter", NETFILTER, compileNetfilter],
-  ["listen shim", LISTEN_SHIM, compileListenShim],
-  ["program that grows volumes", GROW_VOLUME, compileGrowVolume],
-])("the %s in the repository is the one that its sources give", (_, shipped, compile) => {
-  const compiled = join(dir, "compiled");
-  compile(compiled);
-  const isSame = readFileSync(compiled).equals(readFileSync(shipped));
-  expect(isSame || compilerVersion() !== AGENT_COMPILER).toBe(true);
 });
 
 async function open(name: string): Promise<Socket> {
@@ -359,7 +339,10 @@ test("no rule opens a port that QEMU listens on, with or without the shim", asyn
     filters.push(child);
     return Number(String(await once(child.stdout, "data")));
   };
-  const ports = await Promise.all([listen(1, { LD_PRELOAD: LISTEN_SHIM }), listen(1, {})]);
+  const ports = await Promise.all([
+    listen(1, { LD_PRELOAD: BINARIES["listen-shim"].path }),
+    listen(1, {}),
+  ]);
   const ipv4 = HOST.filter((one) => !one.includes(":"));
   const rules = { allowOut: ["10.0.2.2"], denyOut: [ALL] };
   for (const port of ports) {

@@ -21,6 +21,12 @@ test("doctor says what is not enforced, and why", () => {
   expect(partly[1]?.detail).toBe("not delegated: io; not enforced: disk weights");
 });
 
+test("doctor fails on a host without seccomp", () => {
+  const [confinement] = isolationFindings({ ...full, seccomp: false });
+  expect(confinement?.result).toBe("fail");
+  expect(confinement?.detail).toContain("no VM can start");
+});
+
 test("doctor warns while a confined QEMU can connect to an API without tokens", () => {
   expect(isolationFindings({ ...full, reaches_open_api: true })[0]).toMatchObject({
     result: "warn",
