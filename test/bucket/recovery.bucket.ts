@@ -122,8 +122,10 @@ it("names what is wrong with the bucket, and works on without it", async () => {
   }
   await runs(node, await site.build(node));
   await expect.poll(() => findings(node)).toMatch(/fail.*SignatureDoesNotMatch/i);
+  await expect.poll(() => findings(node)).toMatch(/bucket-listing has failed \d+ times: .*403/);
   await writeFile(credentials, s3.login);
   await uploaded(node, 1);
+  await expect.poll(() => findings(node)).not.toContain("bucket-listing");
 
   s3.state.isCut = true;
   await freeze(node, await site.build(node));

@@ -65,6 +65,9 @@ describe("a daemon with an exec driver", () => {
     });
     const { stdout } = await daemon.cli(["doctor"]);
     expect(stdout).toMatch(new RegExp(`ok +driver +exec: ${detail}`));
+    expect(stdout).toMatch(/ok +background work/);
+    const metrics = await (await daemon.fetch(daemon.url, "/metrics")).text();
+    expect(metrics).toContain('templatecenter_work_keys{queue="replicas",state="failing"} 0');
   });
 
   it("starts sandboxes, takes snapshots, rolls back, and ends them without leftovers", async () => {

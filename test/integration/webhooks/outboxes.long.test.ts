@@ -219,8 +219,9 @@ describe("the outboxes of a node", () => {
 
   it("drop new events for a webhook that has too many", async () => {
     const { service, tell: publish } = await startStandalone();
+    respond = () => never;
     for (let at = 0; at < WEBHOOK_LIMITS.pending; at++) publish(sandbox(`sb-${at}`, "RUNNING"));
-    await written();
+    await pass(1_000);
     publish(sandbox("late", "RUNNING"));
     await written();
     const failures = [{ subject: "late", state: "dropped" }];

@@ -95,6 +95,8 @@ export function startGc(deps: GcDeps): Pick<WorkQueue, "stop"> {
         });
         steps.add(id);
       }
+      // The change that has caused this pass may have removed the cause of a failure.
+      if (steps.lastError(id) !== undefined && !steps.running(id)) steps.hurry(id);
     }
   };
 
