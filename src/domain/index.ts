@@ -16,6 +16,7 @@ export * from "./base/bytes.ts";
 export * from "./base/chunk-layout.ts";
 export * from "./base/chunk-manifest.ts";
 export * from "./base/crc32c.ts";
+export * from "./base/damaged-file.ts";
 export * from "./base/disk-failure.ts";
 export * from "./base/durable-setting.ts";
 export * from "./base/duration.ts";

@@ -2,7 +2,7 @@
  * Atomic and durable file writes. The daemon imports this file directly, because the folder's index
  * loads LevelDB and zod; it must import nothing but `node:` modules.
  */
-import { mkdir, open, rename, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, open, rename, rm, stat, writeFile, type FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
 
 /** Flushes the directory entries of a folder. */
@@ -93,5 +93,12 @@ export async function makeFolders(path: string, mode = 0o777): Promise<void> {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT" || dirname(path) === path) throw error;
     await makeFolders(dirname(path), mode);
     await mkdir(path, { mode });
+  }
+}
+
+/** A write to a nearly full disk may store only a part, and report no error. */
+export async function writeExactly(file: FileHandle, bytes: Uint8Array, position: number) {
+  for (let done = 0; done < bytes.length;) {
+    done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
   }
 }

@@ -12,12 +12,12 @@ import {
   errorText,
   type Clock,
   type ComponentVersions,
+  type ForeignSandboxes,
   type Log,
   type NodeNetworkSource,
   type Random,
   type ReadManifest,
   type RuntimeDriver,
-  type ForeignSandboxes,
 } from "../../domain/index.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
@@ -30,10 +30,10 @@ import { findVms } from "./qemu/vm-process.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";
 import type { CgroupMode } from "./vm/cgroups/cgroup-tree.ts";
 import { VmCgroups } from "./vm/cgroups/cgroups.ts";
-import { VmDriver } from "./vm/driver.ts";
-import { endProcess } from "./vm/process-id.ts";
+import { createVmDriver } from "./vm/driver.ts";
 import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
 import { endVm, findVmProcesses } from "./vm/folders/vm-folder.ts";
+import { endProcess } from "./vm/process-id.ts";
 
 export { listExtents } from "./qemu/launcher.ts";
 
@@ -132,7 +132,7 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
       }),
     ]);
     const qemu = new QemuHypervisor({ ...options, ...known, cgroups, kernel }, found);
-    return { driver: new VmDriver(options, qemu), detail: qemu.detail, failure: qemu.failure };
+    return { driver: createVmDriver(options, qemu), detail: qemu.detail, failure: qemu.failure };
   }
   const why = errorText(found);
   if (options.requested === "qemu") throw withoutQemu(found);

@@ -19,6 +19,7 @@ import { referenceDriver } from "../../support/exec-driver.ts";
 import { webGuest } from "../../support/guest.ts";
 import { longSuite } from "../../support/long.ts";
 import { recordingLog } from "../../support/source-ports.ts";
+import { describeDamage } from "./damage.ts";
 import { describeCapabilities, describeDriver, type Subject } from "./suite.ts";
 
 type Open = (dirs: {
@@ -84,9 +85,14 @@ longSuite("exec, with an executable that offers nothing optional", () => {
   describeCapabilities(reference(CAPABILITIES), traits);
 });
 
+longSuite("exec, with damaged files", () => {
+  describeDamage(reference([]), { running: /^sandbox\.json/ });
+});
+
 describe("rootfs", () => {
   const on = subject((dirs) => Promise.resolve(createRootfsDriver({ ...host, ...dirs })));
   describeDriver(on, { capabilities: [...ROOTFS, "move"], hasAgent: false, hasFolders: true });
+  describeDamage(on, { running: /json$/, paused: /json$/, snapshot: /json$/ });
 });
 
 describe("the simulation's driver", () => {

@@ -10,10 +10,10 @@ import {
 } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { QEMU_FORMAT, ROOTFS_BACKING } from "../../../src/daemon/runtime/qemu/format.ts";
-import { verifySnapshot } from "../../../src/daemon/runtime/vm/snapshots/snapshot.ts";
+import { readIntactSnapshot } from "../../../src/daemon/runtime/vm/snapshots/snapshot.ts";
 import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/snapshots/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
-import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
+import { errorText, frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
 import {
   codes,
@@ -72,7 +72,7 @@ async function readDisk(...overlays: string[]): Promise<Buffer> {
 const overlay = (read: (path: string) => Promise<unknown>): Parser => ({
   samples: [overlayWith()],
   maxBytes: 16 * START_BYTES,
-  refuses: (error) => error instanceof Error && error.message.startsWith("a layer "),
+  refuses: (error) => /(^|: )a layer /.test(errorText(error)),
   read: ({ bytes }) => read(overlayFile(bytes)),
 });
 
@@ -119,7 +119,7 @@ export const snapshots: Target = () => {
   const intoQemu = async (description: Import["description"], disk: Buffer) => {
     const files = [memory, state, { name: VM_FILES.disk, path: overlayFile(disk) }];
     const snapshot = await importFiles(QEMU_FORMAT, { ...given, description, files }, undefined);
-    assert.equal(await verifySnapshot(QEMU_FORMAT, snapshot), undefined);
+    await readIntactSnapshot(QEMU_FORMAT, snapshot.dir);
     // It can be passed on.
     return copyFiles(QEMU_FORMAT, { ...given, snapshot, dir: scratchPath("copy") }, undefined);
   };

@@ -132,6 +132,19 @@ describe("running sandboxes are kept", () => {
     await reference.removeSnapshot(template);
   });
 
+  test("when the executable fails to list one of them", async () => {
+    const script = `request=$(cat)
+case "$request" in *sb-bad*) ${REFUSES} ;; esac
+printf %s "$request" | ${await referenceDriver(work)} list; exit`;
+    const driver = await open(await withVerb("list", script));
+    const template = await make(driver, "listed");
+    const good = await restore(driver, "sb-good", template);
+    const bad = await restore(driver, "sb-bad", template);
+    const note: unknown = expect.stringContaining("not today");
+    expect(await driver.list()).toEqual([good, { ...bad, note }]);
+    await driver.removeSnapshot(template);
+  });
+
   test("when a record cannot be read; the folder also stays after the sandbox has died", async () => {
     const reference = await open(await referenceDriver(work));
     const template = await make(reference, "damaged-record");
@@ -239,7 +252,9 @@ describe("with an executable that fails", () => {
     const template = await make(reference, "whole");
     const one = await restore(reference, "sb-a", template);
     // The state after a crash during a start.
-    rmSync(join(sandboxesDir, "sb-a/sandbox.json"));
+    const path = join(sandboxesDir, "sb-a/sandbox.json");
+    const record = JSON.parse(readFileSync(path, "utf8")) as object;
+    writeFileSync(path, JSON.stringify({ ...record, ports: undefined }));
     expect(await reference.reap()).toEqual([one.pid]);
     expect(readdirSync(templatesDir)).toEqual(["whole"]);
     await reference.removeSnapshot(template);

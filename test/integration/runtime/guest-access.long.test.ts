@@ -37,12 +37,13 @@ test("a clock that is wrong is put right, whichever way", async () => {
   await on.driver.close({ keepSandboxes: true });
   const folder = (id: string) => join(on.dataDir, "sandboxes", id);
   const qmp = await Qmp.open(join(folder("late"), "qmp.sock"), realClock);
-  const openChannel = (id: string) => connectAgent(qmp, folder(id));
+  const openChannel = (id: string) => connectAgent(qmp, folder(id), () => false);
   const agents = new AgentConnections(folder, {
     clock: realClock,
     random: realRandom,
     log: on.log,
     isBusy: () => false,
+    isDiskFull: () => false,
     openChannel,
   });
   const { connection } = await agents.get("late");

@@ -1,6 +1,6 @@
 /** Real guests whose memory is saved as a base and a layer. */
 import * as fs from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { expect, test } from "vitest";
 import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
 import { readDroppedPages } from "../../../src/daemon/runtime/qemu/layer-plan.ts";
@@ -96,23 +96,28 @@ test("a damaged layer or another base is refused, and the sandbox stays paused",
     fs.writeFileSync(path, changed);
     const refusal = await resume(on, "two").catch((error: unknown) => error);
     expect(refusal).toMatchObject({ code: "restore_failed" });
-    expect(errorText(refusal)).toContain("the saved memory is damaged");
+    expect(errorText(refusal)).toContain(`${basename(path)} is damaged`);
     expect(await on.processes()).toEqual([]);
     fs.renameSync(join(on.short, "intact"), path);
   }
   expect((await fetchState(await resume(on, "two"))).note).toBe("kept");
 });
 
-test("`guest expand-memory` leaves nothing that a release without layers refuses", async () => {
+test("`guest expand-memory` turns layers into full files, and keeps a damaged layer", async () => {
   await fetchState(await on.restore("back"), "expanded");
   const snapshot = await on.take("back", "snap-back");
   await pause(on, "back");
   fs.mkdirSync(join(on.dataDir, "catalog"));
   const main = await buildExecutable();
   const expand = () => runCli(main, ["guest", "expand-memory", "--data-dir", on.dataDir]);
-  const stdout = `${snapshot.dir}\n${on.sandboxDir("back")}\n`;
+  const index = join(on.sandboxDir("back"), "paused/memory.layer");
+  fs.renameSync(index, join(on.short, "index"));
+  const failed = await expand();
+  expect(failed.stdout).toBe(`${snapshot.dir}\n`);
+  expect(failed.stderr).toContain("sandboxes/back/paused/memory.layer is missing");
+  fs.renameSync(join(on.short, "index"), index);
+  const stdout = `${on.sandboxDir("back")}\n`;
   expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
-  expect(fs.readdirSync(on.sandboxDir("back"))).not.toContain("snapshot.json");
   for (const dir of [snapshot.dir, join(on.sandboxDir("back"), "paused")]) {
     expect(fs.readdirSync(dir).sort()).toEqual(["disk.qcow2", "memory", "snapshot.json", "state"]);
     expect(fs.readFileSync(join(dir, "snapshot.json"), "utf8")).toContain('"format":1');

@@ -47,9 +47,7 @@ describe("a paused sandbox", () => {
     expect(await on.driver.list()).toEqual([]);
     expect(await on.driver.ended()).toEqual([]);
     const left = readdirSync(sandboxDir("one")).filter((name) => !name.startsWith("command-"));
-    expect(left.sort()).toEqual([
-      ...["disk.qcow2", "driver", "paused", "qemu.log", "snapshot.json", "vm.json"],
-    ]);
+    expect(left.sort()).toEqual(["driver", "paused", "qemu.log", "vm.json"]);
 
     // The next daemon, perhaps on a host that has booted again.
     await on.driver.close({ keepSandboxes: true });

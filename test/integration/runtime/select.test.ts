@@ -224,10 +224,11 @@ describe("the driver without VMs", () => {
     writeFileSync(join(dataDir, "sandboxes/vm/vm.json"), "{}");
 
     const next = await open();
-    expect(await next.list()).toEqual([sandbox]);
+    expect(await next.list()).toMatchObject([{ sandboxId: "half", hasLostRecord: true }, sandbox]);
     expect(await next.reap()).toEqual([]);
     // This driver must not remove sandboxes of QEMU.
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["one", "vm"]);
+    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["half", "one", "vm"]);
+    await next.stop("half");
     await next.stop("one");
     await next.stop("one");
     expect(await next.list()).toEqual([]);

@@ -9,7 +9,12 @@ import { FILE_TYPE, makeCpio } from "../../../src/daemon/runtime/guest/cpio.ts";
 import { agentProgram } from "../../../src/daemon/runtime/guest/guest-agent.ts";
 import { isStatic } from "../../../src/daemon/runtime/guest/guest-assets.ts";
 import { emptyOverlay, writeOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
-import { applyOverlay, mergeOverlays } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
+import {
+  applyOverlay,
+  assertWholeOverlay,
+  mergeOverlays,
+} from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
+import { errorText } from "../../../src/domain/index.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-tools-"));
 afterAll(() => rmSync(work, { recursive: true }));
@@ -166,6 +171,17 @@ describe("merged overlays, read by qemu-img", () => {
     await expect(cut).rejects.toThrow("no longer wanted");
   });
 
+  test("are found to be cut short when they lack a cluster", async () => {
+    const path = join(work, "cut.qcow2");
+    await writeOverlay(path, size, { path: base, format: "raw" });
+    for (const cluster of [5, 9_000]) write("cut.qcow2", cluster, 1);
+    await assertWholeOverlay(path, size);
+    for (let bytes = statSync(path).size - 65_536; bytes > 0; bytes -= 65_536) {
+      truncateSync(path, bytes);
+      await expect(assertWholeOverlay(path, size)).rejects.toThrow("cut.qcow2 is cut short");
+    }
+  });
+
   test("refuse other formats and other sizes", async () => {
     run("qemu-img", [
       "create",
@@ -182,9 +198,15 @@ describe("merged overlays, read by qemu-img", () => {
         path: base,
         format: "raw",
       });
-    await expect(merge("small.qcow2", 1_048_576)).rejects.toThrow("not an overlay");
-    await expect(merge("high.qcow2", 1_048_576)).rejects.toThrow("another size");
-    await expect(merge("base.raw", 1_048_576)).rejects.toThrow("not an overlay");
+    expect(await merge("small.qcow2", 1_048_576).catch(errorText)).toMatch(
+      /small.qcow2 is damaged: .*not an overlay/,
+    );
+    expect(await merge("high.qcow2", 1_048_576).catch(errorText)).toMatch(
+      /high.qcow2 is damaged: .*another size/,
+    );
+    expect(await merge("base.raw", 1_048_576).catch(errorText)).toMatch(
+      /base.raw is damaged: .*not an overlay/,
+    );
   });
 });
 

@@ -39,3 +39,7 @@ export async function connectUnix(path: string, { largeReads = false } = {}): Pr
     await folder.close();
   }
 }
+
+/** Whether a connection has failed because nothing listens at its path, and not for the moment. */
+export const isDeadSocket = (error: unknown): boolean =>
+  ["ENOENT", "ECONNREFUSED", "ELOOP"].includes((error as NodeJS.ErrnoException).code ?? "");

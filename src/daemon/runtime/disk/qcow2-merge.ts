@@ -4,7 +4,9 @@
  * time depends on the amount of data written, not on the size of the disk.
  */
 import { open, type FileHandle } from "node:fs/promises";
-import { CLUSTER, L2_BYTES, emptyOverlay } from "./qcow2.ts";
+import { DamagedFile, readingFile } from "../../../domain/index.ts";
+import { writeExactly } from "../../../storage/durable.ts";
+import { CLUSTER, emptyOverlay, L2_BYTES } from "./qcow2.ts";
 
 const L2_ENTRIES = CLUSTER / 8;
 /** Number of clusters covered by one block of 16-bit refcounts. */
@@ -31,9 +33,45 @@ interface Layer {
  * @throws Error when the overlay is in an unsupported format or has another size
  */
 export async function assertOverlay(overlay: string, sizeBytes: number): Promise<void> {
-  const file = await open(overlay, "r");
-  await readLayer(file, sizeBytes).finally(() => file.close());
+  await (await openLayer(overlay, sizeBytes)).file.close();
 }
+
+/**
+ * Like `assertOverlay`, and checks that the file is not cut short: lost clusters would read as zeros.
+ * @throws DamagedFile
+ */
+export async function assertWholeOverlay(overlay: string, sizeBytes: number): Promise<void> {
+  const layer = await openLayer(overlay, sizeBytes);
+  await readingFile(overlay, async () => {
+    let last = findLastOffset(layer.l1);
+    for (let index = 0; index < layer.l1.length / 8; index++) {
+      const table = await readL2(layer, index);
+      if (table !== undefined) last = Math.max(last, findLastOffset(table));
+    }
+    // Read last, because the file of a running VM grows.
+    const { size } = await layer.file.stat();
+    if (size <= Math.max(last, AT.l1)) throw new DamagedFile(overlay, "is cut short");
+  }).finally(() => layer.file.close());
+}
+
+function findLastOffset(table: Buffer): number {
+  let last = 0n;
+  for (let at = 0; at < table.length; at += 8) {
+    const entry = table.readBigUInt64BE(at);
+    if ((entry & ZEROS) === 0n && (entry & OFFSET) > last) last = entry & OFFSET;
+  }
+  return Number(last);
+}
+
+/** The caller closes the layer's file. */
+const openLayer = (path: string, sizeBytes: number): Promise<Layer> =>
+  readingFile(path, async () => {
+    const file = await open(path, "r");
+    return readLayer(file, sizeBytes).catch(async (error: unknown) => {
+      await file.close();
+      throw error;
+    });
+  });
 
 /**
  * Writes the combined content of `layers` to a new file.
@@ -54,9 +92,9 @@ export async function mergeOverlays(
   try {
     const opened: Layer[] = [];
     for (const path of layers) {
-      const file = await open(path, "r");
-      files.push(file);
-      opened.push(await readLayer(file, sizeBytes));
+      const layer = await openLayer(path, sizeBytes);
+      files.push(layer.file);
+      opened.push(layer);
     }
     const out = await open(to, "wx", 0o640);
     files.push(out);
@@ -69,10 +107,10 @@ export async function mergeOverlays(
       const first = next;
       for (const run of findRuns(tables, table, () => next++)) {
         const bytes = await readAt(opened[run.layer]?.file, run.from, run.clusters * CLUSTER);
-        await out.write(bytes, 0, bytes.length, run.to * CLUSTER);
+        await writeExactly(out, bytes, run.to * CLUSTER);
       }
       if (next === first && table.every((byte) => byte === 0)) continue;
-      await out.write(table, 0, CLUSTER, next * CLUSTER);
+      await writeExactly(out, table, next * CLUSTER);
       image.writeBigUInt64BE(BigInt(next++ * CLUSTER) | COPIED, AT.l1 + index * 8);
     }
     await countAll(out, image, next);
@@ -93,9 +131,8 @@ export async function applyOverlay(
   sizeBytes: number,
   options: { signal?: AbortSignal } = {},
 ): Promise<void> {
-  const file = await open(overlay, "r");
+  const layer = await openLayer(overlay, sizeBytes);
   try {
-    const layer = await readLayer(file, sizeBytes);
     const out = await open(to, "r+");
     try {
       for (let index = 0; index < Math.ceil(sizeBytes / L2_BYTES); index++) {
@@ -108,7 +145,7 @@ export async function applyOverlay(
       await out.close();
     }
   } finally {
-    await file.close();
+    await layer.file.close();
   }
 }
 
@@ -148,10 +185,10 @@ export async function keepBelow(
       for (let entry = 0; entry < L2_ENTRIES; entry++) {
         if (topmost([found], entry) === undefined) continue;
         const bytes = await readAt(base, (index * L2_ENTRIES + entry) * CLUSTER, CLUSTER);
-        await out.write(bytes, 0, CLUSTER, next * CLUSTER);
+        await writeExactly(out, bytes, next * CLUSTER);
         table.writeBigUInt64BE(BigInt(next++ * CLUSTER) | COPIED, entry * 8);
       }
-      await out.write(table, 0, CLUSTER, next * CLUSTER);
+      await writeExactly(out, table, next * CLUSTER);
       image.writeBigUInt64BE(BigInt(next++ * CLUSTER) | COPIED, AT.l1 + index * 8);
     }
     await countAll(out, image, next);
@@ -172,7 +209,7 @@ async function applyTable(
   const first = index * L2_ENTRIES;
   const write = async (cluster: number, bytes: Buffer): Promise<void> => {
     const from = cluster * CLUSTER;
-    await out.write(bytes, 0, Math.min(bytes.length, sizeBytes - from), from);
+    await writeExactly(out, bytes.subarray(0, sizeBytes - from), from);
   };
   for (const run of findRuns([found], table, (entry) => first + entry)) {
     await write(run.to, await readAt(layer.file, run.from, run.clusters * CLUSTER));
@@ -291,8 +328,8 @@ async function countAll(out: FileHandle, image: Buffer, used: number): Promise<v
   for (let block = 1; block < blocks; block++) {
     const cluster = used + block - 1;
     image.writeBigUInt64BE(BigInt(cluster * CLUSTER), AT.refcountTable + block * 8);
-    await out.write(counts(block * PER_BLOCK), 0, CLUSTER, cluster * CLUSTER);
+    await writeExactly(out, counts(block * PER_BLOCK), cluster * CLUSTER);
   }
-  await out.write(image, 0, image.length, 0);
+  await writeExactly(out, image, 0);
   await out.truncate(clusters * CLUSTER);
 }

@@ -2,13 +2,15 @@
 import { closeSync, openSync, readSync, statSync } from "node:fs";
 import { open, stat } from "node:fs/promises";
 import {
-  MANIFEST_HEADER_BYTES,
   isNoFile,
+  MANIFEST_HEADER_BYTES,
   manifestPath,
   parseWholeFilePath,
   readManifestSize,
+  toDamagedFile,
   type ChunkSource,
 } from "../../../domain/index.ts";
+import { writeExactly } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
 
 export interface Rootfs {
@@ -41,8 +43,9 @@ function readSize(manifest: string): number | undefined {
     } finally {
       closeSync(fd);
     }
-  } catch {
-    return undefined;
+  } catch (error) {
+    if (isNoFile(error)) return undefined;
+    throw toDamagedFile(manifest, error);
   }
 }
 
@@ -62,9 +65,7 @@ export async function copyRootfs(
   try {
     await file.truncate(sizeBytes);
     for await (const { at, bytes } of source.readAll(onDemand, signal)) {
-      for (let done = 0; done < bytes.length;) {
-        done += (await file.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
-      }
+      await writeExactly(file, bytes, at);
     }
   } finally {
     await file.close();

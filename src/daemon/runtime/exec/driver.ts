@@ -3,8 +3,8 @@
  * with a verb and JSON. The daemon keeps folders and records and checks readiness; the executable
  * only starts, snapshots and stops guests. It keeps no state outside the folders it is given.
  */
-import { copyFile, rm, stat } from "node:fs/promises";
 import { constants } from "node:fs";
+import { copyFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -28,21 +28,26 @@ import {
   type SnapshotExport,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { importError, snapshotIds, workFolder } from "../vm/folders/snapshot-folders.ts";
+import { findProblem } from "../vm/folders/data-paths.ts";
+import {
+  importError,
+  incompleteSnapshot,
+  snapshotIds,
+  workFolder,
+} from "../vm/folders/snapshot-folders.ts";
 import { assertExecutable, Executable } from "./call.ts";
 import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
-import { GuestSockets } from "./guest-socket.ts";
 import { translateError } from "./failure.ts";
+import { GuestSockets } from "./guest-socket.ts";
 import { PidWatch } from "./pid-watch.ts";
 import { toInstance } from "./sandbox-folder.ts";
 import { ExecSandboxes } from "./sandboxes.ts";
 import {
-  verifySnapshot,
   measureFiles,
   publishSnapshot,
+  readOwnSnapshot,
   readSnapshot,
   toSnapshotRequest,
-  type SnapshotRecord,
 } from "./snapshot-folder.ts";
 import { bootTemplate } from "./template-boot.ts";
 import { WorkFolders } from "./work-folders.ts";
@@ -214,7 +219,8 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   async removeSnapshot({ dir }: DriverSnapshot): Promise<void> {
-    const record = await readSnapshot(dir);
+    // A damaged snapshot must be removable, too.
+    const record = await readSnapshot(dir).catch(() => undefined);
     if (record !== undefined && this.#offers.has("remove_snapshot")) {
       await this.#executable.call("remove", { snapshot: toSnapshotRequest(dir, record) });
     }
@@ -222,16 +228,7 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   verifySnapshot({ dir }: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
-    return verifySnapshot(dir, this.#runtime, mayBlock);
-  }
-
-  /** @throws AppError snapshot_not_found */
-  async #record(dir: string): Promise<SnapshotRecord> {
-    const record = await readSnapshot(dir);
-    const problem = await verifySnapshot(dir, this.#runtime);
-    if (record !== undefined && problem === undefined) return record;
-    const what = `${dir} holds no complete snapshot of ${this.#runtime}: ${problem ?? "it is gone"}`;
-    throw new AppError("snapshot_not_found", what);
+    return findProblem(readOwnSnapshot(dir, this.#runtime, mayBlock));
   }
 
   async restore(
@@ -274,9 +271,14 @@ export class ExecDriver implements RuntimeDriver {
   commandLog = () => Promise.reject(unsupportedError(this.name, "commandLog"));
   paused = () => Promise.resolve([]);
 
-  async exportSnapshot({ dir }: DriverSnapshot, options: Waits = {}): Promise<SnapshotExport> {
+  async exportSnapshot(
+    { dir, ...ids }: DriverSnapshot,
+    options: Waits = {},
+  ): Promise<SnapshotExport> {
     assertCapability(this, "transfer");
-    const record = await this.#record(dir);
+    const record = await readOwnSnapshot(dir, this.#runtime).catch((cause: unknown) => {
+      throw incompleteSnapshot(ids, cause);
+    });
     const snapshot = toSnapshotRequest(dir, record);
     const signal = this.#until(options.signal);
     const response = await this.#executable

@@ -1,5 +1,5 @@
 /** Translates errors of the executable to errors for the driver's callers. */
-import { AppError, isAppError, type ErrorCode } from "../../../domain/index.ts";
+import { explainFailure, isAppError, type ErrorCode } from "../../../domain/index.ts";
 
 const MEANINGS: Readonly<Record<string, ErrorCode>> = {
   not_running: "sandbox_not_found",
@@ -22,5 +22,5 @@ export function translateError(
   if (!isAppError(thrown, "driver_failed")) return thrown;
   const output = thrown.meta["driver_error"];
   const meaning = typeof output === "string" ? (meanings[output] ?? MEANINGS[output]) : undefined;
-  return new AppError(meaning ?? code, what, { cause: thrown, meta: thrown.meta });
+  return explainFailure(meaning ?? code, what, thrown, thrown.meta);
 }

@@ -4,9 +4,15 @@
  */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { AppError, type Clock, type GuestAccess, type Random } from "../../../domain/index.ts";
-import { AgentConnection } from "../agent/agent-connection.ts";
+import {
+  AppError,
+  explainFailure,
+  type Clock,
+  type GuestAccess,
+  type Random,
+} from "../../../domain/index.ts";
 import { AgentClient } from "../agent/agent-client.ts";
+import { AgentConnection } from "../agent/agent-connection.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
 
 /** Name of the socket in the instance's folder. */
@@ -38,7 +44,7 @@ export class GuestSockets {
     }
     const channel = await connectUnix(path).catch((cause: unknown) => {
       const what = `the agent of sandbox ${sandboxId} cannot be reached`;
-      throw new AppError("sandbox_unavailable", what, { cause });
+      throw explainFailure("sandbox_unavailable", what, cause);
     });
     const connection = new AgentConnection(channel, { ...this.#deps, onLog: () => undefined });
     const guest = AgentClient.of(connection);

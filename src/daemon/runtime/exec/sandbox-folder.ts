@@ -2,14 +2,13 @@
  * The sandboxes of an exec driver on disk. Each has a folder with the daemon's record and a
  * subfolder for the instance.
  */
-import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import type { DriverSandbox } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
-import type { Instance, InstanceResponse } from "./contract.ts";
-import { rootfsFrom } from "../vm/folders/data-paths.ts";
+import { readRecord, rootfsFrom } from "../vm/folders/data-paths.ts";
 import { versionsSchema } from "../vm/folders/snapshot-folders.ts";
+import type { Instance, InstanceResponse } from "./contract.ts";
 
 export const SANDBOX_RECORD = "sandbox.json";
 const INSTANCE = "instance";
@@ -45,9 +44,7 @@ export type SandboxRecord = z.output<typeof recordSchema>;
 /** Undefined when the record is missing or invalid. */
 export async function readSandbox(dir: string): Promise<SandboxRecord | undefined> {
   try {
-    const record = recordSchema.parse(
-      JSON.parse(await readFile(join(dir, SANDBOX_RECORD), "utf8")),
-    );
+    const record = await readRecord(join(dir, SANDBOX_RECORD), recordSchema);
     const origins = Object.entries(record.origins).map(([start, origin]) => [
       start,
       { ...origin, rootfs_path: rootfsFrom(dir, origin.rootfs_path) },

@@ -1,11 +1,12 @@
 /** Starts, snapshots, rolls back and stops the sandboxes of an exec driver. */
-import { mkdir, rm, stat } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
   AppError,
-  KeyedLock,
   errorText,
+  explainFailure,
   isAppError,
+  KeyedLock,
   type Clock,
   type DriverSandbox,
   type DriverSnapshot,
@@ -17,12 +18,14 @@ import { makeFolders } from "../../../storage/durable.ts";
 import {
   beingStopped,
   createSandboxFolder,
+  exists,
   findDriver,
   findSandboxFolder,
   foldersIn,
-  isForeignFolder,
+  isLeftover,
+  lostRecordError,
   markSandboxFolder,
-  namesIn,
+  unavailable,
   withoutRecord,
 } from "../vm/folders/sandbox-folders.ts";
 import { roundTiming, workFolder } from "../vm/folders/snapshot-folders.ts";
@@ -30,19 +33,18 @@ import type { Executable } from "./call.ts";
 import { toGuestRequest, type Instance, type InstanceResponse } from "./contract.ts";
 import { translateError } from "./failure.ts";
 import {
-  SANDBOX_RECORD,
-  toInstance,
   readSandbox,
   runningAs,
+  SANDBOX_RECORD,
+  toInstance,
   toSandbox,
   writeSandbox,
   type BackingSnapshot,
   type SandboxRecord,
 } from "./sandbox-folder.ts";
 import {
-  verifySnapshot,
   publishSnapshot,
-  readSnapshot,
+  readOwnSnapshot,
   toSnapshotRequest,
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
@@ -87,11 +89,9 @@ export class ExecSandboxes {
 
   /** @throws AppError restore_failed when the snapshot is missing or damaged */
   async #snapshot({ dir }: DriverSnapshot, what: string): Promise<SnapshotRecord> {
-    const record = await readSnapshot(dir);
-    const problem = await verifySnapshot(dir, this.#deps.runtime);
-    if (record !== undefined && problem === undefined) return record;
-    const cause = new Error(`${dir} is damaged: ${problem ?? "it is gone"}`);
-    throw new AppError("restore_failed", what, { cause });
+    return readOwnSnapshot(dir, this.#deps.runtime).catch((cause: unknown) => {
+      throw explainFailure("restore_failed", what, cause);
+    });
   }
 
   /** @throws AppError sandbox_already_exists or restore_failed, leaving nothing behind */
@@ -164,7 +164,9 @@ export class ExecSandboxes {
   /** @throws AppError sandbox_not_found, sandbox_unavailable */
   async #running(sandboxId: string): Promise<SandboxRecord> {
     const record = await readSandbox(this.#folder(sandboxId));
-    if (record === undefined || toSandbox(record) === undefined) {
+    if (record === undefined)
+      throw await lostRecordError(sandboxId, this.#folder(sandboxId), SANDBOX_RECORD);
+    if (toSandbox(record) === undefined) {
       throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
     }
     this.#assertOwn(sandboxId, record);
@@ -186,9 +188,7 @@ export class ExecSandboxes {
    */
   #assertOwn(sandboxId: string, record: SandboxRecord | undefined): void {
     const why = this.#explainForeign(record);
-    if (why === undefined) return;
-    const what = `sandbox ${sandboxId} cannot be used: ${why}`;
-    throw new AppError("sandbox_unavailable", what);
+    if (why !== undefined) throw unavailable(sandboxId, why);
   }
 
   /**
@@ -376,9 +376,14 @@ export class ExecSandboxes {
     const unread = await this.#unread();
     const ids = [...requested.keys(), ...unread];
     if (ids.length > 0) {
-      const instances = ids.map((id) => toInstance(id, this.#folder(id)));
-      const response = await this.#deps.executable.call("list", { instances });
-      for (const { id, ...instance } of response.instances) {
+      const onFailure = (id: string, note: string) => {
+        const record = requested.get(id);
+        unusable.push({
+          ...((record && toSandbox(record)) ?? withoutRecord(id, SANDBOX_RECORD)),
+          note,
+        });
+      };
+      for (const { id, ...instance } of await this.#listRunning(ids, onFailure)) {
         const record = requested.get(id);
         if (unread.includes(id)) unusable.push(toUnreadSandbox(id, instance));
         if (record?.origins[instance.generation] === undefined) continue;
@@ -386,6 +391,31 @@ export class ExecSandboxes {
       }
     }
     return [...running.flatMap((record) => toSandbox(record) ?? []), ...unusable];
+  }
+
+  /**
+   * An executable may fail over the damaged files of one instance, which must not hide the others.
+   * @throws AppError driver_failed when it fails without any instance, too
+   */
+  async #listRunning(ids: readonly string[], onFailure: (id: string, note: string) => void) {
+    const list = async (some: readonly string[]) => {
+      const instances = some.map((id) => toInstance(id, this.#folder(id)));
+      return (await this.#deps.executable.call("list", { instances })).instances;
+    };
+    try {
+      return await list(ids);
+    } catch {
+      await list([]);
+    }
+    const found = [];
+    for (const id of ids) {
+      try {
+        found.push(...(await list([id])));
+      } catch (error) {
+        onFailure(id, `its state is unknown: ${errorText(error)}`);
+      }
+    }
+    return found;
   }
 
   /** Ids of sandboxes whose record is unreadable. Their instances may still be running. */
@@ -396,27 +426,19 @@ export class ExecSandboxes {
       if (this.#starting.has(name) || (await readSandbox(this.#folder(name))) !== undefined) {
         continue;
       }
-      if ((await findDriver(this.#folder(name))) === "exec") found.push(name);
+      if ((await findDriver(this.#folder(name)).catch(() => undefined)) === "exec")
+        found.push(name);
     }
     return found;
   }
 
-  /** Sandboxes that are no longer running but whose instance folder still has files. */
   async ended(): Promise<readonly DriverSandbox[]> {
-    return this.#endedBeside(await this.list());
-  }
-
-  async #endedBeside(live: readonly DriverSandbox[]): Promise<readonly DriverSandbox[]> {
-    const running = new Set(live.map(({ sandboxId }) => sandboxId));
-    const found: DriverSandbox[] = [];
-    for (const record of await this.#records()) {
-      const { sandbox_id: id } = record;
-      const sandbox = toSandbox(record);
-      if (running.has(id) || sandbox === undefined) continue;
-      const left = await namesIn(toInstance(id, this.#folder(id)).dir);
-      if (left.length > 0) found.push(sandbox);
-    }
-    return found;
+    const running = new Set((await this.list()).map(({ sandboxId }) => sandboxId));
+    const all = [
+      ...(await this.#records()).flatMap((record) => toSandbox(record) ?? []),
+      ...(await this.#unread()).map((id) => withoutRecord(id, SANDBOX_RECORD)),
+    ];
+    return all.filter(({ sandboxId }) => !running.has(sandboxId));
   }
 
   /**
@@ -427,7 +449,7 @@ export class ExecSandboxes {
     const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
     await this.#lock.interrupt(sandboxId, beingStopped(sandboxId));
-    if ((await stat(dir).catch(() => undefined)) === undefined) return;
+    if (!(await exists(dir))) return;
     this.#assertOwn(sandboxId, await readSandbox(dir));
     const instance = toInstance(sandboxId, dir);
     await executable.call("stop", { instance }, { dir: instance.dir });
@@ -437,15 +459,13 @@ export class ExecSandboxes {
   /** Stops instances in folders that belong to no sandbox, and removes those folders. */
   async reap(known: ReadonlySet<string>): Promise<readonly number[]> {
     const { sandboxesDir } = this.#deps;
-    const live = await this.list();
-    const there = [...live, ...(await this.#endedBeside(live))];
-    const kept = there.filter(({ hasLostRecord }) => hasLostRecord !== true);
-    const names = new Set([...known, ...kept.map(({ sandboxId }) => sandboxId)]);
     const ended: number[] = [];
     for (const name of await foldersIn(sandboxesDir)) {
-      if (names.has(name) || this.#starting.has(name)) continue;
+      if (known.has(name) || this.#starting.has(name)) continue;
       const dir = this.#folder(name);
-      if (await isForeignFolder(dir, "exec")) continue;
+      const record = await readSandbox(dir);
+      const isUnstarted = record !== undefined && record.ports === undefined;
+      if (!isUnstarted && !(await isLeftover(dir, "exec"))) continue;
       ended.push(...(await this.#end(toInstance(basename(dir), dir), dir)));
     }
     return ended;

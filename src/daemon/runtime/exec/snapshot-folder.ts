@@ -2,10 +2,10 @@
 import { lstat, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { AppError } from "../../../domain/index.ts";
-import { verifyFiles, readJson, rootfsFrom } from "../vm/folders/data-paths.ts";
-import { FILE_NAME } from "./contract.ts";
+import { AppError, DamagedFile } from "../../../domain/index.ts";
+import { assertSizes, readRecord, rootfsFrom } from "../vm/folders/data-paths.ts";
 import { completeFolder, publishFolder, versionsSchema } from "../vm/folders/snapshot-folders.ts";
+import { FILE_NAME } from "./contract.ts";
 
 /** Starts with a dot, which the executable's own file names may not. */
 const RECORD = ".templatecenter.json";
@@ -76,42 +76,29 @@ export async function publishSnapshot(
   return bytes;
 }
 
-/** Undefined when the record is missing or invalid. */
-export async function readSnapshot(
-  dir: string,
-  mayBlock = false,
-): Promise<SnapshotRecord | undefined> {
-  try {
-    const record = recordSchema.parse(await readJson(join(dir, RECORD), mayBlock));
-    return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
-  } catch {
-    return undefined;
-  }
+/** @throws DamagedFile */
+export async function readSnapshot(dir: string, mayBlock = false): Promise<SnapshotRecord> {
+  const record = await readRecord(join(dir, RECORD), recordSchema, mayBlock);
+  return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 }
 
-/**
- * Explains why the snapshot cannot be used. Undefined when all files are intact, including the root
- * filesystem.
- */
-export async function verifySnapshot(
+/** @throws DamagedFile unless `runtime` has made the snapshot, and all its files have their sizes */
+export async function readOwnSnapshot(
   dir: string,
   runtime: string,
   mayBlock = false,
-): Promise<string | undefined> {
+): Promise<SnapshotRecord> {
   const record = await readSnapshot(dir, mayBlock);
-  if (record === undefined) return `its ${RECORD} cannot be read`;
-  if (record.runtime !== runtime)
-    return `it was made by ${record.runtime}, and this node uses ${runtime}`;
-  const files = Object.entries(record.sizes);
-  const foreign = files.find(([name]) => !FILE_NAME.test(name));
-  if (foreign !== undefined) return `${foreign[0]} is not a valid file name`;
-  return verifyFiles(
-    [
-      ...files.map(([name, bytes]) => ({ name, path: join(dir, name), bytes })),
-      { name: "its root filesystem", path: record.rootfs_path, bytes: record.rootfs_bytes },
-    ],
-    mayBlock,
-  );
+  const refusal = (why: string) => new DamagedFile(join(dir, RECORD), why);
+  if (record.runtime !== runtime) {
+    throw refusal(`was made by ${record.runtime}, and this node uses ${runtime}`);
+  }
+  const files = Object.entries(record.sizes).map(([name, bytes]) => {
+    if (!FILE_NAME.test(name)) throw refusal(`is damaged: ${name} is not a valid file name`);
+    return { path: join(dir, name), bytes };
+  });
+  await assertSizes([...files, { path: record.rootfs_path, bytes: record.rootfs_bytes }], mayBlock);
+  return record;
 }
 
 /** Converts the snapshot for a request. */

@@ -12,12 +12,13 @@ import {
   type Log,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { probeHttp, probePort, awaitReady, describeProbe } from "../agent/readiness.ts";
+import { awaitReady, describeProbe, probeHttp, probePort } from "../agent/readiness.ts";
+import { exists } from "../vm/folders/sandbox-folders.ts";
+import { workFolder } from "../vm/folders/snapshot-folders.ts";
 import type { Executable } from "./call.ts";
 import { toGuestRequest } from "./contract.ts";
 import { translateError } from "./failure.ts";
 import { toInstance } from "./sandbox-folder.ts";
-import { workFolder } from "../vm/folders/snapshot-folders.ts";
 import { publishSnapshot } from "./snapshot-folder.ts";
 
 export interface TemplateBoot {
@@ -73,7 +74,7 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
 
 /** Removes the leftovers of an earlier attempt, whose instance may still be running. */
 async function clearAway({ executable, dir }: TemplateBoot, work: string): Promise<void> {
-  if ((await stat(work).catch(() => undefined)) === undefined) return;
+  if (!(await exists(work))) return;
   const instance = toInstance(`boot-${basename(dir)}`, work);
   await executable.call("stop", { instance }, { dir: instance.dir });
   await rm(work, { recursive: true, force: true });

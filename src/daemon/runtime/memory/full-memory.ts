@@ -1,5 +1,6 @@
 /** Turns a base and a layer into one full file, for those who lack the base or know no layers. */
-import { open, type FileHandle } from "node:fs/promises";
+import { open } from "node:fs/promises";
+import { writeExactly } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
 import { BATCH_PAGES, inBatches, withPages } from "./page-reader.ts";
@@ -36,12 +37,5 @@ export async function writeFullMemory(
     });
   } finally {
     await file.close();
-  }
-}
-
-/** A write to a nearly full disk may store only a part, and report no error. */
-export async function writeExactly(file: FileHandle, bytes: Buffer, position: number) {
-  for (let done = 0; done < bytes.length;) {
-    done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
   }
 }

@@ -3,10 +3,9 @@
  * remembered by the file's stamp: inode, size and time of the last write.
  */
 import { stat } from "node:fs/promises";
-import { basename } from "node:path";
-import type { Clock, ReadManifest } from "../../../domain/index.ts";
+import { DamagedFile, readingFile, type Clock, type ReadManifest } from "../../../domain/index.ts";
 import { readManifest as readManifestHere } from "../../host/bulk/file-manifest.ts";
-import { damagedLayer, PAGE_BYTES, type MemoryLayer, type SavedMemory } from "./saved-memory.ts";
+import { PAGE_BYTES, type MemoryLayer, type SavedMemory } from "./saved-memory.ts";
 
 /** Up to this size a file is hashed at each use, which takes less than a thread needs to start. */
 const SMALL_BYTES = 16 * 1_048_576;
@@ -46,8 +45,9 @@ export class MemoryDigests {
     const packs = layer.packs.map(async ({ digest, pages }, at) => {
       const file = await readStamp(packPaths[at] ?? "");
       const isIntact =
-        file.bytes === pages * PAGE_BYTES && (await this.#digest(file, PACK_TRUSTED_MS)) === digest;
-      if (!isIntact) throw damagedLayer(`${basename(file.path)} does not match its digest`);
+        file.bytes === pages * PAGE_BYTES &&
+        (await readingFile(file.path, () => this.#digest(file, PACK_TRUSTED_MS))) === digest;
+      if (!isIntact) throw new DamagedFile(file.path, "is damaged: it does not match its digest");
     });
     await Promise.all([this.describeBase(memory), ...packs]);
   }
@@ -65,10 +65,13 @@ export class MemoryDigests {
     if (file.stamp === layer?.baseStamp && !this.#known.has(file.stamp)) {
       this.#remember(file.stamp, this.#clock.monotonic(), Promise.resolve(layer.baseDigest));
     }
-    const baseDigest = await this.#digest(file, Infinity);
+    const baseDigest = await readingFile(basePath, () => this.#digest(file, Infinity));
     const memoryPages = file.bytes / PAGE_BYTES;
     if (layer && (baseDigest !== layer.baseDigest || memoryPages !== layer.memoryPages)) {
-      throw damagedLayer(`its base is ${baseDigest}, but its layer needs ${layer.baseDigest}`);
+      throw new DamagedFile(
+        basePath,
+        `is damaged: it is ${baseDigest}, but its layer needs ${layer.baseDigest}`,
+      );
     }
     return { baseDigest, baseStamp: file.stamp, memoryPages };
   }

@@ -5,9 +5,11 @@
  * layers share their base and their large packs by hard links.
  */
 import { hash } from "node:crypto";
+import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
+import { DamagedFile, isNoFile, toDamagedFile } from "../../../domain/index.ts";
 
 export const PAGE_BYTES = 4_096;
 /** As many as QEMU's launcher passes on. */
@@ -17,7 +19,6 @@ export const LAYER_MODE = 0o440;
 
 export const MEMORY_FILES = {
   full: "memory",
-  /** Not named `memory`, which an earlier release would run without the layer. */
   base: "memory.base",
   index: "memory.layer",
 } as const;
@@ -90,14 +91,11 @@ export function encodeLayer(layer: MemoryLayer): string {
   return `${json}\n${hash("sha256", json)}\n`;
 }
 
-export const damagedLayer = (what: string): Error =>
-  new Error(`the saved memory is damaged: ${what}`);
-
 /** @throws Error when the text is not an intact index */
-export function decodeLayer(text: string): MemoryLayer {
+export function decodeLayer(text: string, path: string = MEMORY_FILES.index): MemoryLayer {
   const [json = ""] = text.split("\n", 1);
   if (text !== `${json}\n${hash("sha256", json)}\n`) {
-    throw damagedLayer(`${MEMORY_FILES.index} does not match its checksum`);
+    throw new DamagedFile(path, "is damaged: it does not match its checksum");
   }
   const index = indexSchema.parse(JSON.parse(json));
   const { packs, memory_pages: memoryPages } = index;
@@ -106,7 +104,7 @@ export function decodeLayer(text: string): MemoryLayer {
     const [page = 0, count = 0, pack = 0, packPage = Infinity] = index.runs.slice(at, at + 4);
     const isInMemory = page >= end && count > 0 && page + count <= memoryPages;
     if (!isInMemory || packPage + count > Math.min(memoryPages, packs[pack]?.pages ?? 0)) {
-      throw damagedLayer(`${MEMORY_FILES.index} has a run outside of the memory or its pack`);
+      throw new DamagedFile(path, "is damaged: it has a run outside of the memory or its pack");
     }
     runs.push({ page, count, pack, packPage });
     end = page + count;
@@ -127,12 +125,14 @@ export async function readSavedMemory(
   rename = (name: string) => name,
 ): Promise<SavedMemory> {
   const path = (name: string) => join(dir, rename(name));
-  const text = await readFile(path(MEMORY_FILES.index), "utf8").catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
+  const index = path(MEMORY_FILES.index);
+  const text = await readFile(index, "utf8").catch((error: unknown) => {
+    const needsIndex = !existsSync(path(MEMORY_FILES.full)) && existsSync(path(MEMORY_FILES.base));
+    if (isNoFile(error) && !needsIndex) return undefined;
+    throw toDamagedFile(index, error);
   });
   if (text === undefined) return { basePath: path(MEMORY_FILES.full), packPaths: [] };
-  const layer = decodeLayer(text);
+  const layer = decodeLayer(text, index);
   const packPaths = layer.packs.map(({ digest }) => path(packName(digest)));
   return { basePath: path(MEMORY_FILES.base), layer, packPaths };
 }

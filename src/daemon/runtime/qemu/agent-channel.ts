@@ -2,9 +2,10 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { DamagedFile } from "../../../domain/index.ts";
+import { connectUnix, isDeadSocket } from "../agent/unix-socket.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { VM_FILES } from "./command.ts";
-import { connectUnix } from "../agent/unix-socket.ts";
 import type { Qmp } from "./qmp.ts";
 
 /**
@@ -20,15 +21,22 @@ export async function connectAgent(
   const path = join(vmDir, VM_FILES.agent);
   // Reuse an existing socket: if QEMU replaced it, it would remove the new socket together with the
   // old.
-  const there = await connectUnix(path, { largeReads: true }).catch(() => undefined);
+  const there = await connectUnix(path, { largeReads: true }).catch((error: unknown) => {
+    if (isDeadSocket(error)) return undefined;
+    throw error;
+  });
   if (there !== undefined) return there;
   await rm(path, { force: true });
   const address = { type: "unix", data: { path: VM_FILES.agent } };
   if (isSaving()) throw new Error("the guest is being saved");
-  await qmp.execute("chardev-change", {
-    id: "agent",
-    backend: { type: "socket", data: { addr: address, server: true, wait: false } },
-  });
+  await qmp
+    .execute("chardev-change", {
+      id: "agent",
+      backend: { type: "socket", data: { addr: address, server: true, wait: false } },
+    })
+    .catch((cause: unknown) => {
+      throw new DamagedFile(path, "is missing, and QEMU cannot make it again", cause);
+    });
   return connectUnix(path, { largeReads: true });
 }
 
@@ -38,3 +46,7 @@ export async function describeAgentPort(qmp: Pick<Qmp, "monitor">): Promise<stri
   const [, port = ""] = tree.split(`name = "${AGENT_PORT}"`);
   return port.slice(0, 400);
 }
+
+/** Whether a program in the guest has opened the agent's port. */
+export const isAgentListening = async (qmp: Pick<Qmp, "monitor">): Promise<boolean> =>
+  /\bguest on\b/.test(await describeAgentPort(qmp));

@@ -7,14 +7,14 @@
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
-  AppError,
+  explainFailure,
   type ChunkSource,
   type DriverSnapshot,
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { writeOverlay } from "../disk/qcow2.ts";
 import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
 import { copyRootfs } from "../disk/rootfs-file.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { expandMemory } from "../vm/snapshots/expand-memory.ts";
@@ -63,7 +63,7 @@ export async function flattenDisk(
     await rm(to, { force: true });
     if (signal.aborted) throw signal.reason;
     const what = `the disk of ${snapshot.snapshotId ?? snapshot.templateId} could not be written out`;
-    throw new AppError("snapshot_failed", what, { cause });
+    throw explainFailure("snapshot_failed", what, cause);
   } finally {
     await rm(dir, { recursive: true, force: true });
   }

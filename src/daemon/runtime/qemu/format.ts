@@ -1,9 +1,11 @@
 /** QEMU's files in the folders of snapshots and VMs. */
-import { stat } from "node:fs/promises";
+import { open, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { readingFile } from "../../../domain/index.ts";
 import { assertOverlay } from "../disk/qcow2-merge.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
-import { LEGACY_CPU, type VmFormat } from "../vm/hypervisor.ts";
+import { LEGACY_CPU } from "../vm/folders/earlier-releases.ts";
+import type { VmFormat } from "../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 
 /** An overlay's header must name a backing file. The real path is in the snapshot's record. */
@@ -22,6 +24,15 @@ export const QEMU_FORMAT: VmFormat = {
   logFile: VM_FILES.log,
 
   createDisk: (path, diskBytes) => writeOverlay(path, diskBytes, ROOTFS_BACKING),
+
+  async assertHeaders(dir, { diskBytes }) {
+    const state = readingFile(join(dir, VM_FILES.state), async (path) => {
+      const file = await open(path, "r");
+      const { buffer } = await file.read(Buffer.alloc(4)).finally(() => file.close());
+      if (buffer.toString("latin1") !== "QEVM") throw new Error("it is no state of QEMU");
+    });
+    await Promise.all([state, assertOverlay(join(dir, VM_FILES.disk), diskBytes)]);
+  },
 
   async verifyImport(dir, { machine, diskBytes }) {
     const memory = await stat(join(dir, VM_FILES.memory));

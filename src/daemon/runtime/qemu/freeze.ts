@@ -5,7 +5,7 @@
  */
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { Clock } from "../../../domain/index.ts";
+import { readingFile, type Clock } from "../../../domain/index.ts";
 import { writeLayer } from "../memory/layer-writer.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
@@ -51,6 +51,8 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
   const from = await readSavedMemory(vmDir, backingFile);
   // The first layer over a base needs its digest, which takes a while.
   await digests.describeBase(from);
+  // The new layer may link the packs, and could not be loaded with a damaged pack.
+  await digests.verify(from);
   await frozen.beforePause();
   await prepareLayer(qmp, vmDir, frozen.diskBytes);
   await rm(join(vmDir, VM_FILES.devices), { force: true });
@@ -115,8 +117,10 @@ async function pause({ qmp, clock, staySuspended }: Freeze, memory: MemoryReader
 
 async function writeState(vmDir: string, to: string): Promise<void> {
   const devices = join(vmDir, VM_FILES.devices);
-  const backing = await readFile(join(vmDir, BACKING_FILES.state));
-  const state = joinStates(backing, await readFile(devices));
+  const saved = await readFile(devices);
+  const state = await readingFile(join(vmDir, BACKING_FILES.state), async (path) =>
+    joinStates(await readFile(path), saved),
+  );
   await writeFile(join(to, VM_FILES.state), state, { mode: 0o640 });
   await rm(devices);
 }

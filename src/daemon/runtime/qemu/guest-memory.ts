@@ -1,7 +1,7 @@
 /** Reads the pages that a guest has written from its QEMU process. */
 import { open, rm, type FileHandle } from "node:fs/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { writeExactly } from "../memory/full-memory.ts";
+import { writeExactly } from "../../../storage/durable.ts";
 import type { WrittenMemory } from "../memory/layer-writer.ts";
 import { BATCH_PAGES, inBatches, readExactly } from "../memory/page-reader.ts";
 import { PAGE_BYTES, type PageRun } from "../memory/saved-memory.ts";

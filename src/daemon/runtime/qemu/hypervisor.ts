@@ -3,22 +3,25 @@ import { join } from "node:path";
 import {
   DRIVER_CAPABILITIES,
   toCapabilities,
+  toDamagedFile,
   type AppError,
   type ComponentVersions,
   type DriverProbe,
-  type NodeNetworkSource,
   type HostIsolation,
+  type NodeNetworkSource,
   type ReadManifest,
 } from "../../../domain/index.ts";
+import { isDeadSocket } from "../agent/unix-socket.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
+import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
-import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import { NodeRules } from "../network/node-rules.ts";
 import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
+import { hasOfflineMemory, withRoomFor } from "../vm/guests/machine-size.ts";
 import type {
   BootConfig,
   FoundVm,
@@ -29,10 +32,9 @@ import type {
   VmLauncher,
   VmProcess,
 } from "../vm/hypervisor.ts";
-import { hasOfflineMemory, withRoomFor } from "../vm/guests/machine-size.ts";
 import { toResources } from "./access.ts";
 import { createBootDisk, toRootfsLayer } from "./boot-disk.ts";
-import { VM_FILES, toMachineConfig, type Accelerator } from "./command.ts";
+import { toMachineConfig, VM_FILES, type Accelerator } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
@@ -147,7 +149,10 @@ export class QemuHypervisor implements Hypervisor {
     const { snapshot, record } = config;
     const { clock } = this.#deps;
     const memory = await readSavedMemory(snapshot.dir);
-    await this.memoryDigests.verify(memory);
+    await Promise.all([
+      this.memoryDigests.verify(memory),
+      this.format.assertHeaders(snapshot.dir, record),
+    ]);
     if (memory.layer !== undefined) await writePlan(dir, memory.layer.runs);
     const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
     await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
@@ -180,7 +185,10 @@ export class QemuHypervisor implements Hypervisor {
 
   async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {
     const { clock } = this.#deps;
-    const qmp = await Qmp.open(join(vm.dir, VM_FILES.qmp), clock, { signal });
+    const path = join(vm.dir, VM_FILES.qmp);
+    const qmp = await Qmp.open(path, clock, { signal }).catch((error: unknown) => {
+      throw isDeadSocket(error) ? toDamagedFile(path, error) : error;
+    });
     qmp.closed.addEventListener("abort", () => this.#deps.cgroups.sweepSoon());
     return new QemuVm(vm, qmp, await this.#connectFilter({ qmp, dir: vm.dir }), clock);
   }

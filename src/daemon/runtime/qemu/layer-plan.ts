@@ -44,7 +44,11 @@ export async function readDroppedPages(vmDir: string, { layer }: SavedMemory): P
   try {
     // QEMU decides on the file's size.
     const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(layer.memoryPages));
-    return buffer.subarray(0, bytesRead);
+    const marks = buffer.subarray(0, bytesRead);
+    // The marks only save space, so a damaged file counts as empty. Wrong marks would lose pages.
+    return marks.some((mark) => mark > 1) ? new Uint8Array() : marks;
+  } catch {
+    return new Uint8Array();
   } finally {
     await file.close();
   }

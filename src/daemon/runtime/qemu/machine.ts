@@ -5,7 +5,13 @@ import { open, readFile, writeFile, type FileHandle } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { AppError, type Clock, type SandboxLimits } from "../../../domain/index.ts";
+import {
+  AppError,
+  DamagedFile,
+  explainFailure,
+  type Clock,
+  type SandboxLimits,
+} from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
@@ -54,10 +60,8 @@ export async function withQemuLog(
   cause: unknown,
 ): Promise<AppError> {
   const output = await qemuLog(dir);
-  return new AppError(code, what, {
-    cause: output === "" ? cause : new Error(output, { cause }),
-    ...(output === "" ? {} : { meta: { qemu: output } }),
-  });
+  if (output === "") return explainFailure(code, what, cause);
+  return explainFailure(code, what, new Error(output, { cause }), { qemu: output });
 }
 
 /**
@@ -187,7 +191,7 @@ export async function forwardedPorts(qmp: Qmp, guestPorts: readonly number[]): P
 
 /**
  * Loads the state and leaves the processors paused.
- * @throws AppError restore_failed when the state does not fit this machine
+ * @throws DamagedFile when the state does not fit this machine
  */
 export async function readState(qmp: Qmp): Promise<void> {
   const loaded = migrationEnd(qmp, { timeoutMs: MIGRATE_TIMEOUT_MS });
@@ -195,7 +199,16 @@ export async function readState(qmp: Qmp): Promise<void> {
   // QEMU reads files by name since 8.2, and no longer by descriptor since 11. This is the order in
   // which a refusal allows another attempt.
   await read(`file:/proc/self/fd/${VM_FDS.state}`).catch(() => read(`fd:${VM_FDS.state}`));
-  if (!(await loaded)) throw new AppError("restore_failed", "the state does not fit this machine");
+  // QEMU exits when it refuses a state, and may not report that first.
+  const isLoaded = await loaded.catch((error: unknown) => {
+    if (qmp.closed.aborted) return false;
+    throw error;
+  });
+  if (!isLoaded)
+    throw new DamagedFile(
+      VM_FILES.state,
+      "was not loaded: it may not fit this QEMU, or it or the file memory is damaged",
+    );
 }
 
 /**

@@ -3,7 +3,7 @@ import { access, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Clock, GuestTraffic } from "../../../domain/index.ts";
-import { mergeOverlays } from "../disk/qcow2-merge.ts";
+import { assertWholeOverlay, mergeOverlays } from "../disk/qcow2-merge.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
 import { roundTiming } from "../vm/folders/snapshot-folders.ts";
 import type {
@@ -20,7 +20,7 @@ import type {
   VmStatus,
   VolumeCapture,
 } from "../vm/hypervisor.ts";
-import { connectAgent, describeAgentPort } from "./agent-channel.ts";
+import { connectAgent, isAgentListening } from "./agent-channel.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { foldLayer } from "./disk-layer.ts";
 import type { VmFilter } from "./filter.ts";
@@ -53,6 +53,7 @@ const STATES: Readonly<Record<string, VmStatus["state"]>> = {
 
 export class QemuVm implements Vm {
   dir: string;
+  isDiskFull = false;
   readonly closed: AbortSignal;
   protected readonly qmp: Qmp;
   protected readonly clock: Clock;
@@ -67,12 +68,17 @@ export class QemuVm implements Vm {
     this.qmp = qmp;
     this.clock = clock;
     this.#pid = id.pid;
+    qmp.onEvent(({ event, data }) => {
+      if (event === "BLOCK_IO_ERROR" && data["action"] === "stop") this.isDiskFull = true;
+    });
   }
 
   async status(timeoutMs: number): Promise<VmStatus> {
     const response = await this.qmp.execute("query-status", {}, { timeoutMs });
     const { running, status } = response as { running: boolean; status: string };
-    return { state: running ? "running" : (STATES[status] ?? "other"), detail: status };
+    const state = running ? "running" : (STATES[status] ?? "other");
+    this.isDiskFull = state === "disk_full";
+    return { state, detail: status };
   }
 
   async suspend(): Promise<void> {
@@ -125,6 +131,7 @@ export class QemuVm implements Vm {
     }).finally(() => (this.#isSaving = false));
     onStep(`the guest was paused for ${roundTiming(timings.pauseMs)} ms; copying its disk`);
     const layers = [VM_FILES.disk, BACKING_FILES.disk].map((name) => join(this.dir, name));
+    for (const layer of layers) await assertWholeOverlay(layer, diskBytes);
     await mergeOverlays(layers, join(to, VM_FILES.disk), diskBytes, ROOTFS_BACKING, { signal });
     return timings;
   }
@@ -148,8 +155,7 @@ export class QemuVm implements Vm {
   }
 
   connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir, () => this.#isSaving);
-  isAgentListening = async (): Promise<boolean> =>
-    /\bguest on\b/.test(await describeAgentPort(this.qmp));
+  isAgentListening = (): Promise<boolean> => isAgentListening(this.qmp);
   addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, ports);
   removePorts = (ports: PortMap): Promise<void> => removeForwards(this.qmp, ports);
 

@@ -7,6 +7,7 @@
  */
 import { open, stat, type FileHandle } from "node:fs/promises";
 import { basename } from "node:path";
+import { DamagedFile } from "../../../domain/index.ts";
 import {
   MEMORY_FILES,
   PAGE_BYTES,
@@ -77,7 +78,12 @@ export async function findGuestMemory(pid: number, memory: SavedMemory): Promise
     Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
   ]);
   const packInodes = packs.map(({ ino }) => ino);
-  return locateMemory(readMaps(pid), base.ino, packInodes, Number(base.size));
+  const mappings = readMaps(pid);
+  try {
+    return locateMemory(mappings, base.ino, packInodes, Number(base.size));
+  } catch (cause) {
+    throw new DamagedFile(memory.basePath, "or one of its packs is not mapped as expected", cause);
+  }
 }
 
 /** @throws Error unless private mappings of these inodes fill one range of `bytes` */
@@ -99,6 +105,7 @@ export function locateMemory(
     mapped += one.bytes;
     if (one.inode !== base) layerBytes += one.bytes;
   }
-  if (mapped !== bytes) throw new Error("the guest's memory is not mapped as expected");
+  if (mapped === 0 || mapped !== bytes)
+    throw new Error("the guest's memory is not mapped as expected");
   return { address, bytes, layerBytes };
 }

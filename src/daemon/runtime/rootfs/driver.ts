@@ -2,12 +2,14 @@
  * The driver without VMs: a replica is ready as soon as the verified root filesystem is in place.
  * For hosts without a hypervisor, and for large simulated clusters.
  */
-import { copyFile, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { copyFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
   AppError,
+  explainFailure,
   KeyedLock,
+  readingFile,
   toCapabilities,
   unsupportedError,
   type Clock,
@@ -16,24 +18,34 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { makeFolders, replaceFile } from "../../../storage/durable.ts";
+import { makeFolders } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
-import { verifyFiles, readJson, rootfsFrom } from "../vm/folders/data-paths.ts";
+import { assertSizes, findProblem, readRecord, rootfsFrom } from "../vm/folders/data-paths.ts";
 import {
   createSandboxFolder,
   findSandboxFolder,
   foldersIn,
-  isForeignFolder,
+  isLeftover,
   markSandboxFolder,
   withoutRecord,
 } from "../vm/folders/sandbox-folders.ts";
 import {
   importError,
+  incompleteSnapshot,
   resetFolder,
   roundTiming,
   snapshotIds,
 } from "../vm/folders/snapshot-folders.ts";
 import { createRootfsMoves } from "./moves.ts";
+import {
+  isDamagedSandbox,
+  readSandboxRecord,
+  SANDBOX_FILE,
+  toListed,
+  writeRecord,
+  writeSandboxRecord,
+  type SandboxRecord,
+} from "./sandbox-record.ts";
 
 /** Constant, so that replicas of this driver are compatible on every host. */
 const VERSIONS = {
@@ -44,40 +56,11 @@ const VERSIONS = {
 } as const;
 
 const SNAPSHOT = "snapshot.json";
-const SANDBOX = "sandbox.json";
 /** Takes the place of a VM's memory. Contains the ids of the sandbox and the snapshot. */
 const STATE = "state";
 
 const snapshotSchema = z.object({ rootfs_path: z.string(), rootfs_bytes: z.number() });
 const descriptionSchema = z.strictObject({ format: z.literal(1), rootfs_bytes: z.number() });
-const sandboxSchema = z.object({
-  sandboxId: z.string(),
-  templateId: z.string(),
-  snapshotId: z.string().exactOptional(),
-  ports: z.object({}),
-  timings: z.record(z.string(), z.number()),
-  rootfsPath: z.string().exactOptional(),
-  isPaused: z.boolean().exactOptional(),
-});
-
-type SandboxRecord = z.output<typeof sandboxSchema>;
-
-/** Writes the record atomically, so that a crash never leaves half of it. */
-const writeRecord = (path: string, record: unknown): Promise<void> =>
-  replaceFile(path, `${JSON.stringify(record)}\n`, { mode: 0o640, flush: "file" });
-
-/** Undefined when the record is missing or invalid. */
-async function readRecord<T>(
-  path: string,
-  schema: z.ZodType<T>,
-  mayBlock = false,
-): Promise<T | undefined> {
-  try {
-    return schema.parse(await readJson(path, mayBlock));
-  } catch {
-    return undefined;
-  }
-}
 
 /**
  * Returns the snapshot's record, with the root filesystem's current path in case the data folder
@@ -86,17 +69,10 @@ async function readRecord<T>(
 async function readSnapshot(
   dir: string,
   mayBlock = false,
-): Promise<z.output<typeof snapshotSchema> | undefined> {
+): Promise<z.output<typeof snapshotSchema>> {
   const record = await readRecord(join(dir, SNAPSHOT), snapshotSchema, mayBlock);
-  return record && { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
+  return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 }
-
-/** True when the file may exist but cannot be read, for example because the disk fails. */
-const isUnreadable = (path: string): Promise<boolean> =>
-  readFile(path).then(
-    () => false,
-    (error: unknown) => (error as NodeJS.ErrnoException).code !== "ENOENT",
-  );
 
 /** Returns -1 when the file does not exist. */
 const fileSize = (path: string): Promise<number> =>
@@ -114,13 +90,12 @@ export function createRootfsDriver(options: {
   const find = async (isWanted: boolean): Promise<DriverSandbox[]> => {
     const found: DriverSandbox[] = [];
     for (const name of await foldersIn(sandboxesDir)) {
-      const path = join(sandboxesDir, name, SANDBOX);
-      const record = await readRecord(path, sandboxSchema);
-      const isUnread = record === undefined && (await isUnreadable(path));
-      if (isUnread && !isWanted) found.push(withoutRecord(name, SANDBOX));
-      if (record?.sandboxId !== name) continue;
-      const { rootfsPath: _rootfsPath, isPaused = false, ...sandbox } = record;
-      if (isPaused === isWanted) found.push(sandbox);
+      const dir = join(sandboxesDir, name);
+      const record = await readSandboxRecord(name, dir).catch(() => undefined);
+      if (record !== undefined) {
+        if ((record.isPaused ?? false) === isWanted) found.push(toListed(record));
+      } else if (await isDamagedSandbox(dir, isWanted))
+        found.push(withoutRecord(name, SANDBOX_FILE));
     }
     return found;
   };
@@ -133,35 +108,36 @@ export function createRootfsDriver(options: {
     work: (record: SandboxRecord) => Promise<T>,
   ): Promise<T> => {
     const locked = async () => {
-      const record = await readRecord(join(sandboxesDir, sandboxId, SANDBOX), sandboxSchema);
-      if (record === undefined || record.isPaused === true) throw notRunning(sandboxId);
+      const record = await readSandboxRecord(sandboxId, join(sandboxesDir, sandboxId));
+      if (record.isPaused === true) throw notRunning(sandboxId);
       return work(record);
     };
     return lock.run(sandboxId, locked, options);
   };
   /** @throws AppError sandbox_not_found */
   const setPaused = async (sandboxId: string, isPaused: boolean): Promise<DriverSandbox> => {
-    const path = join(sandboxesDir, sandboxId, SANDBOX);
-    const record = await readRecord(path, sandboxSchema);
-    if (record === undefined || (record.isPaused ?? false) === isPaused)
-      throw notRunning(sandboxId);
-    await writeRecord(path, { ...record, isPaused });
-    const { rootfsPath: _rootfsPath, isPaused: _before, ...sandbox } = record;
-    return sandbox;
+    const dir = join(sandboxesDir, sandboxId);
+    const record = await readSandboxRecord(sandboxId, dir);
+    if ((record.isPaused ?? false) === isPaused) throw notRunning(sandboxId);
+    await writeSandboxRecord(dir, { ...record, isPaused });
+    return toListed(record);
   };
   const write = async (sandboxId: string, snapshot: DriverSnapshot, began: number) => {
-    const record = await readSnapshot(snapshot.dir);
-    if (record === undefined) {
-      throw new AppError("restore_failed", `sandbox ${sandboxId} has no complete snapshot`);
-    }
-    const sandbox: DriverSandbox = {
+    const record = await readSnapshot(snapshot.dir).catch((cause: unknown) => {
+      throw explainFailure(
+        "restore_failed",
+        `sandbox ${sandboxId} has no complete snapshot`,
+        cause,
+      );
+    });
+    const sandbox = {
       sandboxId,
       ...snapshotIds(snapshot),
       ports: {},
       timings: { running_ms: roundTiming(clock.monotonic() - began) },
     };
     const rootfsPath = record.rootfs_path;
-    await writeRecord(join(sandboxesDir, sandboxId, SANDBOX), { ...sandbox, rootfsPath });
+    await writeSandboxRecord(join(sandboxesDir, sandboxId), { ...sandbox, rootfsPath });
     return sandbox;
   };
   return {
@@ -175,7 +151,7 @@ export function createRootfsDriver(options: {
       "transfer",
       "move",
     ]),
-    moves: createRootfsMoves(sandboxesDir, SANDBOX),
+    moves: createRootfsMoves(sandboxesDir),
     copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
     setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
     guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),
@@ -184,12 +160,12 @@ export function createRootfsDriver(options: {
     versions: () => Promise.resolve(VERSIONS),
     makeSnapshot,
     removeSnapshot: ({ dir }) => rm(dir, { recursive: true, force: true }),
-    async verifySnapshot({ dir }, mayBlock) {
-      const record = await readSnapshot(dir, mayBlock);
-      if (record === undefined) return `its ${SNAPSHOT} cannot be read`;
-      const { rootfs_path: path, rootfs_bytes: bytes } = record;
-      return verifyFiles([{ name: "its root filesystem", path, bytes }], mayBlock);
-    },
+    verifySnapshot: ({ dir }, mayBlock) =>
+      findProblem(
+        readSnapshot(dir, mayBlock).then(({ rootfs_path: path, rootfs_bytes: bytes }) =>
+          assertSizes([{ path, bytes }], mayBlock),
+        ),
+      ),
     async restore({ sandboxId, snapshot, dir, volumes = [] }) {
       if (volumes.length > 0) throw unsupportedError("rootfs", "volumes");
       const began = clock.monotonic();
@@ -248,11 +224,9 @@ export function createRootfsDriver(options: {
     // Without processes, no sandbox can end by itself.
     ended: () => Promise.resolve([]),
     async reap(known = new Set()) {
-      const own = [...(await list()), ...(await find(true))];
-      const kept = new Set([...known, ...own.map(({ sandboxId }) => sandboxId)]);
       for (const name of await foldersIn(sandboxesDir)) {
-        if (kept.has(name)) continue;
-        if (await isForeignFolder(join(sandboxesDir, name), "rootfs")) continue;
+        if (known.has(name)) continue;
+        if (!(await isLeftover(join(sandboxesDir, name), "rootfs"))) continue;
         await rm(join(sandboxesDir, name), { recursive: true, force: true });
       }
       return [];
@@ -279,12 +253,11 @@ async function writeCopy(
   try {
     await createSandboxFolder(sandboxId, dir);
     await markSandboxFolder(dir, "rootfs");
-    await writeRecord(join(dir, SANDBOX), { ...record, sandboxId });
+    await writeSandboxRecord(dir, { ...record, sandboxId });
   } catch (error) {
     return error as Error;
   }
-  const { rootfsPath: _rootfsPath, isPaused: _isPaused, ...sandbox } = record;
-  return { ...sandbox, sandboxId };
+  return toListed({ ...record, sandboxId });
 }
 
 /** Publishes a sandbox's snapshot: writes its state, then the record that completes it. */
@@ -312,10 +285,9 @@ async function publish(
 const flattenWith =
   (readManifest: ReadManifest): RuntimeDriver["flattenSnapshot"] =>
   async ({ snapshot, to }, { signal } = {}) => {
-    const record = await readSnapshot(snapshot.dir);
-    if (record === undefined) {
-      throw new AppError("snapshot_not_found", `${snapshot.dir} holds no complete snapshot`);
-    }
+    const record = await readSnapshot(snapshot.dir).catch((cause: unknown) => {
+      throw incompleteSnapshot(snapshot, cause);
+    });
     try {
       await copySparse(record.rootfs_path, to, signal);
       await writeRecord(join(snapshot.dir, SNAPSHOT), { ...record, rootfs_path: to });
@@ -324,20 +296,25 @@ const flattenWith =
       await rm(to, { force: true });
       if (signal?.aborted === true) throw signal.reason;
       const what = `the root filesystem of ${snapshot.dir} could not be written out`;
-      throw new AppError("snapshot_failed", what, { cause });
+      throw explainFailure("snapshot_failed", what, cause);
     }
   };
 
 const exportWith =
   (readManifest: ReadManifest): RuntimeDriver["exportSnapshot"] =>
-  async ({ dir }, { signal } = {}) => {
-    const record = await readSnapshot(dir);
-    if (record === undefined || (await fileSize(join(dir, STATE))) < 0) {
-      throw new AppError("snapshot_not_found", `${dir} holds no complete snapshot of a sandbox`);
+  async ({ dir, ...ids }, { signal } = {}) => {
+    try {
+      const { rootfs_bytes } = await readSnapshot(dir);
+      const path = join(dir, STATE);
+      const content = await readingFile(path, () => readManifest(path, { signal }));
+      return {
+        description: { format: 1, rootfs_bytes },
+        files: [{ name: STATE, path, ...content }],
+      };
+    } catch (cause) {
+      signal?.throwIfAborted();
+      throw incompleteSnapshot(ids, cause);
     }
-    const path = join(dir, STATE);
-    const file = { name: STATE, path, ...(await readManifest(path, { signal })) };
-    return { description: { format: 1, rootfs_bytes: record.rootfs_bytes }, files: [file] };
   };
 
 const makeSnapshot: RuntimeDriver["makeSnapshot"] = async (

@@ -1,20 +1,23 @@
 /**
- * What `VmDriver` needs from a hypervisor. Disk formats, the network and the agent's channel stay
+ * What the driver needs from a hypervisor. Disk formats, the network and the agent's channel stay
  * behind these interfaces; folders, records, locks and crash recovery are the driver's.
  */
 import type { Duplex } from "node:stream";
-import type {
-  AppError,
-  ComponentVersions,
-  DriverCapabilities,
-  DriverProbe,
-  DriverSnapshot,
-  DriverVolume,
-  GuestSize,
-  GuestSpec,
-  GuestTraffic,
-  HostIsolation,
-  RuntimeDriver,
+import {
+  DISK_FULL,
+  type AppError,
+  type Clock,
+  type ComponentVersions,
+  type DriverCapabilities,
+  type DriverProbe,
+  type DriverSnapshot,
+  type DriverVolume,
+  type GuestSize,
+  type GuestSpec,
+  type GuestTraffic,
+  type HostIsolation,
+  type Log,
+  type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
@@ -38,9 +41,6 @@ export interface MachineConfig {
   readonly online?: GuestSize;
 }
 
-/** The CPU model of snapshots whose record names none. */
-export const LEGACY_CPU = "max";
-
 export interface SnapshotRecord {
   readonly machine: MachineConfig;
   readonly diskBytes: number;
@@ -62,6 +62,8 @@ export interface VmFormat {
   readonly logFile: string;
   /** Creates a `diskFile` that has no changes to the root filesystem. */
   createDisk(path: string, diskBytes: number): Promise<void>;
+  /** @throws DamagedFile when a file of the snapshot in `dir` does not begin as its kind does */
+  assertHeaders(dir: string, record: SnapshotRecord): Promise<void>;
   /** @throws Error when the files from another host in `dir` do not match their description */
   verifyImport(dir: string, record: SnapshotRecord): Promise<void>;
   /** Finds the name of the CPU model in a snapshot's versions. */
@@ -77,7 +79,7 @@ export interface FoundVm {
 export interface Hypervisor {
   /** Its name in messages. */
   readonly label: string;
-  /** Includes snapshots, rollbacks, pauses, forks and transfers, which `VmDriver` always has. */
+  /** Includes snapshots, rollbacks, pauses, forks and transfers, which the driver always has. */
   readonly capabilities: DriverCapabilities;
   readonly format: VmFormat;
   readonly memoryDigests: MemoryDigests;
@@ -139,6 +141,14 @@ export interface Hypervisor {
   close(reason: Error): Promise<void>;
 }
 
+/** What most parts of the driver need. */
+export interface VmDeps {
+  readonly hypervisor: Hypervisor;
+  readonly sandboxesDir: string;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
 export interface BootConfig {
   readonly templateId: string;
   readonly guest: GuestSpec;
@@ -184,6 +194,8 @@ export interface VmStatus {
   readonly detail: string;
 }
 
+export const DISK_FULL_NOTE = `its guest is paused: ${DISK_FULL}`;
+
 export interface SaveOptions {
   /** Existing folder for the snapshot's files. */
   readonly to: string;
@@ -222,6 +234,8 @@ export interface Vm {
   /** Stops the guest's processors. */
   suspend(): Promise<void>;
   resume(timeoutMs?: number): Promise<void>;
+  /** Whether a write has found the disk full, and `status` has not seen the guest run since. */
+  readonly isDiskFull: boolean;
   /** Resumes a guest in the state `disk_full`, and waits until its writes have been retried. */
   retryWrites(timeoutMs: number): Promise<void>;
   /** Reports each stop of the processors, whatever its cause. */
@@ -303,7 +317,7 @@ export interface BootedVm extends OwnVm {
 export interface PreparedVm extends OwnVm {
   /**
    * Loads the state, and leaves the guest suspended.
-   * @throws AppError restore_failed when the state does not fit this machine
+   * @throws DamagedFile when the state does not fit this machine
    */
   load(): Promise<void>;
   /** Forwards the guest ports from the preferred host ports, or else from free ports. */

@@ -1,14 +1,5 @@
 /** Bounds the wait for work that cannot be cancelled. The work goes on. */
-import { AppError, type Clock } from "../../../domain/index.ts";
-
-export function untilAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const onAbort = () => reject(signal.reason as Error);
-    if (signal.aborted) onAbort();
-    signal.addEventListener("abort", onAbort, { once: true });
-    void work.then(resolve, reject).finally(() => signal.removeEventListener("abort", onAbort));
-  });
-}
+import { AppError, untilAborted, type Clock } from "../../../domain/index.ts";
 
 interface GuestLimit {
   readonly clock: Clock;

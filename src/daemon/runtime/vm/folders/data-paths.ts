@@ -1,11 +1,18 @@
 /**
- * Records in the data folder name files by absolute path, because earlier releases read them too.
- * The data folder may have moved since, so paths are resolved again from the record's own location.
+ * Records in the data folder name files by absolute path, and the data folder may have moved since.
+ * So paths are resolved again from the record's own location.
  */
 import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { errorText, type DriverVolume } from "../../../../domain/index.ts";
+import type { z } from "zod";
+import {
+  DamagedFile,
+  errorText,
+  findFileProblem,
+  readingFile,
+  type DriverVolume,
+} from "../../../../domain/index.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 
 const ROOTFS = /\/(artifacts\/sha256\/[0-9a-f]{64}\/rootfs\.ext4)$/;
@@ -38,35 +45,37 @@ export const volumesFrom = (
     return { ...volume, path };
   });
 
-/** Reads a record. @param mayBlock see `RuntimeDriver.verifySnapshot` */
-export const readJson = async (path: string, mayBlock = false): Promise<unknown> =>
-  JSON.parse(mayBlock ? readFileSync(path, "utf8") : await readFile(path, "utf8")) as unknown;
+/**
+ * @param mayBlock see `RuntimeDriver.verifySnapshot`
+ * @throws DamagedFile
+ */
+export const readRecord = <T>(path: string, schema: z.ZodType<T>, mayBlock = false): Promise<T> =>
+  readingFile(path, async () =>
+    schema.parse(JSON.parse(mayBlock ? readFileSync(path, "utf8") : await readFile(path, "utf8"))),
+  );
 
 export interface ExpectedFile {
-  /** The file's name in messages. */
-  readonly name: string;
   readonly path: string;
   readonly bytes: number | undefined;
   /** May be read on demand, and then has no file. */
   readonly isRootfs?: boolean;
 }
 
-/**
- * Describes the first file that is missing or has the wrong size. Undefined when all are intact.
- */
-export async function verifyFiles(
-  files: readonly ExpectedFile[],
-  mayBlock = false,
-): Promise<string | undefined> {
-  for (const { name, path, bytes, isRootfs = false } of files) {
-    try {
-      const size = isRootfs
-        ? (await findRootfs(path, mayBlock)).sizeBytes
-        : (mayBlock ? statSync(path) : await stat(path)).size;
-      if (size !== bytes) return `${name} has ${size} bytes, expected ${bytes ?? "none"}`;
-    } catch (error) {
-      return `${name} cannot be read: ${errorText(error)}`;
-    }
-  }
-  return undefined;
+/** @throws DamagedFile when a file is missing or has the wrong size */
+export async function assertSizes(files: readonly ExpectedFile[], mayBlock = false): Promise<void> {
+  const check = async ({ path, bytes, isRootfs = false }: ExpectedFile) => {
+    const size = isRootfs
+      ? (await findRootfs(path, mayBlock)).sizeBytes
+      : (mayBlock ? statSync(path) : await stat(path)).size;
+    if (size !== bytes)
+      throw new DamagedFile(path, `has ${size} bytes, expected ${bytes ?? "none"}`);
+  };
+  await Promise.all(files.map((file) => readingFile(file.path, () => check(file))));
 }
+
+/** Turns a check into the result of `RuntimeDriver.verifySnapshot`. */
+export const findProblem = (check: Promise<unknown>): Promise<string | undefined> =>
+  check.then(
+    () => undefined,
+    (error: unknown) => findFileProblem(error) ?? errorText(error),
+  );

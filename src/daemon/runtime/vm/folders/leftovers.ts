@@ -4,23 +4,19 @@
  */
 import { rm } from "node:fs/promises";
 import { join, relative, sep } from "node:path";
-import type { Clock } from "../../../../domain/index.ts";
-import type { Hypervisor } from "../hypervisor.ts";
+import type { VmDeps } from "../hypervisor.ts";
 import { endProcess } from "../process-id.ts";
-import { foldersIn, isForeignFolder } from "./sandbox-folders.ts";
+import { foldersIn, isLeftover } from "./sandbox-folders.ts";
 import { isWorkFolder } from "./snapshot-folders.ts";
 
 const TERMINATE_GRACE_MS = 1_000;
 
-export interface LeftoverDeps {
-  readonly hypervisor: Hypervisor;
-  readonly sandboxesDir: string;
+export interface LeftoverDeps extends VmDeps {
   readonly templatesDir: string;
   readonly buildsDir?: string;
   /** Folder in which trial guests boot. */
   readonly scratchDir: string;
-  readonly clock: Clock;
-  /** Ids of all existing sandboxes, whether running or not. */
+  /** Ids of the sandboxes that run, and of those that the caller knows. */
   readonly sandboxes: ReadonlySet<string>;
   /** Whether a folder belongs to work in progress. */
   readonly isOwnFolder: (dir: string) => boolean;
@@ -42,7 +38,7 @@ export async function endLeftovers(deps: LeftoverDeps): Promise<readonly number[
   for (const name of await foldersIn(sandboxesDir)) {
     const dir = join(sandboxesDir, name);
     if (sandboxes.has(name) || isOwnFolder(dir)) continue;
-    if (await isForeignFolder(dir, hypervisor.format.driver)) continue;
+    if (!(await isLeftover(dir, hypervisor.format.driver))) continue;
     await rm(dir, { recursive: true, force: true });
   }
   for (const folder of made) {

@@ -1,12 +1,15 @@
 /** The folders of sandboxes, as all drivers create and recognize them. */
-import { mkdir, readFile, readdir, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { mkdir, readdir, readFile, stat, writeFile } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import {
   AppError,
+  explainFailure,
+  isNoFile,
   noneIfMissing,
   type DriverSandbox,
   type RuntimeDriver,
 } from "../../../../domain/index.ts";
+import { LEGACY_MARKS } from "./earlier-releases.ts";
 
 /**
  * Returns the sorted names in a folder, or none when it does not exist.
@@ -24,6 +27,16 @@ export async function foldersIn(dir: string): Promise<string[]> {
     .sort();
 }
 
+/** @throws Error when this cannot be determined */
+export const exists = (path: string): Promise<boolean> =>
+  stat(path).then(
+    () => true,
+    (error: unknown) => {
+      if (isNoFile(error)) return false;
+      throw error;
+    },
+  );
+
 /** The sandbox's folder. Undefined when the id would lead outside of `sandboxesDir`. */
 export function findSandboxFolder(sandboxesDir: string, sandboxId: string): string | undefined {
   const dir = join(sandboxesDir, sandboxId);
@@ -33,6 +46,9 @@ export function findSandboxFolder(sandboxesDir: string, sandboxId: string): stri
 export const alreadyExists = (sandboxId: string, cause?: unknown): AppError =>
   new AppError("sandbox_already_exists", `sandbox ${sandboxId} already exists`, { cause });
 
+export const unavailable = (sandboxId: string, note = "its state is unknown", cause?: unknown) =>
+  new AppError("sandbox_unavailable", `sandbox ${sandboxId} cannot be used: ${note}`, { cause });
+
 /** The reason with which `stop` interrupts an operation on the sandbox. */
 export const beingStopped = (sandboxId: string): AppError =>
   new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`);
@@ -41,7 +57,7 @@ export const beingStopped = (sandboxId: string): AppError =>
 export async function createSandboxFolder(sandboxId: string, dir: string): Promise<void> {
   await mkdir(dir, { mode: 0o750 }).catch((cause: unknown) => {
     if ((cause as NodeJS.ErrnoException).code === "EEXIST") throw alreadyExists(sandboxId, cause);
-    throw new AppError("restore_failed", `sandbox ${sandboxId} could not get a folder`, { cause });
+    throw explainFailure("restore_failed", `sandbox ${sandboxId} could not get a folder`, cause);
   });
 }
 
@@ -55,20 +71,18 @@ export const withoutRecord = (sandboxId: string, recordFile: string): DriverSand
   note: `its record ${recordFile} cannot be read`,
 });
 
+/** The error for an operation on a sandbox whose record cannot be read. */
+export const lostRecordError = async (sandboxId: string, dir: string, recordFile: string) =>
+  (await exists(dir).catch(() => true))
+    ? unavailable(sandboxId, withoutRecord(sandboxId, recordFile).note)
+    : new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
+
 /** Contains the name of the driver that started the sandbox. */
 export const DRIVER_FILE = "driver";
 
 /** Not flushed, because that would slow down every start. `findDriver` copes with a lost file. */
 export const markSandboxFolder = (dir: string, driver: RuntimeDriver["name"]): Promise<void> =>
   writeFile(join(dir, DRIVER_FILE), `${driver}\n`, { mode: 0o640 });
-
-/** Folders of 0.1.0 have no `DRIVER_FILE`. The first of these files that exists decides there. */
-const LEGACY_MARKS: readonly (readonly [name: string, driver: RuntimeDriver["name"]])[] = [
-  ["vm.json", "qemu"],
-  ["disk.qcow2", "qemu"],
-  ["instance", "exec"],
-  ["sandbox.json", "rootfs"],
-];
 
 /**
  * Returns the name of the driver that started the sandbox in `dir`, which may be a driver of a
@@ -82,7 +96,16 @@ export async function findDriver(dir: string): Promise<string | undefined> {
   return written ?? LEGACY_MARKS.find(([mark]) => names.includes(mark))?.[1];
 }
 
-/** Another driver's folder is never a leftover: its sandbox may have a running guest. */
-export async function isForeignFolder(dir: string, own: RuntimeDriver["name"]): Promise<boolean> {
-  return ((await findDriver(dir)) ?? own) !== own;
+/** Whether the folder certainly is no sandbox of any driver, so that it may be removed. */
+export async function isLeftover(dir: string, own: RuntimeDriver["name"]): Promise<boolean> {
+  try {
+    const driver = await findDriver(dir);
+    if (driver === undefined) return !(await exists(join(dir, DRIVER_FILE))) || isHidden(dir);
+    return driver === own && isHidden(dir);
+  } catch {
+    return false;
+  }
 }
+
+/** The folders of work in progress begin with a dot, which no sandbox's id does. */
+const isHidden = (dir: string): boolean => basename(dir).startsWith(".");

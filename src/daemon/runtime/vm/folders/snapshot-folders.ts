@@ -2,7 +2,7 @@
 import { open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
-import { AppError, type DriverSnapshot } from "../../../../domain/index.ts";
+import { explainFailure, type AppError, type DriverSnapshot } from "../../../../domain/index.ts";
 import { makeFolders, writeFileSynced } from "../../../../storage/durable.ts";
 
 export const versionsSchema = z.object({
@@ -63,11 +63,18 @@ type Ids = Pick<DriverSnapshot, "templateId" | "snapshotId">;
 export const snapshotIds = ({ templateId, snapshotId }: Ids): Ids =>
   snapshotId === undefined ? { templateId } : { templateId, snapshotId };
 
+export const incompleteSnapshot = ({ templateId, snapshotId }: Ids, cause: unknown): AppError =>
+  explainFailure(
+    "snapshot_not_found",
+    `snapshot ${snapshotId ?? templateId} is not complete`,
+    cause,
+  );
+
 export const importError = ({ templateId, snapshotId }: Ids, cause: unknown): AppError =>
-  new AppError(
+  explainFailure(
     "snapshot_failed",
     `snapshot ${snapshotId ?? templateId} cannot be created from the received files`,
-    { cause },
+    cause,
   );
 
 /** Rounds milliseconds to a tenth, as `timings` have them. */

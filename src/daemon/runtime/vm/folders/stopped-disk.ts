@@ -1,20 +1,21 @@
 /** The disk that a sandbox leaves in its folder when its VM ends. */
 import { join } from "node:path";
-import { AppError, type GuestSpec } from "../../../../domain/index.ts";
-import type { Hypervisor } from "../hypervisor.ts";
+import { AppError, explainFailure, type GuestSpec } from "../../../../domain/index.ts";
+import { assertOverlay, assertWholeOverlay } from "../../disk/qcow2-merge.ts";
+import type { Hypervisor, VmFormat } from "../hypervisor.ts";
+import { bootMark } from "../process-id.ts";
+import { namesIn } from "./sandbox-folders.ts";
 import {
+  backingFile,
   findVmProcesses,
-  hasSavedMemory,
+  isPaused,
   PAUSED,
-  readVmRecord,
-  VM_RECORD,
-  type BackingSnapshot,
+  requireVmRecord,
   type VmRecord,
 } from "./vm-folder.ts";
-import { namesIn } from "./sandbox-folders.ts";
 
 export interface StoppedDisk {
-  readonly record: VmRecord & { readonly origin: BackingSnapshot };
+  readonly record: VmRecord;
   /** The files that lie over the root filesystem, topmost first. */
   readonly overlays: readonly string[];
 }
@@ -25,22 +26,45 @@ export async function findStoppedDisk(
   sandboxId: string,
   dir: string,
 ): Promise<StoppedDisk> {
-  const names = await namesIn(dir);
   const isRunning = (await findVmProcesses(hypervisor, dir)).length > 0;
-  if (names.length === 0 || isRunning) {
+  if (isRunning) {
     throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not stopped`);
   }
-  const unavailable = (why: string) =>
-    new AppError("sandbox_unavailable", `the disk of sandbox ${sandboxId} cannot be used: ${why}`);
-  const record = await readVmRecord(dir);
-  if (record?.origin === undefined) throw unavailable(`its record ${VM_RECORD} cannot be read`);
-  const { diskLayers, diskFile } = hypervisor.format;
-  const whole = { ...record, origin: record.origin };
-  if (await hasSavedMemory(dir)) return { record: whole, overlays: [join(dir, PAUSED, diskFile)] };
-  const missing = diskLayers.find(({ name, isOptional }) => !isOptional && !names.includes(name));
-  if (missing !== undefined) throw unavailable(`its file ${missing.name} is missing`);
-  const overlays = diskLayers.flatMap(({ name }) => (names.includes(name) ? join(dir, name) : []));
-  return { record: whole, overlays };
+  const record = await requireVmRecord(sandboxId, dir);
+  try {
+    return { record, overlays: await findOverlays(hypervisor.format, dir, record) };
+  } catch (cause) {
+    throw explainFailure(
+      "sandbox_unavailable",
+      `the disk of sandbox ${sandboxId} cannot be used`,
+      cause,
+    );
+  }
+}
+
+/**
+ * Returns the files of a sandbox's disk, topmost first.
+ * @throws DamagedFile
+ */
+export async function findOverlays(
+  format: VmFormat,
+  dir: string,
+  { origin, boot }: VmRecord,
+): Promise<string[]> {
+  const names = await namesIn(dir);
+  const layers = names.includes(PAUSED)
+    ? [join(PAUSED, format.diskFile)]
+    : format.diskLayers
+        .filter(({ name, isOptional }) => !isOptional || names.includes(name))
+        .map(({ name }) => name);
+  // After a power cut, the files that the VM was writing to may lack their last clusters.
+  const mayBeCut = !(await isPaused(dir)) && boot !== (await bootMark());
+  for (const name of layers) {
+    const check =
+      mayBeCut && name !== backingFile(format.diskFile) ? assertOverlay : assertWholeOverlay;
+    await check(join(dir, name), origin.diskBytes);
+  }
+  return layers.map((name) => join(dir, name));
 }
 
 /** The guest without its programs. It needs nothing that the disk's content could have broken. */

@@ -2,23 +2,17 @@
  * The folder of a sandbox's VM: the record with which another daemon can adopt the VM, links to the
  * backing snapshot's files, and the state of a paused sandbox.
  */
-import { link, readFile, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import { readdir, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import type { Clock, ComponentVersions, DriverSandbox } from "../../../../domain/index.ts";
 import { replaceFile } from "../../../../storage/durable.ts";
-import { MEMORY_FILES } from "../../memory/saved-memory.ts";
-import { rootfsFrom } from "./data-paths.ts";
-import {
-  LEGACY_CPU,
-  type Hypervisor,
-  type MachineConfig,
-  type SnapshotRecord,
-  type VmFormat,
-} from "../hypervisor.ts";
+import type { Hypervisor, MachineConfig, SnapshotRecord, VmFormat } from "../hypervisor.ts";
 import { bootMark, endProcess, isAlive, type ProcessId } from "../process-id.ts";
-import { DRIVER_FILE, namesIn } from "./sandbox-folders.ts";
-import { guestSizeSchema, SNAPSHOT_RECORD, versionsSchema } from "./snapshot-folders.ts";
+import { readRecord, rootfsFrom } from "./data-paths.ts";
+import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
+import { DRIVER_FILE, exists, lostRecordError } from "./sandbox-folders.ts";
+import { guestSizeSchema, versionsSchema } from "./snapshot-folders.ts";
 
 export const VM_RECORD = "vm.json";
 /**
@@ -32,10 +26,6 @@ export const PAUSED_DISK = "paused-disk";
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
 export const isCommandLog = (name: string): boolean => /^command-(\d+\.log|offset)$/.test(name);
-
-/** After a downgrade, 0.2.0 deletes a stopped sandbox with an empty overlay unless it has this mark. */
-export const markOwnOrigin = (vmDir: string): Promise<void> =>
-  writeFile(join(vmDir, "own-origin"), "", { mode: 0o640 });
 
 const recordSchema = z.object({
   format: z.literal(1),
@@ -59,19 +49,17 @@ const recordSchema = z.object({
       )
       .exactOptional(),
   }),
-  origin: z
-    .object({
-      memoryMib: z.number(),
-      cpus: z.number(),
-      cpu: z.string().default(LEGACY_CPU),
-      volumeDrives: z.array(z.string()).default([]),
-      hasBalloon: z.literal(true).exactOptional(),
-      online: guestSizeSchema.exactOptional(),
-      diskBytes: z.number(),
-      rootfsPath: z.string(),
-      versions: versionsSchema,
-    })
-    .exactOptional(),
+  origin: z.object({
+    memoryMib: z.number(),
+    cpus: z.number(),
+    cpu: storedCpuSchema,
+    volumeDrives: storedDrivesSchema,
+    hasBalloon: z.literal(true).exactOptional(),
+    online: guestSizeSchema.exactOptional(),
+    diskBytes: z.number(),
+    rootfsPath: z.string(),
+    versions: versionsSchema,
+  }),
 });
 
 /** Describes the snapshot that a sandbox was started from. The sandbox's own snapshots need it. */
@@ -91,35 +79,30 @@ export interface VmRecord {
   /** The `bootMark` of the process's start. */
   readonly boot?: string;
   readonly sandbox: DriverSandbox;
-  /** Absent in records of versions that could not snapshot sandboxes. */
-  readonly origin?: BackingSnapshot;
+  readonly origin: BackingSnapshot;
 }
 
 export async function writeVmRecord(dir: string, record: VmRecord): Promise<void> {
-  const text = JSON.stringify({ format: 1, ...record, boot: await bootMark() });
+  const text = JSON.stringify({ format: 1, boot: await bootMark(), ...record });
   await replaceFile(join(dir, VM_RECORD), text, { mode: 0o640, flush: "none" });
 }
 
 /** Undefined when the record is missing or invalid. A process may be running all the same. */
 export async function readVmRecord(dir: string): Promise<VmRecord | undefined> {
   try {
-    const text = await readFile(join(dir, VM_RECORD), "utf8");
-    const { origin, ...record } = recordSchema.parse(JSON.parse(text));
-    if (origin === undefined) return record;
+    const { origin, ...record } = await readRecord(join(dir, VM_RECORD), recordSchema);
     return { ...record, origin: { ...origin, rootfsPath: rootfsFrom(dir, origin.rootfsPath) } };
   } catch {
     return undefined;
   }
 }
 
-const exists = (path: string): Promise<boolean> =>
-  stat(path).then(
-    () => true,
-    (error: unknown) => {
-      if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
-      throw error;
-    },
-  );
+/** @throws AppError sandbox_not_found without a folder; sandbox_unavailable */
+export async function requireVmRecord(sandboxId: string, dir: string): Promise<VmRecord> {
+  const record = await readVmRecord(dir);
+  if (record?.sandbox.sandboxId === sandboxId) return record;
+  throw await lostRecordError(sandboxId, dir, VM_RECORD);
+}
 
 export const hasSavedMemory = (vmDir: string): Promise<boolean> => exists(join(vmDir, PAUSED));
 
@@ -128,21 +111,13 @@ export const isPaused = async (vmDir: string): Promise<boolean> =>
   (await hasSavedMemory(vmDir)) || exists(join(vmDir, PAUSED_DISK));
 
 /** Removes what only the ended process of a paused sandbox needed. */
-export async function tidyPaused({ logFile, diskFile }: VmFormat, vmDir: string): Promise<void> {
+export async function tidyPaused({ logFile }: VmFormat, vmDir: string): Promise<void> {
   if (!(await hasSavedMemory(vmDir))) return;
   const kept = [PAUSED, VM_RECORD, DRIVER_FILE, logFile];
   const spent = (await readdir(vmDir)).filter(
     (name) => !kept.includes(name) && !isCommandLog(name),
   );
   await Promise.all(spent.map((name) => rm(join(vmDir, name), { recursive: true, force: true })));
-  // Releases without pauses keep the folder of a sandbox that has a disk.
-  await link(join(vmDir, PAUSED, diskFile), join(vmDir, diskFile));
-  // Releases without memory layers would resume the guest on empty memory. They look only here for
-  // a record that is too new for them, and then refuse to start.
-  const saved = await namesIn(join(vmDir, PAUSED));
-  if (saved.includes(MEMORY_FILES.index) && saved.includes(SNAPSHOT_RECORD)) {
-    await link(join(vmDir, PAUSED, SNAPSHOT_RECORD), join(vmDir, SNAPSHOT_RECORD));
-  }
 }
 
 /** The sandbox's folder, the new VM's, and where the old VM is moved for removal. */
@@ -151,6 +126,14 @@ export interface SwapFolders {
   readonly next: string;
   readonly gone: string;
 }
+
+export const NEXT_PREFIX = ".next-";
+
+export const toSwapFolders = (sandboxesDir: string, sandboxId: string): SwapFolders => ({
+  own: join(sandboxesDir, sandboxId),
+  next: join(sandboxesDir, NEXT_PREFIX + sandboxId),
+  gone: join(sandboxesDir, `.gone-${sandboxId}`),
+});
 
 export async function swapFolders({ own, next, gone }: SwapFolders): Promise<void> {
   await rename(own, gone);

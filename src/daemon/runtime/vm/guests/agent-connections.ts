@@ -5,33 +5,31 @@
 import type { Duplex } from "node:stream";
 import {
   AppError,
+  explainFailure,
   isAppError,
-  type Clock,
   type GuestAccess,
   type GuestTraffic,
   type Log,
   type LogPart,
   type Random,
 } from "../../../../domain/index.ts";
-import { supportsConnections } from "../../guest/guest-agent.ts";
-import { CommandLog, readCommandLog } from "../../agent/command-log.ts";
-import { AgentConnection } from "../../agent/agent-connection.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
-import { AgentWatchdog, unresponsiveError } from "./agent-watchdog.ts";
+import { AgentConnection } from "../../agent/agent-connection.ts";
+import { CommandLog, readCommandLog } from "../../agent/command-log.ts";
+import { supportsConnections } from "../../guest/guest-agent.ts";
+import { unavailable } from "../folders/sandbox-folders.ts";
+import { requireVmRecord } from "../folders/vm-folder.ts";
+import { AgentWatchdog, type WatchdogDeps } from "./agent-watchdog.ts";
 import type { ConnectedAgent } from "./initialization.ts";
-import { readVmRecord } from "../folders/vm-folder.ts";
 
 /** A guest on a busy host may need this long to respond to a new daemon. */
 const RESPONSE_MS = 20_000;
 
-export interface ConnectionDeps {
-  readonly clock: Clock;
+export interface ConnectionDeps extends Omit<WatchdogDeps, "onChange"> {
   readonly random: Random;
   /** Opens a new channel to the sandbox's agent. */
   readonly openChannel: (sandboxId: string) => Promise<Duplex>;
   readonly log: Log;
-  /** Whether an operation may have suspended the guest on purpose. */
-  readonly isBusy: (sandboxId: string) => boolean;
   /** Called with each new connection. */
   readonly onConnected?: (sandboxId: string, agent: ConnectedAgent) => void;
 }
@@ -59,7 +57,7 @@ export class AgentConnections {
     this.#deps.log.warn("a sandbox's guest does not respond", fields);
     // Without a handshake no request is under way, and the guest may still need its identity.
     if (!connection.isReady) return;
-    connection.close(unresponsiveError(id));
+    connection.close(unavailable(id, this.note(id)));
     // The new connection's handshake is answered when the guest recovers.
     this.get(id).catch(() => undefined);
   };
@@ -173,7 +171,7 @@ export class AgentConnections {
     if (this.note(sandboxId) !== undefined) {
       // The attempt goes on, because only a connection can find out that the guest has recovered.
       getting.catch(() => undefined);
-      throw unresponsiveError(sandboxId);
+      throw unavailable(sandboxId, this.note(sandboxId));
     }
     const agent = await getting;
     await this.#watchdog.awaitHandshake(sandboxId, agent.connection);
@@ -184,7 +182,7 @@ export class AgentConnections {
   #within(ready: Promise<unknown>, sandboxId: string): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const onLate = () =>
-        reject(new AppError("sandbox_unavailable", `the agent of ${sandboxId} does not respond`));
+        reject(unavailable(sandboxId, this.note(sandboxId) ?? "its agent does not respond"));
       const timer = this.#deps.clock.after(RESPONSE_MS, onLate);
       ready.finally(() => timer.cancel()).then(resolve, reject);
     });
@@ -204,7 +202,8 @@ export class AgentConnections {
     sandboxId: string,
     { onPart, signal }: { onPart?: (part: LogPart) => void; signal?: AbortSignal } = {},
   ): Promise<LogPart> {
-    const getting = this.#parked.has(sandboxId) ? undefined : this.get(sandboxId);
+    const isSuspended = this.#parked.has(sandboxId) || this.#deps.isDiskFull(sandboxId);
+    const getting = isSuspended ? undefined : this.get(sandboxId);
     const agent = await getting?.catch((error: unknown) => {
       if (isAppError(error, "driver_unsupported")) throw error;
       return undefined;
@@ -227,11 +226,8 @@ export class AgentConnections {
 
   async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {
     const dir = this.#folder(sandboxId);
-    const record = await readVmRecord(dir);
-    if (record === undefined) {
-      throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
-    }
-    const version = record.origin?.versions.agent_version ?? "";
+    const record = await requireVmRecord(sandboxId, dir);
+    const version = record.origin.versions.agent_version;
     if (!supportsConnections(version)) {
       throw new AppError(
         "driver_unsupported",
@@ -248,12 +244,12 @@ export class AgentConnections {
       if (isAppError(cause)) throw cause;
       // Its VM has just ended, for example at the end of a pause.
       const what = `the VM of sandbox ${sandboxId} cannot be reached`;
-      throw new AppError("sandbox_unavailable", what, { cause });
+      throw explainFailure("sandbox_unavailable", what, cause);
     });
     const log = await CommandLog.open(dir).catch((cause: unknown) => {
       channel.destroy();
       const what = `the folder of sandbox ${sandboxId} cannot be opened`;
-      throw new AppError("sandbox_unavailable", what, { cause });
+      throw explainFailure("sandbox_unavailable", what, cause);
     });
     const onLog = (position: number, bytes: Buffer) => log.append(position, bytes);
     const { clock, random } = this.#deps;

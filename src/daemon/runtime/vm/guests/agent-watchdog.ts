@@ -2,8 +2,10 @@
  * Notices guests that have stopped responding while their VM still runs. Only guests from which
  * something is expected are asked, so that idle ones are not woken.
  */
-import { AppError, type Clock } from "../../../../domain/index.ts";
+import type { Clock } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { unavailable } from "../folders/sandbox-folders.ts";
+import { DISK_FULL_NOTE } from "../hypervisor.ts";
 
 const PERIOD_MS = 5_000;
 /** Counted in periods, not in time, so that a stall of the daemon itself does not count. */
@@ -11,13 +13,12 @@ const MAX_UNANSWERED_PERIODS = 6;
 
 const NOTE = `its guest has not responded for over ${(MAX_UNANSWERED_PERIODS * PERIOD_MS) / 1_000} s`;
 
-export const unresponsiveError = (sandboxId: string): AppError =>
-  new AppError("sandbox_unavailable", `sandbox ${sandboxId} cannot be used: ${NOTE}`);
-
 export interface WatchdogDeps {
   readonly clock: Clock;
   /** Whether an operation may have suspended the guest on purpose. */
   readonly isBusy: (sandboxId: string) => boolean;
+  /** Whether the guest is suspended until the host's disk has space. */
+  readonly isDiskFull: (sandboxId: string) => boolean;
   /** Called when a guest has stopped responding, and when it responds again. */
   readonly onChange: (sandboxId: string, connection: AgentConnection, responds: boolean) => void;
 }
@@ -41,8 +42,10 @@ export class AgentWatchdog {
   }
 
   /** Describes the problem. Undefined while the guest responds. */
-  note = (sandboxId: string): string | undefined =>
-    this.#unresponsive.has(sandboxId) ? NOTE : undefined;
+  note(sandboxId: string): string | undefined {
+    if (this.#deps.isDiskFull(sandboxId)) return DISK_FULL_NOTE;
+    return this.#unresponsive.has(sandboxId) ? NOTE : undefined;
+  }
 
   ids = (): string[] => [...this.#watched.keys()];
 
@@ -87,7 +90,9 @@ export class AgentWatchdog {
 
   #check(sandboxId: string, watched: Watched): void {
     const { connection } = watched;
-    const isSilent = watched.receivedBytes === connection.receivedBytes;
+    // On a full disk the guest runs for a moment at each retry, and its agent may respond then.
+    const isSilent =
+      watched.receivedBytes === connection.receivedBytes || this.#deps.isDiskFull(sandboxId);
     watched.receivedBytes = connection.receivedBytes;
     if (!isSilent || !connection.isAwaited || this.#deps.isBusy(sandboxId)) {
       watched.silentPeriods = 0;
@@ -98,7 +103,8 @@ export class AgentWatchdog {
     if (watched.silentPeriods <= MAX_UNANSWERED_PERIODS || this.#unresponsive.has(sandboxId))
       return;
     this.#unresponsive.add(sandboxId);
-    for (const reject of watched.waiting.splice(0)) reject(unresponsiveError(sandboxId));
+    for (const reject of watched.waiting.splice(0))
+      reject(unavailable(sandboxId, this.note(sandboxId)));
     this.#deps.onChange(sandboxId, connection, false);
   }
 }

@@ -2,6 +2,7 @@
 import {
   AppError,
   errorText,
+  explainFailure,
   type Clock,
   type DriverSandbox,
   type DriverSnapshot,
@@ -10,9 +11,9 @@ import {
 } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { closeVolumes } from "../../agent/guest-volumes.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import { isAlive } from "../process-id.ts";
-import { readVmRecord } from "../folders/vm-folder.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
 const CLOSE_MS = 60_000;
@@ -39,7 +40,7 @@ export async function repairVolumes(
     } catch (cause) {
       signal.throwIfAborted();
       const what = `volume ${name} was left open by a sandbox that ended hard, and its journal could not be played back`;
-      throw new AppError("restore_failed", what, { cause });
+      throw explainFailure("restore_failed", what, cause);
     } finally {
       repairs.delete(path);
     }

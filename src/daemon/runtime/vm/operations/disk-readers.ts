@@ -7,19 +7,17 @@ import { join } from "node:path";
 import {
   AppError,
   errorText,
-  type Clock,
   type GuestFiles,
   type GuestSpec,
-  type Log,
   type Random,
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startGuest } from "../../agent/guest-start.ts";
-import { readConsole } from "../guests/console.ts";
-import type { BootedVm, Hypervisor } from "../hypervisor.ts";
 import { resetFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
+import { readConsole } from "../guests/console.ts";
+import type { BootedVm, VmDeps } from "../hypervisor.ts";
 
 /** Bounds the memory of these guests, which the admission of sandboxes does not reserve. */
 const MAX_READERS = 4;
@@ -38,13 +36,7 @@ const READER: GuestSpec = {
   isolated: true,
 };
 
-export interface ReaderDeps {
-  readonly hypervisor: Hypervisor;
-  readonly sandboxesDir: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-}
+type ReaderDeps = VmDeps & { readonly random: Random };
 
 interface Reader {
   readonly dir: string;

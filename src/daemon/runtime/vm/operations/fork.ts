@@ -1,47 +1,40 @@
 /** Starts copies of a running sandbox from a snapshot that exists only meanwhile. */
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import PQueue from "p-queue";
-import type {
-  DriverSandbox,
-  DriverSnapshot,
-  Random,
-  RuntimeDriver,
-} from "../../../../domain/index.ts";
-import { markOwnOrigin, readVmRecord } from "../folders/vm-folder.ts";
-import type { WorkFolders } from "../folders/work-folders.ts";
+import type { DriverSandbox, DriverSnapshot, RuntimeDriver } from "../../../../domain/index.ts";
+import { markOwnOrigin } from "../folders/earlier-releases.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+import type { SandboxStarts } from "../starts/sandbox-starts.ts";
+import type { Supervisor } from "../supervision/supervisor.ts";
+import { snapshotSandbox } from "./take-snapshot.ts";
 
 type Fork = RuntimeDriver["fork"];
 
 /** Copies that start at once: more of them would only wait for each other. */
 const STARTS = 4;
 
-export interface ForkDeps {
-  readonly sandboxesDir: string;
-  readonly random: Random;
-  readonly folders: WorkFolders;
-}
-
 /** The copies keep links to the snapshot's files, so that they do not need the snapshot. */
 export async function forkGuest(
-  driver: Pick<RuntimeDriver, "snapshotSandbox" | "removeSnapshot" | "restore">,
-  { sandboxesDir, random, folders }: ForkDeps,
+  vms: Supervisor,
+  starts: SandboxStarts,
   { sandboxId, copies, guest }: Parameters<Fork>[0],
   options: { signal: AbortSignal },
 ): Promise<readonly (DriverSandbox | Error)[]> {
+  const { sandboxesDir, random } = vms.deps;
   const dir = join(sandboxesDir, `.fork-${random.uuid()}`);
-  const endUse = folders.use([dir]);
-  let taken: DriverSnapshot | undefined;
+  const endUse = vms.work.use([dir]);
   try {
-    taken = await driver.snapshotSandbox({ sandboxId, snapshotId: "fork", dir }, options);
+    const taken = await snapshotSandbox(vms, { sandboxId, snapshotId: "fork", dir }, options);
     const { snapshotId: _own, ...rest } = taken;
     // The copies run on what the sandbox itself runs on.
-    const base = (await readVmRecord(join(sandboxesDir, sandboxId)))?.sandbox.snapshotId;
+    const base = (await readVmRecord(vms.running.folder(sandboxId)))?.sandbox.snapshotId;
     const snapshot: DriverSnapshot = base === undefined ? rest : { ...rest, snapshotId: base };
     const queue = new PQueue({ concurrency: STARTS });
     const start = (copy: (typeof copies)[number]) =>
       queue.add(async () => {
         try {
-          const started = await driver.restore({ ...copy, snapshot, guest }, options);
+          const started = await starts.restore({ ...copy, snapshot, guest }, options);
           await markOwnOrigin(copy.dir);
           return started;
         } catch (error) {
@@ -51,6 +44,6 @@ export async function forkGuest(
       });
     return await Promise.all(copies.map(start));
   } finally {
-    await Promise.resolve(taken && driver.removeSnapshot(taken)).finally(endUse);
+    await rm(dir, { recursive: true, force: true }).finally(endUse);
   }
 }

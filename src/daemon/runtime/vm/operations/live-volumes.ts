@@ -1,11 +1,11 @@
 /** Copies and grows the volumes of running sandboxes. */
 import { open } from "node:fs/promises";
-import { AppError, errorText, type DriverVolumes } from "../../../../domain/index.ts";
+import { AppError, errorText, untilAborted, type DriverVolumes } from "../../../../domain/index.ts";
 import { growFileSystem } from "../../agent/guest-volumes.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { syncGuest } from "../guests/guest-sync.ts";
-import type { LiveSandbox } from "../snapshots/live-snapshot.ts";
-import { untilAborted, within } from "../within.ts";
+import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
+import { within } from "../within.ts";
 
 const BLOCK_BYTES = 4_096;
 /** Under emulation on a busy host, 200 GiB take many seconds. */
@@ -24,12 +24,8 @@ async function findGrownSize(path: string): Promise<number | undefined> {
   }
 }
 
-type Growing = Pick<LiveSandbox, "vm" | "connect" | "clock" | "signal" | "log"> & {
-  readonly record: Pick<LiveSandbox["record"], "sandbox">;
-};
-
 /** @throws AppError sandbox_unavailable, driver_unavailable */
-async function growVolumes({ record, vm, connect, clock, signal }: Growing): Promise<void> {
+async function growVolumes({ record, vm, connect, clock, signal }: LiveSandbox): Promise<void> {
   for (const [slot, volume] of volumesFrom(vm.dir, record.sandbox.volumes).entries()) {
     const bytes = volume.readOnly ? undefined : await findGrownSize(volume.path);
     if (bytes === undefined) continue;
@@ -42,19 +38,16 @@ async function growVolumes({ record, vm, connect, clock, signal }: Growing): Pro
 }
 
 /** For a guest that has just started or resumed. Its volumes work with their earlier sizes, too. */
-export const growOrWarn = (live: Growing): Promise<void> =>
+export const growOrWarn = (live: LiveSandbox): Promise<void> =>
   growVolumes(live).catch((error: unknown) => {
     const fields = { sandbox_id: live.record.sandbox.sandboxId, reason: errorText(error) };
     live.log.warn("a sandbox did not get the new size of a volume", fields);
   });
 
-/** @param withLive runs work under the lock of a running sandbox */
-export const createLiveVolumes = (
-  withLive: (sandboxId: string, work: (live: LiveSandbox) => Promise<void>) => Promise<void>,
-): DriverVolumes => ({
-  grow: (sandboxId) => withLive(sandboxId, growVolumes),
+export const createLiveVolumes = (vms: Supervisor): DriverVolumes => ({
+  grow: (sandboxId) => vms.withLive(sandboxId, growVolumes),
   capture: (sandboxId, { name, to, copy }) =>
-    withLive(sandboxId, async (live) => {
+    vms.withLive(sandboxId, async (live) => {
       const { record, vm, signal } = live;
       try {
         const slot = (record.sandbox.volumes ?? []).findIndex((one) => one.name === name);

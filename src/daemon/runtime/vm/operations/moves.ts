@@ -5,10 +5,9 @@
 import { copyFile, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
-  AppError,
+  explainFailure,
   isNoFile,
   type DriverMoves,
-  type DriverSnapshot,
   type DriverVolume,
   type SandboxExport,
   type SandboxFile,
@@ -23,16 +22,13 @@ import {
   readSavedMemory,
 } from "../../memory/saved-memory.ts";
 import { findRootfsDigest } from "../folders/data-paths.ts";
-import type { Hypervisor } from "../hypervisor.ts";
+import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists, markSandboxFolder, namesIn } from "../folders/sandbox-folders.ts";
-import { flush } from "../folders/snapshot-folders.ts";
-import { readSnapshot } from "../snapshots/snapshot.ts";
-import { workFolder } from "../folders/snapshot-folders.ts";
+import { flush, workFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
 import {
   hasSavedMemory,
   isCommandLog,
-  markOwnOrigin,
   PAUSED,
   PAUSED_DISK,
   readVmRecord,
@@ -40,19 +36,10 @@ import {
   VM_RECORD,
   writeVmRecord,
 } from "../folders/vm-folder.ts";
-import type { WorkFolders } from "../folders/work-folders.ts";
-
-export interface MoveDeps {
-  readonly hypervisor: Hypervisor;
-  readonly sandboxesDir: string;
-  readonly folders: WorkFolders;
-  /** Saves a running sandbox, also one with volumes. */
-  readonly snapshot: (id: string, dir: string, signal: AbortSignal) => Promise<DriverSnapshot>;
-  /** Ends the sandbox, and removes what `beforeRemoval` has left of its folder. */
-  readonly stop: (id: string, beforeRemoval: () => Promise<void>) => Promise<void>;
-  /** Runs work after the driver has cleaned up what a crash has left. */
-  readonly withLock: <T>(sandboxId: string, work: () => Promise<T>) => Promise<T>;
-}
+import type { Hypervisor, VmDeps } from "../hypervisor.ts";
+import { snapshotLive } from "../snapshots/live-snapshot.ts";
+import { assertPausedState } from "../snapshots/snapshot.ts";
+import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 /** No process has this id, so nothing that runs on this host is taken for the sandbox's VM. */
 const NO_PROCESS = { pid: 2 ** 31 - 1, startTicks: "0" };
@@ -87,23 +74,29 @@ async function copyRecordAndLog(from: string, to: string): Promise<SandboxFile[]
 }
 
 async function saveRunning(
-  deps: MoveDeps,
+  vms: Supervisor,
   id: string,
   purpose: "move" | "checkpoint",
   signal: AbortSignal,
 ): Promise<SandboxExport> {
+  const { deps } = vms;
   const dir = join(deps.sandboxesDir, `.${purpose}-${id}`);
-  const endUse = deps.folders.use([dir, workFolder(dir)]);
+  const endUse = vms.work.use([dir, workFolder(dir)]);
   const release = () => rm(dir, { recursive: true, force: true }).finally(endUse);
   try {
-    const snapshot = await deps.snapshot(id, dir, signal);
+    const save = async (live: LiveSandbox) => {
+      await deps.hypervisor.launcher();
+      const wanted = { snapshotId: "move", dir, sync: live.record.sandbox.volumes !== undefined };
+      await snapshotLive(live, wanted).finally(() => vms.clocks.soon(id));
+      return live.record.origin;
+    };
+    const origin = await vms.withLive(id, save, { signal });
     const own = join(deps.sandboxesDir, id);
-    const { origin } = (await readVmRecord(own)) ?? {};
     const state = await listState(dir);
     return {
       files: purpose === "move" ? state : [...state, ...(await copyRecordAndLog(own, dir))],
-      versions: origin?.versions ?? snapshot.versions,
-      rootfsDigest: findRootfsDigest((await readSnapshot(snapshot)).rootfsPath),
+      versions: origin.versions,
+      rootfsDigest: findRootfsDigest(origin.rootfsPath),
       release,
     };
   } catch (error) {
@@ -112,11 +105,12 @@ async function saveRunning(
   }
 }
 
-async function exportFolder({ hypervisor, sandboxesDir }: MoveDeps, id: string) {
+async function exportFolder({ hypervisor, sandboxesDir }: VmDeps, id: string) {
   const { format } = hypervisor;
   const dir = join(sandboxesDir, id);
   const { origin } = (await findStoppedDisk(hypervisor, id, dir)).record;
   const hasMemory = await hasSavedMemory(dir);
+  if (hasMemory) await assertPausedState(format, dir);
   const disk = hasMemory ? [] : [PAUSED_DISK, ...format.diskLayers.map(({ name }) => name)];
   const own = await listOwn(
     dir,
@@ -137,7 +131,7 @@ async function fill({ format }: Hypervisor, id: string, dir: string, files: File
   await makeFolders(hasMemory ? join(dir, PAUSED) : dir, 0o750);
   await Promise.all(files.map(({ name, path }) => linkOrCopy(path, join(dir, name))));
   const record = await readVmRecord(dir);
-  if (record?.origin === undefined || record.sandbox.sandboxId !== id) {
+  if (record?.sandbox.sandboxId !== id) {
     throw new Error(`its record ${VM_RECORD} cannot be read`);
   }
   if (hasMemory) {
@@ -151,8 +145,12 @@ async function fill({ format }: Hypervisor, id: string, dir: string, files: File
   ]);
 }
 
-async function importFolder(deps: MoveDeps, id: string, files: Files): Promise<void> {
-  const { sandboxesDir, folders } = deps;
+async function importFolder(
+  { deps, work: folders }: Supervisor,
+  id: string,
+  files: Files,
+): Promise<void> {
+  const { sandboxesDir } = deps;
   const [dir, work] = [join(sandboxesDir, id), join(sandboxesDir, `.import-${id}`)];
   if ((await namesIn(dir)).length > 0) throw alreadyExists(id);
   const endUse = folders.use([work]);
@@ -162,7 +160,7 @@ async function importFolder(deps: MoveDeps, id: string, files: Files): Promise<v
     await rename(work, dir);
   } catch (cause) {
     await rm(work, { recursive: true, force: true });
-    throw new AppError("restore_failed", `sandbox ${id} cannot be imported`, { cause });
+    throw explainFailure("restore_failed", `sandbox ${id} cannot be imported`, cause);
   } finally {
     endUse();
   }
@@ -177,7 +175,7 @@ async function flushFolder(sandboxesDir: string, id: string): Promise<void> {
 
 /** The record changes first, so that a repetition after a crash still finds the folder. */
 async function renameFolder(
-  deps: MoveDeps,
+  deps: VmDeps,
   id: string,
   to: string,
   volumes: readonly DriverVolume[],
@@ -195,19 +193,22 @@ async function renameFolder(
   await flushFolder(deps.sandboxesDir, to);
 }
 
-export const createVmMoves = (deps: MoveDeps): DriverMoves => ({
-  preview: (id, { signal }) => saveRunning(deps, id, "move", signal),
-  checkpoint: (id, { signal }) => saveRunning(deps, id, "checkpoint", signal),
-  rename: (id, to, volumes) => deps.stop(id, () => renameFolder(deps, id, to, volumes)),
-  export: (id) => deps.withLock(id, () => exportFolder(deps, id)),
+export const createVmMoves = (vms: Supervisor): DriverMoves => ({
+  preview: (id, { signal }) => saveRunning(vms, id, "move", signal),
+  checkpoint: (id, { signal }) => saveRunning(vms, id, "checkpoint", signal),
+  rename: (id, to, volumes) =>
+    vms.stop(id, { onLog: () => renameFolder(vms.deps, id, to, volumes) }),
+  export: (id) =>
+    vms.running.withFolderLock(id, vms.closing.signal, () => exportFolder(vms.deps, id)),
   async findBase({ dir }) {
     const memory = await readSavedMemory(dir);
-    const { baseDigest } = await deps.hypervisor.memoryDigests.describeBase(memory);
+    const { baseDigest } = await vms.deps.hypervisor.memoryDigests.describeBase(memory);
     return { path: memory.basePath, digest: baseDigest };
   },
   prepareBase: async (path) => {
-    await deps.hypervisor.memoryDigests.digestFile(path);
+    await vms.deps.hypervisor.memoryDigests.digestFile(path);
   },
-  import: (id, files) => deps.withLock(id, () => importFolder(deps, id, files)),
-  flush: (id) => flushFolder(deps.sandboxesDir, id),
+  import: (id, files) =>
+    vms.running.withFolderLock(id, vms.closing.signal, () => importFolder(vms, id, files)),
+  flush: (id) => flushFolder(vms.deps.sandboxesDir, id),
 });

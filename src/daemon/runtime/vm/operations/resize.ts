@@ -9,8 +9,7 @@ import {
 } from "../../../../domain/index.ts";
 import { setGuestSize } from "../../agent/guest-machine.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
-import type { MachineConfig } from "../hypervisor.ts";
-import type { LiveSandbox } from "../snapshots/live-snapshot.ts";
+import { readVmRecord, writeVmRecord } from "../folders/vm-folder.ts";
 import {
   countBlocks,
   hasOfflineMemory,
@@ -18,20 +17,19 @@ import {
   onlineSize,
   withOnlineSize,
 } from "../guests/machine-size.ts";
-import { readVmRecord, writeVmRecord } from "../folders/vm-folder.ts";
+import type { MachineConfig } from "../hypervisor.ts";
+import type { LiveSandbox } from "../supervision/supervisor.ts";
 import { within } from "../within.ts";
 
 /** Under emulation on a busy host, 64 GiB take many seconds. */
 const RESIZE_MS = 120_000;
-
-type Resized = Pick<LiveSandbox, "record" | "vm" | "hypervisor" | "connect" | "clock" | "signal">;
 
 /**
  * @param options.isNew the guest has just been restored, so it has the size that its record says
  * @throws AppError size_unavailable, sandbox_unavailable; the sandbox keeps its size then
  */
 export async function resizeGuest(
-  { record, vm, hypervisor, connect, clock, signal }: Resized,
+  { record, vm, hypervisor, connect, clock, signal }: LiveSandbox,
   guest: GuestSpec,
   { isNew }: { readonly isNew: boolean },
 ): Promise<void> {
@@ -42,7 +40,7 @@ export async function resizeGuest(
       "size_unavailable",
       `sandbox ${sandbox.sandboxId} cannot have ${formatGuestSize(size)}: ${why}`,
     );
-  if (before === undefined || !supportsConnections(before.versions.agent_version)) {
+  if (!supportsConnections(before.versions.agent_version)) {
     throw refusal("its guest is from an earlier release");
   }
   if (!fitsSize(size, maxSize(before))) {
@@ -79,7 +77,7 @@ export async function keepSize(
   guest: GuestSpec,
 ): Promise<GuestSize> {
   const { sandbox, origin } = live.record;
-  const wasResized = (origin?.online ?? machine.online) !== undefined;
+  const wasResized = (origin.online ?? machine.online) !== undefined;
   const record = wasResized ? await readVmRecord(live.vm.dir) : undefined;
   if (record !== undefined) {
     await resizeGuest({ ...live, record }, guest, { isNew: true }).catch((error: unknown) => {

@@ -4,17 +4,30 @@
  * other, and a failure at any point leaves its disk as it was.
  */
 import { rm } from "node:fs/promises";
-import { AppError, errorText, isAppError, type GuestSpec } from "../../../../domain/index.ts";
+import { join } from "node:path";
+import {
+  AppError,
+  errorText,
+  isAppError,
+  type DriverSandbox,
+  type GuestSpec,
+  type RuntimeDriver,
+} from "../../../../domain/index.ts";
 import { continueCommandLog } from "../../agent/command-log.ts";
-import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
-import { resumeFrom, type Resume } from "./pause.ts";
-import type { Replacement } from "./rollback.ts";
-import { readSnapshot } from "../snapshots/snapshot.ts";
-import { toIdleGuest, type StoppedDisk } from "../folders/stopped-disk.ts";
-import { bootTemplate } from "../snapshots/template-boot.ts";
+import { mountVolumes } from "../../agent/guest-volumes.ts";
+import { workFolder } from "../folders/snapshot-folders.ts";
+import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopped-disk.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
+import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
+import { repairVolumes } from "../guests/volumes.ts";
+import { readSnapshot } from "../snapshots/snapshot.ts";
+import { bootTemplate } from "../snapshots/template-boot.ts";
+import type { Supervisor } from "../supervision/supervisor.ts";
+import { growOrWarn } from "./live-volumes.ts";
+import { resumeFrom, type Resume } from "./resume.ts";
+import type { Replacement } from "./rollback.ts";
 
-export interface Restart extends Omit<Resume, "record"> {
+interface Restart extends Omit<Resume, "record"> {
   readonly disk: StoppedDisk;
   /** Folder for the snapshot, which exists only meanwhile. */
   readonly bootDir: string;
@@ -22,7 +35,7 @@ export interface Restart extends Omit<Resume, "record"> {
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
 }
 
-export interface Restarted extends Replacement {
+interface Restarted extends Replacement {
   /** The guest's names for the drives of its volumes, which are not mounted yet. */
   readonly drives: readonly string[];
 }
@@ -30,10 +43,43 @@ export interface Restarted extends Replacement {
 const ignore = (): void => undefined;
 
 /**
- * Leaves the sandbox's earlier folder in `dirs.gone`, for the caller to remove.
+ * The caller holds the sandbox's lock.
  * @throws AppError restore_failed, or the signal's reason; the sandbox is still stopped then
  */
-export async function restartGuest(restart: Restart): Promise<Restarted> {
+export async function restartSandbox(
+  vms: Supervisor,
+  input: Parameters<NonNullable<RuntimeDriver["restart"]>>[0],
+  signal: AbortSignal,
+): Promise<DriverSandbox> {
+  const { sandboxId, guest, volumes = [], isIdle = false } = input;
+  const { hypervisor, sandboxesDir } = vms.deps;
+  const bootDir = join(sandboxesDir, `.boot-${sandboxId}`);
+  const disk = await findStoppedDisk(hypervisor, sandboxId, vms.running.folder(sandboxId));
+  return vms.withSwap(sandboxId, async (swap) => {
+    await repairVolumes(volumes, hypervisor, signal);
+    // Until the earlier connection is closed, it may still append to the log.
+    await vms.agents.close(sandboxId);
+    const started = await vms.work.during([bootDir, workFolder(bootDir)], () =>
+      restartGuest({ ...swap, disk, guest, volumes, isIdle, bootDir, signal }),
+    );
+    const { vm, sandbox, drives } = started;
+    vms.register(sandboxId, started);
+    await vms.removeReplaced(sandboxId, swap.dirs);
+    if (volumes.length === 0) return sandbox;
+    const live = vms.live({ record: { ...disk.record, sandbox }, vm, agent: undefined, signal });
+    try {
+      await mountVolumes(await live.connect(), volumes, drives, isIdle ? "" : (guest.user ?? ""));
+    } catch (error) {
+      // Unlike `stop`, this keeps the disk.
+      await vm.kill();
+      throw error;
+    }
+    await growOrWarn(live);
+    return sandbox;
+  });
+}
+
+async function restartGuest(restart: Restart): Promise<Restarted> {
   const { deps, disk, bootDir, volumes } = restart;
   const began = deps.clock.monotonic();
   try {
@@ -51,7 +97,7 @@ export async function restartGuest(restart: Restart): Promise<Restarted> {
       {
         dir: bootDir,
         failure: "could not be started, and is still stopped",
-        prepareFolder: continueCommandLog,
+        prepare: continueCommandLog,
       },
     );
     const timings = { ...resumed.sandbox.timings, boot_ms };
@@ -76,7 +122,6 @@ async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal }: Restart)
       maxSize: roomToGrow(origin),
       dir: bootDir,
       assets,
-      versions: hypervisor.snapshotVersions({ ...assets.versions, extra: {} }),
       signal,
       onLog: ignore,
       onStep: ignore,

@@ -5,31 +5,22 @@
  * left.
  */
 import { mkdir, rm } from "node:fs/promises";
-import type { DriverSandbox } from "../../../../domain/index.ts";
-import type { PreparedVm, RestoreConfig, Vm } from "../hypervisor.ts";
-import type { Initialization } from "../guests/initialization.ts";
-import { endProcess } from "../process-id.ts";
-import { fillFolder, initializeFrom, type RestoreDeps } from "../starts/restore.ts";
-import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import {
-  swapFolders,
-  writeVmRecord,
-  type SwapFolders,
-  type VmRecord,
-} from "../folders/vm-folder.ts";
+  explainFailure,
+  type DriverSandbox,
+  type RuntimeDriver,
+} from "../../../../domain/index.ts";
+import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
+import { swapFolders, writeVmRecord } from "../folders/vm-folder.ts";
+import type { Initialization } from "../guests/initialization.ts";
+import { refuseVolumes } from "../guests/volumes.ts";
+import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
+import { endProcess } from "../process-id.ts";
+import { fillFolder, initializeFrom, readRestoreConfig } from "../starts/restore.ts";
+import type { LiveSandbox, Supervisor, Swap } from "../supervision/supervisor.ts";
+import { keepSize } from "./resize.ts";
 
-export interface Rollback {
-  readonly deps: RestoreDeps;
-  readonly config: RestoreConfig;
-  /** The current state of the sandbox, and the connection to its VM. */
-  readonly record: VmRecord;
-  readonly vm: Vm;
-  readonly dirs: SwapFolders;
-  readonly signal: AbortSignal;
-  readonly onStep: (step: string) => void;
-  /** Called just before the folders are swapped. The returned function is called afterwards. */
-  readonly onSwitch: (sandbox: DriverSandbox) => () => void;
-}
+type Rollback = Swap & LiveSandbox & { readonly config: RestoreConfig };
 
 /** A VM that has taken the place of a sandbox's earlier VM. */
 export interface Replacement extends Initialization {
@@ -41,18 +32,32 @@ export interface Replacement extends Initialization {
  * On failure the sandbox keeps running as before, unless its VM has died by itself.
  * @throws AppError restore_failed, or the signal's reason
  */
-export async function rollBack(rollback: Rollback): Promise<Replacement> {
-  const { deps, dirs, record } = rollback;
-  const replacement = await switchBeside(rollback);
-  replacement.vm.dir = dirs.own;
-  try {
-    await endProcess(record.process, deps.clock);
-    await rm(dirs.gone, { recursive: true, force: true });
-  } catch (error) {
-    // The rollback itself is complete; the old VM's folder is removed later.
-    deps.log.warn("the VM replaced by a rollback could not be removed", { err: error });
-  }
-  return replacement;
+export function rollBack(
+  vms: Supervisor,
+  ...[{ sandboxId, snapshot, guest }, options]: Parameters<RuntimeDriver["rollback"]>
+): Promise<DriverSandbox> {
+  const replace = (live: LiveSandbox) => {
+    refuseVolumes(live.record.sandbox);
+    return vms.withSwap(sandboxId, async (swap) => {
+      const config = await readRestoreConfig(live, { snapshot, guest }).catch((cause: unknown) => {
+        throw explainFailure(
+          "restore_failed",
+          `sandbox ${sandboxId} could not be rolled back`,
+          cause,
+        );
+      });
+      const replacement = await switchBeside({ ...live, ...swap, config });
+      const { vm, sandbox } = replacement;
+      vm.dir = swap.dirs.own;
+      await endProcess(live.record.process, live.clock).catch((err: unknown) => {
+        live.log.warn("the VM replaced by a rollback could not be ended", { err });
+      });
+      await vms.removeReplaced(sandboxId, swap.dirs);
+      vms.register(sandboxId, replacement);
+      return { ...sandbox, maxSize: await keepSize({ ...live, vm }, config.record.machine, guest) };
+    });
+  };
+  return vms.withLive(sandboxId, replace, options);
 }
 
 async function switchBeside(rollback: Rollback): Promise<Replacement> {

@@ -2,34 +2,16 @@
  * Puts sandboxes to sleep. On disk a sleeping sandbox is a paused one. In addition this process
  * keeps the connection to its agent and listens on its host ports, so that any use can wake it.
  */
-import {
-  AppError,
-  type DriverSleep,
-  type GuestActivity,
-  type Log,
-} from "../../../../domain/index.ts";
+import { AppError, type DriverSleep, type GuestActivity } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { dropGuestCaches } from "../../agent/guest-caches.ts";
-import type { AgentConnections } from "../guests/agent-connections.ts";
-import { HeldPorts } from "./held-ports.ts";
-import type { PortMap } from "../hypervisor.ts";
-import type { LiveSandbox } from "../snapshots/live-snapshot.ts";
-import { pauseGuest, type Resume } from "./pause.ts";
-import type { RunningSandboxes } from "../supervision/running.ts";
-import { isRunnable, readCpuMs } from "../supervision/usage.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
-
-export interface SleepDeps {
-  readonly sandboxes: RunningSandboxes;
-  readonly agents: AgentConnections;
-  readonly log: Log;
-  /** Saves a sandbox by `save`, and ends its process. */
-  readonly pause: (
-    sandboxId: string,
-    signal: AbortSignal,
-    save: (live: LiveSandbox) => Promise<void>,
-  ) => Promise<unknown>;
-}
+import type { PortMap } from "../hypervisor.ts";
+import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
+import { isRunnable, readCpuMs } from "../supervision/usage.ts";
+import { HeldPorts } from "./held-ports.ts";
+import { pauseGuest, pauseSandbox } from "./pause.ts";
+import type { Resume } from "./resume.ts";
 
 interface Sleeper {
   readonly ports: PortMap;
@@ -39,12 +21,13 @@ interface Sleeper {
 }
 
 export class SleepingSandboxes implements DriverSleep {
-  readonly #deps: SleepDeps;
+  readonly #vms: Supervisor;
   readonly #sleepers = new Map<string, Sleeper>();
   #wake: (sandboxId: string) => Promise<void> = () => Promise.resolve();
 
-  constructor(deps: SleepDeps) {
-    this.#deps = deps;
+  constructor(vms: Supervisor) {
+    this.#vms = vms;
+    vms.onStop = (sandboxId) => this.forget(sandboxId);
   }
 
   onDemand(wake: (sandboxId: string) => Promise<void>): void {
@@ -52,8 +35,8 @@ export class SleepingSandboxes implements DriverSleep {
   }
 
   async activity(sandboxId: string): Promise<GuestActivity | undefined> {
-    const { sandboxes, agents } = this.#deps;
-    const { pid, own, adopted } = sandboxes.get(sandboxId) ?? {};
+    const { running, agents } = this.#vms;
+    const { pid, own, adopted } = running.get(sandboxId) ?? {};
     const vm = own ?? adopted;
     const connection = await agents.findReady(sandboxId);
     if (pid === undefined || vm === undefined || connection === undefined) return undefined;
@@ -69,11 +52,11 @@ export class SleepingSandboxes implements DriverSleep {
 
   async begin(sandboxId: string, { signal }: { signal: AbortSignal }): Promise<boolean> {
     // On an overloaded host a busy guest gets as little processor time as an idle one.
-    if (await isRunnable(this.#deps.sandboxes.get(sandboxId)?.pid)) return false;
+    if (await isRunnable(this.#vms.running.get(sandboxId)?.pid)) return false;
     const used = new AbortController();
     try {
       const either = AbortSignal.any([signal, used.signal]);
-      await this.#deps.pause(sandboxId, either, (live) => this.#save(live, used));
+      await pauseSandbox(this.#vms, sandboxId, either, (live) => this.#save(live, used));
       return true;
     } catch (error) {
       this.forget(sandboxId);
@@ -83,8 +66,8 @@ export class SleepingSandboxes implements DriverSleep {
   }
 
   #save(live: LiveSandbox, used: AbortController): Promise<void> {
-    const { vm, record } = live;
-    const { agents, log } = this.#deps;
+    const { vm, record, log } = live;
+    const { agents } = this.#vms;
     const { sandboxId, ports } = record.sandbox;
     const { listeners } = this.#add(sandboxId, ports, used);
     const refuse = (): never => {
@@ -124,7 +107,7 @@ export class SleepingSandboxes implements DriverSleep {
   #add(sandboxId: string, ports: PortMap, used = new AbortController()): Sleeper {
     const listeners = new HeldPorts(async () => {
       await this.#use(sandboxId, used);
-      return (await readVmRecord(this.#deps.sandboxes.folder(sandboxId)))?.sandbox.ports ?? {};
+      return (await readVmRecord(this.#vms.running.folder(sandboxId)))?.sandbox.ports ?? {};
     });
     const sleeper = { ports, listeners, used };
     this.#sleepers.set(sandboxId, sleeper);
@@ -142,13 +125,13 @@ export class SleepingSandboxes implements DriverSleep {
   async #listen(sandboxId: string, { listeners, ports }: Sleeper): Promise<void> {
     await listeners.open(ports).catch((err: unknown) => {
       const what = "a host port of a sleeping sandbox is taken; the sandbox gets another one";
-      this.#deps.log.warn(what, { sandbox_id: sandboxId, err });
+      this.#vms.deps.log.warn(what, { sandbox_id: sandboxId, err });
     });
   }
 
   async end(sandboxId: string): Promise<void> {
     this.forget(sandboxId);
-    await this.#deps.agents.close(sandboxId);
+    await this.#vms.agents.close(sandboxId);
   }
 
   /** Runs the resume of a paused sandbox. A sleeping one sleeps on if that fails. */
@@ -166,10 +149,10 @@ export class SleepingSandboxes implements DriverSleep {
   }
 
   async dropCaches(sandboxId: string): Promise<boolean> {
-    const { sandboxes, agents } = this.#deps;
-    const record = await readVmRecord(sandboxes.folder(sandboxId));
+    const { running, agents } = this.#vms;
+    const record = await readVmRecord(running.folder(sandboxId));
     const connection = await agents.findReady(sandboxId);
-    if (record?.origin?.hasBalloon !== true || connection === undefined) return false;
+    if (record?.origin.hasBalloon !== true || connection === undefined) return false;
     await dropGuestCaches(connection);
     return true;
   }

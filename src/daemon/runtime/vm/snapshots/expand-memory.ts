@@ -6,7 +6,7 @@ import { replaceFile } from "../../../../storage/durable.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
 import type { MemoryDigests } from "../../memory/memory-digests.ts";
 import { isPackName, MEMORY_FILES, readSavedMemory } from "../../memory/saved-memory.ts";
-import { readJson } from "../folders/data-paths.ts";
+import { readRecord } from "../folders/data-paths.ts";
 import { foldersIn, namesIn } from "../folders/sandbox-folders.ts";
 import { flush, isWorkFolder, SNAPSHOT_RECORD } from "../folders/snapshot-folders.ts";
 import { PAUSED } from "../folders/vm-folder.ts";
@@ -50,7 +50,7 @@ export async function expandMemory(
 
 async function recordFullMemory(dir: string, bytes: number): Promise<void> {
   const path = join(dir, SNAPSHOT_RECORD);
-  const { memory_base: _base, sizes, ...record } = recordSchema.parse(await readJson(path));
+  const { memory_base: _base, sizes, ...record } = await readRecord(path, recordSchema);
   const others = Object.entries(sizes).filter(([name]) => !isLayerFile(name));
   const full = { ...Object.fromEntries(others), [MEMORY_FILES.full]: bytes };
   const text = `${JSON.stringify({ ...record, format: 1, sizes: full })}\n`;
@@ -65,7 +65,7 @@ async function keepOwner(dir: string, path: string): Promise<void> {
 }
 
 /**
- * Expands all layers that a release without layers would refuse. No daemon may use the data folder.
+ * Expands the layers of all snapshots and paused sandboxes. No daemon may use the data folder.
  * @returns for each folder that had a layer its path, and the error if it still has the layer
  */
 export async function* expandDataFolder(
@@ -84,6 +84,7 @@ export async function* expandDataFolder(
       const isSandbox = parent === "sandboxes";
       try {
         const hadLayer = await expandMemory(isSandbox ? join(dir, PAUSED) : dir, digests, signal);
+        // 0.2.0 has linked the record of a layer there.
         if (isSandbox) await rm(join(dir, SNAPSHOT_RECORD), { force: true });
         if (hadLayer) yield { dir };
       } catch (error) {

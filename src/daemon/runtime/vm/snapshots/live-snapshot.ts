@@ -1,31 +1,13 @@
 /** Turns a running sandbox into a snapshot: saves its VM, and publishes the files. */
 import { rm } from "node:fs/promises";
-import {
-  AppError,
-  type Clock,
-  type DriverSnapshot,
-  type Log,
-  type Random,
-} from "../../../../domain/index.ts";
-import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { explainFailure, type DriverSnapshot } from "../../../../domain/index.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
-import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
-import type { Hypervisor, SaveTimings } from "../hypervisor.ts";
-import type { Control } from "../supervision/running.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
-import { publishSnapshot } from "./snapshot.ts";
 import { toSnapshotRecord, type BackingSnapshot } from "../folders/vm-folder.ts";
-
-/** A running sandbox whose lock the caller holds. */
-export interface LiveSandbox extends Control {
-  readonly hypervisor: Hypervisor;
-  /** Connects to the agent, if that is 1.2 or later. */
-  readonly connect: () => Promise<AgentConnection>;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly onStep: (step: string) => void;
-}
+import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
+import type { SaveTimings } from "../hypervisor.ts";
+import type { LiveSandbox } from "../supervision/supervisor.ts";
+import { publishSnapshot } from "./snapshot.ts";
 
 /**
  * The sandbox keeps running in any case.
@@ -39,9 +21,6 @@ export async function snapshotLive(
 ): Promise<DriverSnapshot> {
   const { record, clock, signal, hypervisor } = live;
   const { origin: backing } = record;
-  if (backing === undefined) {
-    throw new AppError("snapshot_failed", "the sandbox was started by a version without snapshots");
-  }
   const began = clock.monotonic();
   const work = workFolder(dir);
   await resetFolder(work);
@@ -68,7 +47,7 @@ export async function snapshotLive(
     await rm(work, { recursive: true, force: true });
     if (signal.aborted) throw signal.reason;
     const what = `sandbox ${record.sandbox.sandboxId} could not be snapshotted`;
-    throw new AppError("snapshot_failed", what, { cause });
+    throw explainFailure("snapshot_failed", what, cause);
   } finally {
     await settleDisk(live);
   }

@@ -2,29 +2,32 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { AppError, errorText, type DriverSnapshot } from "../../../../domain/index.ts";
+import type { DriverSnapshot } from "../../../../domain/index.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../../memory/saved-memory.ts";
-import { readJson, rootfsFrom, verifyFiles } from "../folders/data-paths.ts";
-import { LEGACY_CPU, type SnapshotRecord, type VmFormat } from "../hypervisor.ts";
+import { assertSizes, readRecord, rootfsFrom } from "../folders/data-paths.ts";
+import { storedCpuSchema, storedDrivesSchema } from "../folders/earlier-releases.ts";
 import {
   completeFolder,
   guestSizeSchema,
+  incompleteSnapshot,
   publishFolder,
   SNAPSHOT_RECORD,
 } from "../folders/snapshot-folders.ts";
+import { PAUSED } from "../folders/vm-folder.ts";
+import type { SnapshotRecord, VmFormat } from "../hypervisor.ts";
 
 const recordSchema = z.object({
-  /** 2 with a memory layer, so that the releases without layers refuse the data folder. */
+  /** 2 with a memory layer, 1 with one full file. */
   format: z.literal([1, 2]),
   /** Digest of the base below the memory layer. */
   memory_base: z.string().exactOptional(),
   memory_mib: z.number(),
   cpus: z.number(),
-  cpu: z.string().default(LEGACY_CPU),
+  cpu: storedCpuSchema,
   /** Size of the disk as the guest sees it. */
   disk_bytes: z.number(),
-  volume_drives: z.array(z.string()).default([]),
+  volume_drives: storedDrivesSchema,
   balloon: z.literal(true).exactOptional(),
   online: guestSizeSchema.exactOptional(),
   awaits_image: z.literal(true).exactOptional(),
@@ -33,6 +36,8 @@ const recordSchema = z.object({
   /** File sizes, to detect a damaged snapshot. */
   sizes: z.record(z.string(), z.number()),
 });
+
+type Stored = z.infer<typeof recordSchema>;
 
 /**
  * Lists the files that a restore needs from the snapshot in `dir`.
@@ -79,7 +84,7 @@ export async function completeSnapshot(
       rootfs_path: rootfsPath,
       rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
       sizes,
-    } satisfies z.infer<typeof recordSchema>;
+    } satisfies Stored;
   });
   return bytes;
 }
@@ -100,9 +105,11 @@ export async function publishSnapshot(
   return bytes;
 }
 
-/** @throws Error when there is no readable record */
-export async function readSnapshot(snapshot: DriverSnapshot): Promise<SnapshotRecord> {
-  const record = await parse(snapshot.dir);
+/** @throws DamagedFile */
+export const readSnapshot = async ({ dir }: DriverSnapshot): Promise<SnapshotRecord> =>
+  fromStored(await parse(dir));
+
+function fromStored(record: Stored): SnapshotRecord {
   return {
     machine: {
       memoryMib: record.memory_mib,
@@ -123,37 +130,36 @@ export async function readCompleteSnapshot(
   format: VmFormat,
   snapshot: DriverSnapshot,
 ): Promise<SnapshotRecord> {
-  const problem = await verifySnapshot(format, snapshot);
-  if (problem === undefined) return readSnapshot(snapshot);
-  const what = `${snapshot.dir} holds no complete snapshot: ${problem}`;
-  throw new AppError("snapshot_not_found", what);
+  return readIntactSnapshot(format, snapshot.dir).catch((cause: unknown) => {
+    throw incompleteSnapshot(snapshot, cause);
+  });
 }
 
 const parse = async (dir: string, mayBlock = false) => {
-  const record = recordSchema.parse(await readJson(join(dir, SNAPSHOT_RECORD), mayBlock));
+  const record = await readRecord(join(dir, SNAPSHOT_RECORD), recordSchema, mayBlock);
   return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 };
 
-/**
- * Explains why the snapshot cannot be used. Undefined when all files are intact, including the root
- * filesystem.
- */
-export async function verifySnapshot(
-  { snapshotFiles }: VmFormat,
-  { dir }: DriverSnapshot,
+const listExpected = ({ snapshotFiles }: VmFormat, dir: string, { format, sizes }: Stored) =>
+  (format === 1 ? snapshotFiles : Object.keys(sizes)).map((name) => ({
+    path: join(dir, name),
+    bytes: sizes[name],
+  }));
+
+/** @throws DamagedFile when a file or the root filesystem is missing or has changed its size */
+export async function readIntactSnapshot(
+  format: VmFormat,
+  dir: string,
   mayBlock = false,
-): Promise<string | undefined> {
-  try {
-    const { format, sizes, rootfs_path: path, rootfs_bytes: bytes } = await parse(dir, mayBlock);
-    const names = format === 1 ? snapshotFiles : Object.keys(sizes);
-    return await verifyFiles(
-      [
-        ...names.map((name) => ({ name, path: join(dir, name), bytes: sizes[name] })),
-        { name: "its root filesystem", path, bytes, isRootfs: true },
-      ],
-      mayBlock,
-    );
-  } catch (error) {
-    return `its ${SNAPSHOT_RECORD} cannot be read: ${errorText(error)}`;
-  }
+): Promise<SnapshotRecord> {
+  const record = await parse(dir, mayBlock);
+  const rootfs = { path: record.rootfs_path, bytes: record.rootfs_bytes, isRootfs: true };
+  await assertSizes([...listExpected(format, dir, record), rootfs], mayBlock);
+  return fromStored(record);
+}
+
+/** @throws DamagedFile when a file of a sandbox's saved state is missing or has changed its size */
+export async function assertPausedState(format: VmFormat, vmDir: string): Promise<void> {
+  const dir = join(vmDir, PAUSED);
+  await assertSizes(listExpected(format, dir, await parse(dir)));
 }

@@ -5,44 +5,39 @@ import { PassThrough } from "node:stream";
 import {
   AppError,
   errorText,
+  explainFailure,
   isAppError,
-  type Clock,
-  type ComponentVersions,
   type DriverSnapshot,
   type GuestLog,
   type GuestSpec,
-  type Random,
 } from "../../../../domain/index.ts";
-import { findRootfs } from "../../disk/rootfs-file.ts";
-import type { GuestAssets } from "../../guest/guest-assets.ts";
-import { probeGuestPort } from "../../agent/probe-port.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startBeside } from "../../agent/guest-background.ts";
-import { awaitAgent, idles, startGuest } from "../../agent/guest-start.ts";
 import { assertOfflineMemory } from "../../agent/guest-machine.ts";
+import { awaitAgent, idles, startGuest } from "../../agent/guest-start.ts";
 import { parkDrives } from "../../agent/guest-volumes.ts";
-import { probeHttp, awaitReady, describeProbe } from "../../agent/readiness.ts";
-import { readConsole } from "../guests/console.ts";
-import type { BootConfig, BootedVm, Hypervisor, PortMap, VmLauncher } from "../hypervisor.ts";
-import { awaitIdle } from "../supervision/idle.ts";
+import { probeGuestPort } from "../../agent/probe-port.ts";
+import { awaitReady, describeProbe, probeHttp } from "../../agent/readiness.ts";
+import { findRootfs } from "../../disk/rootfs-file.ts";
+import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
+import { readConsole } from "../guests/console.ts";
+import type { BootConfig, BootedVm, PortMap } from "../hypervisor.ts";
+import type { RestoreDeps } from "../starts/restore.ts";
+import { awaitIdle } from "../supervision/idle.ts";
 import { publishSnapshot } from "./snapshot.ts";
 
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
 
-export interface TemplateBoot extends Pick<BootConfig, "overlays" | "maxSize" | "isBase"> {
+export interface TemplateBoot
+  extends RestoreDeps, Pick<BootConfig, "overlays" | "maxSize" | "isBase"> {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
   /** Final folder of the snapshot, which is first made under a temporary name. */
   readonly dir: string;
-  readonly hypervisor: Hypervisor;
-  readonly launcher: VmLauncher;
   readonly assets: GuestAssets;
-  readonly versions: ComponentVersions;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly signal: AbortSignal;
   readonly onLog: GuestLog;
   readonly onStep: (step: string) => void;
@@ -65,7 +60,8 @@ function assertBootable({ kernel, versions }: GuestAssets): void {
 export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> {
   assertBootable(boot.assets);
   const dir = workFolder(boot.dir);
-  const { templateId, guest, assets, rootfsPath, versions } = boot;
+  const { templateId, guest, assets, rootfsPath } = boot;
+  const versions = boot.hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
   await resetFolder(dir);
   let vm: BootedVm | undefined;
   let console_tail: readonly string[] = [];
@@ -265,7 +261,6 @@ const withConsole = (error: unknown, console_tail: readonly string[]): AppError 
         cause: error.cause,
         meta: { ...error.meta, console_tail },
       })
-    : new AppError("snapshot_failed", "the template could not be booted and snapshotted", {
-        cause: error,
-        meta: { console_tail },
+    : explainFailure("snapshot_failed", "the template could not be booted and snapshotted", error, {
+        console_tail,
       });

@@ -6,17 +6,15 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
-  AppError,
+  explainFailure,
   type DriverSnapshot,
-  type ReadManifest,
   type RuntimeDriver,
   type SnapshotExport,
 } from "../../../../domain/index.ts";
-import { findRootfs } from "../../disk/rootfs-file.ts";
 import { linkOrCopy } from "../../../host/effects/file-copy.ts";
+import { findRootfs } from "../../disk/rootfs-file.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
 import { MEMORY_FILES, readSavedMemory } from "../../memory/saved-memory.ts";
-import type { Hypervisor, SnapshotRecord, VmFormat } from "../hypervisor.ts";
 import {
   flush,
   importError,
@@ -24,13 +22,14 @@ import {
   snapshotIds,
   workFolder,
 } from "../folders/snapshot-folders.ts";
+import type { SnapshotRecord, VmFormat } from "../hypervisor.ts";
+import type { Supervisor } from "../supervision/supervisor.ts";
 import {
   listSnapshotFiles,
   publishSnapshot,
   readCompleteSnapshot,
-  readSnapshot,
+  readIntactSnapshot,
 } from "./snapshot.ts";
-import type { WorkFolders } from "../folders/work-folders.ts";
 
 /** One number for each drive, because a description has only numbers: -1 for an unknown one. */
 const DRIVES = Array.from({ length: 8 }, (_, slot) => `volume_drive_${slot}`);
@@ -84,25 +83,20 @@ const describe = async ({ machine, diskBytes, rootfsPath, awaitsImage }: Snapsho
   ...(awaitsImage && { awaits_image: 1 }),
 });
 
-export interface ExportDeps {
-  readonly hypervisor: Hypervisor;
-  readonly readManifest: ReadManifest;
-  /** Folder for the full memory file, which exists until the export is released. */
-  readonly scratchDir: string;
-  readonly folders: WorkFolders;
-}
-
 /**
- * A memory layer is exported as one full file: other hosts lack its base, and may know no layers.
+ * A memory layer is exported as one full file: other hosts lack its base.
  * @throws AppError snapshot_not_found when the snapshot is incomplete; snapshot_failed
  */
 export async function exportFiles(
-  { hypervisor: { format, memoryDigests }, readManifest, scratchDir, folders }: ExportDeps,
+  { deps, work }: Supervisor,
   snapshot: DriverSnapshot,
   options: { signal?: AbortSignal },
 ): Promise<SnapshotExport> {
+  const { format, memoryDigests } = deps.hypervisor;
+  // Holds the full memory file until the export is released.
+  const scratchDir = join(deps.sandboxesDir, `.export-${deps.random.uuid()}`);
   const description = await describe(await readCompleteSnapshot(format, snapshot));
-  const endUse = folders.use([scratchDir]);
+  const endUse = work.use([scratchDir]);
   const release = async () => {
     // `removeEnded` removes what is left.
     await rm(scratchDir, { recursive: true, force: true }).catch(() => undefined);
@@ -120,14 +114,14 @@ export async function exportFiles(
         // The caller may link it into the store of artifacts.
         await flush(path);
       }
-      files.push({ name, path, ...(await readManifest(path, options)) });
+      files.push({ name, path, ...(await deps.readManifest(path, options)) });
     }
     return { description, files, release };
   } catch (cause) {
     await release();
     options.signal?.throwIfAborted();
     const what = `snapshot ${snapshot.snapshotId ?? snapshot.templateId} could not be exported`;
-    throw new AppError("snapshot_failed", what, { cause });
+    throw explainFailure("snapshot_failed", what, cause);
   }
 }
 
@@ -142,10 +136,11 @@ export async function copyFiles(
   { snapshot, templateId, dir }: Parameters<RuntimeDriver["copySnapshot"]>[0],
   signal: AbortSignal | undefined,
 ): Promise<DriverSnapshot> {
-  const record = await readSnapshot(snapshot);
   const work = workFolder(dir);
   await resetFolder(work);
   try {
+    // The copy's record would vouch for the sizes of damaged files.
+    const record = await readIntactSnapshot(format, snapshot.dir);
     for (const name of (await listSnapshotFiles(format, snapshot.dir)).names) {
       signal?.throwIfAborted();
       await linkOrCopy(join(snapshot.dir, name), join(work, name));

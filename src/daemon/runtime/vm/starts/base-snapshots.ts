@@ -4,14 +4,17 @@
  * own. Snapshots and sandboxes hold hard links to a base's files, so removing a base harms none.
  */
 import { hash } from "node:crypto";
-import { link, rm, stat, writeFile } from "node:fs/promises";
+import { link, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
+  explainFailure,
   fitsSize,
+  isNoFile,
   MAX_GUEST_SIZE,
   MIN_GUEST_MEMORY_MIB,
   toGuestSize,
+  untilAborted,
   type ComponentVersions,
   type DriverSnapshot,
   type GuestSize,
@@ -20,13 +23,13 @@ import {
 import { makeFolders } from "../../../../storage/durable.ts";
 import { canBootBase } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
-import { countBlocks } from "../guests/machine-size.ts";
-import type { RestoreDeps } from "./restore.ts";
-import { foldersIn } from "../folders/sandbox-folders.ts";
+import { findProblem } from "../folders/data-paths.ts";
+import { exists, foldersIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
-import { publishSnapshot, readSnapshot, verifySnapshot } from "../snapshots/snapshot.ts";
+import { countBlocks } from "../guests/machine-size.ts";
+import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../snapshots/snapshot.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
-import { untilAborted } from "../within.ts";
+import type { RestoreDeps } from "./restore.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;
@@ -171,7 +174,7 @@ export class BaseSnapshots {
       return (await stat(join(dir, format.diskFile))).blocks * 512;
     } catch (cause) {
       await rm(work, { recursive: true, force: true });
-      throw new AppError("snapshot_failed", "the base snapshot could not be linked", { cause });
+      throw explainFailure("snapshot_failed", "the base snapshot could not be linked", cause);
     }
   }
 
@@ -208,7 +211,7 @@ export class BaseSnapshots {
     { launcher, assets, versions }: Current,
     onStep: (step: string) => void,
   ): Promise<DriverSnapshot> {
-    const { hypervisor, clock, random, log, closing: signal } = this.#deps;
+    const { hypervisor, log, closing: signal } = this.#deps;
     const dir = join(this.#deps.dir, name);
     const found = {
       templateId: "base",
@@ -218,23 +221,23 @@ export class BaseSnapshots {
       bytes: 0,
       timings: {},
     };
-    if ((await verifySnapshot(hypervisor.format, found)) === undefined) return found;
+    const { format } = hypervisor;
+    const problem = await findProblem(
+      readIntactSnapshot(format, dir).then((record) => format.assertHeaders(dir, record)),
+    );
+    if (problem === undefined) return found;
+    // A base holds nobody's data, and those who use it have links of their own.
+    if (await exists(dir)) log.warn("a base snapshot is damaged, and is made again", { problem });
     onStep("booting this node's base snapshot, which later images share");
     const rootfsPath = join(this.#deps.dir, PLACEHOLDER.name);
     await makeFolders(this.#deps.dir, 0o750);
-    // Never truncated: the base of another class may be booting from it.
-    await writeFile(rootfsPath, Buffer.alloc(PLACEHOLDER.bytes), { flag: "wx", mode: 0o640 }).catch(
-      (error: unknown) => {
-        if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
-      },
-    );
+    // Never emptied: the base of another class may be booting from it.
+    await writeFile(rootfsPath, "", { flag: "a", mode: 0o640 });
+    await truncate(rootfsPath, PLACEHOLDER.bytes);
     const booted = await bootTemplate({
-      hypervisor,
+      ...this.#deps,
       launcher,
       assets,
-      versions,
-      clock,
-      random,
       signal,
       templateId: found.templateId,
       rootfsPath,
@@ -267,11 +270,14 @@ export class BaseSnapshots {
     if (this.#users > 0 || this.#preparing.size > 0) return this.#schedule();
     const names = await foldersIn(dir);
     for (const name of names) {
-      const path = join(dir, name, hypervisor.format.snapshotFiles[0] ?? "");
-      const memory = await stat(path).catch(() => undefined);
-      // A new link, and the removal of a link, both set this time.
-      const isRecent = memory !== undefined && Math.abs(clock.now() - memory.ctimeMs) < UNUSED_MS;
-      if (isRecent || (memory?.nlink ?? 0) > 1) this.#schedule();
+      const uses = hypervisor.format.snapshotFiles.map((file) =>
+        stat(join(dir, name, file)).then(
+          // A new link, and the removal of a link, both set this time.
+          ({ nlink, ctimeMs }) => nlink > 1 || Math.abs(clock.now() - ctimeMs) < UNUSED_MS,
+          (error: unknown) => !isNoFile(error),
+        ),
+      );
+      if ((await Promise.all(uses)).includes(true)) this.#schedule();
       else await rm(join(dir, name), { recursive: true, force: true });
     }
   }

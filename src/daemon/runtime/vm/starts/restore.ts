@@ -11,7 +11,8 @@ import type {
 import { makeFolders } from "../../../../storage/durable.ts";
 import { warmUp } from "../../agent/warm-up.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
-import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "../hypervisor.ts";
+import { alreadyExists, markSandboxFolder } from "../folders/sandbox-folders.ts";
+import { backingFile, type BackingSnapshot } from "../folders/vm-folder.ts";
 import {
   connectGuest,
   handOver,
@@ -20,11 +21,10 @@ import {
   type Continuation,
   type Initialization,
 } from "../guests/initialization.ts";
-import { alreadyExists, markSandboxFolder } from "../folders/sandbox-folders.ts";
-import { listSnapshotFiles } from "../snapshots/snapshot.ts";
-import { backingFile, type BackingSnapshot } from "../folders/vm-folder.ts";
-import type { WarmPool, WarmVm } from "./warm-pool.ts";
+import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "../hypervisor.ts";
+import { listSnapshotFiles, readIntactSnapshot } from "../snapshots/snapshot.ts";
 import { within } from "../within.ts";
+import type { WarmPool, WarmVm } from "./warm-pool.ts";
 
 /** A guest normally needs less than a second. */
 const WARM_UP_MS = 30_000;
@@ -42,6 +42,22 @@ export interface RestoreDeps {
 export interface Restored extends WarmVm, Initialization {
   /** Milliseconds from the request until the guest's processors ran. */
   readonly runningMs: number;
+}
+
+/** @throws DamagedFile */
+export async function readRestoreConfig(
+  { hypervisor }: Pick<RestoreDeps, "hypervisor">,
+  { snapshot, guest, volumes = [] }: Pick<RestoreInput, "snapshot" | "guest" | "volumes">,
+): Promise<RestoreConfig> {
+  const record = await readIntactSnapshot(hypervisor.format, snapshot.dir);
+  return {
+    snapshot,
+    record,
+    network: guest,
+    resources: guest,
+    guestPorts: guest.exposedPorts,
+    volumes,
+  };
 }
 
 /**

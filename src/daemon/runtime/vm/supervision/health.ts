@@ -2,8 +2,12 @@
  * Checks the health of a sandbox's guest through its hypervisor, which may be slow or not respond
  * at all. Resumes a suspended guest if the cause can be repaired here.
  */
-import { errorText } from "../../../../domain/index.ts";
-import type { PortMap, Vm } from "../hypervisor.ts";
+import PQueue from "p-queue";
+import { errorText, findFileProblem } from "../../../../domain/index.ts";
+import type { Living } from "../folders/sandbox-index.ts";
+import type { VmRecord } from "../folders/vm-folder.ts";
+import { DISK_FULL_NOTE, type PortMap, type Vm, type VmDeps } from "../hypervisor.ts";
+import { isAlive } from "../process-id.ts";
 
 /** A hypervisor that takes longer is busy, stopped or hung. The next check tries again. */
 export const RESPONSE_MS = 2_000;
@@ -13,9 +17,13 @@ const MIN_INTERVAL_MS = 15_000;
 const MAX_INTERVAL_MS = 40_000;
 /** Each check wakes a process and the daemon. */
 const CHECKS_PER_SECOND = 5;
+/** Maximum number of concurrent checks, each of which needs a socket and descriptors. */
+const MAX_CHECKS = 32;
+/** `list` waits no longer than this for responses. The checks continue. */
+const LIST_MS = 3_000;
 
 /** The time between checks of a healthy sandbox. Other sandboxes are checked at each list. */
-export const checkIntervalMs = (sandboxes: number): number =>
+const checkIntervalMs = (sandboxes: number): number =>
   Math.min(Math.max((sandboxes * 1_000) / CHECKS_PER_SECOND, MIN_INTERVAL_MS), MAX_INTERVAL_MS);
 
 export interface Health {
@@ -29,7 +37,7 @@ export interface Health {
  * @param sandbox.mayBeInterrupted whether a snapshot or a rollback may have left it suspended
  * @throws AppError driver_unavailable when the hypervisor does not respond in time
  */
-export async function checkHealth(
+async function checkHealth(
   vm: Vm,
   hypervisor: string,
   { ports, mayBeInterrupted }: { readonly ports: PortMap; readonly mayBeInterrupted: boolean },
@@ -40,7 +48,7 @@ export async function checkHealth(
     await vm.retryWrites(RESPONSE_MS);
     const isRunning = (await vm.status(RESPONSE_MS)).state === "running";
     if (isRunning) return { note: undefined, repaired: "its disk was full" };
-    return { note: "its guest is paused: the host's disk is full" };
+    return { note: DISK_FULL_NOTE };
   }
   if (!mayBeInterrupted || state !== "suspended") {
     return { note: `its guest is paused: ${hypervisor} reports ${detail}` };
@@ -52,4 +60,127 @@ export async function checkHealth(
     return { note: `its guest was left paused and cannot be resumed: ${errorText(error)}` };
   }
   return { note: undefined, repaired: "a snapshot or a rollback was interrupted" };
+}
+
+interface Check extends Health {
+  readonly at: number;
+}
+
+interface Checked {
+  isBusy(sandboxId: string): boolean;
+  withVm<T>(sandboxId: string, use: (vm: Vm) => Promise<T>): Promise<T>;
+}
+
+/** Checks running sandboxes when that is due, and keeps the results. */
+export class HealthChecks {
+  readonly #deps: VmDeps;
+  readonly #sandboxes: Checked;
+  /** Result of the latest check of each sandbox. */
+  readonly #checks = new Map<string, Check>();
+  readonly #checking = new Map<string, Promise<void>>();
+  readonly #checkQueue = new PQueue({ concurrency: MAX_CHECKS });
+  /**
+   * Sandboxes seen running since the last operation on them. If one of these is paused, that was
+   * done on purpose.
+   */
+  readonly #settledIds = new Set<string>();
+
+  constructor(deps: VmDeps, sandboxes: Checked) {
+    this.#deps = deps;
+    this.#sandboxes = sandboxes;
+  }
+
+  /** The note of a sandbox whose hypervisor could not be reached. */
+  describeSilence(error: unknown): string {
+    const problem = findFileProblem(error);
+    const note = `its ${this.#deps.hypervisor.label} does not respond`;
+    return problem === undefined ? note : `${note}: ${problem}`;
+  }
+
+  /** The check that is under way, if any. */
+  pending = (sandboxId: string): Promise<void> | undefined => this.#checking.get(sandboxId);
+
+  /** Forces a new check at the next list. */
+  expire = (sandboxId: string): void => void this.#checks.delete(sandboxId);
+
+  /** The next check resumes the guest if the operation has left it suspended. */
+  beginOperation = (sandboxId: string): void => void this.#settledIds.delete(sandboxId);
+
+  forget(sandboxId: string): void {
+    this.#checks.delete(sandboxId);
+    this.#settledIds.delete(sandboxId);
+  }
+
+  note(sandboxId: string): string | undefined {
+    const check = this.#checks.get(sandboxId);
+    if (check !== undefined) return check.note;
+    if (!this.#checking.has(sandboxId)) return undefined;
+    return `its ${this.#deps.hypervisor.label} has not responded yet`;
+  }
+
+  record(sandboxId: string, health: Health): void {
+    this.#checks.set(sandboxId, { ...health, at: this.#deps.clock.monotonic() });
+    if (health.note === undefined) this.#settledIds.add(sandboxId);
+  }
+
+  /**
+   * Postpones the next check of a sandbox whose guest has responded. A sandbox with a known
+   * problem or a reported suspension is still checked at the next list.
+   */
+  confirmRunning(sandboxId: string): void {
+    const last = this.#checks.get(sandboxId);
+    if (last !== undefined && last.note === undefined) {
+      this.#checks.set(sandboxId, { ...last, at: this.#deps.clock.monotonic() });
+    }
+  }
+
+  async checkAll(living: readonly Living[]): Promise<void> {
+    const now = this.#deps.clock.monotonic();
+    const intervalMs = checkIntervalMs(living.length);
+    for (const { record } of living) {
+      if (record === undefined) continue;
+      const { sandboxId } = record.sandbox;
+      const last = this.#checks.get(sandboxId);
+      const isFresh = last?.note === undefined && now - (last?.at ?? -Infinity) < intervalMs;
+      // An operation may have paused the sandbox on purpose.
+      if (isFresh || this.#sandboxes.isBusy(sandboxId) || this.#checking.has(sandboxId)) continue;
+      const checking = this.#checkQueue
+        .add(() => this.#check(record))
+        .finally(() => this.#checking.delete(sandboxId));
+      this.#checking.set(sandboxId, checking);
+    }
+    const enough = new AbortController();
+    const late = this.#deps.clock.sleep(LIST_MS, { signal: enough.signal }).catch(() => undefined);
+    await Promise.race([Promise.all(this.#checking.values()), late]);
+    enough.abort();
+  }
+
+  async #check(record: VmRecord): Promise<void> {
+    const { sandboxId } = record.sandbox;
+    const before = this.#checks.get(sandboxId)?.note;
+    let health: Health;
+    try {
+      health = await this.#sandboxes.withVm(sandboxId, (vm) => this.examine(record, vm));
+    } catch (error) {
+      // The sandbox may have been stopped while this check waited for its turn.
+      if (!(await isAlive(record.process).catch(() => true))) return;
+      health = { note: this.describeSilence(error) };
+      if (before !== health.note) {
+        const what = `a sandbox's ${this.#deps.hypervisor.label} does not respond`;
+        this.#deps.log.warn(what, { sandbox_id: sandboxId, err: error });
+      }
+    }
+    this.record(sandboxId, health);
+  }
+
+  async examine({ sandbox }: VmRecord, vm: Vm): Promise<Health> {
+    const { sandboxId, ports } = sandbox;
+    const mayBeInterrupted = !this.#settledIds.has(sandboxId);
+    const health = await checkHealth(vm, this.#deps.hypervisor.label, { ports, mayBeInterrupted });
+    const { repaired } = health;
+    if (repaired !== undefined) {
+      this.#deps.log.warn("a paused sandbox was resumed", { sandbox_id: sandboxId, why: repaired });
+    }
+    return health;
+  }
 }

@@ -79,7 +79,7 @@ export class MemoryWatch {
   async #readLimit(sandboxId: string): Promise<Limit | undefined> {
     const { hypervisor, folder } = this.#deps;
     const record = await readVmRecord(folder(sandboxId));
-    if (record?.origin === undefined || !hasOfflineMemory(record.origin)) return undefined;
+    if (record === undefined || !hasOfflineMemory(record.origin)) return undefined;
     return {
       process: record.process,
       bytes: (await hypervisor.memoryLimitMib(record.origin)) * MIB,

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import {
-  verifyFiles,
+  assertSizes,
   rootfsFrom,
 } from "../../../../../../src/daemon/runtime/vm/folders/data-paths.ts";
 
@@ -22,14 +22,18 @@ it("leaves a path unchanged that does not belong to an artifact", () => {
   }
 });
 
-it("names the first file whose size or presence has changed", async () => {
+it("names a file whose size or presence has changed", async () => {
   const dir = await mkdtemp(join(tmpdir(), "templatecenter-paths-"));
   onTestFinished(() => rm(dir, { recursive: true }));
   const path = join(dir, "memory");
   await writeFile(path, "12345");
-  const whole = { name: "memory", path, bytes: 5 };
-  expect(await verifyFiles([whole])).toBeUndefined();
-  expect(await verifyFiles([whole, { ...whole, bytes: 6 }])).toBe("memory has 5 bytes, expected 6");
-  const gone = { name: "state", path: join(dir, "state"), bytes: 1 };
-  expect(await verifyFiles([gone, whole])).toMatch(/^state cannot be read: ENOENT/);
+  const whole = { path, bytes: 5 };
+  await assertSizes([whole]);
+  await expect(assertSizes([whole, { path, bytes: 6 }])).rejects.toThrow(
+    "the file memory has 5 bytes, expected 6",
+  );
+  const gone = { path: join(dir, "templates/one/state"), bytes: 1 };
+  await expect(assertSizes([gone, whole])).rejects.toThrow(
+    "the file templates/one/state is missing",
+  );
 });

@@ -9,6 +9,10 @@ import {
   writeVmRecord,
 } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 
+const versions = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
+const machine = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
+const origin = { ...machine, diskBytes: 1, rootfsPath: "none", versions };
+
 test("parses a record once, and notices when it is replaced, damaged or removed", async () => {
   const dir = mkdtempSync(join(tmpdir(), "templatecenter-records-"));
   onTestFinished(() => rmSync(dir, { recursive: true }));
@@ -16,6 +20,7 @@ test("parses a record once, and notices when it is replaced, damaged or removed"
   const read = async () => (await cache.readAll([dir]))[0];
   const write = (pid: number) =>
     writeVmRecord(dir, {
+      origin,
       process: { pid, startTicks: "1" },
       sandbox: { sandboxId: "sb", templateId: "tpl", pid, ports: {}, timings: {} },
     });

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import {
   findDriver,
-  isForeignFolder,
+  isLeftover,
 } from "../../../../../../src/daemon/runtime/vm/folders/sandbox-folders.ts";
 
 test.each<[string, Record<string, string>, string | undefined]>([
@@ -18,5 +18,5 @@ test.each<[string, Record<string, string>, string | undefined]>([
   onTestFinished(() => rmSync(dir, { recursive: true }));
   for (const [name, text] of Object.entries(files)) writeFileSync(join(dir, name), text);
   expect(await findDriver(dir)).toBe(driver);
-  expect(await isForeignFolder(dir, "qemu")).toBe(driver !== undefined && driver !== "qemu");
+  expect(await isLeftover(dir, "qemu")).toBe(driver === undefined);
 });

@@ -11,7 +11,13 @@ import { writeVmRecord } from "../../../../../../src/daemon/runtime/vm/folders/v
 import { realClock } from "../../../../../support/real-clock.ts";
 import { recordingLog } from "../../../../../support/source-ports.ts";
 
-const deps = { clock: realClock, random: realRandom, log: recordingLog(), isBusy: () => false };
+const deps = {
+  clock: realClock,
+  random: realRandom,
+  log: recordingLog(),
+  isBusy: () => false,
+  isDiskFull: () => false,
+};
 
 async function makeVmFolder(): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), "tc-agents-"));

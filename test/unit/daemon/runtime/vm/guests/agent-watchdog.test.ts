@@ -27,7 +27,7 @@ async function connect() {
     origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
   });
   const programs: ReturnType<typeof spawn>[] = [];
-  const state = { isFrozen: false, isBusy: false };
+  const state = { isFrozen: false, isBusy: false, isDiskFull: false };
   const freeze = (isFrozen: boolean) => {
     state.isFrozen = isFrozen;
     for (const program of programs) program.kill(isFrozen ? "SIGSTOP" : "SIGCONT");
@@ -41,7 +41,14 @@ async function connect() {
   };
   const clock = steppedClock();
   const isBusy = () => state.isBusy;
-  const deps = { clock, random: realRandom, log: recordingLog(), isBusy, openChannel };
+  const deps = {
+    clock,
+    random: realRandom,
+    log: recordingLog(),
+    isBusy,
+    isDiskFull: () => state.isDiskFull,
+    openChannel,
+  };
   const agents = new AgentConnections(() => dir, deps);
   onTestFinished(async () => {
     await agents.closeAll();
@@ -94,4 +101,15 @@ test("an agent is not suspected while nobody waits for it, or during an operatio
   state.isBusy = true;
   clock.advance(600_000);
   expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
+});
+
+test("on a full disk, new requests fail at once and waiting requests in time, with that reason", async () => {
+  const { agents, clock, state, openSilentStream } = await connect();
+  const reading = (await openSilentStream()).collect();
+  state.isDiskFull = true;
+  await expect(agents.guest("one")).rejects.toThrow("the host's disk is full");
+  clock.advance(40_000);
+  await expect(reading).rejects.toThrow("the host's disk is full");
+  state.isDiskFull = false;
+  await expect.poll(() => agents.note("one")).toBeUndefined();
 });

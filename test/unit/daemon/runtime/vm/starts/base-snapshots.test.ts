@@ -1,8 +1,8 @@
 /** When bases are booted, reused and removed. Their files are real, but no guest runs. */
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { realRandom as random } from "../../../../../../src/daemon/host/effects/random.ts";
 import { agentVersion } from "../../../../../../src/daemon/runtime/guest/guest-agent.ts";
 import { QEMU_FORMAT as format } from "../../../../../../src/daemon/runtime/qemu/format.ts";
@@ -36,11 +36,12 @@ async function withBase() {
   } as unknown as Hypervisor;
   const clock = { ...manualClock(realClock.now()), sleep: () => Promise.resolve() };
   const { signal } = new AbortController();
+  const log = recordedLog();
   const bases = new BaseSnapshots({
     hypervisor,
     clock,
     random,
-    log: recordedLog(),
+    log,
     dir: join(top, "bases"),
     closing: signal,
   });
@@ -51,10 +52,11 @@ async function withBase() {
   await Promise.allSettled([link("a"), link("b")]);
   const [dir = ""] = host.boots;
   mkdirSync(dir);
-  for (const name of format.snapshotFiles) writeFileSync(join(dir, name), name);
+  for (const name of format.snapshotFiles) writeFileSync(join(dir, name), "QEVM");
+  await format.createDisk(join(dir, format.diskFile), 4_096);
   const machine = { cpus: 4, memoryMib: 4_096, cpu: "max", volumeDrives: [] };
   await completeSnapshot(format, dir, { machine, diskBytes: 4_096, rootfsPath });
-  return { host, clock, bases, link, dir };
+  return { host, clock, bases, link, dir, log };
 }
 
 test("a base is booted once, and again for another QEMU or guest, or when it is damaged", async () => {
@@ -89,4 +91,26 @@ test("a base stays while a snapshot links it, and for an hour after that", async
   expect(await isKeptAfter(2 * HOUR_MS)).toBe(true);
   rmSync(snapshot.dir, { recursive: true });
   expect([await isKeptAfter(HOUR_MS / 2), await isKeptAfter(2 * HOUR_MS)]).toEqual([true, false]);
+});
+
+test.each(["state", "disk.qcow2", "snapshot.json"])(
+  "a base whose %s is garbage is reported and booted again",
+  async (name) => {
+    const { host, link, dir, log } = await withBase();
+    const warn = vi.spyOn(log, "warn");
+    writeFileSync(join(dir, name), readFileSync(join(dir, name)).fill("x"));
+    await expect(link("a")).rejects.toMatchObject({ code: "snapshot_failed" });
+    expect(host.boots).toEqual([dir, dir]);
+    expect(warn.mock.calls).toMatchObject([
+      [expect.anything(), { problem: `the file ${name} is damaged` }],
+    ]);
+  },
+);
+
+test("a base that lacks a file stays while a snapshot links its other files", async () => {
+  const { bases, link, dir } = await withBase();
+  await link("a");
+  rmSync(join(dir, "memory"));
+  await bases.collect();
+  expect(existsSync(join(dir, "state"))).toBe(true);
 });

@@ -9,6 +9,10 @@ import { RunningSandboxes } from "../../../../../../src/daemon/runtime/vm/superv
 import { writeVmRecord } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { manualClock, recordedLog } from "../../../../../support/storage.ts";
 
+const versions = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
+const machine = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
+const origin = { ...machine, diskBytes: 1, rootfsPath: "none", versions };
+
 /** The sandboxes are sb-0, sb-1 and so on. This process stands for the process of each. */
 async function createSandboxes(count: number) {
   const sandboxesDir = mkdtempSync(join(tmpdir(), "templatecenter-running-"));
@@ -26,7 +30,7 @@ async function createSandboxes(count: number) {
     const dir = sandboxes.folder(sandboxId);
     mkdirSync(dir);
     const sandbox = { sandboxId, templateId: "tpl", pid: id.pid, ports: {}, timings: {} };
-    await writeVmRecord(dir, { process: id, sandbox });
+    await writeVmRecord(dir, { process: id, sandbox, origin });
     const status = async () => {
       checked.push(sandboxId);
       return { state, detail: state };
@@ -60,12 +64,12 @@ test.each([
 test("a guest's response replaces a check, unless the guest was suspended", async () => {
   const { sandboxes, checkedAfter, suspend } = await createSandboxes(2);
   await checkedAfter(10_000);
-  sandboxes.confirmRunning("sb-0");
+  sandboxes.health.confirmRunning("sb-0");
   expect(await checkedAfter(5_000)).toEqual(["sb-1"]);
   suspend("sb-0");
   // A response that was sent before the suspension may arrive after its report.
   for (let lists = 0; lists < 2; lists++) {
-    sandboxes.confirmRunning("sb-0");
+    sandboxes.health.confirmRunning("sb-0");
     expect(await checkedAfter(0)).toEqual(["sb-0"]);
   }
 });

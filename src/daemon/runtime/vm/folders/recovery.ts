@@ -1,0 +1,61 @@
+/** Cleans up after the operations on sandboxes that a crash has interrupted. */
+import { rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { errorText, type Clock } from "../../../../domain/index.ts";
+import type { FoundVm, VmDeps } from "../hypervisor.ts";
+import { endProcess } from "../process-id.ts";
+import { assertPausedState } from "../snapshots/snapshot.ts";
+import { exists, foldersIn } from "./sandbox-folders.ts";
+import {
+  hasSavedMemory,
+  isPaused,
+  NEXT_PREFIX,
+  readVmRecord,
+  tidyPaused,
+  toSwapFolders,
+  type SwapFolders,
+} from "./vm-folder.ts";
+
+/** @throws Error when a sandbox's folder cannot be put in its place, or processes cannot be found */
+export async function recoverFolders(deps: VmDeps): Promise<void> {
+  const { hypervisor, sandboxesDir, clock, log } = deps;
+  let all: Promise<readonly FoundVm[]> | undefined;
+  const findVms = async (folder: string) =>
+    (await (all ??= hypervisor.find([sandboxesDir]))).filter(({ dir }) => dir === folder);
+
+  for (const name of await foldersIn(sandboxesDir)) {
+    if (!name.startsWith(NEXT_PREFIX)) continue;
+    const dirs = toSwapFolders(sandboxesDir, name.slice(NEXT_PREFIX.length));
+    await settleSwap(dirs, await findVms(dirs.next), clock);
+  }
+  // A pause is complete as soon as its state is.
+  for (const name of await foldersIn(sandboxesDir)) {
+    const dir = join(sandboxesDir, name);
+    if (name.startsWith(".") || !(await isPaused(dir).catch(() => false))) continue;
+    for (const { id } of await findVms(dir)) await endProcess(id, clock);
+    try {
+      // The other files stay beside a damaged state, because they may be needed for a repair.
+      if (await hasSavedMemory(dir)) await assertPausedState(hypervisor.format, dir);
+      await tidyPaused(hypervisor.format, dir);
+    } catch (error) {
+      log.warn("a paused sandbox is damaged", { sandbox_id: name, reason: errorText(error) });
+    }
+  }
+}
+
+/**
+ * Undoes a rollback, resume or restart whose folders were not swapped yet, and completes the others.
+ * @param vms the processes in `next`
+ */
+async function settleSwap({ own, next, gone }: SwapFolders, vms: readonly FoundVm[], clock: Clock) {
+  if (!(await exists(own))) {
+    // After a power cut, the sandbox is as it was before it began to resume.
+    const isUsable =
+      vms.length > 0 || (!(await isPaused(gone)) && (await readVmRecord(next)) !== undefined);
+    if (isUsable) return rename(next, own);
+    if (await exists(gone)) await rename(gone, own);
+  }
+  // The new VM may hold the sandbox's ports.
+  for (const { id } of vms) await endProcess(id, clock);
+  await rm(next, { recursive: true, force: true });
+}

@@ -1,0 +1,89 @@
+/** Takes a snapshot of a running sandbox: with its processes, or only of its files. */
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import {
+  explainFailure,
+  type DriverSnapshot,
+  type GuestSpec,
+  type RuntimeDriver,
+} from "../../../../domain/index.ts";
+import { workFolder } from "../folders/snapshot-folders.ts";
+import { roomToGrow } from "../guests/machine-size.ts";
+import { refuseVolumes } from "../guests/volumes.ts";
+import { snapshotLive } from "../snapshots/live-snapshot.ts";
+import { readSnapshot } from "../snapshots/snapshot.ts";
+import { bootTemplate } from "../snapshots/template-boot.ts";
+import type { RestoreDeps } from "../starts/restore.ts";
+import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
+
+export function snapshotSandbox(
+  vms: Supervisor,
+  ...[input, options]: Parameters<RuntimeDriver["snapshotSandbox"]>
+): Promise<DriverSnapshot> {
+  const { sandboxId, snapshotId, dir, sync = false, boot: guest } = input;
+  const takenDir = join(vms.deps.sandboxesDir, `.disk-${sandboxId}`);
+  const take = (live: LiveSandbox) => {
+    refuseVolumes(live.record.sandbox);
+    return vms.work.during([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
+      try {
+        if (guest !== undefined) {
+          const wanted = { snapshotId, dir, takenDir, guest };
+          return await snapshotDisk(await vms.restoreDeps(), live, wanted);
+        }
+        // The snapshot's versions are known only when VMs can be started.
+        await vms.deps.hypervisor.launcher();
+        return await snapshotLive(live, { snapshotId, dir, sync });
+      } finally {
+        // The guest's clock stood still while it was suspended.
+        vms.clocks.soon(sandboxId);
+      }
+    });
+  };
+  return vms.withLive(sandboxId, take, options);
+}
+
+interface DiskSnapshot {
+  readonly snapshotId: string;
+  readonly dir: string;
+  /** Folder for the sandbox's state, which exists only meanwhile. */
+  readonly takenDir: string;
+  readonly guest: GuestSpec;
+}
+
+/**
+ * Boots the disk once, as for a template, so that sandboxes of the snapshot start as fast as
+ * others.
+ * @throws AppError snapshot_failed, or the signal's reason
+ */
+async function snapshotDisk(
+  deps: RestoreDeps,
+  live: LiveSandbox,
+  { snapshotId, dir, takenDir, guest }: DiskSnapshot,
+): Promise<DriverSnapshot> {
+  const { hypervisor, signal, onStep } = live;
+  const taken = await snapshotLive(live, { snapshotId, dir: takenDir, sync: true });
+  try {
+    if (taken.unsynced !== undefined) throw new Error(taken.unsynced);
+    const assets = await hypervisor.assets();
+    const booted = await bootTemplate({
+      ...deps,
+      templateId: taken.templateId,
+      rootfsPath: (await readSnapshot(taken)).rootfsPath,
+      overlays: { paths: [join(takenDir, hypervisor.format.diskFile)], mode: "copy" },
+      guest,
+      maxSize: roomToGrow(live.record.origin),
+      dir,
+      assets,
+      signal,
+      onLog: () => undefined,
+      onStep,
+    });
+    return { ...booted, snapshotId, timings: { ...booted.timings, ...taken.timings } };
+  } catch (cause) {
+    signal.throwIfAborted();
+    const what = `the files of sandbox ${live.record.sandbox.sandboxId} could not be snapshotted`;
+    throw explainFailure("snapshot_failed", what, cause);
+  } finally {
+    await rm(takenDir, { recursive: true, force: true });
+  }
+}

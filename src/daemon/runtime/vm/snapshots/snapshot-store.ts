@@ -1,0 +1,59 @@
+/** Makes, copies and removes the snapshots that no running sandbox is needed for. */
+import { rm } from "node:fs/promises";
+import { isAppError, type DriverSnapshot, type RuntimeDriver } from "../../../../domain/index.ts";
+import { findProblem } from "../folders/data-paths.ts";
+import { workFolder } from "../folders/snapshot-folders.ts";
+import { findTemplateClass } from "../starts/base-snapshots.ts";
+import type { SandboxStarts } from "../starts/sandbox-starts.ts";
+import type { Supervisor } from "../supervision/supervisor.ts";
+import { readIntactSnapshot } from "./snapshot.ts";
+import { bootTemplate } from "./template-boot.ts";
+import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
+
+const ignore = (): void => undefined;
+
+export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxStarts) {
+  const { hypervisor } = vms.deps;
+  const { format } = hypervisor;
+
+  /** Ends the warm VMs of a snapshot that the work has replaced. */
+  const write = (dir: string, work: () => Promise<DriverSnapshot>) =>
+    vms.work.during([workFolder(dir)], async () => {
+      const snapshot = await work();
+      await pool.drop(dir);
+      return snapshot;
+    });
+
+  return {
+    async makeSnapshot(input, options = {}) {
+      const { onLog = ignore, onStep = ignore } = options;
+      const signal = vms.until(options.signal);
+      signal.throwIfAborted();
+      const deps = await vms.restoreDeps();
+      const assets = await hypervisor.assets();
+      signal.throwIfAborted();
+      const boot = () => bootTemplate({ ...input, ...deps, assets, signal, onLog, onStep });
+      const sizeClass = input.usesBase === true ? findTemplateClass(input.guest) : undefined;
+      if (sizeClass === undefined) return write(input.dir, boot);
+      return write(input.dir, () =>
+        bases.link({ ...input, sizeClass }, { signal, onStep }).catch((error: unknown) => {
+          if (!isAppError(error, "size_unavailable")) throw error;
+          onStep(`this node has no base snapshot, so the image is booted: ${error.message}`);
+          return boot();
+        }),
+      );
+    },
+    async removeSnapshot({ dir }) {
+      await pool.drop(dir);
+      await rm(dir, { recursive: true, force: true });
+    },
+    verifySnapshot: ({ dir }, mayBlock) => findProblem(readIntactSnapshot(format, dir, mayBlock)),
+    flattenSnapshot: ({ snapshot, to, keep = false }, { signal } = {}) =>
+      hypervisor.flatten({ snapshot, to, keep }, vms.until(signal)),
+    exportSnapshot: (snapshot, options = {}) => exportFiles(vms, snapshot, options),
+    copySnapshot: (input, { signal } = {}) =>
+      write(input.dir, () => copyFiles(format, input, signal)),
+    importSnapshot: (input, { signal } = {}) =>
+      write(input.dir, () => importFiles(format, input, signal)),
+  } satisfies Partial<RuntimeDriver>;
+}

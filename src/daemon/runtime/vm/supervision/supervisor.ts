@@ -1,0 +1,237 @@
+/**
+ * Holds what the daemon keeps for each running VM: its connections, and the watches of its exit,
+ * clock and memory. Operations get their sandbox here, and register each VM that they start.
+ */
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import type {
+  Clock,
+  DriverSandbox,
+  Log,
+  Random,
+  ReadManifest,
+  RuntimeDriver,
+} from "../../../../domain/index.ts";
+import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { readCommandLog } from "../../agent/command-log.ts";
+import { writeKernelLog } from "../../agent/kernel-log.ts";
+import { beingStopped, findSandboxFolder } from "../folders/sandbox-folders.ts";
+import { endVm, toSwapFolders, type SwapFolders } from "../folders/vm-folder.ts";
+import { WorkFolders } from "../folders/work-folders.ts";
+import { AgentConnections } from "../guests/agent-connections.ts";
+import { GuestClocks } from "../guests/guest-clocks.ts";
+import { warnUnlessInitialized, type Initialization } from "../guests/initialization.ts";
+import { detachVolumes } from "../guests/volumes.ts";
+import type { OwnVm, Vm, VmDeps } from "../hypervisor.ts";
+import { DiskReaders } from "../operations/disk-readers.ts";
+import type { RestoreDeps } from "../starts/restore.ts";
+import { SandboxExits } from "./exits.ts";
+import { MemoryWatch } from "./memory-watch.ts";
+import { RunningSandboxes, type Control } from "./running.ts";
+
+export interface VmDriverDeps {
+  readonly sandboxesDir: string;
+  readonly templatesDir: string;
+  /** Folder of snapshots that belong to no template. */
+  readonly buildsDir?: string;
+  /** The data directory. The hypervisor may run VMs in its subfolder `work`. */
+  readonly stateDir: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly readManifest: ReadManifest;
+}
+
+/** A running sandbox whose lock the caller holds. */
+export interface LiveSandbox extends Control, VmDeps {
+  /** Connects to the agent, if that is 1.2 or later. */
+  readonly connect: () => Promise<AgentConnection>;
+  readonly random: Random;
+  readonly onStep: (step: string) => void;
+}
+
+export interface OperationOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly onStep?: LiveSandbox["onStep"];
+}
+
+/** The replacement of a sandbox's folder by that of its next VM. */
+export interface Swap {
+  readonly deps: RestoreDeps;
+  readonly dirs: SwapFolders;
+  /** Called just before the folders are swapped. The returned function is called afterwards. */
+  readonly onSwitch: (sandbox: DriverSandbox) => () => void;
+}
+
+const ignore = (): void => undefined;
+
+export class Supervisor {
+  readonly deps: VmDriverDeps & VmDeps;
+  readonly running: RunningSandboxes;
+  readonly agents: AgentConnections;
+  readonly exits: SandboxExits;
+  readonly clocks: GuestClocks;
+  readonly memory: MemoryWatch;
+  readonly readers: DiskReaders;
+  /** Folders of work in progress, which `reap` leaves alone. */
+  readonly work = new WorkFolders();
+  readonly closing = new AbortController();
+  /** Called for a sandbox that is being deleted, when its operations have ended. */
+  onStop: (sandboxId: string) => void = ignore;
+
+  constructor(deps: VmDriverDeps & VmDeps) {
+    const { sandboxesDir, clock, random, log } = deps;
+    this.deps = deps;
+    this.readers = new DiskReaders(deps);
+    this.exits = new SandboxExits((id) => join(sandboxesDir, id), clock);
+    this.running = new RunningSandboxes({
+      ...deps,
+      onAdopted: (id, process, vm) => {
+        this.exits.adopt(id, process, vm);
+        this.#logRefusals(id, vm);
+        this.memory.follow(id);
+        this.#endCapture(id, vm).catch(ignore);
+        // This connects to the agent, which reports the command's exit status.
+        this.clocks.soon(id);
+      },
+    });
+    this.agents = new AgentConnections(this.running.folder, {
+      clock,
+      random,
+      log,
+      isBusy: this.running.isBusy,
+      isDiskFull: (id) => this.running.connectedVm(id)?.isDiskFull === true,
+      openChannel: (id) => this.running.withVm(id, (vm) => vm.connectAgent()),
+      onConnected: (id, agent) => this.exits.listenTo(id, agent),
+    });
+    this.clocks = new GuestClocks({
+      clock,
+      log,
+      ids: () => this.running.known(),
+      connect: (id) => this.connect(id),
+      onResponse: (id) => this.running.health.confirmRunning(id),
+    });
+    this.memory = new MemoryWatch({
+      ...deps,
+      folder: this.running.folder,
+      onExceeded: (id, exit) => this.exits.announce(id, exit),
+    });
+  }
+
+  /** Returns a signal that aborts with the caller's, and when the driver is closed. */
+  until(signal: AbortSignal | undefined): AbortSignal {
+    return AbortSignal.any([this.closing.signal, ...(signal === undefined ? [] : [signal])]);
+  }
+
+  async connect(sandboxId: string): Promise<AgentConnection> {
+    return (await this.agents.getResponsive(sandboxId)).connection;
+  }
+
+  /** @throws AppError driver_unavailable */
+  async restoreDeps(): Promise<RestoreDeps> {
+    const { hypervisor, clock, random, log } = this.deps;
+    return { hypervisor, launcher: await hypervisor.launcher(), clock, random, log };
+  }
+
+  /**
+   * Runs work on a running sandbox. Operations run in the order of these calls.
+   * @throws AppError sandbox_not_found, sandbox_unavailable
+   */
+  withLive<T>(
+    sandboxId: string,
+    work: (live: LiveSandbox) => Promise<T>,
+    { signal, onStep }: OperationOptions = {},
+  ): Promise<T> {
+    return this.running.withLock(sandboxId, this.until(signal), (control) =>
+      work(this.live(control, onStep)),
+    );
+  }
+
+  /** Runs work that gives a sandbox another VM. The caller holds the sandbox's lock. */
+  withSwap<T>(sandboxId: string, work: (swap: Swap) => Promise<T>): Promise<T> {
+    const dirs = toSwapFolders(this.deps.sandboxesDir, sandboxId);
+    const onSwitch = (sandbox: DriverSandbox) => this.running.folders.switching(sandbox);
+    const swap = async () => work({ deps: await this.restoreDeps(), dirs, onSwitch });
+    return this.work.during([dirs.next, dirs.gone], swap, { replaced: dirs.own });
+  }
+
+  /** Removes the folder that a swap has replaced. After a failure, `work` removes it later. */
+  async removeReplaced(sandboxId: string, { gone }: SwapFolders): Promise<void> {
+    try {
+      await this.readers.close(sandboxId);
+      await rm(gone, { recursive: true, force: true });
+    } catch (err) {
+      this.deps.log.warn("a sandbox's earlier files could not be removed", {
+        sandbox_id: sandboxId,
+        err,
+      });
+    }
+  }
+
+  /** After a daemon has died in a volume's snapshot, the VM would go on saving clusters. */
+  async #endCapture(sandboxId: string, vm: Vm): Promise<void> {
+    if (!(await vm.hasCapture())) return;
+    await this.withLive(sandboxId, (now) => now.vm.settleDisk());
+  }
+
+  /** Makes a VM that has just begun to run the sandbox's VM. */
+  register(sandboxId: string, started: Initialization & { readonly vm: OwnVm }): void {
+    const { vm, agent, confirmed } = started;
+    this.running.get(sandboxId)?.own?.close();
+    this.running.set(sandboxId, vm);
+    this.exits.watch(sandboxId, vm.process.id.pid, vm.process.exited, vm);
+    this.agents.set(sandboxId, agent);
+    this.#logRefusals(sandboxId, vm);
+    this.memory.follow(sandboxId);
+    this.clocks.soon(sandboxId);
+    warnUnlessInitialized(sandboxId, vm, confirmed, this.deps);
+  }
+
+  live(control: Control, onStep: LiveSandbox["onStep"] = ignore): LiveSandbox {
+    const connect = () => this.connect(control.record.sandbox.sandboxId);
+    return { ...this.deps, ...control, connect, onStep };
+  }
+
+  /** A guest without a responding agent has no log that could take the message. */
+  #logRefusals(sandboxId: string, vm: Vm): void {
+    vm.onRefusal((message) => {
+      // Connecting would adopt a VM that is being stopped.
+      if (this.running.connectedVm(sandboxId) !== vm) return;
+      this.connect(sandboxId)
+        .then((connection) => writeKernelLog(connection, message))
+        .catch(ignore);
+    });
+  }
+
+  stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
+    const { sandboxesDir, clock } = this.deps;
+    const dir = findSandboxFolder(sandboxesDir, sandboxId);
+    if (dir === undefined) return;
+    await this.running.interrupt(sandboxId, beingStopped(sandboxId));
+    await this.readers.close(sandboxId);
+    const running = this.running.get(sandboxId);
+    await detachVolumes(dir, () => this.connect(sandboxId), this.deps);
+    this.running.delete(sandboxId);
+    this.exits.forget(sandboxId);
+    this.onStop(sandboxId);
+    this.agents.dropFollowers(sandboxId);
+    await this.agents.close(sandboxId);
+    await running?.own?.kill();
+    await endVm(this.deps.hypervisor, dir, clock);
+    await onLog?.(await readCommandLog(dir));
+    await rm(dir, { recursive: true, force: true });
+  };
+
+  async close(reason: Error, keepSandboxes: boolean): Promise<void> {
+    this.memory.close();
+    await this.readers.closeAll();
+    this.clocks.close();
+    await this.agents.closeAll();
+    for (const sandboxId of this.running.known()) {
+      await this.running.interrupt(sandboxId, reason);
+      if (keepSandboxes) this.running.get(sandboxId)?.own?.close();
+      else await this.stop(sandboxId);
+      this.running.delete(sandboxId);
+    }
+  }
+}

@@ -1,0 +1,10 @@
+/** Damaged files under the QEMU driver. On disk, a sleeping sandbox is a paused sandbox. */
+import { shareGuests } from "../../integration/runtime/guests.ts";
+import { describeDamage } from "./damage.ts";
+
+describeDamage(shareGuests(), {
+  running: /^(vm\.json|disk\.qcow2|origin-)/,
+  paused: /^(vm\.json|paused\/)/,
+  stopped: /^vm\.json|disk\.qcow2$/,
+  snapshot: /./,
+});
