@@ -37,7 +37,7 @@ export async function assertOverlay(overlay: string, sizeBytes: number): Promise
 }
 
 /**
- * Like `assertOverlay`, and checks that the file is not cut short: lost clusters would read as zeros.
+ * Like `assertOverlay`, and refuses a file that is cut short: lost clusters would read as zeros.
  * @throws DamagedFile
  */
 export async function assertWholeOverlay(overlay: string, sizeBytes: number): Promise<void> {

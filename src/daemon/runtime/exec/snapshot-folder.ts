@@ -82,7 +82,7 @@ export async function readSnapshot(dir: string, mayBlock = false): Promise<Snaps
   return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 }
 
-/** @throws DamagedFile unless `runtime` has made the snapshot, and all its files have their sizes */
+/** @throws DamagedFile unless `runtime` has made the snapshot, and its files have their sizes */
 export async function readOwnSnapshot(
   dir: string,
   runtime: string,

@@ -22,6 +22,6 @@ export const LEGACY_MARKS: readonly (readonly [name: string, driver: RuntimeDriv
   ["sandbox.json", "rootfs"],
 ];
 
-/** After a downgrade, 0.2.0 deletes a stopped sandbox with an empty overlay unless it has this mark. */
+/** Without this mark, a downgrade to 0.2.0 deletes a stopped sandbox whose overlay is empty. */
 export const markOwnOrigin = (vmDir: string): Promise<void> =>
   writeFile(join(vmDir, "own-origin"), "", { mode: 0o640 });

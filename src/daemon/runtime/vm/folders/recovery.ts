@@ -16,7 +16,7 @@ import {
   type SwapFolders,
 } from "./vm-folder.ts";
 
-/** @throws Error when a sandbox's folder cannot be put in its place, or processes cannot be found */
+/** @throws Error when a sandbox's folder cannot be put in its place, or VMs cannot be listed */
 export async function recoverFolders(deps: VmDeps): Promise<void> {
   const { hypervisor, sandboxesDir, clock, log } = deps;
   let all: Promise<readonly FoundVm[]> | undefined;
@@ -44,7 +44,7 @@ export async function recoverFolders(deps: VmDeps): Promise<void> {
 }
 
 /**
- * Undoes a rollback, resume or restart whose folders were not swapped yet, and completes the others.
+ * Undoes a rollback, resume or restart before the swap of its folders, and completes it after.
  * @param vms the processes in `next`
  */
 async function settleSwap({ own, next, gone }: SwapFolders, vms: readonly FoundVm[], clock: Clock) {

@@ -76,7 +76,7 @@ interface SavedState {
   readonly prepare: (dir: string) => Promise<void>;
 }
 
-/** Gives a sandbox without a process a new VM with the state. Leaves its earlier folder in `gone`. */
+/** Gives a sandbox without a process a new VM with the state. Its old folder stays in `gone`. */
 export async function resumeFrom(resume: Resume, state: SavedState): Promise<Replacement> {
   const { deps, record, guest, dirs, signal } = resume;
   const { sandboxId } = record.sandbox;
