@@ -28,14 +28,17 @@ const DRIVER_TESTS = [
   .join(" ");
 
 const debian = (suite, options) => () => {
-  const { qemuFrom, isDemoOnly = false } = options ?? {};
+  const { qemuFrom, isDemoOnly = false, demos = 1 } = options ?? {};
   const root = openRoot(join(cache, qemuFrom ?? suite), suite);
   const packages =
     "nodejs npm ca-certificates qemu-system-x86 qemu-utils e2fsprogs busybox-static cpio";
   root.install(packages.split(" "), qemuFrom);
   root.copy(source, "/src/templatecenter");
-  const { status: demo } = root.run("cd /src/templatecenter && npm run demo -- --exit");
-  if (demo !== 0 || isDemoOnly) return demo === 0;
+  for (let count = 1; count <= demos; count++) {
+    console.error(`\n== demo ${count} of ${demos}`);
+    if (root.run("cd /src/templatecenter && npm run demo -- --exit").status !== 0) return false;
+  }
+  if (isDemoOnly) return true;
   return root.run(`cd /src/templatecenter && npx vitest run ${DRIVER_TESTS}`).status === 0;
 };
 
@@ -70,8 +73,11 @@ const HOSTS = {
   "node-26": node(26),
 };
 
-/** Short forms for CI, which run only when they are named. */
-const SHORT = { "debian-13-demo": debian("trixie", { isDemoOnly: true }) };
+/** These run only when they are named: the demo once for CI, or repeatedly to find rare faults. */
+const SHORT = {
+  "debian-13-demo": debian("trixie", { isDemoOnly: true }),
+  "debian-13-demo-10": debian("trixie", { isDemoOnly: true, demos: 10 }),
+};
 const KNOWN = { ...HOSTS, ...SHORT };
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(HOSTS);
