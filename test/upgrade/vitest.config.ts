@@ -12,13 +12,15 @@ export default defineConfig({
     testTimeout: 1_800_000,
     hookTimeout: 900_000,
     expect: { poll: { timeout: 120_000, interval: 250 } },
-    // Each release runs the common tests, and those in its own folder.
+    // Mixed clusters and downgrades are supported only with the previous release.
     projects: RELEASES.map((release) => ({
       extends: true,
       test: {
         name: release,
-        include: ["test/upgrade/*.upgrade.ts", `test/upgrade/${release}/*.upgrade.ts`],
-        exclude: isShort ? ["**/guests.upgrade.ts"] : [],
+        include: [
+          `test/upgrade/${release === RELEASES.at(-1) ? "previous" : "older"}/*.upgrade.ts`,
+        ],
+        exclude: isShort ? ["**/*guests.upgrade.ts"] : [],
         provide: { release, isShort },
       },
     })),

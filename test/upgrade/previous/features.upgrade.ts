@@ -1,4 +1,4 @@
-/** Sends each kind of request between members from f9e846cc to the present version, and back. */
+/** Sends each kind of request between members from the previous release to this one, and back. */
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import type { TestDaemon } from "../../support/daemon.ts";
@@ -18,8 +18,8 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
   await must(old, "POST", "/v1/webhooks", { name: "ci", url: receiver.url });
   await fleet.restart(upgraded, "present");
   await fleet.agree();
-  expect(await old.get("/v1/nodes/n0")).toMatchObject({ version: "0.1.0" });
-  expect(await old.get("/v1/nodes/n1")).not.toMatchObject({ version: "0.1.0" });
+  const { version } = await old.get("/v1/nodes/n0");
+  expect(await old.get("/v1/nodes/n1")).not.toMatchObject({ version });
 
   const directions = [
     [old, upgraded, "n1"],
@@ -80,10 +80,9 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await must(entry, "DELETE", `/e2b/sandboxes/${String(started["sandboxID"])}`);
   }
 
-  // Its fact of the inventory must prevent neither agreement nor the downgrade.
   await must(upgraded, "POST", "/v1/sandboxes", { template_id: templates.get("n1"), name: "kept" });
   await fleet.agree();
-  // Tokens are an obstacle only for a downgrade to b0686d1.
+  await must(upgraded, "POST", "/v1/projects", { name: "acme" });
   await succeeds(upgraded, "token", "create", "--role", "read");
   await expect.poll(async () => (await old.request("GET", "/v1/tags")).status).toBe(401);
   await fleet.restart(upgraded, "released");
@@ -93,6 +92,7 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await expect.poll(async () => (await node.request("GET", "/v1/tags")).status).toBe(200);
   }
   await fleet.agree();
+  expect(await upgraded.items("/v1/projects")).toMatchObject([{ name: "acme" }]);
   expect(await old.get("/v1/sandboxes/kept")).toMatchObject({ node_id: "n1" });
   for (const node of fleet.nodes) expect(await node.items("/v1/cluster/refused")).toEqual([]);
   expect(fleet.complaints()).toEqual([]);

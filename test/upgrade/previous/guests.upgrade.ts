@@ -1,34 +1,24 @@
 /** Upgrades one of two nodes with running and paused QEMU guests, and downgrades it again. */
-import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
-import { buildReleased } from "../../../scripts/lib/released.mjs";
-import { buildExecutable } from "../../support/build.ts";
-import { runCli, type TestDaemon } from "../../support/daemon.ts";
+import type { Row, TestDaemon } from "../../support/daemon.ts";
+import { runShell } from "../../support/guest-shell.ts";
 import { Fleet, finished, must } from "../fleet.ts";
 
-/** Runs a shell script in a sandbox through the node's API, and returns its output. */
-async function shell(node: TestDaemon, id: string, script: string): Promise<string> {
-  const result = await node.cli(["sandbox", "exec", id, "--", "sh", "-c", script]);
-  expect(result).toMatchObject({ code: 0, stderr: "" });
-  return result.stdout.trim();
-}
+const shell = async (node: TestDaemon, id: string, script: string): Promise<string> =>
+  (await runShell(node, id, script)).trim();
 
 it("keeps running and paused guests and their volumes through an upgrade and back", async () => {
   const fleet = await Fleet.make();
   onTestFinished(() => fleet.remove());
-  const released = await buildReleased("f9e846cc");
-  const guestFiles = join(released, "../../../guest");
-  const installed = await runCli(released, ["guest", "install", "--dir", guestFiles]);
-  expect(installed).toMatchObject({ code: 0 });
-  const node = await fleet.add("qemu", ["--guest-dir", guestFiles]);
-  const old = await fleet.add("qemu", ["--guest-dir", guestFiles]);
+  const node = await fleet.add("qemu");
+  const old = await fleet.add("qemu");
   const template_id = await finished(node, await node.submit(await fleet.request("before")));
 
   /** Starts a sandbox with its id on its disk and on a volume of its own. */
-  const run = async (at: TestDaemon, sandbox_id: string) => {
+  const run = async (at: TestDaemon, sandbox_id: string, more: Row = {}) => {
     await must(at, "POST", "/v1/volumes", { name: sandbox_id, size_bytes: 16 * 1024 * 1024 });
     const volumes = [{ name: sandbox_id, path: "/data" }];
-    await must(at, "POST", "/v1/sandboxes", { sandbox_id, template_id, volumes });
+    await must(at, "POST", "/v1/sandboxes", { sandbox_id, template_id, volumes, ...more });
     await shell(at, sandbox_id, `echo ${sandbox_id} > /tmp/id; echo ${sandbox_id} > /data/id`);
   };
   /** Reads both files through each node, so that one of the two forwards the request. */
@@ -48,32 +38,42 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   await fleet.agree();
   expect(await old.get("/v1/sandboxes/paused")).toMatchObject({ status: "PAUSED" });
   await must(old, "POST", "/v1/sandboxes/paused/resume", {});
+  // A size of its own needs a base snapshot, which here boots from the release's guest files.
+  await run(node, "sized", { memory: "256Mi" });
+  await fleet.installGuest(node, "present");
   await run(node, "later");
-  await expectFiles("running", "paused", "at-old", "later");
+  await expectFiles("running", "paused", "at-old", "sized", "later");
+  await must(old, "POST", "/v1/sandboxes/at-old/move", { node: "n0" });
 
   // A build from steps at the old node, whose replica the upgraded node makes.
   const steps = [{ type: "run", words: ["sh", "-c", "echo built > /www/step.txt"] }];
   const build = { stages: [{ template: template_id, steps }], distribution_scope: ["n0"] };
   const built = await finished(old, await must(old, "POST", "/v1/templates/build", build));
+  await fleet.agree();
+  await fleet.expectCompatible();
+  await run(node, "leaving", { template_id: built });
+  await must(node, "POST", "/v1/sandboxes/leaving/move", { node: "n1" });
+  await expectFiles("at-old", "leaving");
+
   await must(node, "POST", "/v1/sandboxes/running/pause", {});
+  await must(node, "POST", "/v1/sandboxes/sized/stop", { grace_s: 0 });
+  await run(node, "durable", { durable: true });
+  await must(node, "POST", "/v1/sandboxes/durable/pause", {});
+  await run(node, "asleep", { sleep_after_s: 10 });
   await must(node, "POST", "/v1/sandboxes", { sandbox_id: "plain", template_id });
   await shell(node, "plain", "echo layered > /tmp/id");
   const { snapshot_id } = await must(node, "POST", "/v1/sandboxes/plain/snapshots", {});
   await must(node, "DELETE", "/v1/sandboxes/plain");
 
-  // The release cannot run memory layers, and refuses the data folder until they are expanded.
-  const present = await buildExecutable();
-  const expand = () => runCli(present, ["guest", "expand-memory", "--data-dir", node.dataDir]);
-  expect((await expand()).stderr).toContain("stop the daemon first");
-  await expect(fleet.restart(node, "released")).rejects.toThrow();
-  expect(node.output).toContain("snapshot.json was stored in version 2");
-  const folders = [`templates/${String(snapshot_id)}`, "sandboxes/running"];
-  const stdout = folders.map((folder) => `${join(node.dataDir, folder)}\n`).join("");
-  expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
+  await expect.poll(() => node.get("/v1/sandboxes/asleep")).toHaveProperty("asleep_since");
+  await fleet.installGuest(node, "released");
   await fleet.restart(node, "released");
   await fleet.agree();
-  await must(node, "POST", "/v1/sandboxes/running/resume", {});
-  await expectFiles("running", "paused", "later");
+  await fleet.expectCompatible();
+  for (const action of ["running/resume", "durable/resume", "sized/start"]) {
+    await must(node, "POST", `/v1/sandboxes/${action}`, {});
+  }
+  await expectFiles("running", "paused", "at-old", "sized", "later", "durable", "asleep");
   await must(node, "POST", "/v1/sandboxes", { sandbox_id: "built", template_id: built });
   expect(await shell(node, "built", "cat /www/step.txt")).toBe("built");
   await must(node, "POST", "/v1/sandboxes", { sandbox_id: "back", template_id: snapshot_id });

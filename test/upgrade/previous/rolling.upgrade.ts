@@ -1,7 +1,7 @@
 /** Takes three nodes under load through all eight mixes of two versions, and back. */
 import { afterEach, beforeEach, expect, inject, it, onTestFinished } from "vitest";
-import type { Row, TestDaemon } from "../support/daemon.ts";
-import { Fleet, finished, must } from "./fleet.ts";
+import type { Row, TestDaemon } from "../../support/daemon.ts";
+import { Fleet, finished, must } from "../fleet.ts";
 import { Load } from "./load.ts";
 
 /** Versions of the three nodes after each restart: 1 is the present one. */

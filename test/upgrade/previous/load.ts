@@ -1,7 +1,7 @@
 /** Resolves and writes at every node that is in service, as clients behind a load balancer do. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { waitFor, type TestDaemon } from "../support/daemon.ts";
-import { must } from "./fleet.ts";
+import { waitFor, type TestDaemon } from "../../support/daemon.ts";
+import { must } from "../fleet.ts";
 
 export class Load {
   readonly failures: string[] = [];
