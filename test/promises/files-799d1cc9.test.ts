@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { TestDaemon } from "../support/daemon.ts";
 import { projectOnto, releasedLists, unpackReleased } from "../support/released.ts";
+import { PROJECT_TOKENS } from "./three-tokens.ts";
 
 const BUNDLE_SIGNER = "12D3KooWBytJ4uPr2DF51bXzTb7ubR2DsL12DFpb7zwKkF98dkHR";
 const then = releasedLists("799d1cc9", "three");
@@ -44,13 +45,16 @@ it("restores the backup that 799d1cc9 itself refused, and backs its records up a
   expect(await daemon.cli(["restore", join(dir, "refused.backup"), "--detach"])).toMatchObject({
     code: 0,
   });
+  const headers = { authorization: `Bearer ${PROJECT_TOKENS.ops}` };
   const tags = then["tags"]!.map(({ name, template_id }) => ({ name, template_id }));
   for (const [kind, rows] of Object.entries({
     projects: then["projects"],
     tokens: then["tokens"],
     tags,
   })) {
-    expect(projectOnto(rows, await daemon.items(`/v1/${kind}`)), kind).toEqual(rows);
+    const response = await daemon.fetch(daemon.url, `/v1/${kind}`, { headers });
+    const { items } = (await response.json()) as { items: unknown };
+    expect(projectOnto(rows, items), kind).toEqual(rows);
   }
   const { stdout } = await daemon.cli(["backup", join(dir, "again.backup"), "--json"]);
   expect(JSON.parse(stdout)).toMatchObject({ templates: 4, snapshots: 1, tokens: 5, warnings: [] });

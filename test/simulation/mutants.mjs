@@ -278,8 +278,8 @@ export const MUTANTS = [
   {
     name: "a holder acknowledges a checkpoint that it has not flushed",
     file: "src/daemon/control/durability/copy-files.ts",
-    find: "    await files.flush(path);\n    return fetched;",
-    replace: "    return fetched;",
+    find: "await files.replace(scratch, this.#path(file));",
+    replace: "await files.link(scratch, this.#path(file));",
     scenario: "durable",
     seeds: 40,
   },

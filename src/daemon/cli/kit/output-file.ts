@@ -1,7 +1,9 @@
 /** Checks files that commands write before the work begins, which may take minutes. */
-import { constants } from "node:fs";
-import { access, stat } from "node:fs/promises";
+import { constants, createWriteStream } from "node:fs";
+import { access, stat, rename, rm } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
+import type { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { AppError, isAppError } from "../../../domain/core.ts";
 
 const refuse = (message: string, cause?: unknown): AppError =>
@@ -57,4 +59,26 @@ export function writeFailure(path: string, error: unknown): unknown {
   return new AppError(isFull ? "disk_space_low" : "internal", `${path} cannot be written`, {
     cause: error,
   });
+}
+
+/**
+ * Gives the file its name only when it is complete, so that a part never passes for the whole.
+ * @param checkSize throws to refuse the content
+ */
+export async function writeFileWhole(
+  body: Readable,
+  file: string,
+  checkSize?: (bytes: number) => void,
+): Promise<void> {
+  const partial = `${file}.part`;
+  try {
+    const output = createWriteStream(partial, { flags: "wx", flush: true });
+    await pipeline(body, output);
+    checkSize?.(output.bytesWritten);
+    await rename(partial, file);
+  } catch (error) {
+    const code = error instanceof Error && "code" in error ? error.code : undefined;
+    if (code !== "EEXIST") await rm(partial, { force: true });
+    throw writeFailure(file, error);
+  }
 }

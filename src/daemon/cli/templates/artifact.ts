@@ -1,12 +1,9 @@
-import { createWriteStream } from "node:fs";
-import { rename, rm } from "node:fs/promises";
-import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import { AppError, formatBytes, provenanceText } from "../../../domain/core.ts";
 import type { ArtifactInfo, Page, SpdxDocument } from "../../../domain/index.ts";
 import { registerUndelete } from "./gc.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { checkOutput, writeFailure } from "../kit/output-file.ts";
+import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { diskText, json, lines, table } from "../kit/table.ts";
 
 const path = (id: string, rest = ""): string => `/v1/artifacts/${encodeURIComponent(id)}${rest}`;
@@ -124,22 +121,11 @@ function registerDownload(group: Command, context: CliContext): void {
           signal: context.io.interrupted,
         });
         const expected = Number(response.headers["content-length"]);
-        // The file gets its name only when it is complete, so that half a file never passes for the
-        // artifact.
-        const partial = `${flags.output}.part`;
-        try {
-          const file = createWriteStream(partial, { flags: "wx" });
-          await pipeline(response, file);
-          if (file.bytesWritten !== expected) {
-            const got = `${file.bytesWritten} of ${expected} bytes`;
-            throw new AppError("artifact_corrupt", `artifact ${id} is incomplete: ${got}`);
-          }
-          await rename(partial, flags.output);
-        } catch (error) {
-          const code = error instanceof Error && "code" in error ? error.code : undefined;
-          if (code !== "EEXIST") await rm(partial, { force: true });
-          throw writeFailure(flags.output, error);
-        }
+        await writeFileWhole(response, flags.output, (bytes) => {
+          if (bytes === expected) return;
+          const got = `${bytes} of ${expected} bytes`;
+          throw new AppError("artifact_corrupt", `artifact ${id} is incomplete: ${got}`);
+        });
         context.io.out(`${flags.output}\n`);
       }),
     );

@@ -1,16 +1,15 @@
 /** `tpl export`, `snapshot export` and `import`: templates and snapshots as files. */
 import { once } from "node:events";
-import { createReadStream, createWriteStream } from "node:fs";
-import { open, rename, rm, stat } from "node:fs/promises";
+import { createReadStream } from "node:fs";
+import { open, stat } from "node:fs/promises";
 import { Readable } from "node:stream";
-import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import type { Imported } from "../../../domain/index.ts";
 import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { withOnDemand } from "../kit/create-options.ts";
-import { checkOutput, writeFailure } from "../kit/output-file.ts";
+import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { json, lines } from "../kit/table.ts";
 import { withWait } from "../kit/template-args.ts";
 
@@ -22,24 +21,6 @@ Examples:
 `;
 const BUNDLE_TYPE = "application/x-tar";
 const STANDARD = "-";
-
-/**
- * The file gets its name only when it is complete, so that half a bundle never passes for a whole
- * one.
- */
-async function writeFileWhole(body: Readable, file: string): Promise<void> {
-  const partial = `${file}.part`;
-  try {
-    await pipeline(body, createWriteStream(partial, { flags: "wx" }));
-    const written = await open(partial, "r+");
-    await written.sync().finally(() => written.close());
-    await rename(partial, file);
-  } catch (error) {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
-    if (code !== "EEXIST") await rm(partial, { force: true });
-    throw writeFailure(file, error);
-  }
-}
 
 /** Adds the `export` command to the group of a resource at `/v1/<resource>`. */
 export function registerExport(

@@ -126,7 +126,7 @@ export class Takeovers implements WorkKind {
     // Another request may have been faster, or only the response was lost.
     const { node_id: owner = "" } = (await owners.read(record_id)) ?? {};
     if (outages.isUp(owner)) return owner;
-    const why = failures.slice(0, MAX_TARGETS).map(({ message }) => message);
+    const why = [...new Set(failures.map(({ message }) => message))].slice(0, MAX_TARGETS);
     const what = `${toLabel(item)} has lost its node, and no other one took it: ${why.join("; ")}`;
     throw new AppError(failures[0]?.code ?? "no_capacity", what);
   }
