@@ -6,7 +6,7 @@ import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { buildReleased } from "../lib/released.mjs";
+import { RELEASES, buildReleased } from "../lib/released.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { freePorts } from "./ports.mjs";
 import { FREQUENT, OPERATIONS } from "./scale-operations.mjs";
@@ -227,10 +227,10 @@ async function compareAll(daemons) {
   return rows;
 }
 
-/** Starts release b0686d1 on the same data, because hosts differ in speed by twice or more. */
+/** Starts the previous release on the same data, because hosts differ much in speed. */
 async function printReleased(daemon, oursMs) {
   await daemon.kill();
-  await daemon.restart(await buildReleased("b0686d1"));
+  await daemon.restart(await buildReleased(RELEASES.at(-1)));
   const ms = Math.round((await probe(daemon)).now.wallMs);
   const memory = `with ${memoryMb(daemon, "VmHWM")} MB`;
   console.log(
