@@ -140,7 +140,10 @@ export class SandboxHandOver {
     sandbox.targetRef = toRef(info, MOVE_TARGET);
   }
 
-  /** Keeps an arriving sandbox's template. @throws AppError snapshot_not_found, snapshot_deleting */
+  /**
+   * Keeps the template of an arriving sandbox.
+   * @throws AppError snapshot_not_found, snapshot_deleting
+   */
   async protectTemplate(info: SandboxInfo): Promise<void> {
     const ref = toRef(info, MOVE_TARGET);
     this.#require(info.sandbox_id).targetRef = ref;

@@ -5,7 +5,7 @@ import type { StoredTokens } from "./sandbox-tokens.ts";
 /** Everything that a node's catalog has about a sandbox. */
 export interface SandboxRow {
   readonly info: SandboxInfo;
-  /** The request that started the sandbox. Absent if the row was rebuilt from the sandbox's files. */
+  /** The request that started the sandbox. Absent if the row was rebuilt from its files. */
   readonly spec?: SandboxRequest;
   readonly tokens?: StoredTokens;
 }

@@ -119,7 +119,7 @@ export class Sandbox implements SandboxModel {
   targetRef: ObservedRef | undefined;
   readonly #deps: SandboxDeps;
   readonly #parent: SandboxParent;
-  /** Has the keys `operation` and `tokens`: a caller gets its tokens also during a long operation. */
+  /** Has the keys `operation` and `tokens`: callers get tokens also during a long operation. */
   readonly #lock = new KeyedLock();
   #current: Version;
   /** The version that `commit` is writing. No write of an older version may follow. */
@@ -233,7 +233,7 @@ export class Sandbox implements SandboxModel {
     return next.info;
   }
 
-  /** Commits a new request, and then applies it to the guest. If that fails, the old one returns. */
+  /** Commits a new request and applies it to the guest. A failure restores the old request. */
   async reconfigure(
     spec: SandboxRequest,
     fields: Partial<SandboxInfo>,
@@ -322,7 +322,7 @@ export class Sandbox implements SandboxModel {
     this.#parent.onChange(this);
   }
 
-  /** Writes the newest version. The row and the ref that protects its files come and go together. */
+  /** Writes the newest version. The row is created and removed in one batch with its ref. */
   async #write(isFirst = false, others: readonly LocalWrite[] = []): Promise<void> {
     const { catalog, refs, ended } = this.#deps;
     const version = this.#pending ?? this.#current;

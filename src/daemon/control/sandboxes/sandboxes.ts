@@ -1,4 +1,4 @@
-/** The sandboxes of this host. Finds the sandbox of each request, and runs the operation in turn. */
+/** The sandboxes of this host. Finds the sandbox of each request, and runs its operation. */
 import {
   AppError,
   hasProcess,
@@ -152,8 +152,8 @@ export class Sandboxes {
   }
 
   /**
-   * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused sandbox
-   * with `auto_resume`.
+   * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused
+   * sandbox with `auto_resume`.
    * @throws AppError sandbox_not_found, and as `resume`
    */
   async wake(idOrName: string): Promise<void> {

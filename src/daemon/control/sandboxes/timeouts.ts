@@ -38,7 +38,7 @@ export function changeTimeout(
   return sandbox.commit({ type: "update", fields: timeoutFields(info, request, clock.now()) });
 }
 
-/** Gives the sandboxes of projects the deadlines that follow from their projects' current limits. */
+/** Gives the sandboxes of projects the deadlines that follow from the current limits. */
 export async function applyLimits({ registry, admission, clock }: SandboxContext): Promise<void> {
   for (const sandbox of registry.listed()) {
     const { info, operation } = sandbox;

@@ -13,8 +13,16 @@ import {
 
 const at = (seconds: number) => new Date(seconds * 1_000).toISOString();
 const info = sandboxSchema.parse({
-  ...{ sandbox_id: "sb", template_id: "tpl", node_id: "a", project: "acme", status: "RUNNING" },
-  ...{ ports: {}, labels: {}, timings: {}, created_at: at(0), timeout_s: 60 },
+  sandbox_id: "sb",
+  template_id: "tpl",
+  node_id: "a",
+  project: "acme",
+  status: "RUNNING",
+  ports: {},
+  labels: {},
+  timings: {},
+  created_at: at(0),
+  timeout_s: 60,
 });
 const end = { reason: "exited", at: at(5) } as const;
 const found = { sandboxId: "sb", templateId: "tpl", pid: 7, ports: {}, timings: {} };

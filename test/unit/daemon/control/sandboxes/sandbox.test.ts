@@ -263,7 +263,7 @@ it("a deadline may be months away, and does not move when the host's clock is se
   const DAY_MS = 24 * 3_600_000;
   const clock = steppedClock();
   let skewMs = 0;
-  const after = vi.fn(clock.after);
+  const after = vi.fn(clock.after.bind(clock));
   await restart(undefined, { sandboxClock: { ...clock, after, now: () => clock.now() + skewMs } });
   await run("new", { timeout_s: (90 * DAY_MS) / 1_000 });
   skewMs = 100 * DAY_MS;
