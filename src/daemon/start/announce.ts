@@ -1,15 +1,14 @@
 /** Notifies open pages and event streams of changes in the cluster or its transfers. */
-import type { Clock } from "../../domain/index.ts";
 import type { State } from "./state.ts";
 
 /** At most one event of a kind goes out per second. */
 const CLUSTER_EVENT_MS = 1_000;
 
-type AnnounceState = Pick<State, "catalog" | "cluster" | "hub">;
+type AnnounceState = Pick<State, "catalog" | "cluster" | "hub" | "clock">;
 
 /** Publishes one event for any change of the cluster: readers then fetch the view. */
-export function announceCluster(state: AnnounceState, clock: Clock): () => Promise<void> {
-  const { catalog, cluster, hub } = state;
+export function announceCluster(state: AnnounceState): () => Promise<void> {
+  const { catalog, cluster, hub, clock } = state;
   let timer: { cancel(): void } | undefined;
   const soon = () => {
     timer ??= clock.after(CLUSTER_EVENT_MS, () => {
@@ -25,7 +24,7 @@ export function announceCluster(state: AnnounceState, clock: Clock): () => Promi
       if (kind === "leader") soon();
     }),
   ];
-  const stopSwarms = announceSwarms(state, clock);
+  const stopSwarms = announceSwarms(state);
   return async () => {
     timer?.cancel();
     stopSwarms();
@@ -37,7 +36,7 @@ export function announceCluster(state: AnnounceState, clock: Clock): () => Promi
  * Publishes changes in the progress of transfers. Progress writes no catalog entries, so the swarms
  * are polled each second while any transfer is incomplete.
  */
-function announceSwarms({ catalog, cluster, hub }: AnnounceState, clock: Clock): () => void {
+function announceSwarms({ catalog, cluster, hub, clock }: AnnounceState): () => void {
   /** Incomplete swarms of the last poll, as JSON by artifact id. */
   let last = new Map<string, string>();
   let timer: { cancel(): void } | undefined;

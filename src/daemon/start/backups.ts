@@ -18,7 +18,7 @@ import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
 import { readBucketKey } from "./bucket-secrets.ts";
 import type { Work } from "./builds.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 
@@ -47,12 +47,8 @@ async function saveBucketKey({ bucket_url, bucket_key_file }: Config) {
   }
 }
 
-async function createHeader(
-  deps: DaemonDeps,
-  state: State,
-  files: BackupFiles,
-): Promise<BackupHeader> {
-  const { key, warning } = await saveBucketKey(deps.config);
+async function createHeader(state: State, files: BackupFiles): Promise<BackupHeader> {
+  const { key, warning } = await saveBucketKey(state.config);
   const unread = state.catalog.quarantinedRows().length;
   const doubts = [
     whyOutOfTouch(state),
@@ -62,12 +58,12 @@ async function createHeader(
   return {
     format: BACKUP_FORMAT,
     version: BACKUP_VERSION,
-    created_at: timestampNow(deps.clock),
-    node_id: deps.config.node_id,
-    cluster_id: state.cluster.members.config()?.cluster_id ?? "",
-    program: `templatecenter ${deps.version}`,
+    created_at: timestampNow(state.clock),
+    node_id: state.config.node_id,
+    cluster_id: state.members.config()?.cluster_id ?? "",
+    program: `templatecenter ${state.version}`,
     files,
-    settings: changedSettings(deps.config),
+    settings: changedSettings(state.config),
     ...(key !== undefined && { bucket_key: key }),
     warnings: [
       ...doubts.filter(Boolean).map((doubt) => `records may be missing: ${doubt}`),
@@ -83,13 +79,12 @@ type BackupDeps = Pick<Runtime, "driver" | "replicas"> &
   };
 
 export function openBackups(
-  deps: DaemonDeps,
   state: State,
   { services, driver, replicas, files, artifacts, bucket }: BackupDeps,
   opened: Closers,
 ): Backups {
-  const { config, clock, random } = deps;
-  const shared = { ...state, clock, random, log: deps.log.child({ module: "backup" }) };
+  const { config, clock, random } = state;
+  const shared = forModule(state, "backup");
   const rebuilder = new Rebuilder({
     ...shared,
     async redo(id) {
@@ -109,7 +104,7 @@ export function openBackups(
     async *write(wanted, context) {
       const { captureRecords, writeBackup } = await import("../control/backups/write.ts");
       yield* writeBackup({
-        header: await createHeader(deps, state, wanted),
+        header: await createHeader(state, wanted),
         records: captureRecords(state.catalog),
         async open(id) {
           await clock.sleep(0);

@@ -24,7 +24,6 @@ import type { Copies } from "../control/durability/copies.ts";
 import type { CheckpointHolder } from "../control/durability/holder.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
-import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 
@@ -41,31 +40,25 @@ export interface BucketWork {
 }
 
 export function createBucketWork(
-  { config, clock, random, metrics }: DaemonDeps,
   state: State,
   { driver, replicas, checkpointFiles: localFiles }: Runtime,
   { close, ...own }: OpenedBucket,
 ): BucketWork {
-  const { catalog, records, nodes, cluster, store, provenances } = state;
+  const { config, metrics, catalog, records, nodes } = state;
   const isUser = ({ node_id, healthy, bucket }: NodeFact): boolean =>
     node_id === nodes.self ||
     (healthy && bucket?.key_id === own.bucket.key?.id && bucket?.problem === undefined);
   const base = {
+    ...state,
     ...own,
-    catalog,
-    records,
-    nodes,
     compress,
-    clock,
-    random,
-    queues: state.queues,
     graceMs: config.bucket_grace_ms,
-    ownFolder: () => findOwnFolder({ records, members: cluster.members, random }),
+    ownFolder: () => findOwnFolder(state),
     listUsers: () => nodes.all().filter(isUser),
   };
   const entries = new Entries(base);
   const shared = { ...base, entries };
-  const images = new BucketImages({ ...shared, store, provenances });
+  const images = new BucketImages(shared);
   const snapshots = new BucketSnapshots({ ...shared, driver, replicas, localFiles });
   let attached: Copies | undefined;
   const copies = (): Copies => {

@@ -13,9 +13,7 @@ import { createRootfsBuilder } from "../images/rootfs-builder.ts";
 import { listRootfsPackages } from "../images/rootfs-packages.ts";
 import { hostPlatform } from "../images/source/platform.ts";
 import { createImageSource } from "../images/source/source.ts";
-import type { DaemonDeps } from "./deps.ts";
-import { whyOutOfTouch } from "../control/records/agreement.ts";
-import { isolatesGuests } from "./guest-network.ts";
+import { forModule } from "./deps.ts";
 import { sourceOptions } from "./secrets.ts";
 import type { State } from "./state.ts";
 import type { GuestMemory } from "../control/builds/build-guest.ts";
@@ -48,8 +46,8 @@ interface Guests {
   readonly memory: GuestMemory;
 }
 
-export async function openBuilds(deps: DaemonDeps, state: State, runtime: Guests): Promise<Work> {
-  const { config, log, clock, random } = deps;
+export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
+  const { config, log, clock, random } = state;
   const source = createImageSource({
     clock,
     random,
@@ -57,8 +55,8 @@ export async function openBuilds(deps: DaemonDeps, state: State, runtime: Guests
     options: await sourceOptions(config),
   });
   const scratch = (jobId: string) => join(state.dirs.work, `job-${jobId}`);
-  const made = openSteps(deps, state, runtime);
-  return createBuilds(deps, state, {
+  const made = openSteps(state, runtime);
+  return createBuilds(state, {
     ...made,
     source,
     builder: createRootfsBuilder({ clock }),
@@ -74,30 +72,22 @@ export async function openBuilds(deps: DaemonDeps, state: State, runtime: Guests
 }
 
 /** Creates what runs the steps of builds. */
-function openSteps(deps: DaemonDeps, state: State, { driver, memory }: Guests) {
-  const { config, log, clock, random } = deps;
-  const { folders, dirs, space, swarm, records, facts, store, provenances } = state;
-  const common = { folders, clock, random, log: log.child({ module: "steps" }) };
+function openSteps(state: State, { driver, memory }: Guests) {
+  const { config, dirs } = state;
+  const common = forModule(state, "steps");
   const limitBytes = config.build_cache_bytes;
   const stepCache = new StepCache({ ...common, driver, dir: dirs.builds, limitBytes });
   state.buildCache.bytes = () => stepCache.bytes;
-  const uploads = new Uploads({ ...common, space, dir: dirs.uploads });
+  const uploads = new Uploads({ ...common, dir: dirs.uploads });
   const steps = createStepBuilds({
     ...common,
     driver,
     memory,
-    space,
-    swarm,
-    records,
-    facts,
-    store,
-    provenances,
     cache: stepCache,
     archives: { list: listArchive, change: changeArchive, write: writeArchive },
     listPackages: listRootfsPackages,
     upload: (hash) => uploads.read(hash),
     sandboxesDir: dirs.sandboxes,
-    isolateGuests: isolatesGuests(config),
   });
   return { steps, stepCache, uploads };
 }
@@ -113,14 +103,10 @@ interface SourceDeps extends Pick<
 
 /** Creates the build workers over any image source and any builder. */
 export function createBuilds(
-  deps: DaemonDeps,
   state: State,
   { builder, stepCache, uploads, ...sourceDeps }: SourceDeps,
 ): Work {
-  const { config, log, clock, random, metrics } = deps;
-  const { catalog, records, facts, jobLog, store, folders, space, pins, mounts } = state;
-  const { cluster, nodes, leases, jobRpc, diskRpc } = state;
-  const { transport, members } = cluster;
+  const { config, clock, random, metrics, records, space, jobRpc, diskRpc } = state;
   const isBuilding = (builder: Builder) =>
     isLedBy(
       records.get("leader", builder.template_id),
@@ -130,16 +116,7 @@ export function createBuilds(
   const files = new KeyedLock();
   const grace = new GraceTimes(clock, config.artifact_grace_ms);
   const cleanup = createCleanup({
-    catalog,
-    records,
-    facts,
-    store,
-    nodes,
-    pins,
-    onDemand: state.onDemand,
-    clock,
-    log: log.child({ module: "gc" }),
-    isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
+    ...forModule(state, "gc"),
     confirmHolding: (nodeId, { artifact_id, digest }) => diskRpc.holds(nodeId, artifact_id, digest),
     isBuilding,
     graceMs: config.artifact_grace_ms,
@@ -147,18 +124,10 @@ export function createBuilds(
     files,
   });
   const artifacts = createArtifacts({
-    catalog,
-    records,
-    facts,
-    store,
-    folders,
+    ...forModule(state, "artifacts"),
     cleanup,
     files,
     builder,
-    clock,
-    random,
-    log: log.child({ module: "artifacts" }),
-    provenances: state.provenances,
     reserveSpace: (image) => space.reserve(neededBytes(image), "build"),
     isBuilding,
     confirmBuilding: async (builder) =>
@@ -167,30 +136,18 @@ export function createBuilds(
         await state.records.read("session", builder.node_id),
         builder,
       ),
-    isHeldElsewhere: (artifact) => isHeldElsewhere({ ...state, clock }, config.node_id, artifact),
+    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
   });
   const builds = new BuildsWorker({
-    queues: state.queues,
+    ...forModule(state, "builds"),
     ...sourceDeps,
-    templateQuota: state.templateQuota,
-    catalog,
-    records,
-    facts,
-    nodes,
-    leases,
-    jobLog,
     artifacts,
-    clock,
-    log: log.child({ module: "builds" }),
     concurrency: config.concurrent_builds,
     onJobEnd: (job) => metrics.jobEnded(job),
     fetchCredentials: (job) => jobRpc.credentials(job),
   });
   serveJobRpc({
-    transport,
-    members,
-    records,
-    jobLog,
+    ...state,
     getCredentials: (jobId) => builds.getCredentials(jobId),
   });
   return {

@@ -4,43 +4,32 @@ import { createExports } from "../control/bundles/exports.ts";
 import { createImports } from "../control/bundles/imports.ts";
 import { createRelay } from "../control/bundles/relay.ts";
 import { withoutRecord } from "../control/jobs/find-jobs.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
 
+interface BundleDeps extends Pick<Work, "files"> {
+  readonly templates: Pick<TemplateService, "get">;
+  readonly refuseWhenDraining: () => void;
+}
+
 export function createBundleService(
-  deps: DaemonDeps,
   state: State,
   { driver, replicas }: Pick<Runtime, "driver" | "replicas">,
-  { files }: Pick<Work, "files">,
-  {
-    templates,
-    refuseWhenDraining,
-  }: { readonly templates: Pick<TemplateService, "get">; readonly refuseWhenDraining: () => void },
+  { files, templates, refuseWhenDraining }: BundleDeps,
 ): BundleService {
-  const { config, log, clock, random, version } = deps;
-  const { catalog, records, facts, jobLog, store, space, nodes, membership } = state;
-  const { members, transport } = state.cluster;
+  const { config, records, nodes, membership } = state;
   const signer = () => membership.signer();
-  const shared = { records, facts, store, driver, replicas, members, signer, clock };
-  const exports = createExports({ ...shared, catalog, version });
+  const shared = { ...state, driver, replicas, signer };
+  const exports = createExports(shared);
   const imports = createImports({
-    ...shared,
-    provenances: state.provenances,
-    nodes,
-    space,
-    jobLog,
+    ...forModule(shared, "import"),
     files,
-    random,
-    log: log.child({ module: "import" }),
     jobDeadlineMs: config.job_deadline_ms,
   });
   const relay = createRelay({
-    transport,
-    members,
-    clock,
-    random,
+    ...state,
     isUp: (nodeId) => nodes.get(nodeId)?.healthy === true,
     async open(id, signal) {
       const record = records.get("template", id);

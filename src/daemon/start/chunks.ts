@@ -8,8 +8,9 @@ import {
 } from "../../domain/index.ts";
 import { ChunkFiles, ChunkImages } from "../../storage/index.ts";
 import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-store.ts";
+import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { DiskServer } from "../runtime/nbd/disk-server.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule, type DaemonDeps } from "./deps.ts";
 
 export interface OpenedChunkFiles {
   readonly cache: ChunkCache;
@@ -44,15 +45,15 @@ export async function openChunkFiles(
 }
 
 export function createChunks(
-  { clock, log: parent, metrics, version }: DaemonDeps,
-  parts: Omit<ChunkStoreDeps, "clock" | "log" | "onFetched" | "onPrepare">,
+  node: DaemonDeps & AllNodeDeps,
+  parts: Omit<ChunkStoreDeps, keyof AllNodeDeps | "onFetched" | "onPrepare">,
   opened: (() => Promise<void>)[],
 ): Chunks {
-  const log = parent.child({ module: "chunks" });
+  const deps = forModule(node, "chunks");
+  const { clock, log, metrics, version } = deps;
   const chunks: NodeChunkStore = new NodeChunkStore({
+    ...deps,
     ...parts,
-    clock,
-    log,
     onFetched: (reason, bytes) => metrics.chunks.fetched(reason, bytes),
     onPrepare: () => disks.warm(),
   });

@@ -12,8 +12,6 @@ import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { RETRY, type WorkQueue } from "../control/work/work-queue.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
-import { isolatesGuests } from "./guest-network.ts";
-import type { DaemonDeps } from "./deps.ts";
 import type { HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createControl, type Control } from "./services.ts";
@@ -44,26 +42,15 @@ export interface Core extends Control {
   readonly alive: () => boolean;
 }
 
-export function createCore(
-  deps: DaemonDeps,
-  state: State,
-  runtime: Runtime,
-  work: Work,
-  host: HostDeps,
-): Core {
-  const { config, log, clock, version } = deps;
-  const { cluster, facts, meter } = state;
+export function createCore(state: State, runtime: Runtime, work: Work, host: HostDeps): Core {
+  const { config, log, clock, cluster } = state;
   const publishNode = createNodeFact({
-    facts,
+    ...state,
     driver: runtime.driver,
     driverDetail: runtime.detail,
     ...(runtime.failure === undefined ? {} : { driverFailure: runtime.failure }),
     isApiExposed: () =>
-      config.api_token_file === "" && !state.accessTokens.isRequired() && !isolatesGuests(config),
-    clock,
-    log,
-    meter,
-    version,
+      config.api_token_file === "" && !state.accessTokens.isRequired() && !state.isolateGuests,
     nodeIp: runtime.nodeIp,
     address: host.address,
     certificateEnd: host.certificateEnd,
@@ -81,7 +68,7 @@ export function createCore(
     unpublishedAddresses: () => cluster.unpublishedAddresses(),
     auditHead: () => state.auditTrail.publishedHead(),
   });
-  const control = createControl(deps, state, runtime, work, { ...host, publishNode });
+  const control = createControl(state, runtime, work, { ...host, publishNode });
   let lastRound = clock.monotonic();
   return {
     ...control,
@@ -93,7 +80,7 @@ export function createCore(
       await recoverArtifacts(work.artifacts, log);
       await control.durability.load();
       await control.moves.recover();
-      startCounting(deps, state, runtime);
+      startCounting(state, runtime);
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),
         volumes: () => state.volumes.list(),
@@ -117,15 +104,15 @@ export function createCore(
         run: () => publishNode().finally(() => (lastRound = clock.monotonic())),
       });
       opened.push(async () => void heartbeat.stop());
-      await startWorkers(deps, state, runtime, { ...work, ...control }, opened);
+      await startWorkers(state, runtime, { ...work, ...control }, opened);
     },
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
 }
 
 /** Tells the disk meter and the quotas about this node's sandboxes and volumes. */
-function startCounting({ clock }: DaemonDeps, state: State, { sandboxes }: Runtime): void {
-  const { volumes, holders, quotas } = state;
+function startCounting(state: State, { sandboxes }: Runtime): void {
+  const { clock, volumes, holders, quotas } = state;
   holders.measure = createHolderMeter({ sandboxes, volumes, clock });
   quotas.start((project) => [
     ...sandboxes.holdings(project),

@@ -71,9 +71,9 @@ export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
 async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const { config, clock, health, metrics, version } = deps;
   const state = await openState(deps, opened);
-  const driven = await openRuntime(deps, state, opened);
-  const work = await openBuilds(deps, state, driven);
-  const runtime = { ...driven, snapshotWork: createSnapshotWork(deps, state, driven, work) };
+  const driven = await openRuntime(state, opened);
+  const work = await openBuilds(state, driven);
+  const runtime = { ...driven, snapshotWork: createSnapshotWork(state, driven, work) };
   const { catalog, membership, cluster, queues } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
@@ -82,8 +82,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const http: { listening?: Listening } = {};
   const bucket =
     state.openedBucket &&
-    (await import("./bucket.ts")).createBucketWork(deps, state, runtime, state.openedBucket);
-  const core = createCore(deps, state, runtime, work, {
+    (await import("./bucket.ts")).createBucketWork(state, runtime, state.openedBucket);
+  const core = createCore(state, runtime, work, {
     bucket,
     isDraining: () => draining,
     restart,
@@ -103,9 +103,9 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(() => core.usage.meter.stop());
   opened.push(() => core.history.stop());
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
-  const disk = createDisk(deps, state, runtime, work);
-  const sandboxHistory = openSandboxHistory(deps, state, runtime, opened);
-  const webhooks = await openWebhooks(deps, state, runtime, opened);
+  const disk = createDisk(state, runtime, work);
+  const sandboxHistory = openSandboxHistory(state, runtime, opened);
+  const webhooks = await openWebhooks(state, runtime, opened);
   await work.stepCache?.load();
   health.opened(catalog, () => state.meter.latest());
   const hasQuorum = () => quorumView({ cluster }).available;
@@ -113,7 +113,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   metrics.watchQueues(() => queues.status());
   await core.work(opened);
   bucket?.start(opened);
-  const autoDelete = new AutoDelete({ ...runtime, hub: state.hub, queues: state.queues });
+  const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({ ...runtime, autoDelete });
   const relayDeps = { ...runtime, nodes: state.nodes, ...cluster, durability: core.durability };
@@ -122,7 +122,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
   const restoring = { ...runtime, ...work, services, bucket: bucket?.restore };
-  const backups = openBackups(deps, state, restoring, opened);
+  const backups = openBackups(state, restoring, opened);
   const served = {
     catalog,
     services,

@@ -5,29 +5,19 @@ import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
-import { whyOutOfTouch } from "../control/records/agreement.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
 
 export function createDisk(
-  deps: DaemonDeps,
   state: State,
   { replicas }: Pick<Runtime, "replicas">,
   { cleanup, stepCache }: Pick<Work, "cleanup" | "stepCache">,
 ): { readonly orphans: Orphans; readonly evictions: Evictions } {
-  const { config, log, clock, metrics } = deps;
-  const { catalog, records, facts, cluster } = state;
-  const { store, meter, pins, mounts, preexisting } = state;
-  const isInTouch = () => whyOutOfTouch({ cluster, mounts }) === "";
+  const { config, metrics, meter, pins, mounts } = state;
   const known = createDataLayout({
-    catalog,
-    records,
-    facts,
-    store,
-    pins,
-    dataDir: config.data_dir,
+    ...state,
     isWorking: (templateId) => replicas.isWorking(templateId),
   });
   // The evictions that are reported with the orphans depend on the same reasons.
@@ -36,22 +26,16 @@ export function createDisk(
     return storage !== undefined && isDiskFull(storage);
   };
   const orphans = createOrphans({
-    nodeId: config.node_id,
-    dataDir: config.data_dir,
+    ...forModule(state, "orphans"),
     workDir: state.dirs.work,
     layout: known.layout,
     prepare: (withReasons) => known.prepare(withReasons || isShort()),
     graceMs: config.orphan_grace_ms,
-    clock,
-    log: log.child({ module: "orphans" }),
     onSwept: (folder, bytes) => metrics.orphanSwept(folder, bytes),
     assertRemovable: () => mounts.assertSame(),
   });
   const evictions = createEvictions({
-    records,
-    store,
-    meter,
-    nodeId: config.node_id,
+    ...forModule(state, "eviction"),
     cleanup,
     orphans,
     async reclaimCache(bytes) {
@@ -61,32 +45,15 @@ export function createDisk(
       if (freed > 0) await pins.refresh();
       return freed + (await state.chunks.reclaim(bytes - freed));
     },
-    log: log.child({ module: "eviction" }),
-    isInTouch,
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
   });
   state.space.onShort((bytes) => evictions.reclaim(bytes));
-  const unusable = () =>
-    findUnusable({
-      nodeId: config.node_id,
-      catalog,
-      store,
-      mounts,
-      preexisting,
-      volumes: state.volumes,
-    });
-  const remove = createRemoval({
-    nodeId: config.node_id,
-    catalog,
-    orphans,
-    preexisting,
-    isInTouch,
-  });
+  const remove = createRemoval({ ...state, orphans });
   state.reclaimable.collect = async (sweep, removed) => {
     if (removed !== undefined) return { ...(await remove(removed)), evictions: [] };
     const found = await (sweep ? orphans.sweep() : orphans.find());
-    if (sweep) await dropSpareCopies({ ...state, nodeId: config.node_id, cleanup, log });
-    return { orphans: found, unusable: unusable(), evictions: [...evictions.due()] };
+    if (sweep) await dropSpareCopies({ ...state, cleanup });
+    return { orphans: found, unusable: findUnusable(state), evictions: [...evictions.due()] };
   };
   metrics.watchOrphans(() => orphans.latest());
   return { orphans, evictions };

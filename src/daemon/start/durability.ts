@@ -3,27 +3,23 @@ import { join } from "node:path";
 import { Durability } from "../control/durability/durability.ts";
 import type { Moves } from "../control/migration/moves.ts";
 import type { BucketWork } from "./bucket.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 
 export function createDurability(
-  { config, log }: DaemonDeps,
-  { inventory, folders, hub, queues }: State,
+  state: State,
   { shared }: Moves,
   bucket: BucketWork | undefined,
 ): Durability {
   const deps = {
     ...shared.moveDeps,
     ...shared,
-    inventory,
-    folders,
-    queues,
-    copiesDir: join(config.data_dir, "copies"),
+    ...forModule(state, "durability"),
+    copiesDir: join(state.dataDir, "copies"),
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
-    repairAfterMs: config.durable_repair_after_ms,
-    log: log.child({ module: "durability" }),
+    repairAfterMs: state.config.durable_repair_after_ms,
   };
-  const durability = new Durability(deps, hub);
+  const durability = new Durability(deps, state.hub);
   bucket?.attach(durability.copies);
   return durability;
 }

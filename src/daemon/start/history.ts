@@ -6,7 +6,7 @@ import { createHistoryService } from "../control/history/history-service.ts";
 import { HistoryRecorder, type HostUse } from "../control/history/recorder.ts";
 import { SandboxSampler } from "../control/history/sandbox-sampler.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -28,12 +28,12 @@ const NO_FILES: HistoryFiles = {
 };
 
 export function createHistory(
-  { config, clock, log }: DaemonDeps,
-  { cluster, meter, projects }: State,
+  state: State,
   runtime: Runtime,
   { cpuCount, memoryBytes, meters }: HostLoad & HistoryHost,
   services: Pick<Services, "nodes" | "sandboxes">,
 ): { readonly service: HistoryService; readonly recorder: HistoryRecorder } {
+  const { config, clock, meter } = state;
   const measureHost = async (): Promise<HostUse> => {
     const [share, available = Infinity] = await Promise.all([
       meters?.busyShare(),
@@ -51,23 +51,12 @@ export function createHistory(
   };
   const sampler = new SandboxSampler({ driver: runtime.driver, clock });
   const recorder = new HistoryRecorder({
+    ...forModule(state, "history"),
     history: new HistoryLog(meters?.files ?? NO_FILES, join(config.data_dir, "history")),
     sampler,
     listSandboxes: () => runtime.sandboxes.list(),
     measureHost,
-    clock,
-    log: log.child({ module: "history" }),
   });
-  const { transport, members, liveness } = cluster;
-  const service = createHistoryService({
-    ...services,
-    transport,
-    members,
-    recorder,
-    sampler,
-    projects,
-    isUp: (nodeId) => liveness.isUp(nodeId),
-    clock,
-  });
+  const service = createHistoryService({ ...state, ...services, recorder, sampler });
   return { service, recorder };
 }

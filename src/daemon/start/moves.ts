@@ -3,31 +3,23 @@ import { join } from "node:path";
 import type { MovesDeps } from "../control/migration/deps.ts";
 import { Moves } from "../control/migration/moves.ts";
 import { listStranded, rescueSnapshot } from "../control/snapshots/snapshot-copies.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
 export function createMoves(
-  { config, clock, random, log }: DaemonDeps,
-  { catalog, records, nodes, cluster, volumes, inventory, store, space, dirs, ...state }: State,
+  state: State,
   { sandboxes, replicas, driver, memory, checkpointFiles, compress }: Runtime,
   { starts, fetchLoad }: Pick<MovesDeps, "starts" | "fetchLoad">,
 ): Moves {
+  const { config, records, store, dirs } = state;
   return new Moves({
-    transport: cluster.transport,
-    members: cluster.members,
-    catalog,
-    records,
-    nodes,
+    ...forModule(state, "moves"),
     sandboxes,
-    volumes,
-    inventory,
     replicas,
     driver,
-    store,
     files: checkpointFiles,
     compress,
-    space,
     memory,
     starts,
     fetchLoad,
@@ -44,13 +36,10 @@ export function createMoves(
         : state.swarm.fetch(artifact, options));
     },
     snapshots: {
-      listStranded: () => listStranded({ catalog, records, nodes, clock }),
-      rescue: (id, signal) => rescueSnapshot({ catalog, records, nodes, clock }, id, signal),
+      listStranded: () => listStranded(state),
+      rescue: (id, signal) => rescueSnapshot(state, id, signal),
     },
     sandboxesDir: dirs.sandboxes,
     basesDir: join(config.data_dir, "bases"),
-    clock,
-    random,
-    log: log.child({ module: "moves" }),
   });
 }

@@ -13,7 +13,7 @@ import { readManifest } from "../host/bulk/file-manifest.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
 import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
@@ -22,7 +22,7 @@ import { EndedSandboxes } from "../control/sandboxes/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
-import { isolatesGuests, NodeNetworkWatcher } from "./guest-network.ts";
+import { NodeNetworkWatcher } from "./guest-network.ts";
 import type { Closers, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
@@ -84,21 +84,17 @@ function assertReplica({ facts }: Pick<State, "facts">, templateId: string): voi
 }
 
 function createMemoryAdmission(
-  { config, clock }: DaemonDeps,
+  { config, clock, nodeId }: State,
   available: DriverDeps["availableMemory"] = () => Promise.resolve(Infinity),
 ): MemoryAdmission {
-  const { node_id: nodeId, memory_reserve: wanted } = config;
+  const { memory_reserve: wanted } = config;
   const ofHost = Math.min(LIMITS.memoryReserveBytes, totalmem() * LIMITS.memoryReserveShare);
   const reserveBytes = wanted === "auto" ? ofHost : wanted * 1024 ** 2;
   return new MemoryAdmission({ nodeId, available, reserveBytes, totalBytes: totalmem(), clock });
 }
 
-export async function openRuntime(
-  deps: DaemonDeps,
-  state: State,
-  opened: Closers,
-): Promise<OpenedRuntime> {
-  const { config, log, clock, random, bulk } = deps;
+export async function openRuntime(state: State, opened: Closers): Promise<OpenedRuntime> {
+  const { config, log, clock, random, bulk } = state;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
   const nodeNetwork = new NodeNetworkWatcher({ config, catalog: state.catalog, clock });
   opened.push(async () => nodeNetwork.stop());
@@ -128,7 +124,7 @@ export async function openRuntime(
   const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
   const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
-  return createRuntime(deps, state, { ...made, ...own, ...moving });
+  return createRuntime(state, { ...made, ...own, ...moving });
 }
 
 /** Finds what earlier runs recorded about this host's driver. */
@@ -148,7 +144,6 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
 
 /** Creates the runtime over any driver. */
 export async function createRuntime(
-  deps: DaemonDeps,
   state: State,
   {
     foreignSandboxes,
@@ -157,58 +152,30 @@ export async function createRuntime(
   }: DriverDeps & { readonly foreignSandboxes?: ForeignSandboxes },
 ): Promise<OpenedRuntime> {
   const { driver, nodeIp } = driverDeps;
-  const { config, log, clock, random, metrics, tracer } = deps;
-  const { catalog, records, facts, hub, jobLog } = state;
-  const { dirs, store, folders, space, volumes, mounts, cluster, swarm, nodes } = state;
-  const isolateGuests = isolatesGuests(config);
-  const refDeps = { catalog, records, facts, clock, log: log.child({ module: "refs" }), nodeIp };
+  const { config, metrics, catalog, dirs, mounts } = state;
+  const refDeps = { ...forModule(state, "refs"), nodeIp };
   const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
-  const memory = createMemoryAdmission(deps, availableMemory);
+  const memory = createMemoryAdmission(state, availableMemory);
   const sandboxes = new Sandboxes({
-    queues: state.queues,
-    catalog,
-    ended: new EndedSandboxes({ catalog, folders, dir: dirs.ended, clock, log }),
+    ...forModule(state, "sandboxes"),
+    ended: new EndedSandboxes({ ...state, dir: dirs.ended }),
     refs,
     driver,
     ...(foreignSandboxes === undefined ? {} : { foreignSandboxes }),
-    hub,
-    space,
-    volumes,
     memory,
-    quotas: state.quotas,
-    clock,
-    random,
-    tracer,
-    log: log.child({ module: "sandboxes" }),
-    nodeId: config.node_id,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
-    isolateGuests,
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
   const replicas: ReplicasWorker = new ReplicasWorker({
-    queues: state.queues,
-    bases: createSharedBases(deps, state, driver, (id) => replicas.made(id)),
-    catalog,
-    records,
-    facts,
-    store,
-    swarm,
-    chunks: state.chunks,
-    onDemand: state.onDemand,
+    ...forModule(state, "replicas"),
+    bases: new SharedBases({ ...state, driver, findReplica: (id) => replicas.made(id) }),
     driver,
-    folders,
-    jobLog,
-    space,
-    clock,
-    tracer,
-    log: log.child({ module: "replicas" }),
     nodeIp,
     templatesDir: dirs.templates,
     concurrency: config.concurrent_boots,
-    isolateGuests,
-    isHeldElsewhere: (artifact) => isHeldElsewhere({ ...state, clock }, config.node_id, artifact),
+    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
     inUse: (templateId, generation) =>
       // When the folders have moved or the record is unreadable, sandboxes may use it unseen.
       mounts.changed() !== undefined ||
@@ -218,93 +185,51 @@ export async function createRuntime(
         : sandboxes.runsOn(templateId, generation)),
   });
   const clusterRefs = createClusterRefs({
+    ...state,
     refs,
-    nodes,
-    transport: cluster.transport,
-    members: cluster.members,
-    assertReplica: (id) => assertReplica({ facts }, id),
+    assertReplica: (id) => assertReplica(state, id),
   });
-  const rpc = createRpcServices(deps, state, { driver, sandboxes });
-  const compatScan = new CompatScanWorker({
-    queues: state.queues,
-    catalog,
-    facts,
-    clock,
-    log: log.child({ module: "compat" }),
-  });
-  return { ...driverDeps, ...rpc, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
-}
-
-function createSharedBases(
-  { config, clock, random }: DaemonDeps,
-  { cluster, catalog, records, facts, nodes, store, folders, provenances }: State,
-  driver: RuntimeDriver,
-  findReplica: ReplicasWorker["made"],
-): SharedBases {
-  const { transport, members } = cluster;
-  const publishing = { records, facts, store, folders, provenances, clock, random };
-  const own = { driver, findReplica, isolateGuests: isolatesGuests(config) };
-  return new SharedBases({ transport, members, catalog, nodes, ...publishing, ...own });
-}
-
-/** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */
-function createRpcServices(
-  { config, clock }: DaemonDeps,
-  { cluster, nodes, space, volumes, inventory, quotas }: State,
-  { driver, sandboxes }: Pick<OpenedRuntime, "driver" | "sandboxes">,
-): Pick<OpenedRuntime, "sandboxRpc" | "volumeService"> {
   const sandboxRpc = createSandboxRpc({
-    nodes,
+    ...state,
     sandboxes,
-    transport: cluster.transport,
-    members: cluster.members,
-    inventory,
-    clock,
     ownVolumes: (key) => volumeService.own(key),
   });
   const volumeService = createVolumeService({
-    nodeId: config.node_id,
-    volumes,
-    quotas,
-    inventory,
+    ...state,
     sandboxes,
     driver,
-    space,
-    others: () => cluster.members.others(),
+    others: () => state.members.others(),
     fetchVolumes: (nodeId, key) => sandboxRpc.volumes(nodeId, key),
     claimName: (key, create) => sandboxRpc.claimVolume(key, create),
   });
-  return { sandboxRpc, volumeService };
+  const compatScan = new CompatScanWorker(forModule(state, "compat"));
+  return {
+    ...driverDeps,
+    sandboxRpc,
+    volumeService,
+    sandboxes,
+    replicas,
+    refs,
+    clusterRefs,
+    compatScan,
+    memory,
+  };
 }
 
 /** Created after the runtime: snapshots, commits and deliveries of sandboxes need artifacts too. */
 export function createSnapshotWork(
-  { clock, log, random }: DaemonDeps,
   state: State,
   { driver, sandboxes, replicas, refs }: OpenedRuntime,
   { cleanup, files }: Pick<Work, "cleanup" | "files">,
 ): SnapshotsWorker {
-  const { catalog, records, facts, jobLog, dirs, store, folders, space, nodes } = state;
+  const { dirs } = state;
   return new SnapshotsWorker({
-    queues: state.queues,
-    catalog,
-    records,
-    facts,
-    jobLog,
-    store,
-    folders,
-    space,
-    nodes,
+    ...forModule(state, "snapshots"),
     driver,
     sandboxes,
     replicas,
     refs,
     files,
-    provenances: state.provenances,
-    templateQuota: state.templateQuota,
-    clock,
-    random,
-    log: log.child({ module: "snapshots" }),
     templatesDir: dirs.templates,
     workDir: dirs.work,
     release: (id, { jobId }) => cleanup.release(id, { jobId, isUrgent: true }),

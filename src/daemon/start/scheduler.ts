@@ -21,7 +21,7 @@ import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import type { BucketWork } from "./bucket.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import { createDurability } from "./durability.ts";
 import { createMoves } from "./moves.ts";
 import type { Runtime } from "./runtime.ts";
@@ -46,15 +46,11 @@ export interface Scheduling {
 }
 
 export function createScheduling(
-  deps: DaemonDeps,
   state: State,
   runtime: Runtime,
   { local: untraced, templates, host, refuseWhenDraining, bucket }: SchedulingDeps,
 ): Scheduling {
-  const { clock, random, log, tracer } = deps;
-  const { catalog, cluster, nodes, inventory } = state;
-  const { members, transport, liveness } = cluster;
-  const nodeId = nodes.self;
+  const { clock, tracer, catalog, nodes, members, liveness, nodeId } = state;
   const { service: local, awaitResponse } = traceSandboxes(tracer, untraced, runtime.sandboxes);
   const starts = new LocalStarts({
     nodeId,
@@ -67,20 +63,16 @@ export function createScheduling(
     isDrained: () => members.isDrained(nodeId),
   });
   const rpc = createSchedulerRpc({
-    transport,
-    members,
+    ...state,
     starts,
-    clock,
-    random,
-    tracer,
     onNodeLost: (wanted, listener) =>
       nodes.onChange((changed) => {
         if (!members.has(wanted) || (changed === wanted && !liveness.isUp(wanted))) listener();
       }),
   });
-  const candidates = new Candidates({ catalog, members, liveness, clock });
+  const candidates = new Candidates(state);
   const scheduler = new Scheduler({
-    nodeId,
+    ...forModule(state, "scheduler"),
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn: rpc.start,
@@ -104,11 +96,9 @@ export function createScheduling(
         named,
       )) ?? nodeId,
     refuseWhenDraining,
-    random,
-    log: log.child({ module: "scheduler" }),
   });
-  const moves = createMoves(deps, state, runtime, { starts, fetchLoad: rpc.load });
-  const durability = createDurability(deps, state, moves, bucket);
+  const moves = createMoves(state, runtime, { starts, fetchLoad: rpc.load });
+  const durability = createDurability(state, moves, bucket);
   const sandboxes: SandboxService = {
     ...local,
     run: async (request, context, options = {}) =>
@@ -134,11 +124,8 @@ export function createScheduling(
   };
   const { listLocal } = local;
   const contents = createReadContents({
+    ...state,
     countHandovers: () => countHandovers(state, nodes),
-    transport,
-    members,
-    nodes,
-    inventory,
     listLocal,
     starts,
     evacuation: moves.evacuation,

@@ -6,17 +6,13 @@ import {
   imagePolicy,
   type ClusterConfig,
   type Services,
-  type TemplateService,
   durableFields,
   sleepField,
 } from "../../domain/index.ts";
 import { deleteProject } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
-import {
-  createClusterService,
-  type ClusterServiceDeps,
-} from "../control/cluster/cluster-service.ts";
+import { createClusterService } from "../control/cluster/cluster-service.ts";
 import { clusterView } from "../control/cluster/cluster-view.ts";
 import { createNodeService } from "../control/cluster/node-service.ts";
 import type { HistoryRecorder } from "../control/history/recorder.ts";
@@ -45,11 +41,11 @@ import { checkReference } from "../images/source/source.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
-import { guestNetworkMode, isolatesGuests } from "./guest-network.ts";
+import { guestNetworkMode } from "./guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { Transport } from "../../gossip/index.ts";
@@ -77,165 +73,76 @@ interface Lifecycle extends HostLoad, HistoryHost {
   readonly bucket?: BucketWork | undefined;
 }
 
-/** Renews outdated snapshots. Each one is a redo such as an operator would request. */
-const createResnapshot = (
-  { clock, log }: DaemonDeps,
-  { catalog, records, nodes, queues }: State,
-  templates: () => TemplateService,
-) =>
-  new ResnapshotWorker({
-    queues,
-    catalog,
-    records,
-    nodes,
-    clock,
-    log: log.child({ module: "resnapshot" }),
-    redo: (templateId, nodeId, request_id) =>
-      templates().redo(
-        templateId,
-        { request_id, redo_mode: "NODES", distribution_scope: [nodeId], memory_only: true },
-        { requestId: request_id, actor: "resnapshot" },
-      ),
-  });
-
-const createCluster = (
-  { config, clock, random, log }: DaemonDeps,
-  { catalog, records, nodes, cluster, membership }: State,
-  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view" | "contents" | "evacuate">,
-  bucket: BucketWork | undefined,
-) =>
-  createClusterService({
-    catalog,
-    records,
-    cluster,
-    clock,
-    random,
-    ...actions,
-    log: log.child({ module: "cluster" }),
-    dataDir: config.data_dir,
-    nodeId: config.node_id,
-    catalogId: membership.catalogId,
-    renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
-    onlyCopies: (nodeId) =>
-      onlyCopies({ catalog, records, nodes }, nodeId).filter(
-        // The bucket helps only while other nodes keep the records.
-        (one) => cluster.members.others().length === 0 || bucket?.holds(one.template_id) !== true,
-      ),
-  });
-
 export function createControl(
-  deps: DaemonDeps,
   state: State,
   runtime: Runtime,
   { artifacts, builds, cleanup, files, inspectImage }: Work,
   { isDraining, restart, publishNode, bucket, ...host }: Lifecycle,
 ): Control {
-  const { config, log, clock, random, metrics } = deps;
-  const { catalog, records, hub, jobLog, store, mounts, storage } = state;
-  const { provenances, packageLists } = state;
-  const { cluster, membership, nodes, leases, jobRpc, diskRpc, accessTokens, auditTrail } = state;
+  const { config, clock, metrics, catalog, records, cluster, membership, nodes, members } = state;
   const { sandboxes, sandboxRpc, replicas, refs, clusterRefs, snapshotWork } = runtime;
-  const { members, transport } = cluster;
   const policy = imagePolicy(config);
-  const outOfTouch = () => whyOutOfTouch({ cluster, mounts });
-  const view = () => clusterView({ catalog, cluster, nodes, clock, coverage: state.coverage.read });
+  const outOfTouch = () => whyOutOfTouch(state);
   const admitUnauthenticated = () => admitsUnauthenticated(members.config());
   const connect = (key: string) => membership.connect(key, admitUnauthenticated);
   const collection = createCollection({
-    catalog,
-    records,
-    nodes,
+    ...state,
     cleanup,
-    clock,
     clusterRefs,
-    diskRpc,
     whyOutOfTouch: outOfTouch,
   });
-  const compat = createCompat({
-    catalog,
-    records,
-    nodes,
-    transport,
-    members,
-    clock,
-    scanner: runtime.compatScan,
-    publishNode,
+  const compat = createCompat({ ...state, scanner: runtime.compatScan, publishNode });
+  // Each renewal of an outdated snapshot is a redo such as an operator would request.
+  const resnapshot: ResnapshotWorker = new ResnapshotWorker({
+    ...forModule(state, "resnapshot"),
+    redo: (templateId, nodeId, request_id) =>
+      services.templates.redo(
+        templateId,
+        { request_id, redo_mode: "NODES", distribution_scope: [nodeId], memory_only: true },
+        { requestId: request_id, actor: "resnapshot" },
+      ),
   });
-  const resnapshot = createResnapshot(deps, state, () => services.templates);
   const { driver, volumeService } = runtime;
-  const nodeId = nodes.self;
-  const isolateGuests = isolatesGuests(config);
   const refuseWhenDraining = (): void => {
     if (isDraining()) {
       throw new AppError("daemon_draining", "the daemon is stopping and takes no new work");
     }
   };
   const templates = createTemplateReads({
-    catalog,
-    nodes,
-    store,
-    random,
+    ...state,
     driver,
-    isolateGuests,
     guestNetwork: guestNetworkMode(config),
   });
   const { filterId } = templates;
   const settled = (id: string) =>
     Promise.all([builds.queue.running(id), snapshotWork.queue.running(id)]).then(() => undefined);
-  const cancelJob = createCancelJob({ catalog, records, clock, settled });
+  const cancelJob = createCancelJob({ ...state, settled });
   const deletions = createDeletions({
-    catalog,
-    records,
-    nodes,
-    leases,
+    ...forModule(state, "deletions"),
     clusterRefs,
     replicas,
     templates,
     artifacts,
     cancelJob,
-    isUp: (nodeId) => cluster.liveness.isUp(nodeId),
-    clock,
-    random,
-    log: log.child({ module: "deletions" }),
   });
   const retention = createRetention({
-    catalog,
-    records,
-    nodes,
+    ...forModule(state, "retention"),
     deletions,
     whyOutOfTouch: outOfTouch,
-    clockWarning: () => clockWarning({ cluster }),
-    clock,
-    log: log.child({ module: "retention" }),
+    clockWarning: () => clockWarning(state),
   });
   const nodeService = createNodeService(nodes);
-  const jobs = createJobService({
-    catalog,
-    nodeId,
-    jobLog,
-    jobRpc,
-    cancelJob,
-    nodeService,
-    filterId,
-    driver,
-    isolateGuests,
-  });
+  const jobs = createJobService({ ...state, cancelJob, nodeService, filterId, driver });
   /** What the services that write jobs need. */
   const jobDeps = {
-    catalog,
-    records,
-    nodes,
+    ...state,
     jobs,
-    jobLog,
     deletions,
-    clock,
-    random,
     jobDeadlineMs: config.job_deadline_ms,
     refuseWhenDraining,
   };
   const templateService = createTemplateService({
     ...jobDeps,
-    templateQuota: state.templateQuota,
     templates,
     builds,
     collection,
@@ -246,10 +153,8 @@ export function createControl(
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });
   const local = createSandboxService({
+    ...state,
     guests: createGuests(runtime),
-    hub,
-    clock,
-    nodeId,
     sandboxes,
     sandboxRpc,
     replicas,
@@ -266,65 +171,60 @@ export function createControl(
     },
     refuseWhenDraining,
   });
-  const scheduling = createScheduling(deps, state, runtime, {
+  const scheduling = createScheduling(state, runtime, {
     local,
     templates: templateService,
     host,
     refuseWhenDraining,
     bucket,
   });
-  const usage = createUsage(deps, state, runtime);
-  const history = createHistory(deps, state, runtime, host, {
+  const usage = createUsage(state, runtime);
+  const history = createHistory(state, runtime, host, {
     nodes: nodeService,
     sandboxes: scheduling.sandboxes,
   });
+  const clusterService = createClusterService({
+    ...forModule(state, "cluster"),
+    connect,
+    restart,
+    view: () => clusterView({ ...state, coverage: state.coverage.read }),
+    contents: scheduling.contents,
+    evacuate: (id) => scheduling.moves.evacuate(id),
+    catalogId: membership.catalogId,
+    renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
+    onlyCopies: (nodeId) =>
+      onlyCopies(state, nodeId).filter(
+        // The bucket helps only while other nodes keep the records.
+        (one) => members.others().length === 0 || bucket?.holds(one.template_id) !== true,
+      ),
+  });
   const services: Services = {
-    nodeId,
+    nodeId: state.nodeId,
     templates: templateService,
-    tags: createTagService({ catalog, records, templates, clock, random }),
+    tags: createTagService({ ...state, templates }),
     jobs,
     artifacts: createArtifactService({
-      catalog,
-      store,
-      provenances,
-      packageLists,
+      ...state,
       collection,
       cleanup,
       swarms: () => cluster.swarm.views(),
     }),
-    bundles: createBundleService(
-      deps,
-      state,
-      runtime,
-      { files },
-      { templates, refuseWhenDraining },
-    ),
+    bundles: createBundleService(state, runtime, { files, templates, refuseWhenDraining }),
     snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, filterId }),
     sandboxes: scheduling.sandboxes,
     volumes: scheduling.volumes,
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
-    storage,
+    storage: state.storage,
     nodes: nodeService,
-    cluster: createCluster(
-      deps,
-      state,
-      {
-        connect,
-        restart,
-        view,
-        contents: scheduling.contents,
-        evacuate: (id) => scheduling.moves.evacuate(id),
-      },
-      bucket,
-    ),
-    accessTokens,
+    cluster: clusterService,
+    accessTokens: state.accessTokens,
     projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
     usage: usage.service,
     history: history.service,
-    audit: auditTrail,
-    events: hub,
+    audit: state.auditTrail,
+    events: state.hub,
     status: {
       overview: () =>
         createOverview({

@@ -26,6 +26,8 @@ import { createAudit, openArtifactStore } from "../../storage/index.ts";
 import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
 import { createProjects, type Projects } from "../control/access/projects.ts";
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
+import type { AllNodeDeps } from "../control/deps/node-deps.ts";
+import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { createJobRpc, type JobRpc } from "../control/jobs/job-rpc.ts";
 import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
 import { openPreexistingFiles, type PreexistingFiles } from "../control/disk/preexisting.ts";
@@ -39,22 +41,16 @@ import { createVolumeImages } from "../images/volume-image.ts";
 import { createStorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
 import { createFindAudience } from "../control/records/event-owners.ts";
-import { createEventHub, publishEntries, type EventHub } from "../control/records/events.ts";
+import { createEventHub, publishEntries } from "../control/records/events.ts";
 import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
 import { Inventory } from "../control/inventory/inventory.ts";
-import { createLeases, type Leases } from "../control/records/leases.ts";
+import { createLeases } from "../control/records/leases.ts";
 import { openMembership, type Membership } from "../control/cluster/membership.ts";
 import { createPackageLists, type PackageLists } from "../control/artifacts/package-lists.ts";
 import { createProvenances, type Provenances } from "../control/artifacts/provenance.ts";
-import { createNodes, type Nodes } from "../control/records/nodes.ts";
-import {
-  createFacts,
-  createRecords,
-  holdBackNewKinds,
-  type Facts,
-  type Records,
-} from "../control/records/records.ts";
+import { createNodes } from "../control/records/nodes.ts";
+import { createFacts, createRecords, holdBackNewKinds } from "../control/records/records.ts";
 import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
@@ -65,9 +61,9 @@ import { endScratchVms } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
-import { markNewDataFolder } from "./guest-network.ts";
+import { isolatesGuests, markNewDataFolder } from "./guest-network.ts";
 import { migrate } from "./migrations/migrate.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule, type DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
 export type Closers = (() => Promise<void>)[];
@@ -87,22 +83,9 @@ const DIRECTORIES = [
 ] as const;
 export type Directories = Readonly<Record<(typeof DIRECTORIES)[number], string>>;
 
-/** The catalog, and the ways to read, write and follow it. */
-export interface CatalogState {
-  readonly catalog: Catalog;
-  /** Records that all members share. */
-  readonly records: Records;
-  /** Facts that this node publishes about itself. */
-  readonly facts: Facts;
-  readonly hub: EventHub;
-  readonly jobLog: JobLog;
-}
-
 /** This node's folders and its disk. */
 export interface DiskState {
   readonly dirs: Directories;
-  readonly store: ArtifactStore;
-  readonly folders: Folders;
   readonly meter: DiskMeter;
   readonly space: Space;
   readonly volumes: Volumes;
@@ -149,13 +132,11 @@ export interface ClusterState {
   readonly provenances: Provenances;
   readonly packageLists: PackageLists;
   readonly membership: Membership;
-  readonly nodes: Nodes;
   /** The sandboxes and volumes of all members, also of those that are down. */
   readonly inventory: Inventory;
-  /** By node id: how many of its replicas are ready. */
   readonly onDemand: OnDemandIndex;
+  /** By node id: how many of its replicas are ready. */
   readonly coverage: ReturnType<typeof createCoverage>;
-  readonly leases: Leases;
   /** Requests to other members about jobs. */
   readonly jobRpc: JobRpc;
   /** Requests to any member about its disk. */
@@ -171,9 +152,13 @@ export interface ClusterState {
   readonly auditTrail: AuditTrail;
 }
 
-/** Everything that is open before guests, builds and services start. */
-export interface State extends CatalogState, DiskState, ClusterState {
-  readonly queues: WorkQueues;
+/**
+ * Everything that is open before guests, builds and services start. The composition root spreads it
+ * into the dependencies of each module, so a module gets every field that it declares under one of
+ * these names, also an optional one.
+ */
+export interface State extends DaemonDeps, AllNodeDeps, DiskState, ClusterState {
+  readonly jobLog: JobLog;
   readonly takeReadRefs?: RefsAhead["take"];
 }
 
@@ -353,14 +338,32 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   opened.push(async () => inventory.stop());
   const registers = holdBackNewKinds(cluster.registers, nodes);
   const records = withJobTraces(createRecords(catalog, registers), deps.tracer);
-  const leases = createLeases(leadership, clock, log);
-  const jobRpc = createJobRpc({ transport, members });
+  const node: DaemonDeps & AllNodeDeps = {
+    ...deps,
+    nodeId: config.node_id,
+    queues,
+    catalog,
+    records,
+    facts,
+    hub,
+    dataDir: config.data_dir,
+    store,
+    folders,
+    transport,
+    members,
+    liveness,
+    nodes,
+    leases: createLeases(leadership, clock, log),
+    isUp: (nodeId) => liveness.isUp(nodeId),
+    isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
+    isolateGuests: isolatesGuests(config),
+  };
+  const jobRpc = createJobRpc(node);
   const reclaimable: ReclaimableSource = {
     collect: () => Promise.resolve({ orphans: [], evictions: [] }),
   };
   const diskRpc = createDiskRpc({
-    transport,
-    members,
+    ...node,
     own: {
       measure: () => meter.measure(),
       holds: (artifactId, digest) =>
@@ -369,43 +372,31 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       reclaimable: (sweep, remove) => reclaimable.collect(sweep, remove),
     },
   });
-  const storage = createStorageView({ nodes, diskRpc, clock });
-  const provenanceServices = createProvenanceServices(deps, { ...host, cluster, diskRpc });
+  const storage = createStorageView({ ...node, diskRpc });
+  const provenanceServices = createProvenanceServices(node, { membership, cluster, diskRpc });
   const chunkServices =
     host.chunkFiles &&
     createChunks(
-      deps,
-      {
-        ...host.chunkFiles,
-        ...provenanceServices,
-        swarm: cluster.swarm,
-        store,
-        records,
-        pins,
-        space,
-      },
+      node,
+      { ...host.chunkFiles, ...provenanceServices, swarm: cluster.swarm, pins, space },
       opened,
     );
-  const projects = createProjects({ catalog, records, clock });
-  const accessTokens = createAccessTokens({ catalog, records, projects, clock, random, log });
+  const projects = createProjects(node);
+  const accessTokens = createAccessTokens({ ...node, projects });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
   );
-  const auditTrail = createAuditTrail({ audit, catalog, transport, members, clock, log });
+  const auditTrail = createAuditTrail({ ...node, audit });
   opened.push(async () => {
     accessTokens.stop();
     auditTrail.stop();
   });
+  const templateSizes = new TemplateSizes(node);
+  const quotas = new Quotas({ ...node, projects, inventory, templateSizes });
   return {
-    queues,
-    catalog,
-    records,
-    facts,
-    hub,
+    ...node,
     jobLog,
     dirs,
-    store,
-    folders,
     meter,
     space,
     volumes,
@@ -417,9 +408,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     holders: host.holders ?? {},
     cluster,
     membership,
-    nodes,
     inventory,
-    leases,
     jobRpc,
     diskRpc,
     storage,
@@ -430,47 +419,26 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     isInBucket: (digest) => host.bucket?.files.isAvailable(digest) === true,
     accessTokens,
     projects,
-    ...createQuotas({ catalog, cluster, nodes, projects, inventory }, clock),
+    quotas,
+    templateSizes,
+    templateQuota: createTemplateQuota(quotas, templateSizes),
     auditTrail,
     onDemand: new OnDemandIndex(catalog),
-    coverage: createCoverage({ catalog, nodes, clock }),
+    coverage: createCoverage(node),
   };
-}
-
-function createQuotas(
-  { cluster, ...state }: Pick<State, "catalog" | "cluster" | "nodes" | "projects" | "inventory">,
-  clock: Clock,
-): Pick<State, "quotas" | "templateSizes" | "templateQuota"> {
-  const { transport, members, liveness } = cluster;
-  const templateSizes = new TemplateSizes(state);
-  const isUp = (nodeId: string) => liveness.isUp(nodeId);
-  const quotas = new Quotas({ ...state, transport, members, templateSizes, isUp, clock });
-  return { quotas, templateSizes, templateQuota: createTemplateQuota(quotas, templateSizes) };
 }
 
 /** Creates the provenance and package-list services, and a swarm that uses them. */
 function createProvenanceServices(
-  { config, clock, log, metrics, version }: DaemonDeps,
-  { catalog, cluster, diskRpc, membership, store }: HostDeps & Pick<State, "cluster" | "diskRpc">,
+  node: DaemonDeps & AllNodeDeps,
+  { cluster: { swarm }, diskRpc, membership }: Pick<State, "cluster" | "diskRpc" | "membership">,
 ): Pick<State, "provenances" | "packageLists" | "swarm"> {
-  const { members, liveness, swarm } = cluster;
   const provenances = createProvenances({
-    nodeId: config.node_id,
-    version,
+    ...forModule(node, "provenance"),
     signer: () => membership.signer(),
-    members,
-    clock,
-    log: log.child({ module: "provenance" }),
-    onRefused: () => metrics.provenanceRefused(),
+    onRefused: () => node.metrics.provenanceRefused(),
   });
-  const packageLists = createPackageLists({
-    nodeId: config.node_id,
-    catalog,
-    store,
-    diskRpc,
-    isUp: (nodeId) => liveness.isUp(nodeId),
-    log: log.child({ module: "packages" }),
-  });
+  const packageLists = createPackageLists({ ...forModule(node, "packages"), diskRpc });
   return {
     provenances,
     packageLists,

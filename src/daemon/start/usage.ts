@@ -3,7 +3,7 @@ import { countVolumeBytes, type UsageService } from "../../domain/index.ts";
 import { Ledger } from "../control/usage/ledger.ts";
 import { UsageMeter, type DiskLevels } from "../control/usage/usage-meter.ts";
 import { createUsageReports } from "../control/usage/usage-reports.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -22,13 +22,8 @@ function sumByProject(
   return Object.fromEntries(sums);
 }
 
-export function createUsage(
-  { clock, random, log }: DaemonDeps,
-  { catalog, hub, cluster, volumes, projects, quotas, templateSizes }: State,
-  { sandboxes, driver }: Runtime,
-): Usage {
-  const { members, transport, liveness } = cluster;
-  const isUp = (nodeId: string) => liveness.isUp(nodeId);
+export function createUsage(state: State, { sandboxes, driver }: Runtime): Usage {
+  const { clock, catalog, volumes, projects, quotas, templateSizes, members, isUp } = state;
   /** Templates belong to no node, so the first member that is up counts them for all. */
   const listTemplates = () =>
     members.others().some((nodeId) => nodeId < members.self && isUp(nodeId))
@@ -40,9 +35,8 @@ export function createUsage(
           );
   const ledger = new Ledger(catalog, clock);
   const meter = new UsageMeter({
-    catalog,
+    ...forModule(state, "usage"),
     ledger,
-    hub,
     driver,
     listSandboxes: () => sandboxes.list(),
     measureDisk: async () => ({
@@ -53,12 +47,9 @@ export function createUsage(
       shared: sumByProject(listTemplates()),
     }),
     isAlone: () => members.others().length === 0,
-    clock,
-    random,
-    log: log.child({ module: "usage" }),
   });
   sandboxes.beforeProcessEnds(meter.countTraffic);
-  const reports = createUsageReports({ transport, members, catalog, ledger, meter, isUp, clock });
+  const reports = createUsageReports({ ...state, ledger, meter });
   const began = { at: clock.now(), monotonic: clock.monotonic() };
   return {
     meter,

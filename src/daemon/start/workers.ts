@@ -4,7 +4,6 @@ import type { Artifacts } from "../control/artifacts/artifacts.ts";
 import { startGc } from "../control/artifacts/gc.ts";
 import { startScrub } from "../control/artifacts/scrub.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
-import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
 import { startCopyRepair } from "../control/snapshots/copy-repair.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
@@ -15,30 +14,20 @@ import { lostImageWork } from "../control/templates/lost-images.ts";
 import { dropForgottenTags } from "../control/templates/tags.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { Control } from "./services.ts";
 
 export async function startWorkers(
-  { config, log, clock, random }: DaemonDeps,
   state: State,
   { replicas, compatScan, snapshotWork, sandboxes }: Runtime,
   { artifacts, builds, cleanup, grace, durability, moves, ...control }: Work & Control,
   opened: Closers,
 ): Promise<void> {
-  const { catalog, records, queues } = state;
-  const depsOf = (module: string) => ({
-    ...state,
-    nodeId: config.node_id,
-    replicas,
-    cleanup,
-    grace,
-    clock,
-    log: log.child({ module }),
-    repairAfterMs: config.on_demand_repair_after_ms,
-    isInTouch: () => whyOutOfTouch(state) === "",
-  });
+  const { config, random, catalog, records, queues } = state;
+  const repairAfterMs = config.on_demand_repair_after_ms;
+  const shared = { ...state, replicas, cleanup, grace, repairAfterMs };
   const awaitAtStop = (worker: Pick<WorkQueue, "stop">) => opened.push(() => worker.stop());
   /** For runs that may wait for a quorum, and that any later start repeats. */
   const leaveAtStop = (queue: WorkQueue) => opened.push(async () => void queue.stop());
@@ -54,20 +43,22 @@ export async function startWorkers(
   awaitAtStop(compatScan.queue.start());
   snapshotWork.start();
   awaitAtStop(snapshotWork);
-  awaitAtStop(queues.start(new OwnSnapshots(depsOf("own-snapshots"))));
-  awaitAtStop(startCopyRepair({ ...depsOf("snapshot-copies"), listOwn: replicas.ofSandboxes }));
-  awaitAtStop(startRemovedNodes({ ...depsOf("removed-nodes"), release }));
-  awaitAtStop(startGc(depsOf("gc")));
-  awaitAtStop(startScrub(depsOf("scrub")));
-  opened.push(announceCluster(state, clock));
+  awaitAtStop(queues.start(new OwnSnapshots(forModule(shared, "own-snapshots"))));
+  awaitAtStop(
+    startCopyRepair({ ...forModule(shared, "snapshot-copies"), listOwn: replicas.ofSandboxes }),
+  );
+  awaitAtStop(startRemovedNodes({ ...forModule(shared, "removed-nodes"), release }));
+  awaitAtStop(startGc(forModule(shared, "gc")));
+  awaitAtStop(startScrub(forModule(shared, "scrub")));
+  opened.push(announceCluster(state));
   awaitAtStop(builds.queue.start());
-  leaveAtStop(new PlacementWorker(depsOf("placement")).queue.start());
+  leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());
   durability.start();
   opened.push(async () => void (await Promise.all([durability.stop(), moves.close()])));
   awaitAtStop(control.resnapshot.queue.start());
   leaveAtStop(queues.start(control.deletions.unfinished));
-  leaveAtStop(queues.start(lostImageWork({ ...depsOf("lost-images"), redo })));
+  leaveAtStop(queues.start(lostImageWork({ ...forModule(shared, "lost-images"), redo })));
   const recovery: WorkQueue = queues.start({
     name: "artifact-recovery",
     resyncMs: RESYNC_MS,
@@ -80,7 +71,7 @@ export async function startWorkers(
     run: () => artifacts.recover(),
   });
   leaveAtStop(recovery);
-  const spare = depsOf("spare-copies");
+  const spare = forModule(shared, "spare-copies");
   opened.push(
     queues.every("sandbox-checks", 5_000, () => sandboxes.round()),
     queues.every("sandbox-limits", 5_000, () => sandboxes.applyLimits()),

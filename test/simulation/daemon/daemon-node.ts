@@ -111,8 +111,8 @@ export class DaemonNode extends SimNode {
       detail: () => "simulated",
       nodeIp: this.#ip(),
     };
-    const driven = await createRuntime(deps, state, driver);
-    const work = createBuilds(deps, state, {
+    const driven = await createRuntime(state, driver);
+    const work = createBuilds(state, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
       platform: { os: "linux", architecture: "amd64" },
@@ -120,8 +120,8 @@ export class DaemonNode extends SimNode {
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
       planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
     });
-    const runtime = { ...driven, snapshotWork: createSnapshotWork(deps, state, driven, work) };
-    const core = createCore(deps, state, runtime, work, {
+    const runtime = { ...driven, snapshotWork: createSnapshotWork(state, driven, work) };
+    const core = createCore(state, runtime, work, {
       isDraining: () => false,
       restart: () => undefined,
       address: () => "",

@@ -43,7 +43,7 @@ function getServices({ daemon, name }: DaemonNode): Services {
 async function locate({ sim, node }: Request, id: string): Promise<DaemonNode | undefined> {
   if (node.daemon === undefined) return undefined;
   const { runtime, state, core } = node.daemon;
-  const deps = { ...runtime, nodes: state.nodes, ...state.cluster, durability: core.durability };
+  const deps = { ...state, ...runtime, durability: core.durability };
   const name = (await createRelay(deps).findNode(id)) ?? node.name;
   const owner = getDrawn(sim).nodes.find((one) => one.name === name);
   // The request arrives as an event of that host.

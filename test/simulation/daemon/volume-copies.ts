@@ -79,7 +79,7 @@ const forVolume =
     if (names.length === 0 || node.daemon === undefined) return;
     const name = sim.world.chance.pick(names);
     const { runtime, state, core } = node.daemon;
-    const deps = { ...runtime, nodes: state.nodes, ...state.cluster, durability: core.durability };
+    const deps = { ...state, ...runtime, durability: core.durability };
     if ((await createRelay(deps).findVolumeNode(name)) === undefined) await work(name, request);
   };
 

@@ -15,12 +15,8 @@ import {
   listCarriedIds,
   type AccessToken,
   type AccessTokenService,
-  type Catalog,
-  type Clock,
-  type Log,
-  type Random,
 } from "../../../domain/index.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Projects } from "./projects.ts";
 
 /** Row that is there while requests over TCP need a token. It outlives the cluster's records. */
@@ -48,13 +44,10 @@ export interface AccessTokens extends AccessTokenService {
   stop(): void;
 }
 
-export interface AccessTokenDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface AccessTokenDeps extends NodeDeps<
+  "clock" | "random" | "log" | "catalog" | "records"
+> {
   readonly projects: Pick<Projects, "read">;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");

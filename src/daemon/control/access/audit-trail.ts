@@ -16,10 +16,9 @@ import {
   type AuditReport,
   type AuditRequest,
   type AuditService,
-  type Clock,
 } from "../../../domain/index.ts";
-import type { Transport } from "../../../gossip/index.ts";
 import type { Audit } from "../../../storage/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { parseReadTo, readToText } from "../jobs/job-log.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
@@ -86,10 +85,8 @@ export interface AuditTrail extends AuditService {
   stop(): void;
 }
 
-export interface AuditTrailDeps extends WitnessDeps {
+export interface AuditTrailDeps extends WitnessDeps, NodeDeps<"clock" | "transport"> {
   readonly audit: Audit;
-  readonly transport: Transport;
-  readonly clock: Clock;
 }
 
 /** Most nodes have noted the same. */

@@ -2,15 +2,9 @@
  * Notes the heads of other nodes' audit trails. A trail that later ends before a noted head, or has
  * another row there, was truncated or rewritten.
  */
-import {
-  errorText,
-  type AuditHead,
-  type Catalog,
-  type Entry,
-  type Log,
-} from "../../../domain/index.ts";
-import type { Members } from "../../../gossip/index.ts";
+import { errorText, type AuditHead, type Entry } from "../../../domain/index.ts";
 import type { Audit } from "../../../storage/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 /**
  * Above this number every other note of the older half is dropped, so that notes of every age
@@ -24,11 +18,8 @@ interface Notes {
   readonly heads: readonly AuditHead[];
 }
 
-export interface WitnessDeps {
+export interface WitnessDeps extends NodeDeps<"log" | "catalog" | "members"> {
   readonly audit: Pick<Audit, "append">;
-  readonly catalog: Catalog;
-  readonly members: Members;
-  readonly log: Log;
 }
 
 export interface Witness {

@@ -1,9 +1,8 @@
 /** Deletes a project once it owns nothing. Nothing of a customer's is deleted along with it. */
 import { AppError, splitName, type Services } from "../../../domain/index.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface ProjectDeletionDeps {
-  readonly records: Records;
+export interface ProjectDeletionDeps extends NodeDeps<"records"> {
   readonly services: Pick<
     Services,
     "accessTokens" | "projects" | "sandboxes" | "templates" | "volumes"

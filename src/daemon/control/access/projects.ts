@@ -5,12 +5,10 @@ import {
   projectNameSchema,
   timestampNow,
   findCarriedId,
-  type Catalog,
-  type Clock,
   type Project,
   type ProjectService,
 } from "../../../domain/index.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 export interface Projects extends Omit<ProjectService, "delete"> {
   /** From memory, and cheap enough for every request. */
@@ -22,11 +20,7 @@ export interface Projects extends Omit<ProjectService, "delete"> {
   read(name: string): Promise<Project>;
 }
 
-export interface ProjectDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly clock: Clock;
-}
+export type ProjectDeps = NodeDeps<"clock" | "catalog" | "records">;
 
 function notFound(name: string): never {
   throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);

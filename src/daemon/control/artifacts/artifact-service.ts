@@ -10,14 +10,14 @@ import {
   type Catalog,
   type SwarmView,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { Collection } from "./collection.ts";
 import type { PackageLists } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
 import { keyOfToken, takePage, pageSize, wantsPage, type Row } from "../records/pages.ts";
 
-export interface ArtifactServiceDeps {
-  readonly catalog: Catalog;
+export interface ArtifactServiceDeps extends NodeDeps<"catalog"> {
   readonly store: Pick<ArtifactStore, "diskBytes" | "read">;
   readonly provenances: Pick<Provenances, "getStatus">;
   readonly packageLists: Pick<PackageLists, "read">;

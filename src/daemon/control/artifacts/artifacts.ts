@@ -16,21 +16,16 @@ import {
   timestampNow,
   qualifiedName,
   type ArtifactRecord,
-  type ArtifactStore,
   type InjectInputs,
-  type Catalog,
-  type Clock,
   type CreateFromImageRequest,
   type Folders,
   type Holding,
-  type Log,
-  type Random,
   type ResolvedImage,
   type RootfsBuildProgress,
   type RootfsBuilder,
   type Owned,
 } from "../../../domain/index.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Builder } from "./builder.ts";
 import type { Reservation } from "../disk/space.ts";
 import type { Cleanup, ReleaseOptions } from "./cleanup.ts";
@@ -94,16 +89,11 @@ export interface Artifacts {
   recover(): Promise<void>;
 }
 
-export interface ArtifactDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly store: ArtifactStore;
+export interface ArtifactDeps extends NodeDeps<
+  "clock" | "random" | "log" | "catalog" | "records" | "facts" | "store"
+> {
   readonly folders: Pick<Folders, "remove">;
   readonly builder: RootfsBuilder;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
   readonly cleanup: Pick<Cleanup, "release">;
   readonly provenances: Pick<Provenances, "sign" | "getStatus">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */

@@ -18,28 +18,20 @@ import {
   type ArtifactRecord,
   type ArtifactReference,
   type ArtifactSight,
-  type ArtifactStore,
-  type Catalog,
-  type Clock,
   type ExceptReference,
   type GcStep,
   type KeyedLock,
-  type Log,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "../disk/pins.ts";
 import { listBaseUses } from "./awaited-bases.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Facts, Records } from "../records/records.ts";
 
-export interface CleanupDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly store: ArtifactStore;
-  readonly clock: Clock;
-  readonly log: Log;
+export interface CleanupDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "records" | "facts" | "store"
+> {
   readonly nodes: Pick<Nodes, "get" | "isMember">;
   readonly onDemand: Pick<OnDemandIndex, "readers">;
   /** False while other nodes may know a reference that this node lacks. It then removes nothing. */

@@ -18,24 +18,18 @@ import {
   type ArtifactSight,
   type ArtifactWhy,
   type Catalog,
-  type Clock,
   type GcReport,
   type RefsFact,
   type TemplateRecord,
   type TemplateWhy,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { DiskRpc } from "../disk/disk-rpc.ts";
-import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 
-export interface CollectionDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Nodes;
+export interface CollectionDeps extends NodeDeps<"clock" | "catalog" | "records" | "nodes"> {
   readonly cleanup: Cleanup;
-  readonly clock: Clock;
   readonly clusterRefs: Pick<ClusterRefs, "find">;
   readonly diskRpc: Pick<DiskRpc, "reclaimable">;
   /** Reason why this node may lack references that other nodes know; blank if it is up to date. */

@@ -14,25 +14,19 @@ import {
   type ArtifactStore,
   type Eviction,
   type EvictionCandidate,
-  type Log,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
-import type { Records } from "../records/records.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { Orphans } from "../disk/orphans.ts";
 
-export interface EvictionDeps {
-  readonly nodeId: string;
-  readonly records: Records;
+export interface EvictionDeps extends NodeDeps<"nodeId" | "log" | "records" | "isInTouch"> {
   readonly store: Pick<ArtifactStore, "find">;
   readonly cleanup: Cleanup;
   readonly orphans: Orphans;
   readonly meter: DiskMeter;
-  readonly log: Log;
   /** Removes results of build steps. @returns the bytes that became free */
   readonly reclaimCache?: (bytes: number) => Promise<number>;
-  /** False while other nodes may know a reference that this node lacks. */
-  readonly isInTouch: () => boolean;
   readonly onEvicted?: (kind: Eviction["kind"], bytes: number) => void;
 }
 

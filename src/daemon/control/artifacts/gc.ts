@@ -5,30 +5,18 @@
  * nothing needs it there. Every node that knows a reference takes a released artifact back, because
  * the first in order may be unable to read the reference.
  */
-import {
-  candidateOrder,
-  gcStep,
-  isMarked,
-  takesAway,
-  type Catalog,
-} from "../../../domain/index.ts";
+import { candidateOrder, gcStep, isMarked, takesAway } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
-import { stopAll, type WorkQueues } from "../work/work-queues.ts";
+import { stopAll } from "../work/work-queues.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { GraceTimes } from "./grace-times.ts";
-import type { Nodes } from "../records/nodes.ts";
-import type { Facts, Records } from "../records/records.ts";
 
-export interface GcDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly nodes: Nodes;
+export interface GcDeps extends NodeDeps<
+  "queues" | "catalog" | "records" | "facts" | "nodes" | "isInTouch"
+> {
   readonly cleanup: Cleanup;
   readonly grace: Pick<GraceTimes, "see">;
-  readonly queues: WorkQueues;
-  /** False while other nodes may know a reference that this node lacks. */
-  readonly isInTouch: () => boolean;
 }
 
 /** Groups changes that arrive together into one pass. */

@@ -14,10 +14,9 @@ import {
   shortTextSchema,
   type ArtifactRecord,
   type ArtifactStore,
-  type Catalog,
-  type Log,
   type PackageList,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskRpc } from "../disk/disk-rpc.ts";
 
 /** The longest list has 20,000 packages of some 60 bytes. */
@@ -89,14 +88,12 @@ export interface PackageLists {
   follow(artifact: ArtifactRecord): Promise<void>;
 }
 
-export function createPackageLists(deps: {
-  readonly nodeId: string;
-  readonly catalog: Pick<Catalog, "list">;
-  readonly store: Pick<ArtifactStore, "packages" | "keepPackages">;
-  readonly diskRpc: Pick<DiskRpc, "packages">;
-  readonly isUp: (nodeId: string) => boolean;
-  readonly log: Log;
-}): PackageLists {
+export function createPackageLists(
+  deps: NodeDeps<"nodeId" | "log" | "catalog" | "isUp"> & {
+    readonly store: Pick<ArtifactStore, "packages" | "keepPackages">;
+    readonly diskRpc: Pick<DiskRpc, "packages">;
+  },
+): PackageLists {
   const { catalog, store, diskRpc, log, nodeId } = deps;
 
   /** Accepts only what the artifact's maker has signed, because any member may respond. */

@@ -5,15 +5,14 @@ import {
   provenanceBytes,
   provenanceMismatch,
   timestampNow,
-  type Clock,
   type CreateFromImageRequest,
-  type Log,
   type ProvenanceSubject,
   type Provenance,
   type ProvenanceStatus,
   type ResolvedImage,
 } from "../../../domain/index.ts";
 import { verifySigned, type Members, type Signer } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** Facts that the maker of an artifact knows. */
 export type Origin = Pick<Provenance, "image_ref" | "image_digest" | "artifact_digest"> &
@@ -52,16 +51,15 @@ export interface Provenances {
   assertValid(artifact: ProvenanceSubject): Promise<void>;
 }
 
-export function createProvenances(deps: {
-  readonly nodeId: string;
-  /** Version of this program. */
-  readonly version: string;
-  readonly signer: () => Promise<Signer>;
-  readonly members: Pick<Members, "config">;
-  readonly clock: Pick<Clock, "now">;
-  readonly log: Log;
-  readonly onRefused: () => void;
-}): Provenances {
+export function createProvenances(
+  deps: NodeDeps<"nodeId" | "clock" | "log"> & {
+    /** Version of this program. */
+    readonly version: string;
+    readonly signer: () => Promise<Signer>;
+    readonly members: Pick<Members, "config">;
+    readonly onRefused: () => void;
+  },
+): Provenances {
   const { clock, log, members, nodeId, signer } = deps;
 
   const findProblem = async (artifact: ProvenanceSubject): Promise<string | undefined> => {

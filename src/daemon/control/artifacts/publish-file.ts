@@ -9,21 +9,15 @@ import {
   type ArtifactRecord,
   type ArtifactStore,
   type ChunkManifest,
-  type Clock,
   type Folders,
-  type Random,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { EncodedPackages } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
-import type { Facts, Records } from "../records/records.ts";
 
-export interface PublisherDeps {
+export interface PublisherDeps extends NodeDeps<"clock" | "random" | "records" | "facts"> {
   readonly store: Pick<ArtifactStore, "scratchPath" | "publish">;
   readonly folders: Pick<Folders, "remove" | "link">;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly provenances: Pick<Provenances, "sign">;
 }
 

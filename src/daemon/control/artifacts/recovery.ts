@@ -7,21 +7,13 @@ import {
   isRecordKind,
   timestampNow,
   type ArtifactRecord,
-  type ArtifactStore,
-  type Catalog,
-  type Clock,
-  type Log,
 } from "../../../domain/index.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Builder } from "./builder.ts";
 
-interface RecoveryDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly store: ArtifactStore;
-  readonly clock: Pick<Clock, "now">;
-  readonly log: Log;
+interface RecoveryDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "records" | "facts" | "store"
+> {
   readonly isBuilding: (builder: Builder) => boolean;
   /** Reports whether this node has the file, and knows of no damage. */
   readonly isHere: (artifact: ArtifactRecord) => boolean;

@@ -9,14 +9,12 @@ import {
   isAppError,
   type ArtifactRecord,
   type ArtifactStore,
-  type Catalog,
-  type Clock,
-  type Log,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Facts } from "../records/records.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
-import { stopAll, type WorkQueues } from "../work/work-queues.ts";
+import { stopAll } from "../work/work-queues.ts";
 
 /** Bytes read per second: 1 % of a core, 28 GB per hour, hardly noticeable on a disk. */
 const RATE_BPS = 8 * 1024 * 1024;
@@ -25,15 +23,11 @@ const PAUSE_MS = 60 * 60_000;
 /** Delay after the start, when the node has more urgent work. */
 const FIRST_MS = 60_000;
 
-export interface ScrubDeps {
-  readonly catalog: Pick<Catalog, "list">;
+export interface ScrubDeps extends NodeDeps<"clock" | "log" | "queues" | "catalog"> {
   readonly facts: Pick<Facts, "nodeId" | "get" | "put">;
   readonly store: Pick<ArtifactStore, "inventory" | "verify">;
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
   readonly isInBucket?: (digest: string) => boolean;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly queues: WorkQueues;
 }
 
 export function startScrub(deps: ScrubDeps): Pick<WorkQueue, "stop"> {

@@ -2,18 +2,16 @@
  * Removes this node's whole copies of on-demand images for which it is no holder: the builder's
  * copy, and that of a holder which was replaced. It waits until all holders have the image.
  */
-import { errorText, type ArtifactRecord, type Catalog, type Log } from "../../../domain/index.ts";
+import { errorText, type ArtifactRecord } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 
-export interface SpareCopyDeps {
-  readonly nodeId: string;
-  readonly catalog: Pick<Catalog, "list">;
+export interface SpareCopyDeps extends NodeDeps<"nodeId" | "log" | "catalog"> {
   readonly records: Pick<Records, "get">;
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly cleanup: Pick<Cleanup, "otherHolders" | "localUses" | "evict">;
-  readonly log: Log;
 }
 
 /** Each removal searches all records. The rest waits for the next round. */

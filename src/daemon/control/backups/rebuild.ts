@@ -8,19 +8,15 @@ import {
   errorText,
   isAppError,
   isInService,
-  type Log,
   type RestoreProgress,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { awaitRedo, type RedoDeps } from "../jobs/job-end.ts";
 import { listReplicas } from "../records/records.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 
-export interface RebuilderDeps extends RedoDeps {
-  readonly log: Log;
-  readonly queues: WorkQueues;
-}
+export type RebuilderDeps = RedoDeps & NodeDeps<"log" | "queues">;
 
 /** Row with the ids of the last restore. */
 const ROW = "restored-templates";

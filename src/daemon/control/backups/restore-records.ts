@@ -14,21 +14,16 @@ import {
   listCarriedIds,
   type BackupKind,
   type BackupRecords,
-  type Catalog,
-  type Clock,
   type JobRecord,
   type LogicalValues,
   type Restored,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
 
-export interface RecordDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface RecordDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   readonly nodes: Pick<Nodes, "all">;
-  readonly clock: Clock;
 }
 
 /** Changes that share a flush and a round of votes. */

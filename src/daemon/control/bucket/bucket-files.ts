@@ -7,10 +7,9 @@ import {
   isAppError,
   type BucketChunks,
   type ChunkManifest,
-  type Clock,
-  type Log,
 } from "../../../domain/index.ts";
 import { inflateChunk, type Compressor } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { damagedObject, forAll, type EncryptedBucket } from "./encrypted-bucket.ts";
 import { CHUNK_ENCODINGS, FileTable, type PackRead } from "./file-table.ts";
 import { DAMAGED, FILES, fileIndexSchema, type FileIndex } from "./layout.ts";
@@ -26,11 +25,9 @@ export interface StoredFile {
   readonly table: FileTable;
 }
 
-export interface BucketFilesDeps {
+export interface BucketFilesDeps extends NodeDeps<"clock" | "log"> {
   readonly bucket: EncryptedBucket;
   readonly compress: Compressor;
-  readonly clock: Pick<Clock, "after">;
-  readonly log: Log;
 }
 
 const isLoss = (error: unknown): boolean =>

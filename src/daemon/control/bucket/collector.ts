@@ -9,7 +9,7 @@
  * removes an index, then reads the announcements again, and puts back what they name. So one of the
  * two notices the other. A file's packs outlast its index by `settleMs`.
  */
-import type { Clock, Log } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import { forAll, ignoreDamage, type EncryptedBucket } from "./encrypted-bucket.ts";
 import type { Entries } from "./entries.ts";
@@ -32,7 +32,7 @@ const HOUR_MS = 3_600_000;
 /** An announcement this old was left by a node that has died. */
 const ABANDONED_MS = 7 * 24 * HOUR_MS;
 
-export interface CollectorDeps {
+export interface CollectorDeps extends NodeDeps<"clock" | "log"> {
   readonly bucket: EncryptedBucket;
   readonly files: BucketFiles;
   readonly entries: Entries;
@@ -40,8 +40,6 @@ export interface CollectorDeps {
   /** Returns, for this cluster's entries that it no longer uses, how long each has to stay. */
   readonly findUnused: (own: readonly BucketEntry[]) => Promise<ReadonlyMap<BucketEntry, number>>;
   readonly graceMs: number;
-  readonly clock: Pick<Clock, "monotonic">;
-  readonly log: Log;
 }
 
 /** Remembers since when objects have been unused. Those that a pass does not name start anew. */

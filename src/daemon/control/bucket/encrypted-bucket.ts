@@ -1,7 +1,8 @@
 /** Reads and writes the encrypted objects of one key, and knows whether the bucket works. */
 import PQueue from "p-queue";
 import type { z } from "zod";
-import { AppError, errorText, isAppError, type Log, type Random } from "../../../domain/index.ts";
+import { AppError, errorText, isAppError } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { BucketKey } from "./bucket-key.ts";
 import { KEY_IDS } from "./layout.ts";
 import type { ObjectRange, ObjectStore } from "./object-store.ts";
@@ -11,11 +12,9 @@ interface Connection {
   readonly key: BucketKey;
 }
 
-export interface EncryptedBucketDeps {
+export interface EncryptedBucketDeps extends NodeDeps<"random" | "log"> {
   /** Called again after each failure, so that corrected credentials need no restart. */
   readonly open: () => Promise<Connection>;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 export const damagedObject = (name: string): AppError =>

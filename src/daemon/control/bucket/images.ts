@@ -3,18 +3,15 @@ import {
   restoredArtifact,
   type ArtifactRecord,
   type ArtifactStore,
-  type Catalog,
 } from "../../../domain/index.ts";
 import type { Provenances } from "../artifacts/provenance.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { Entries } from "./entries.ts";
 import { keptForBackups, type BucketItem, type ItemSource } from "./items.ts";
 import type { BucketEntry } from "./layout.ts";
 
-export interface ImageDeps {
-  readonly catalog: Pick<Catalog, "list">;
-  readonly records: Records;
+export interface ImageDeps extends NodeDeps<"catalog" | "records"> {
   readonly store: Pick<ArtifactStore, "manifest" | "readChunks">;
   readonly provenances: Pick<Provenances, "assertValid">;
   readonly entries: Entries;

@@ -8,27 +8,22 @@ import {
   errorText,
   misfit,
   timestampNow,
-  type Catalog,
-  type Clock,
   type Frozen,
-  type Log,
   type NodeFact,
-  type Random,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { describeFile } from "../artifacts/publish-file.ts";
-import type { Nodes } from "../records/nodes.ts";
-import { listReplicas, type Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { listReplicas } from "../records/records.ts";
 import { isPublished } from "../replicas/frozen-replicas.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { Entries } from "./entries.ts";
 import type { BucketImages } from "./images.ts";
 import { snapshotDetailsSchema, snapshotKey } from "./snapshots.ts";
 
-export interface LostSnapshotDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Pick<Nodes, "self" | "get" | "isMember">;
+export interface LostSnapshotDeps extends NodeDeps<
+  "clock" | "random" | "log" | "catalog" | "records" | "nodes"
+> {
   readonly entries: Entries;
   readonly files: BucketFiles;
   readonly images: Pick<BucketImages, "restore">;
@@ -36,9 +31,6 @@ export interface LostSnapshotDeps {
   readonly listUsers: () => readonly NodeFact[];
   /** A member that is down is awaited for this long. */
   readonly repairAfterMs: number;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 const isSettled = ({ kind, status }: TemplateRecord): boolean =>

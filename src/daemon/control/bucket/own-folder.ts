@@ -3,14 +3,12 @@
  * record is not restored from backups, and is replaced on a node that has left its cluster, or is
  * a clone with another name.
  */
-import { BUCKET_FOLDER_RECORD, type Random } from "../../../domain/index.ts";
-import type { Members } from "../../../gossip/index.ts";
+import { BUCKET_FOLDER_RECORD } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 
-export interface OwnFolderDeps {
+export interface OwnFolderDeps extends NodeDeps<"random" | "members"> {
   readonly records: Pick<Records, "get" | "update">;
-  readonly members: Pick<Members, "config" | "self">;
-  readonly random: Random;
 }
 
 const standaloneOwner = (nodeId: string): string => `node:${nodeId}`;

@@ -6,12 +6,12 @@ import {
   digestSchema,
   frozenArtifactId,
   frozenSchema,
-  type Catalog,
   type CheckpointFiles,
   type RuntimeDriver,
   type SnapshotFile,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 import { describeFrozen } from "../replicas/frozen-replicas.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
@@ -21,8 +21,7 @@ import { keptForBackups, type BucketItem, type ItemSource } from "./items.ts";
 import { DAMAGED, type BucketEntry, type EntryKey } from "./layout.ts";
 import type { LocalFile } from "./upload-file.ts";
 
-export interface SnapshotDeps {
-  readonly catalog: Catalog;
+export interface SnapshotDeps extends NodeDeps<"catalog"> {
   readonly records: Pick<Records, "list" | "get">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: Pick<RuntimeDriver, "exportSnapshot">;

@@ -3,28 +3,23 @@ import {
   SCANNED_PER_TURN,
   candidateOrder,
   slicesInTurns,
-  type Clock,
-  type Log,
   type NodeFact,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import type { Entries } from "./entries.ts";
 import { itemKey, type BucketItem, type ItemSource } from "./items.ts";
 
 /** Period in which an upload checks whether the bucket is up again. */
 const DOWN_MS = 1_000;
 
-export interface UploadsDeps {
+export interface UploadsDeps extends NodeDeps<"clock" | "log" | "queues"> {
   readonly self: string;
   readonly sources: readonly ItemSource[];
   readonly entries: Pick<Entries, "isStored">;
   /** Nodes that are up and can use the bucket. */
   readonly listUsers: () => readonly NodeFact[];
   readonly bucket: { readonly isUp: boolean };
-  readonly queues: WorkQueues;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export class Uploads {

@@ -1,14 +1,8 @@
 /** Decides when this node lists the bucket, uploads, fetches lost snapshots and collects. */
-import {
-  candidateOrder,
-  type BucketFact,
-  type Catalog,
-  type Clock,
-  type NodeFact,
-} from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { candidateOrder, type BucketFact, type NodeFact } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
-import { stopAll, type WorkQueues } from "../work/work-queues.ts";
+import { stopAll } from "../work/work-queues.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { Collector } from "./collector.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";
@@ -23,9 +17,7 @@ const MAX_COLLECT_MS = 5 * 60_000;
 const WATCHED = new Set(["template", "artifact", "holding", "replica"]);
 const MAX_TEXT = 500;
 
-export interface BucketWorkerDeps {
-  readonly catalog: Pick<Catalog, "subscribe">;
-  readonly nodes: Pick<Nodes, "self" | "onChange">;
+export interface BucketWorkerDeps extends NodeDeps<"clock" | "queues" | "catalog" | "nodes"> {
   readonly bucket: EncryptedBucket;
   readonly files: BucketFiles;
   readonly entries: Entries;
@@ -36,8 +28,6 @@ export interface BucketWorkerDeps {
   /** False while other nodes may know records that this node lacks. */
   readonly isInTouch: () => boolean;
   readonly graceMs: number;
-  readonly clock: Clock;
-  readonly queues: WorkQueues;
 }
 
 export function createBucketWorker(deps: BucketWorkerDeps) {

@@ -13,10 +13,9 @@ import {
   type Clock,
   type DriverSnapshot,
   type Folders,
-  type Log,
-  type Random,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 export interface StepResult {
   /** Names the folder, and identifies exactly these files. */
@@ -46,14 +45,12 @@ const schema = z.looseObject({
 
 const RECORD = "step.json";
 
-export interface CacheDeps {
+export interface CacheDeps extends NodeDeps<"random" | "log"> {
   readonly driver: Pick<RuntimeDriver, "name" | "verifySnapshot" | "removeSnapshot">;
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   readonly dir: string;
   readonly limitBytes: number;
   readonly clock: Pick<Clock, "now">;
-  readonly random: Pick<Random, "uuid">;
-  readonly log: Log;
 }
 
 export const sha256 = (value: unknown): string =>

@@ -9,10 +9,10 @@ import {
   type JobRecord,
   type NodeFact,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { activeJobIds, type Records } from "../records/records.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import type { Uploads } from "./uploads.ts";
 
 const COPIES = 2;
@@ -35,12 +35,11 @@ const listUploads = (job: JobRecord): string[] =>
     ),
   );
 
-export interface CopiesDeps {
+export interface CopiesDeps extends NodeDeps<"queues"> {
   readonly catalog: Pick<Catalog, "subscribe">;
   readonly records: Pick<Records, "get" | "list">;
   readonly nodes: Pick<Nodes, "self" | "all" | "onChange">;
   readonly uploads: Pick<Uploads, "keep">;
-  readonly queues: WorkQueues;
 }
 
 export function keepUploads({ catalog, records, nodes, uploads, queues }: CopiesDeps): WorkQueue {

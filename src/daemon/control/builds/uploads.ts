@@ -6,17 +6,16 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, readdir, rename, rm, stat, utimes, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { AppError, uploadHash, type Clock, type Log, type Random } from "../../../domain/index.ts";
+import { AppError, uploadHash, type Random } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 
 export const UPLOAD_KEPT_MS = 24 * 60 * 60_000;
 
-export interface UploadDeps {
+export interface UploadDeps extends NodeDeps<"clock" | "log"> {
   readonly dir: string;
-  readonly clock: Pick<Clock, "now">;
   readonly random: Pick<Random, "uuid">;
   readonly space: Pick<Space, "reserve">;
-  readonly log: Log;
 }
 
 /** Finds uploads on other nodes. */

@@ -5,23 +5,15 @@ import {
   takeProvenance,
   timestampNow,
   type ArtifactRecord,
-  type ArtifactStore,
-  type Clock,
   type KeyedLock,
   type PortableArtifact,
-  type Random,
 } from "../../../domain/index.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { StagedFile } from "./scratch.ts";
 
-export interface AdoptDeps {
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly store: ArtifactStore;
+export interface AdoptDeps extends NodeDeps<"clock" | "random" | "records" | "facts" | "store"> {
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
   readonly files: KeyedLock;
-  readonly clock: Clock;
-  readonly random: Random;
 }
 
 /** @throws AppError bundle_conflict, artifact_not_ready */

@@ -10,31 +10,24 @@ import {
   portableTemplate,
   timestampNow,
   type ArtifactRecord,
-  type ArtifactStore,
   type BundleFile,
   type BundleManifest,
-  type Catalog,
-  type Clock,
   type DriverSnapshot,
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import type { Members, Signer } from "../../../gossip/index.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { Signer } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { storedBytes } from "./format.ts";
 import { writeBundle, type BundleContent } from "./write.ts";
 
-export interface ExportDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly store: ArtifactStore;
+export interface ExportDeps extends NodeDeps<
+  "clock" | "catalog" | "records" | "facts" | "store" | "members"
+> {
   readonly driver: RuntimeDriver;
   readonly replicas: { snapshot(templateId: string): DriverSnapshot | undefined };
-  readonly members: Pick<Members, "config">;
   /** Signs with this node's key. @throws AppError identity_copied */
   readonly signer: () => Promise<Signer>;
-  readonly clock: Clock;
   /** Version of this program. */
   readonly version: string;
 }

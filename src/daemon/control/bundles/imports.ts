@@ -28,33 +28,30 @@ import {
   type ImportRequest,
   type Imported,
   type JobRecord,
-  type Log,
   type PortableTemplate,
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { pendingJob } from "../jobs/job-record.ts";
-import { verifySigned, type Members, type Signer } from "../../../gossip/index.ts";
+import { verifySigned, type Signer } from "../../../gossip/index.ts";
 import type { Provenances } from "../artifacts/provenance.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
+import { targetNodes } from "../records/nodes.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import { adoptArtifact, assertAdoptable, type AdoptDeps } from "./adopt.ts";
 import { signedBytes } from "./exports.ts";
 import { NOWHERE, readBundle } from "./read.ts";
 import { ScratchFiles, type StagedFile } from "./scratch.ts";
 
-export interface ImportDeps extends AdoptDeps {
-  readonly nodes: Nodes;
+export interface ImportDeps extends AdoptDeps, NodeDeps<"log" | "members" | "nodes"> {
   readonly driver: RuntimeDriver;
   readonly replicas: Pick<ReplicasWorker, "folder" | "take">;
-  readonly members: Pick<Members, "config">;
   readonly signer: () => Promise<Signer>;
   readonly provenances: Pick<Provenances, "assertValid">;
   readonly space: Pick<Space, "reserve">;
   readonly jobLog: JobLog;
-  readonly log: Log;
   readonly jobDeadlineMs: number;
 }
 

@@ -3,15 +3,8 @@
  * by piece. It requests a piece when its reader has taken the previous piece.
  */
 import { z } from "zod";
-import {
-  AppError,
-  bundleManifestSchema,
-  errorText,
-  isAppError,
-  type Clock,
-  type Random,
-} from "../../../domain/index.ts";
-import type { Members, Transport } from "../../../gossip/index.ts";
+import { AppError, bundleManifestSchema, errorText, isAppError } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Export } from "./exports.ts";
@@ -45,11 +38,7 @@ export const bundleProtocol = defineProtocol({
   },
 });
 
-export interface RelayDeps {
-  readonly transport: Transport;
-  readonly members: Members;
-  readonly clock: Clock;
-  readonly random: Random;
+export interface RelayDeps extends NodeDeps<"clock" | "random" | "transport" | "members"> {
   /** Exports from this node's own files. @throws AppError as `Exports.open` */
   readonly open: (templateId: string, signal?: AbortSignal) => Promise<Export>;
   /** Reports whether a member is believed to be up. */

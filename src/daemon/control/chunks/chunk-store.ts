@@ -24,13 +24,12 @@ import {
   type ChunkSource,
   type ChunkStore,
   type ChunkStoreUsage,
-  type Clock,
-  type Log,
   type PreparedImage,
   type StoredArtifact,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { Provenances } from "../artifacts/provenance.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "../disk/pins.ts";
 import type { Space } from "../disk/space.ts";
 import type { Records } from "../records/records.ts";
@@ -48,7 +47,7 @@ const SAMPLE_CHUNKS = 256;
 
 export type FetchReason = "demand" | "prefetch" | "background";
 
-export interface ChunkStoreDeps {
+export interface ChunkStoreDeps extends NodeDeps<"clock" | "log"> {
   readonly cache: ChunkCache;
   readonly images: ChunkImageStore;
   /** The digests that earlier runs have prepared. */
@@ -62,8 +61,6 @@ export interface ChunkStoreDeps {
   /** Called when a guest is about to need the disk server. */
   readonly onPrepare: () => void;
   readonly onFetched: (reason: FetchReason, bytes: number) => void;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 /** What has happened to a prepared artifact since the daemon's start. */

@@ -3,10 +3,10 @@ import {
   AppError,
   listDataChunks,
   type ChunkFetcher,
-  type Clock,
   type MissRun,
   type PreparedImage,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** An image stays open for this long after its last use. */
 const IDLE_MS = 30_000;
@@ -26,8 +26,7 @@ interface Entry {
   timer?: { cancel(): void };
 }
 
-export interface OpenImagesDeps {
-  readonly clock: Clock;
+export interface OpenImagesDeps extends NodeDeps<"clock"> {
   readonly openFetcher: (image: PreparedImage) => ChunkFetcher;
 }
 

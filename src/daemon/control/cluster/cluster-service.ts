@@ -13,16 +13,12 @@ import {
   isAppError,
   KeyedLock,
   timestampNow,
-  type Catalog,
-  type Clock,
   type ClusterService,
   type ClusterView,
   type Connected,
   type JoinRequest,
-  type Log,
   type NodeContents,
   type OnlyCopy,
-  type Random,
 } from "../../../domain/index.ts";
 import {
   addressToDial,
@@ -33,14 +29,14 @@ import {
   type Cluster,
   type Transport,
 } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { readClusterFile, removeClusterFile, writeClusterFile } from "./cluster-file.ts";
 import { refusedMessages } from "./cluster-view.ts";
-import type { Records } from "../records/records.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
 
-export interface ClusterServiceDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface ClusterServiceDeps extends NodeDeps<
+  "nodeId" | "clock" | "random" | "log" | "catalog" | "records" | "dataDir"
+> {
   /** Lists what only that member has and nobody can make again. */
   readonly onlyCopies: (nodeId: string) => readonly OnlyCopy[];
   /** @throws AppError node_not_found */
@@ -48,11 +44,6 @@ export interface ClusterServiceDeps {
   /** Tells a drained node to move everything away. */
   readonly evacuate: (nodeId: string) => Promise<void>;
   readonly cluster: Cluster;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly dataDir: string;
-  readonly nodeId: string;
   /** Id of this node's catalog, see cluster-file.ts. */
   readonly catalogId: string;
   /** See `Membership`. */

@@ -1,22 +1,17 @@
 /** Describes the cluster as this node sees it: members, quorum, leaders, gossip health. */
 import {
   CLUSTER,
-  type Catalog,
-  type Clock,
   type ClusterView,
   type MemberView,
   type RefusedMessage,
 } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Coverage } from "../replicas/coverage.ts";
-import type { Nodes } from "../records/nodes.ts";
 
-export interface ClusterViewDeps {
-  readonly catalog: Catalog;
+export interface ClusterViewDeps extends NodeDeps<"clock" | "catalog" | "nodes"> {
   readonly cluster: Cluster;
-  readonly nodes: Nodes;
   readonly coverage: () => ReadonlyMap<string, Coverage>;
-  readonly clock: Clock;
 }
 
 const iso = (milliseconds: number): string => new Date(milliseconds).toISOString();

@@ -10,10 +10,8 @@ import {
   CONFIG_ID,
   FACT_KINDS,
   type Catalog,
-  type Clock,
   type Entry,
   type LocalWrite,
-  type Log,
   type Random,
 } from "../../../domain/index.ts";
 import {
@@ -27,6 +25,7 @@ import {
   type Transport,
 } from "../../../gossip/index.ts";
 import { openCatalog, type OpenedCatalog, type ReadAhead } from "../../../storage/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import {
   readClusterFile,
   removeClusterFile,
@@ -45,13 +44,10 @@ const CATALOG_ID = "catalog-id";
  */
 const KNOCKED_AT = "knocked-at";
 
-export interface MembershipDeps {
+export interface MembershipDeps extends NodeDeps<"clock" | "random" | "log"> {
   readonly config: Config;
   readonly catalogDir: string;
   readonly readAhead?: ReadAhead;
-  readonly log: Log;
-  readonly clock: Clock;
-  readonly random: Random;
 }
 
 export interface Membership {

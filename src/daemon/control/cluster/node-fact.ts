@@ -9,16 +9,13 @@ import {
   sortKeys,
   type AuditHead,
   type BucketFact,
-  type Clock,
-  type Log,
   type NodeFact,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
-import type { Facts } from "../records/records.ts";
 
-export interface NodeFactDeps {
-  readonly facts: Facts;
+export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly driver: RuntimeDriver;
   /** Reason why this driver was chosen. */
   readonly driverDetail: () => string;
@@ -26,8 +23,6 @@ export interface NodeFactDeps {
   readonly driverFailure?: () => string | undefined;
   /** Whether guests have a network while the API on TCP needs no token. */
   readonly isApiExposed?: () => boolean;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly meter: Pick<DiskMeter, "measure">;
   readonly version: string;
   readonly nodeIp: string;

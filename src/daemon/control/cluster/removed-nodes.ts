@@ -9,18 +9,15 @@ import {
   isActiveJob,
   isSandboxJob,
   type JobRecord,
-  type Log,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { failSandboxJob, type SandboxJobDeps } from "../snapshots/sandbox-jobs.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import { activeJobIds } from "../records/records.ts";
 
-export interface RemovedNodesDeps extends SandboxJobDeps {
+export interface RemovedNodesDeps extends SandboxJobDeps, NodeDeps<"log" | "queues"> {
   readonly nodes: Pick<Nodes, "self" | "all" | "wasRemoved" | "onChange">;
-  readonly log: Log;
-  readonly queues: WorkQueues;
 }
 
 export function startRemovedNodes(deps: RemovedNodesDeps): WorkQueue {

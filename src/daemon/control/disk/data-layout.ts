@@ -7,10 +7,9 @@ import {
   isBuildGuest,
   noneIfNoFolder,
   type ArtifactStore,
-  type Catalog,
   type DriverSnapshot,
 } from "../../../domain/index.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "./pins.ts";
 import type { LayoutEntry } from "./orphans.ts";
 
@@ -22,12 +21,8 @@ const STARTING_MS = 10 * 60_000;
 /** Scratch files without a job exist only for a moment. */
 const SCRATCH_MS = 30_000;
 
-export interface DataLayoutDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
+export interface DataLayoutDeps extends NodeDeps<"catalog" | "records" | "facts" | "dataDir"> {
   readonly store: Pick<ArtifactStore, "inventory" | "isPartialOpen">;
-  readonly dataDir: string;
   readonly pins: Pins;
   /**
    * Reports whether this node is creating, fetching or removing something for the template or

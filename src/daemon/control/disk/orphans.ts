@@ -7,8 +7,9 @@
 import { lstatSync, renameSync } from "node:fs";
 import { lstat, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { errorText, KeyedLock, type Clock, type Log, type Orphan } from "../../../domain/index.ts";
+import { errorText, KeyedLock, type Orphan } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** One folder of the data folder, and how to recognise its known content. */
 export interface LayoutEntry {
@@ -27,15 +28,11 @@ export interface LayoutEntry {
   readonly leastMs?: number;
 }
 
-export interface OrphanDeps {
-  readonly nodeId: string;
-  readonly dataDir: string;
+export interface OrphanDeps extends NodeDeps<"nodeId" | "clock" | "log" | "dataDir"> {
   /** Folder on the same filesystem that is emptied at the start. */
   readonly workDir: string;
   readonly layout: readonly LayoutEntry[];
   readonly graceMs: number;
-  readonly clock: Pick<Clock, "now">;
-  readonly log: Log;
   /** Loads what `isKnown`, and on request `whyKept`, need and can't read synchronously. */
   readonly prepare?: (withReasons: boolean) => Promise<void>;
   readonly onSwept?: (folder: string, bytes: number) => void;

@@ -12,9 +12,9 @@ import {
   shareEqual,
   slices,
   noneIfNoFolder,
-  type Catalog,
   type QuarantinedRow,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { PreexistingFiles } from "./preexisting.ts";
 
 export interface Pins {
@@ -41,9 +41,7 @@ export const noPins: Pins = {
   whyFolder: () => undefined,
 };
 
-export interface PinDeps {
-  readonly catalog: Pick<Catalog, "quarantinedRows" | "get" | "list">;
-  readonly dataDir: string;
+export interface PinDeps extends NodeDeps<"catalog" | "dataDir"> {
   readonly preexisting: Pick<PreexistingFiles, "has">;
 }
 

@@ -9,10 +9,10 @@ import {
   assertWritable,
   isDiskFull,
   type GuestSpec,
-  type Log,
   type NodeStorage,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "./meter.ts";
 
 export interface Reservation {
@@ -43,10 +43,8 @@ export interface Space {
   onShort(reclaim: (bytes: number) => Promise<void>): void;
 }
 
-export interface SpaceDeps {
-  readonly nodeId: string;
+export interface SpaceDeps extends NodeDeps<"nodeId" | "log"> {
   readonly meter: DiskMeter;
-  readonly log: Log;
   /** Called for each write that was refused for lack of space. */
   readonly onRefused?: (what: BigWrite) => void;
 }

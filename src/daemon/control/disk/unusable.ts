@@ -7,6 +7,7 @@ import {
   type Unusable,
   type ReclaimableSpace,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { ALL_PREEXISTING, type PreexistingFiles } from "./preexisting.ts";
 import type { Mounts } from "./mounts.ts";
 import type { Orphans } from "./orphans.ts";
@@ -79,13 +80,12 @@ export function findUnusable(deps: {
  * Removes one entry by name, such as `templates/snap-1` or `catalog/template/snap-1`. Does nothing
  * if this node does not have it.
  */
-export function createRemoval(deps: {
-  readonly nodeId: string;
-  readonly catalog: Pick<Catalog, "quarantinedRows" | "dropQuarantined">;
-  readonly orphans: Pick<Orphans, "drop">;
-  readonly preexisting?: PreexistingFiles | undefined;
-  readonly isInTouch: () => boolean;
-}): (name: string) => Promise<Pick<ReclaimableSpace, "orphans">> {
+export function createRemoval(
+  deps: NodeDeps<"nodeId" | "catalog" | "isInTouch"> & {
+    readonly orphans: Pick<Orphans, "drop">;
+    readonly preexisting?: PreexistingFiles | undefined;
+  },
+): (name: string) => Promise<Pick<ReclaimableSpace, "orphans">> {
   const { nodeId, catalog, orphans } = deps;
   return async (name) => {
     if (!deps.isInTouch()) {

@@ -1,10 +1,8 @@
 /** Knows which nodes have been down for so long that others take their place. */
-import { NO_OWNER, type Clock } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { NO_OWNER } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-interface Deps {
-  readonly nodes: Pick<Nodes, "get" | "onChange">;
-  readonly clock: Pick<Clock, "monotonic">;
+interface Deps extends NodeDeps<"clock" | "nodes"> {
   readonly repairAfterMs: number;
 }
 

@@ -10,14 +10,14 @@ import {
   resourceUseSchema,
   stepStart,
   total,
-  type Clock,
   type History,
   type HistoryRange,
   type HistoryService,
   type Services,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { NODE_SUBJECT, projectSubject, sandboxSubject, type HistoryRecorder } from "./recorder.ts";
 import type { SandboxSampler } from "./sandbox-sampler.ts";
 
@@ -37,14 +37,12 @@ const historyProtocol = defineProtocol({
   },
 });
 
-export interface HistoryServiceDeps extends RpcDeps {
+export interface HistoryServiceDeps extends NodeDeps<"clock" | "transport" | "members" | "isUp"> {
   readonly recorder: Pick<HistoryRecorder, "latest" | "read">;
   readonly sampler: Pick<SandboxSampler, "watch">;
   readonly nodes: Pick<Services["nodes"], "get">;
   readonly projects: Pick<Services["projects"], "get">;
   readonly sandboxes: Pick<Services["sandboxes"], "get">;
-  readonly isUp: (nodeId: string) => boolean;
-  readonly clock: Pick<Clock, "now">;
 }
 
 export function createHistoryService(deps: HistoryServiceDeps): HistoryService {

@@ -8,13 +8,12 @@ import {
   mean,
   stepStart,
   toUse,
-  type Clock,
   type HistoryPoint,
   type HistoryRange,
-  type Log,
   type ResourceUse,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { HistoryLog, Readings } from "./history-log.ts";
 import type { SandboxSampler } from "./sandbox-sampler.ts";
 
@@ -32,14 +31,12 @@ const NO_USE = toUse((field) => (field === "disk_total_bytes" ? null : 0));
 
 export type HostUse = Omit<ResourceUse, "sandboxes">;
 
-export interface RecorderDeps {
+export interface RecorderDeps extends NodeDeps<"clock" | "log"> {
   readonly history: HistoryLog;
   readonly sampler: SandboxSampler;
   readonly listSandboxes: () => readonly SandboxInfo[];
   /** Processors are averaged since the previous call. */
   readonly measureHost: () => Promise<HostUse>;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 interface Sample {

@@ -11,10 +11,9 @@ import {
   isSandboxSummary,
   sandboxKeys,
   volumeKey,
-  type Clock,
   type InventoryItem,
 } from "../../../domain/index.ts";
-import type { Members } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "./inventory.ts";
 
 type Kind = "sandbox" | "volume";
@@ -36,10 +35,8 @@ interface OwnClaim {
   lostTo?: Holder;
 }
 
-export interface ClaimDeps {
+export interface ClaimDeps extends NodeDeps<"clock" | "members"> {
   readonly inventory: Pick<Inventory, "findSandboxes" | "findVolumes" | "onRemoteChange">;
-  readonly members: Pick<Members, "self" | "others">;
-  readonly clock: Pick<Clock, "monotonic">;
 }
 
 export interface Claim {

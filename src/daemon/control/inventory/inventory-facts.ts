@@ -9,12 +9,10 @@ import {
   sortKeys,
   toInventoryFact,
   volumeKey,
-  type Clock,
   type InventoryItem,
 } from "../../../domain/index.ts";
-import type { Facts } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 
 /** A deleted sandbox keeps its fact for this long, so that other nodes learn why it ended. */
 const DELETED_MS = 5_000;
@@ -29,11 +27,7 @@ export const isDeleted = (item: InventoryItem): boolean =>
 export const isSameItem = (a: unknown, b: unknown): boolean =>
   JSON.stringify(sortKeys(a)) === JSON.stringify(sortKeys(b));
 
-export interface InventoryFactDeps {
-  readonly facts: Facts;
-  readonly clock: Pick<Clock, "monotonic">;
-  readonly queues: WorkQueues;
-}
+export type InventoryFactDeps = NodeDeps<"clock" | "queues" | "facts">;
 
 export class InventoryFacts {
   /** Repeats the writes that have failed, by fact id. */

@@ -12,7 +12,6 @@ import {
   toSandboxInfo,
   volumeKey,
   withoutMoved,
-  type Catalog,
   type ChangeEvent,
   type Entry,
   type InventoryItem,
@@ -23,8 +22,7 @@ import {
   type SandboxSummary,
   type VolumeSummary,
 } from "../../../domain/index.ts";
-import type { Members } from "../../../gossip/index.ts";
-import type { EventHub } from "../records/events.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import {
   InventoryFacts,
   isDeleted,
@@ -35,11 +33,7 @@ import {
 import { InventoryIndex } from "./inventory-index.ts";
 import { SavedIndex } from "./saved-index.ts";
 
-export interface InventoryDeps extends InventoryFactDeps {
-  readonly catalog: Pick<Catalog, "list" | "subscribe">;
-  readonly members: Pick<Members, "self" | "others" | "onChange">;
-  readonly hub: Pick<EventHub, "publish" | "subscribe">;
-}
+export type InventoryDeps = InventoryFactDeps & NodeDeps<"catalog" | "hub" | "members">;
 
 /** What this node has now. */
 export interface OwnObjects {

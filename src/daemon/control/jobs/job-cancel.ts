@@ -7,12 +7,10 @@ import {
   isActiveJob,
   isAppError,
   timestampNow,
-  type Catalog,
-  type Clock,
   type JobRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { jobEnd } from "./job-end.ts";
-import type { Records } from "../records/records.ts";
 
 /**
  * A running job ends quickly after the request. The job of a dead leader ends only with the
@@ -20,10 +18,7 @@ import type { Records } from "../records/records.ts";
  */
 const CANCEL_WAIT_MS = 15_000;
 
-export interface CancelDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly clock: Clock;
+export interface CancelDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   /** Resolves when this node has finished its work on the job. */
   readonly settled: (jobId: string) => Promise<void>;
 }

@@ -5,6 +5,7 @@ import {
   type Clock,
   type JobRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 import { listTemplateJobs } from "./find-jobs.ts";
 
@@ -49,10 +50,7 @@ export async function jobEnd(
   }
 }
 
-export interface RedoDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly clock: Clock;
+export interface RedoDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   /** Starts a redo, and returns the id of its job. */
   readonly redo: (templateId: string) => Promise<string>;
 }

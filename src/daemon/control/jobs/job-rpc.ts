@@ -11,10 +11,10 @@ import {
   type JobRecord,
   type RegistryCredentials,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
 import type { JobLog } from "./job-log.ts";
-import type { Records } from "../records/records.ts";
 
 /** Keeps responses below the transport's frame limit. */
 const MAX_LINES = 2_000;
@@ -63,8 +63,7 @@ export function createJobRpc(deps: RpcDeps): JobRpc {
   };
 }
 
-interface JobServerDeps extends RpcDeps {
-  readonly records: Records;
+interface JobServerDeps extends NodeDeps<"records" | "transport" | "members"> {
   readonly jobLog: JobLog;
   readonly getCredentials: (jobId: string) => RegistryCredentials | undefined;
 }

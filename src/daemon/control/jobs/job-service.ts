@@ -14,6 +14,7 @@ import {
   type JobService,
   type NodeService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "./job-cancel.ts";
 import { createJobList } from "./job-list.ts";
 import { readClusterLog, type JobLog } from "./job-log.ts";
@@ -21,9 +22,7 @@ import type { JobRpc } from "./job-rpc.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
 import { keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
 
-export interface JobServiceDeps extends WarningDeps {
-  readonly catalog: Catalog;
-  readonly nodeId: string;
+export interface JobServiceDeps extends WarningDeps, NodeDeps<"nodeId" | "catalog"> {
   readonly jobLog: JobLog;
   readonly jobRpc: Pick<JobRpc, "jobLog">;
   readonly cancelJob: CancelJob;

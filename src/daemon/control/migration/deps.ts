@@ -4,15 +4,13 @@ import type {
   ArtifactStore,
   CheckpointFiles,
   NodeLoad,
-  Random,
   RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { Compressor } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
-import type { Nodes } from "../records/nodes.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import type { RpcDeps } from "../rpc/rpc.ts";
 import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { LocalStarts } from "../scheduler/local-starts.ts";
@@ -20,8 +18,8 @@ import type { Volumes } from "../volumes/volume-store.ts";
 import type { MoveClient } from "./move-rpc.ts";
 import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
 
-export interface MovesDeps extends RpcDeps, Omit<OwnerDeps, "closing"> {
-  readonly nodes: Nodes;
+export interface MovesDeps
+  extends Omit<OwnerDeps, "closing">, NodeDeps<"random" | "transport" | "members" | "nodes"> {
   readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover">;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume">;
@@ -46,7 +44,6 @@ export interface MovesDeps extends RpcDeps, Omit<OwnerDeps, "closing"> {
   };
   readonly sandboxesDir: string;
   readonly basesDir: string;
-  readonly random: Random;
 }
 
 export interface SideDeps extends MovesDeps, Pick<OwnerDeps, "closing"> {

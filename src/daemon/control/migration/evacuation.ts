@@ -4,15 +4,15 @@ import {
   isAppError,
   toErrorCode,
   volumeKey,
-  type Clock,
   type Evacuation,
   type MoveReport,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { StoredVolume } from "../volumes/volume-store.ts";
 import { volumeUsers } from "../volumes/volume-use.ts";
 
-export interface EvacuationDeps {
+export interface EvacuationDeps extends NodeDeps<"clock"> {
   readonly isDrained: () => boolean;
   /** Starts and arrivals under way, whose sandboxes may be in no list yet. */
   readonly pending: () => number;
@@ -23,7 +23,6 @@ export interface EvacuationDeps {
   /** Ids of the snapshots that the cluster would lose with this node. */
   readonly listSnapshots: () => readonly string[];
   readonly copySnapshot: (id: string) => Promise<undefined>;
-  readonly clock: Clock;
   readonly closing: AbortSignal;
 }
 

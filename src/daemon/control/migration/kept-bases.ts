@@ -8,19 +8,18 @@ import {
   type DriverSnapshot,
   type RuntimeDriver,
   type CheckpointFile,
-  type Log,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { fetchFile, verifyFile, type FetchFileDeps } from "./fetch-file.ts";
 
 /** A base stays this long after its last sandbox, because a drain is often followed by a return. */
 const KEPT_MS = 60 * 60_000;
 
-export interface BaseDeps {
+export interface BaseDeps extends NodeDeps<"log"> {
   readonly files: CheckpointFiles;
   readonly store: Pick<ArtifactStore, "findDigest" | "isSuspect">;
   readonly driver: Pick<RuntimeDriver, "moves">;
   readonly dir: string;
-  readonly log: Log;
 }
 
 export class KeptBases {

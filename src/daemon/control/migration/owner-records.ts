@@ -8,21 +8,12 @@ import {
   isNodeHolder,
   openMove,
   listCarriedIds,
-  type Catalog,
-  type Clock,
-  type Log,
   type MoveTicket,
   type OwnerRecord,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface OwnerDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Pick<Nodes, "self" | "isMember">;
-  readonly clock: Clock;
-  readonly log: Log;
+export interface OwnerDeps extends NodeDeps<"clock" | "log" | "catalog" | "records" | "nodes"> {
   /** Aborts when the daemon stops. */
   readonly closing: AbortSignal;
 }

@@ -14,13 +14,13 @@ import {
   findRefusal,
   sumAmounts,
   type Amounts,
-  type Clock,
   type Quota,
   type QuotaStatus,
   quotaSchema,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
-import { createRpcClient, serveRpc, type RpcClient, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import {
   ProjectClaims,
   demandedAmounts,
@@ -33,12 +33,10 @@ import { sandboxHolding, templateHolding, volumeHolding, type Holding } from "./
 import { quotaProtocol, type NodeReport } from "./quota-rpc.ts";
 import type { TemplateSizes } from "./template-sizes.ts";
 
-export interface QuotaDeps extends RpcDeps {
+export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members" | "isUp"> {
   readonly projects: { find(name: string): Quota | undefined; read(name: string): Promise<Quota> };
   readonly inventory: Pick<Inventory, "projectSandboxes" | "projectVolumes">;
   readonly templateSizes: Pick<TemplateSizes, "list">;
-  readonly isUp: (nodeId: string) => boolean;
-  readonly clock: Pick<Clock, "now" | "monotonic">;
 }
 
 /** Lists a project's sandboxes and volumes on this node. */

@@ -7,10 +7,9 @@ import {
   nodeCapabilities,
   toGuestSpec,
   startsFromBase,
-  type Catalog,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 const MIB = 1024 ** 2;
 
@@ -20,10 +19,7 @@ export interface TemplateSize {
   readonly bytes: number;
 }
 
-export interface TemplateSizeDeps {
-  readonly catalog: Pick<Catalog, "get" | "list" | "subscribe">;
-  readonly nodes: Pick<Nodes, "all">;
-}
+export type TemplateSizeDeps = NodeDeps<"catalog" | "nodes">;
 
 export class TemplateSizes {
   readonly #deps: TemplateSizeDeps;

@@ -11,10 +11,9 @@ import {
   type AcquireRefRequest,
   type RuntimeRef,
 } from "../../../domain/index.ts";
-import type { Members, Transport } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { Nodes } from "../records/nodes.ts";
 import type { RuntimeRefs } from "./runtime-refs.ts";
 
 /** Refs per response. Keeps responses below the transport's frame limit. */
@@ -83,11 +82,8 @@ export interface ClusterRefs {
   unfence(templateId: string, nodes: readonly string[], version?: number): Promise<void>;
 }
 
-export interface ClusterRefDeps {
+export interface ClusterRefDeps extends NodeDeps<"transport" | "members" | "nodes"> {
   readonly refs: RuntimeRefs;
-  readonly transport: Transport;
-  readonly members: Members;
-  readonly nodes: Nodes;
   /** @throws AppError template_has_no_ready_replica */
   readonly assertReplica: (templateId: string) => void;
 }

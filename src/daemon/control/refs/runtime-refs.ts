@@ -18,16 +18,13 @@ import {
   slices,
   timestampNow,
   type AcquireRefRequest,
-  type Catalog,
-  type Clock,
   type LocalWrite,
-  type Log,
   type ObservedRef,
   type RefsFact,
   type RuntimeRef,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { ActiveRefs, type PackedRefs } from "./active-refs.ts";
-import type { Facts, Records } from "../records/records.ts";
 
 /** The whole table, as another thread has read it. */
 export interface ReadRefs {
@@ -37,12 +34,9 @@ export interface ReadRefs {
   readonly others: readonly RuntimeRef[];
 }
 
-export interface RuntimeRefDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly clock: Clock;
-  readonly log: Log;
+export interface RuntimeRefDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "records" | "facts"
+> {
   readonly nodeIp: string;
 }
 

@@ -10,15 +10,14 @@ import {
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 
-export interface BootDeps {
+export interface BootDeps extends NodeDeps<"isolateGuests"> {
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
   readonly jobLog: Pick<JobLog, "append">;
-  /** True if no guest gets a network, whatever its request says. */
-  readonly isolateGuests: boolean;
 }
 
 /** Memory that a node's base snapshot may have written, if this replica is the first to need it. */

@@ -7,24 +7,14 @@ import {
   adoptedBaseline,
   scanCompat,
   slicesInTurns,
-  type Catalog,
-  type Clock,
-  type Log,
   type NodeFact,
   type NodeScan,
   type ReplicaStatus,
 } from "../../../domain/index.ts";
-import type { Facts } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 
-export interface CompatScanDeps {
-  readonly catalog: Catalog;
-  readonly facts: Facts;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly queues: WorkQueues;
-}
+export type CompatScanDeps = NodeDeps<"clock" | "log" | "queues" | "catalog" | "facts">;
 
 /** An upgrade changes every replica, and each write costs about 0.1 ms. */
 const REPLICAS_PER_TURN = 100;

@@ -15,8 +15,6 @@ import {
   scanCompat,
   slices,
   type AdoptedCompat,
-  type Catalog,
-  type Clock,
   type CompatInput,
   type CompatPreview,
   type CompatScan,
@@ -28,13 +26,12 @@ import {
   type TemplateCompatMatrix,
   type Upgrade,
 } from "../../../domain/index.ts";
-import type { Members, Transport } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { keyOfToken, takePage, pageSize } from "../records/pages.ts";
-import type { Records } from "../records/records.ts";
 import type { CompatScanWorker } from "./compat-scan.ts";
 import { createMatrixTotals } from "./matrix-totals.ts";
 
@@ -60,13 +57,9 @@ export const compatProtocol = defineProtocol({
   },
 });
 
-export interface CompatDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Nodes;
-  readonly clock: Clock;
-  readonly transport: Transport;
-  readonly members: Members;
+export interface CompatDeps extends NodeDeps<
+  "clock" | "catalog" | "records" | "transport" | "members" | "nodes"
+> {
   readonly scanner: Pick<CompatScanWorker, "scan" | "adopt">;
   /** Publishes this node's current versions. */
   readonly publishNode: () => Promise<unknown>;

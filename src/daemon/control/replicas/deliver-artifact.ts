@@ -4,8 +4,6 @@ import {
   isAppError,
   IMAGE_IS_LOST,
   type ArtifactStore,
-  type Clock,
-  type Log,
   type StoredArtifact,
   type TemplateRecord,
   type ArtifactRecord,
@@ -13,17 +11,15 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { Records } from "../records/records.ts";
 
-export interface DeliverDeps {
+export interface DeliverDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly store: Pick<ArtifactStore, "find" | "verify" | "isSuspect">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly records: Pick<Records, "get">;
-  readonly facts: Facts;
   readonly jobLog: Pick<JobLog, "append">;
-  readonly clock: Pick<Clock, "monotonic">;
-  readonly log: Log;
 }
 
 /**

@@ -1,19 +1,10 @@
 /** Collects what this node knows about the holders of an on-demand template or a snapshot. */
-import type {
-  Catalog,
-  Clock,
-  HolderSight,
-  NodeFact,
-  TemplateRecord,
-} from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import type { HolderSight, NodeFact, TemplateRecord } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 
-export interface HolderSightDeps {
-  readonly catalog: Pick<Catalog, "get">;
+export interface HolderSightDeps extends NodeDeps<"clock" | "catalog" | "nodes"> {
   readonly records: Pick<Records, "get">;
-  readonly nodes: Pick<Nodes, "get" | "isMember">;
-  readonly clock: Pick<Clock, "monotonic" | "after">;
   readonly isInBucket?: (digest: string) => boolean;
   /** A holder that is down for this long is replaced. */
   readonly repairAfterMs: number;

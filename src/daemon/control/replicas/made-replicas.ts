@@ -7,25 +7,18 @@ import { basename, join } from "node:path";
 import {
   errorText,
   isOfSandbox,
-  type Catalog,
-  type Clock,
   type DriverSnapshot,
   type Folders,
   type LocalWrite,
-  type Log,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import type { Facts } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { SnapshotSidecars } from "./snapshot-sidecar.ts";
 
-export interface MadeDeps {
-  readonly catalog: Pick<Catalog, "table">;
-  readonly facts: Pick<Facts, "get">;
+export interface MadeDeps extends NodeDeps<"clock" | "log" | "catalog" | "facts"> {
   readonly driver: RuntimeDriver;
   readonly folders: Pick<Folders, "names" | "remove">;
   readonly sidecars: Pick<SnapshotSidecars, "read">;
-  readonly clock: Pick<Clock, "sleep">;
-  readonly log: Log;
   readonly templatesDir: string;
   /**
    * Reports whether a sandbox uses the template, or that generation of its replica. The files are

@@ -1,18 +1,11 @@
 /** Lists what only one node has and nobody can make again, as far as this node knows. */
-import {
-  CLUSTER,
-  findOnlyCopies,
-  startsOnDemand,
-  type Catalog,
-  type OnlyCopy,
-} from "../../../domain/index.ts";
+import { CLUSTER, findOnlyCopies, startsOnDemand, type OnlyCopy } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 
-export interface CopyDeps {
-  readonly catalog: Catalog;
+export interface CopyDeps extends NodeDeps<"catalog" | "nodes"> {
   readonly records: Pick<Records, "list">;
-  readonly nodes: Pick<Nodes, "isMember">;
 }
 
 export function onlyCopies({ catalog, records, nodes }: CopyDeps, nodeId: string): OnlyCopy[] {

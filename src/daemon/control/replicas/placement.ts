@@ -14,24 +14,19 @@ import {
   chooseHolders,
   isWritable,
   statusFromHolders,
-  type Catalog,
-  type Clock,
   type NodeFact,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
-import type { Leases } from "../records/leases.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { ledRecords, listReplicas, templateIds, type Records } from "../records/records.ts";
+import { ledRecords, listReplicas, templateIds } from "../records/records.ts";
 import { NOT_YET, RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import { HolderSights } from "./holder-sight.ts";
 
-export interface PlacementDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Nodes;
-  readonly leases: Leases;
+export interface PlacementDeps extends NodeDeps<
+  "clock" | "queues" | "catalog" | "records" | "nodes" | "leases"
+> {
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isInBucket?: (digest: string) => boolean;
   /** A holder of an on-demand template that is down for this long is replaced. */
@@ -41,8 +36,6 @@ export interface PlacementDeps {
    * does not exist.
    */
   readonly isInTouch: () => boolean;
-  readonly clock: Clock;
-  readonly queues: WorkQueues;
 }
 
 /** The key that waits until this node is in touch, on behalf of all postponed templates. */

@@ -14,28 +14,19 @@ import {
   resnapshotStep,
   resnapshotView,
   resumeResnapshot,
-  type Catalog,
-  type Clock,
-  type Log,
   type ResnapshotRecord,
   type ResnapshotSight,
   type ResnapshotStep,
   type ResnapshotView,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, type WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import { compatTraits } from "./matrix-totals.ts";
 import { trackTemplates } from "./template-results.ts";
 
-export interface ResnapshotDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Nodes;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly queues: WorkQueues;
+export interface ResnapshotDeps extends NodeDeps<
+  "clock" | "log" | "queues" | "catalog" | "records" | "nodes"
+> {
   /** Requests a redo of that node's replica. The root filesystem is kept. */
   readonly redo: (templateId: string, nodeId: string, requestId: string) => Promise<unknown>;
 }

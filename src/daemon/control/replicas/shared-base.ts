@@ -19,7 +19,6 @@ import {
   misfit,
   nodeCapabilities,
   wantedGeneration,
-  type Catalog,
   type DriverSnapshot,
   type Frozen,
   type NodeFact,
@@ -29,18 +28,15 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
-import type { Nodes } from "../records/nodes.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc, type RpcClient, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import { describeFrozen, isPublished } from "./frozen-replicas.ts";
 import type { MadeReplica } from "./made-replicas.ts";
 
-export interface SharedBaseDeps extends RpcDeps, PublisherDeps {
-  readonly catalog: Pick<Catalog, "get">;
-  readonly nodes: Pick<Nodes, "get" | "all" | "self">;
+export interface SharedBaseDeps
+  extends PublisherDeps, NodeDeps<"catalog" | "transport" | "members" | "nodes" | "isolateGuests"> {
   readonly driver: Pick<RuntimeDriver, "exportSnapshot">;
-  /** True if no guest gets a network, whatever its request says. */
-  readonly isolateGuests: boolean;
   readonly findReplica: (templateId: string) => MadeReplica | undefined;
 }
 

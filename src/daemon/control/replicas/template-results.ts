@@ -6,17 +6,15 @@
 import {
   CLUSTER,
   shareEqual,
-  type Catalog,
   type Clock,
   type NodeFact,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 
-export interface ResultDeps {
-  readonly catalog: Pick<Catalog, "get" | "list" | "subscribe">;
+export interface ResultDeps extends NodeDeps<"clock" | "catalog"> {
   readonly nodes: Pick<Nodes, "all" | "onChange">;
-  readonly clock: Pick<Clock, "after">;
 }
 
 interface Rule<T> {

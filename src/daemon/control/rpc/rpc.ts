@@ -1,12 +1,7 @@
 /** Serves the methods of a protocol to other members, and calls them on other members. */
 import { AppError, isAppError } from "../../../domain/index.ts";
-import {
-  requestPeer,
-  decodeJson,
-  encodeJson,
-  type Members,
-  type Transport,
-} from "../../../gossip/index.ts";
+import { requestPeer, decodeJson, encodeJson, type Transport } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type {
   RpcHandlers,
   RpcMethod,
@@ -18,10 +13,7 @@ import type {
 
 const DEFAULT_TIMEOUT_MS = 3_000;
 
-export interface RpcDeps {
-  readonly transport: Transport;
-  readonly members: Members;
-}
+export type RpcDeps = NodeDeps<"transport" | "members">;
 
 interface CallOptions {
   /** Replaces the method's time limit. */

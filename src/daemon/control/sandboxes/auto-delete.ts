@@ -1,16 +1,15 @@
 /** Deletes the sandboxes of this node whose `delete_when` has come true. */
 import { isAppError, type EventService } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
 /** Time that a client has from the sandbox's start until it starts the main command. */
 const ATTACH_MS = 60_000;
 
-export interface AutoDeleteDeps {
+export interface AutoDeleteDeps extends NodeDeps<"queues"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "remove">;
   readonly hub: Pick<EventService, "subscribe">;
-  readonly queues: WorkQueues;
 }
 
 export class AutoDelete {

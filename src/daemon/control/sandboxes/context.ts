@@ -1,8 +1,8 @@
 /** What the operations on this node's sandboxes depend on. */
-import type { ForeignSandboxes, Tracer } from "../../../domain/index.ts";
+import type { ForeignSandboxes } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import type { SandboxDurability } from "./durability-hooks.ts";
 import type { MemoryAdmission } from "./memory-admission.ts";
 import type { PoolDemand } from "./pool-demand.ts";
@@ -10,7 +10,8 @@ import type { SandboxRegistry } from "./registry.ts";
 import type { SandboxAdmission } from "./sandbox-admission.ts";
 import type { SandboxDeps } from "./sandbox.ts";
 
-export interface SandboxesDeps extends SandboxDeps {
+export interface SandboxesDeps
+  extends SandboxDeps, NodeDeps<"nodeId" | "tracer" | "queues" | "isolateGuests"> {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;
   readonly space: Pick<Space, "reserve">;
@@ -19,14 +20,9 @@ export interface SandboxesDeps extends SandboxDeps {
     "has" | "get" | "imagePath" | "assertNotHeld" | "assertIntact" | "copies"
   >;
   readonly memory: MemoryAdmission;
-  readonly queues: WorkQueues;
-  readonly nodeId: string;
   readonly dir: string;
   /** VM processes to keep prepared for a template's snapshot, from its first sandbox on. */
   readonly poolSize: number | "auto";
-  readonly tracer?: Tracer;
-  /** True if no guest gets a network, whatever its request says. */
-  readonly isolateGuests: boolean;
   readonly onStarted: (milliseconds: number) => void;
   readonly onWoken?: (milliseconds: number) => void;
 }

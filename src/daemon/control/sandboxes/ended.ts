@@ -7,22 +7,17 @@ import { join } from "node:path";
 import {
   LIMITS,
   errorText,
-  type Catalog,
-  type Clock,
   type Folders,
   type LocalWrite,
-  type Log,
   type LogPart,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface EndedDeps {
-  readonly catalog: Pick<Catalog, "table" | "merge">;
+export interface EndedDeps extends NodeDeps<"clock" | "log" | "catalog"> {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** A dedicated folder for the logs. */
   readonly dir: string;
-  readonly clock: Pick<Clock, "now">;
-  readonly log: Log;
 }
 
 const PREFIX = "ended-sandbox/";

@@ -10,9 +10,9 @@ import {
   type DriverUse,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface MemoryDeps {
-  readonly nodeId: string;
+export interface MemoryDeps extends NodeDeps<"nodeId"> {
   /** Bytes that new processes can use now. */
   readonly available: () => Promise<number>;
   /** Bytes that stay free in any case. */

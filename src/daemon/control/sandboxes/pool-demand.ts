@@ -3,13 +3,8 @@
  * time to a first output, but a warm VM takes memory, so by default the pool exists only while a
  * snapshot is in demand.
  */
-import type {
-  Clock,
-  DriverSnapshot,
-  GuestSpec,
-  Log,
-  RuntimeDriver,
-} from "../../../domain/index.ts";
+import type { DriverSnapshot, GuestSpec, RuntimeDriver } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** A start counts as demand for this long. */
 const DEMAND_MS = 30_000;
@@ -23,13 +18,11 @@ const FREE_BYTES_PER_PROCESS = 256 * 1_048_576;
 /** Below this, free memory is left to sandboxes. */
 const SPARE_BYTES = 1_073_741_824;
 
-export interface DemandDeps {
+export interface DemandDeps extends NodeDeps<"clock" | "log"> {
   /** A number keeps that many from a snapshot's first sandbox on. */
   readonly poolSize: number | "auto";
   readonly driver: Pick<RuntimeDriver, "warm">;
   readonly memory: { free(): Promise<number> };
-  readonly clock: Pick<Clock, "after">;
-  readonly log: Log;
 }
 
 /** Starts that were requested at about one time. */

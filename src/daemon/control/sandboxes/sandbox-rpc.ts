@@ -15,9 +15,8 @@ import {
   type SandboxFilter,
   type VolumeInfo,
   type SandboxPage,
-  type Clock,
 } from "../../../domain/index.ts";
-import type { Members, Transport } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -109,13 +108,10 @@ export interface SandboxRpc {
   volumes(nodeId: string, key?: string): Promise<readonly VolumeInfo[]>;
 }
 
-export interface SandboxRpcDeps {
-  readonly transport: Transport;
-  readonly members: Members;
+export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "members"> {
   readonly nodes: Pick<Nodes, "get">;
   readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "findSigner" | "gate">;
   readonly inventory: Inventory;
-  readonly clock: Pick<Clock, "monotonic">;
   readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
 }
 

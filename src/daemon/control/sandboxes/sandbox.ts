@@ -14,14 +14,10 @@ import {
   toSandboxModel,
   toStoredInfo,
   transition,
-  type Catalog,
-  type Clock,
   type GuestUse,
   type Idleness,
   type LocalWrite,
-  type Log,
   type ObservedRef,
-  type Random,
   type RuntimeDriver,
   type SandboxEvent,
   type SandboxInfo,
@@ -30,8 +26,8 @@ import {
   type SandboxState,
   type SandboxTokens,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Quotas } from "../quotas/quotas.ts";
-import type { EventHub } from "../records/events.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { EndedSandboxes } from "./ended.ts";
 import { toSandboxWrites, type SandboxRow } from "./sandbox-row.ts";
@@ -45,17 +41,12 @@ import {
   type TokenHolder,
 } from "./sandbox-tokens.ts";
 
-export interface SandboxDeps {
-  readonly catalog: Catalog;
+export interface SandboxDeps extends NodeDeps<"clock" | "random" | "log" | "catalog" | "hub"> {
   readonly refs: RuntimeRefs;
-  readonly hub: EventHub;
   readonly ended: EndedSandboxes;
   readonly driver: RuntimeDriver;
   /** Absent where there are no projects. */
   readonly quotas?: Pick<Quotas, "claim" | "limits">;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 /** What a sandbox needs from the registry that lists it. */

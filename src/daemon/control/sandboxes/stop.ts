@@ -4,12 +4,12 @@ import {
   isAppError,
   isPrompt,
   toGuestSpec,
-  type Clock,
   type EventService,
   type SandboxInfo,
   type SandboxRequest,
   type StopSandboxRequest,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { SandboxGuests } from "./guests.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
@@ -18,11 +18,10 @@ const DEFAULT_GRACE_S = 10;
 /** Time in which a guest without processes flushes its disks and powers off. */
 const POWER_OFF_MS = 60_000;
 
-export interface StopDeps {
+export interface StopDeps extends NodeDeps<"clock"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "running">;
   readonly guests: Pick<SandboxGuests, "access">;
   readonly hub: Pick<EventService, "subscribe">;
-  readonly clock: Clock;
 }
 
 /** Resolves with false if the sandbox still runs after the time. */

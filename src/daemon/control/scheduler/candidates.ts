@@ -6,19 +6,16 @@ import {
   CLUSTER,
   startsOnDemand,
   type Candidate,
-  type Catalog,
-  type Clock,
   type DriverCapabilities,
   type NodeFact,
   type ReplicaStatus,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface CandidateDeps {
-  readonly catalog: Pick<Catalog, "get">;
+export interface CandidateDeps extends NodeDeps<"clock" | "catalog"> {
   readonly members: Pick<Members, "self" | "nodes" | "has" | "isDrained">;
   readonly liveness: Pick<Liveness, "isUp">;
-  readonly clock: Pick<Clock, "monotonic">;
 }
 
 /**

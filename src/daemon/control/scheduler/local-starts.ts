@@ -11,6 +11,7 @@ import {
   type VolumeInfo,
   type VolumeService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
 import type { LocalSandboxService } from "../sandboxes/sandbox-service.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
@@ -22,8 +23,7 @@ export interface HostLoad {
   readonly busyCpus?: () => number;
 }
 
-export interface LocalStartDeps {
-  readonly nodeId: string;
+export interface LocalStartDeps extends NodeDeps<"nodeId"> {
   readonly local: Pick<LocalSandboxService, "run" | "listLocal">;
   readonly volumes: Pick<VolumeService, "create">;
   /** @throws AppError daemon_draining */

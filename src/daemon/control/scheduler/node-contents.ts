@@ -6,10 +6,10 @@ import {
   type NodeContents,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
-import type { Nodes } from "../records/nodes.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { LocalStarts } from "./local-starts.ts";
 
 export const contentsProtocol = defineProtocol({
@@ -18,8 +18,7 @@ export const contentsProtocol = defineProtocol({
   methods: { list: { request: z.object({}), response: nodeContentsSchema } },
 });
 
-export interface ContentsDeps extends RpcDeps {
-  readonly nodes: Pick<Nodes, "get">;
+export interface ContentsDeps extends NodeDeps<"transport" | "members" | "nodes"> {
   readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted" | "saved">;
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];

@@ -11,18 +11,17 @@ import {
   sandboxSchema,
   volumeSchema,
   type CallContext,
-  type Clock,
   type CreateVolumeRequest,
   type NodeLoad,
-  type Random,
   type RunSandboxRequest,
   type SandboxInfo,
   type StartOptions,
   type Tracer,
   type VolumeInfo,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { LocalStarts } from "./local-starts.ts";
 
 const word = z.string().max(1_024);
@@ -107,13 +106,12 @@ export interface SchedulerRpc {
   ) => Promise<VolumeInfo>;
 }
 
-export interface SchedulerRpcDeps extends RpcDeps {
+export interface SchedulerRpcDeps extends NodeDeps<
+  "clock" | "random" | "tracer" | "transport" | "members"
+> {
   readonly starts: LocalStarts;
   /** Calls back when the node is found dead or is removed. The result ends the watch. */
   readonly onNodeLost: (nodeId: string, listener: () => void) => () => void;
-  readonly clock: Pick<Clock, "after">;
-  readonly random: Random;
-  readonly tracer?: Tracer | undefined;
 }
 
 const toContext = ({ request_id, actor, caller }: z.output<typeof contextSchema>): CallContext => ({

@@ -19,19 +19,17 @@ import {
   type Candidate,
   type DriverCapability,
   type ErrorCode,
-  type Log,
   type PlacementNeeds,
-  type Random,
   type RunSandboxRequest,
   type SandboxInfo,
   type StartOptions,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
 import { noMemoryError, type Loads } from "./loads.ts";
 import type { StartOnNode } from "./scheduler-rpc.ts";
 
-export interface SchedulerDeps {
-  readonly nodeId: string;
+export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
   readonly candidates: Candidates;
   readonly loads: Loads;
   readonly startOn: StartOnNode;
@@ -49,8 +47,6 @@ export interface SchedulerDeps {
   readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 /** A checked request, with the id of its template and without the name of a node. */

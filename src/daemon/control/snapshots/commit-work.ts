@@ -32,12 +32,12 @@ import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
 import { describeFrozen } from "../replicas/frozen-replicas.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { targetNodes } from "../records/nodes.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
-export interface CommitWorkDeps extends PublisherDeps {
+export interface CommitWorkDeps extends PublisherDeps, NodeDeps<"nodes"> {
   readonly templateQuota: TemplateQuota;
-  readonly nodes: Pick<Nodes, "all">;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot">;
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve" | "assertWritable">;

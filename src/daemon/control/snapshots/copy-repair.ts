@@ -1,22 +1,18 @@
 /** Replaces the lost copies of those snapshots on this node that have a number of copies. */
-import { planCopies, type Log, type TemplateRecord } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { planCopies, type TemplateRecord } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { HolderSights } from "../replicas/holder-sight.ts";
 import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
 import { toDeliverySight, type DeliveryDeps } from "./delivery-request.ts";
 import { ensureCopies } from "./snapshot-copies.ts";
 
-export interface CopyRepairDeps extends DeliveryDeps {
-  readonly nodes: Nodes;
+export interface CopyRepairDeps extends DeliveryDeps, NodeDeps<"log" | "queues"> {
   /** Lists the snapshots of sandboxes whose files are on this node. */
   readonly listOwn: () => Iterable<string>;
   /** A holder that is down for this long is replaced. */
   readonly repairAfterMs: number;
   /** False while this node may lack the facts about other nodes' copies. */
   readonly isInTouch: () => boolean;
-  readonly log: Log;
-  readonly queues: WorkQueues;
 }
 
 /** Period in which a repair checks whether this node is in touch again. */

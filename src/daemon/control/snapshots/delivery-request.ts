@@ -11,8 +11,6 @@ import {
   planDelivery,
   projectField,
   type CallContext,
-  type Catalog,
-  type Clock,
   type DeliverSnapshotRequest,
   type DeliveryPlan,
   type DeliverySight,
@@ -20,17 +18,12 @@ import {
   type SnapshotOperation,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { pendingJob } from "../jobs/job-record.ts";
-import type { Nodes } from "../records/nodes.ts";
-import { listReplicas, type Records } from "../records/records.ts";
+import { listReplicas } from "../records/records.ts";
 import { operationEnd, operationId } from "./snapshots.ts";
 
-export interface DeliveryDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Pick<Nodes, "all" | "self">;
-  readonly clock: Clock;
-}
+export type DeliveryDeps = NodeDeps<"clock" | "catalog" | "records" | "nodes">;
 
 /**
  * Resolves when all given nodes have the snapshot.

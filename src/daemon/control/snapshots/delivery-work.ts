@@ -12,7 +12,6 @@ import {
   isActiveJob,
   timestampNow,
   type ArtifactStore,
-  type Catalog,
   type DeliveryProgress,
   type DriverSnapshot,
   type Frozen,
@@ -22,16 +21,14 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
-import type { Nodes } from "../records/nodes.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { listReplicas } from "../records/records.ts";
 import { describeFrozen } from "../replicas/frozen-replicas.ts";
 import type { CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
-export interface DeliveryWorkDeps extends PublisherDeps {
-  readonly catalog: Catalog;
+export interface DeliveryWorkDeps extends PublisherDeps, NodeDeps<"catalog" | "nodes"> {
   readonly store: PublisherDeps["store"] & Pick<ArtifactStore, "find">;
-  readonly nodes: Pick<Nodes, "get" | "onChange">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */

@@ -6,23 +6,19 @@
 import {
   CLUSTER,
   timestampNow,
-  type Catalog,
-  type Clock,
   type DriverSnapshot,
-  type Log,
   type ReplicaStatus,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import type { Facts, Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, RESYNC_MS, type WorkKind } from "../work/work-queue.ts";
 import { changeStatus } from "./sandbox-jobs.ts";
 import type { KeptSnapshot } from "../replicas/made-replicas.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
-export interface OwnSnapshotDeps {
-  readonly catalog: Pick<Catalog, "get" | "list">;
-  readonly records: Records;
-  readonly facts: Facts;
+export interface OwnSnapshotDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "records" | "facts"
+> {
   readonly replicas: Pick<
     ReplicasWorker,
     "adopt" | "canFetch" | "sidecars" | "isWorking" | "ofSandboxes" | "findKept" | "snapshot"
@@ -32,8 +28,6 @@ export interface OwnSnapshotDeps {
    * deletion.
    */
   readonly isInTouch: () => boolean;
-  readonly clock: Pick<Clock, "now">;
-  readonly log: Log;
 }
 
 export class OwnSnapshots implements WorkKind {

@@ -6,19 +6,14 @@ import {
   isAppError,
   templateMachine,
   timestampNow,
-  type Catalog,
-  type Clock,
   type JobRecord,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
-import type { Records } from "../records/records.ts";
 import { dropDelivery } from "./delivery-work.ts";
 
-export interface SandboxJobDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly clock: Pick<Clock, "now">;
+export interface SandboxJobDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   /** Releases at once an artifact that only this job refers to. */
   readonly release: (artifactId: string, except: { readonly jobId: string }) => Promise<void>;
 }

@@ -17,23 +17,21 @@ import {
   isSandboxJob,
   timestampNow,
   projectField,
-  type Catalog,
   type DriverSnapshot,
   type Entry,
   type JobPhase,
   type JobRecord,
-  type Log,
   type SandboxRequest,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { saveBytes, snapshotBytes, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { JobTimes, enterPhase, finishJob } from "../jobs/job-record.ts";
-import type { Nodes } from "../records/nodes.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
-import { stopAll, type WorkQueues } from "../work/work-queues.ts";
+import { stopAll } from "../work/work-queues.ts";
 import { activeJobIds, templateIds } from "../records/records.ts";
 import { commitSandbox, type CommitSteps, type CommitWorkDeps } from "./commit-work.ts";
 import { deliver, type DeliveryWorkDeps } from "./delivery-work.ts";
@@ -41,10 +39,12 @@ import type { ReplicasWorker } from "../replicas/replicas.ts";
 import { changeStatus, failSandboxJob, type SandboxJobDeps } from "./sandbox-jobs.ts";
 
 export interface SnapshotWorkDeps
-  extends CommitWorkDeps, SandboxJobDeps, Omit<DeliveryWorkDeps, "replicas"> {
-  readonly catalog: Catalog;
+  extends
+    CommitWorkDeps,
+    SandboxJobDeps,
+    Omit<DeliveryWorkDeps, "replicas">,
+    NodeDeps<"log" | "queues"> {
   readonly store: DeliveryWorkDeps["store"];
-  readonly nodes: Pick<Nodes, "all" | "get" | "onChange">;
   readonly space: Pick<Space, "reserve" | "assertWritable">;
   readonly sandboxes: Sandboxes;
   readonly replicas: Pick<
@@ -53,9 +53,6 @@ export interface SnapshotWorkDeps
   >;
   readonly refs: Pick<RuntimeRefs, "nextGeneration">;
   readonly jobLog: JobLog;
-  readonly clock: CommitWorkDeps["clock"];
-  readonly log: Log;
-  readonly queues: WorkQueues;
   readonly templatesDir: string;
 }
 

@@ -24,36 +24,30 @@ import {
   projectField,
   qualifiedName,
   type CallContext,
-  type Catalog,
-  type Clock,
   type CreateSnapshotRequest,
   type JobRecord,
-  type Random,
   type RollbackRequest,
   type SnapshotJobOperation,
   type SnapshotOperation,
   type Owned,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Deletions } from "../templates/deletions.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { failJob } from "../jobs/job-record.ts";
-import type { Nodes } from "../records/nodes.ts";
-import { listReplicas, type Records } from "../records/records.ts";
+import { listReplicas } from "../records/records.ts";
 import { nodeOfSandbox } from "../sandboxes/locate.ts";
 import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-reads.ts";
 
-export interface SnapshotDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Pick<Nodes, "get" | "self" | "isMember">;
+export interface SnapshotDeps extends NodeDeps<
+  "clock" | "random" | "catalog" | "records" | "nodes"
+> {
   readonly sandboxes: Pick<Sandboxes, "list">;
   /** Absent without other nodes. */
   readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
   readonly deletions: Pick<Deletions, "remove">;
-  readonly clock: Clock;
-  readonly random: Random;
 }
 
 export interface Snapshots {

@@ -21,31 +21,25 @@ import {
   type ReservedBuild,
   type BuildTemplateRequest,
   type CallContext,
-  type Clock,
   type JobRecord,
-  type Random,
   type RegistryCredentials,
   type TemplateService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
+import { targetNodes } from "../records/nodes.ts";
 import { describeSource } from "../builds/step-builds.ts";
 
-export interface BuildRequestDeps {
-  readonly records: Records;
+export interface BuildRequestDeps extends NodeDeps<"clock" | "random" | "records" | "nodes"> {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
-  readonly nodes: Pick<Nodes, "all" | "self">;
   readonly templates: Pick<TemplateService, "get">;
   readonly builds: {
     keepCredentials(jobId: string, credentials: RegistryCredentials): void;
   };
   readonly jobLog: { append(jobId: string, level: "info", message: string): void };
   readonly cancelJob: CancelJob;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly jobDeadlineMs: number;
   readonly checkReference: (reference: string) => void;
 }

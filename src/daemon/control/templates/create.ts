@@ -10,31 +10,23 @@ import {
   prepareRequest,
   projectField,
   type CallContext,
-  type Catalog,
-  type Clock,
   type CreateTemplateRequest,
   type JobRecord,
   type PortableTemplate,
   type PreparedRequest,
-  type Random,
   type TemplateInfo,
   type TemplateService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
+import { targetNodes } from "../records/nodes.ts";
 
-export interface CreateDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface CreateDeps extends NodeDeps<"clock" | "random" | "catalog" | "records" | "nodes"> {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
   readonly templates: Pick<TemplateService, "get">;
-  readonly nodes: Pick<Nodes, "all" | "self">;
   readonly jobLog: { append(jobId: string, level: "info", message: string): void };
-  readonly clock: Clock;
-  readonly random: Random;
   readonly jobDeadlineMs: number;
 }
 

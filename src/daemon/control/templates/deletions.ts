@@ -17,40 +17,32 @@ import {
   liftDeletion,
   stillInUse,
   timestampNow,
-  type Catalog,
-  type Clock,
   type DeletionClaim,
   type JobRecord,
-  type Log,
-  type Random,
   type TemplateRecord,
   type TemplateService,
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { templateIds, type Records } from "../records/records.ts";
+import { templateIds } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { WorkKind } from "../work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 
-export interface DeletionDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface DeletionDeps extends NodeDeps<
+  "clock" | "random" | "log" | "catalog" | "records" | "isUp"
+> {
   readonly nodes: Pick<Nodes, "self" | "isMember" | "all">;
-  /** Reports whether the node is believed to be up. */
-  readonly isUp: (nodeId: string) => boolean;
   readonly templates: Pick<TemplateService, "get">;
   readonly clusterRefs: Pick<ClusterRefs, "find" | "fence" | "unfence">;
   readonly replicas: { settled(templateId: string): Promise<void> };
   readonly artifacts: Pick<Artifacts, "release">;
   readonly leases: Pick<Leases, "use">;
   readonly cancelJob: CancelJob;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 export interface RemoveOptions {

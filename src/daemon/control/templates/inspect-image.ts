@@ -4,16 +4,13 @@ import type {
   ImageSource,
   InspectImageRequest,
   Platform,
-  Random,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { findReach } from "../records/project-reach.ts";
-import type { Records } from "../records/records.ts";
 
-interface InspectDeps {
-  readonly records: Records;
+interface InspectDeps extends NodeDeps<"random" | "records"> {
   readonly source: ImageSource;
   readonly platform: Platform;
-  readonly random: Pick<Random, "uuid">;
   readonly scratchDir: (id: string) => Promise<string>;
   readonly dropScratch: (id: string) => Promise<void>;
 }

@@ -15,26 +15,22 @@ import {
   timestampNow,
   toGuestSpec,
   type ArtifactRecord,
-  type Catalog,
-  type Clock,
   type CreateFromImageRequest,
   type ImageSource,
   type JobPhase,
   type JobRecord,
-  type Log,
   type Platform,
   type RegistryCredentials,
   type ResolvedImage,
 } from "../../../domain/index.ts";
 import type { Lease } from "../../../gossip/index.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { enterPhase, failJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
-import type { Leases } from "../records/leases.ts";
-import type { Nodes } from "../records/nodes.ts";
 import { findReach } from "../records/project-reach.ts";
-import { ledRecords, listReplicas, type Facts, type Records } from "../records/records.ts";
+import { ledRecords, listReplicas, type Records } from "../records/records.ts";
 import type { StepBuilds } from "../builds/step-builds.ts";
 import { makeFromSteps } from "./job-steps.ts";
 import { claimTemplate, dropLateRedo } from "./redo.ts";
@@ -54,12 +50,9 @@ import { leftToOthers } from "./job-capacity.ts";
 import { recordedSource } from "./job-source.ts";
 import { createProgress, type ProgressReporter } from "./progress.ts";
 
-export interface BuildDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly facts: Facts;
-  readonly nodes: Nodes;
-  readonly leases: Leases;
+export interface BuildDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "records" | "facts" | "nodes" | "leases"
+> {
   readonly templateQuota: Pick<TemplateQuota, "within">;
   /**
    * Fetches the registry credentials from the node that received the request.
@@ -69,8 +62,6 @@ export interface BuildDeps {
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
   readonly jobLog: JobLog;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly platform: Platform;
   readonly concurrency: number;
   /** Creates and returns the job's scratch folder. */

@@ -22,14 +22,13 @@ import {
 } from "../../../domain/index.ts";
 import type { Builder } from "../artifacts/builder.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { findReach } from "../records/project-reach.ts";
-import type { Records } from "../records/records.ts";
 import type { StepBuildHooks, StepBuilds } from "../builds/step-builds.ts";
 import type { ProgressReporter } from "./progress.ts";
 
-interface StepsDeps {
-  readonly records: Records;
+interface StepsDeps extends NodeDeps<"records"> {
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
   readonly jobLog: JobLog;

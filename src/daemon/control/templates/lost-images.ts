@@ -9,18 +9,14 @@ import {
   candidateOrder,
   isAppError,
   isInService,
-  type Log,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { templateIds } from "../records/records.ts";
 import { NOT_YET, RETRY, type WorkKind } from "../work/work-queue.ts";
 import { awaitRedo, type RedoDeps } from "../jobs/job-end.ts";
 
-export interface LostImageDeps extends RedoDeps {
-  readonly nodes: Pick<Nodes, "all" | "self">;
-  readonly log: Log;
-}
+export type LostImageDeps = RedoDeps & NodeDeps<"log" | "nodes">;
 
 const isLost = (template: TemplateRecord | undefined): boolean =>
   template?.last_error === IMAGE_IS_LOST && isInService(template);

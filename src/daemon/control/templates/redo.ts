@@ -10,10 +10,7 @@ import {
   chooseResumePhase,
   projectField,
   firstHolders,
-  type Catalog,
-  type Clock,
   type JobRecord,
-  type Random,
   type RedoMode,
   type RedoPreview,
   type RedoRequest,
@@ -22,18 +19,14 @@ import {
   type TemplateService,
   type ArtifactRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 
-export interface RedoDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Nodes;
+export interface RedoDeps extends NodeDeps<"clock" | "random" | "catalog" | "records" | "nodes"> {
   readonly templates: Pick<TemplateService, "get">;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly jobDeadlineMs: number;
   /** Called with the job before any node can work on it. */
   readonly onJob: (job: JobRecord) => void;

@@ -7,25 +7,19 @@ import {
   mergeRequest,
   whyNoReplica,
   withReplicasOnDemand,
-  type Catalog,
-  type Clock,
   type ReplicaStatus,
   type ResolveInput,
   type ResolveResult,
   type SandboxRequest,
   type TemplateService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { findFormerName } from "../records/former-name.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
 
-export interface ResolveDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Nodes;
+export interface ResolveDeps extends NodeDeps<"clock" | "catalog" | "records" | "nodes"> {
   readonly templates: Pick<TemplateService, "get">;
-  readonly clock: Clock;
   readonly onResolveStage: (stage: string, milliseconds: number) => void;
 }
 

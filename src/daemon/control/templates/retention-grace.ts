@@ -11,18 +11,13 @@ import {
   isWorthStoring,
   timestampNow,
   type Clock,
-  type Log,
   type RetentionItem,
   type RetentionNotice,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface GraceDeps {
-  readonly records: Records;
-  readonly clock: Clock;
-  readonly log: Log;
-}
+export type GraceDeps = NodeDeps<"clock" | "log" | "records">;
 
 export interface DueTemplate {
   readonly item: RetentionItem;

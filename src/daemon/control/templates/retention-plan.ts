@@ -11,20 +11,15 @@ import {
   lineKey,
   planRetention,
   slicesInTurns,
-  type Catalog,
-  type Clock,
   type RetentionItem,
   type RetentionPolicy,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
 
-interface PlanDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+interface PlanDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   readonly nodes: Pick<Nodes, "isMember">;
-  readonly clock: Clock;
 }
 
 /** Judges one template by the state of this moment. */

@@ -14,31 +14,24 @@ import {
   policyInForce,
   slicesInTurns,
   noticeMs,
-  type Catalog,
-  type Clock,
-  type Log,
   type RetentionItem,
   type RetentionPolicy,
   type RetentionReport,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Deletions } from "./deletions.ts";
 import { RetentionGrace, isAnnounced } from "./retention-grace.ts";
 import { planAll, planOne } from "./retention-plan.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
 
-export interface RetentionDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface RetentionDeps extends NodeDeps<"clock" | "log" | "catalog" | "records"> {
   readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
   readonly deletions: Pick<Deletions, "remove">;
   /** Reason why this node may lack references; blank if it is up to date. */
   readonly whyOutOfTouch: () => string;
   /** Warning that a node's clock is too far off to judge ages; blank if there is none. */
   readonly clockWarning: () => string;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export interface RetentionOptions {

@@ -17,10 +17,7 @@ import {
   qualifiedName,
   splitName,
   type CallContext,
-  type Catalog,
-  type Clock,
   type JobRecord,
-  type Random,
   type TagChange,
   type TagRecord,
   type TagService,
@@ -29,17 +26,14 @@ import {
   type TemplateService,
   type Owned,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pageSize } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";
 import { findTag } from "./template-names.ts";
 
-export interface TagDeps {
-  readonly catalog: Catalog;
-  readonly records: Records;
+export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "records"> {
   readonly templates: Pick<TemplateService, "get">;
-  readonly clock: Clock;
-  readonly random: Random;
 }
 
 /** A user who puts a tag back after a move that got no response relies on it staying there. */

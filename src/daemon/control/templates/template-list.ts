@@ -18,6 +18,7 @@ import {
   type TemplateInfo,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstRequestedAt } from "../jobs/find-jobs.ts";
 import type { Row } from "../records/pages.ts";
 import { SortedIndex } from "../records/sort-order.ts";
@@ -30,8 +31,7 @@ export type ListedTemplate = Build & {
   readonly updated_at: string;
 };
 
-export interface TemplateListDeps {
-  readonly catalog: Catalog;
+export interface TemplateListDeps extends NodeDeps<"catalog"> {
   /** Returns the template's current name. */
   readonly currentName: (template: TemplateRecord) => string;
   readonly toView: (template: TemplateRecord) => TemplateInfo;

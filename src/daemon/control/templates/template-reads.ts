@@ -19,16 +19,14 @@ import {
   type GuestNetworkMode,
   type ArtifactRecord,
   type ArtifactStore,
-  type Catalog,
   type JobRecord,
-  type Random,
   type ReplicaStatus,
   type TemplateInfo,
   type TemplateRecord,
   type TemplateService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
-import type { Nodes } from "../records/nodes.ts";
 import { BY_AGE, keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
 import { listReplicas } from "../records/records.ts";
 import { displayName, findTag, taggedId, templateNames } from "./template-names.ts";
@@ -39,12 +37,9 @@ import {
   type TemplateList,
 } from "./template-list.ts";
 
-export interface TemplateReadDeps extends WarningDeps {
+export interface TemplateReadDeps extends WarningDeps, NodeDeps<"random" | "catalog" | "nodes"> {
   readonly guestNetwork?: GuestNetworkMode;
-  readonly catalog: Catalog;
-  readonly nodes: Pick<Nodes, "get" | "onChange">;
   readonly store: Pick<ArtifactStore, "diskBytes">;
-  readonly random: Random;
 }
 
 export interface TemplateReads extends Pick<

@@ -6,16 +6,13 @@
 import {
   KeyedLock,
   errorText,
-  type Catalog,
   type ChangeEvent,
-  type Clock,
   type EventService,
   type GuestTraffic,
-  type Log,
-  type Random,
   type RuntimeDriver,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Ledger } from "./ledger.ts";
 
 const CHECKPOINT = "usage-checkpoint";
@@ -38,8 +35,7 @@ interface Checkpoint {
   readonly network: Readonly<Record<string, NetworkReading>>;
 }
 
-export interface UsageMeterDeps {
-  readonly catalog: Pick<Catalog, "table">;
+export interface UsageMeterDeps extends NodeDeps<"clock" | "random" | "log" | "catalog"> {
   readonly ledger: Ledger;
   readonly hub: Pick<EventService, "subscribe">;
   readonly driver: Pick<RuntimeDriver, "takeTraffic">;
@@ -51,9 +47,6 @@ export interface UsageMeterDeps {
   readonly measureDisk: () => Promise<{ readonly own: DiskLevels; readonly shared: DiskLevels }>;
   /** Without other members, nobody counts the shared part while this daemon is down. */
   readonly isAlone: () => boolean;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 interface Run {

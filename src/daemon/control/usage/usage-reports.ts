@@ -15,14 +15,13 @@ import {
   isAppError,
   periodStart,
   usageCountersSchema,
-  type Catalog,
-  type Clock,
   type UsageReport,
   type UsageRequest,
   type UsageRow,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { rowKey, type HourRow, type Ledger } from "./ledger.ts";
 import type { UsageMeter } from "./usage-meter.ts";
 
@@ -59,12 +58,11 @@ const usageProtocol = defineProtocol({
   },
 });
 
-export interface UsageReportDeps extends RpcDeps {
-  readonly catalog: Pick<Catalog, "table">;
+export interface UsageReportDeps extends NodeDeps<
+  "clock" | "catalog" | "transport" | "members" | "isUp"
+> {
   readonly ledger: Ledger;
   readonly meter: Pick<UsageMeter, "update" | "ledgerId">;
-  readonly isUp: (nodeId: string) => boolean;
-  readonly clock: Pick<Clock, "now">;
 }
 
 export interface UsageReports {

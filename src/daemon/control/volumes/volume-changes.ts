@@ -12,6 +12,7 @@ import {
   type VolumeInfo,
   type VolumeService,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
@@ -21,8 +22,7 @@ import { snapshotImageName, withCopies, type StoredVolume } from "./volume-recor
 import type { Volumes } from "./volume-store.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
 
-export interface VolumeChangesDeps {
-  readonly nodeId: string;
+export interface VolumeChangesDeps extends NodeDeps<"nodeId"> {
   readonly volumes: Volumes;
   readonly quotas: Pick<Quotas, "within">;
   readonly inventory: Pick<Inventory, "updateVolume">;

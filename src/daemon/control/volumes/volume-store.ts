@@ -12,10 +12,9 @@ import {
   splitName,
   volumeKey,
   errorText,
-  type Clock,
   type Folders,
-  type Log,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
 import {
   imageNames,
@@ -46,13 +45,11 @@ export interface VolumeImages {
   measure(path: string): Promise<{ readonly sizeBytes: number; readonly usedBytes: number }>;
 }
 
-export interface VolumeDeps {
+export interface VolumeDeps extends NodeDeps<"clock" | "log"> {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** Absent where no sandbox can have a volume. */
   readonly images?: VolumeImages;
   readonly dirs: Readonly<Record<"volumes" | "volume-snapshots", string>>;
-  readonly clock: Pick<Clock, "now">;
-  readonly log: Log;
 }
 
 const IMAGE = ".ext4";

@@ -11,19 +11,18 @@ import {
   type Catalog,
   type Outbox,
 } from "../../../domain/index.ts";
-import type { Records } from "../records/records.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Outboxes } from "./ports.ts";
 
 const OUTBOX_ROW = "webhook-outbox/";
 /** Time that each node gives the one before it, which may be gone. */
 const TURN_MS = 1_000;
 
-export const sharedOutboxes = (deps: {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodeId: string;
-  readonly nodesUp: () => readonly string[];
-}): Outboxes => ({
+export const sharedOutboxes = (
+  deps: NodeDeps<"nodeId" | "catalog" | "records"> & {
+    readonly nodesUp: () => readonly string[];
+  },
+): Outboxes => ({
   isShared: true,
   subjects: () => listCarriedIds(deps.catalog, "outbox"),
   get: (subject) => deps.records.get("outbox", subject) ?? EMPTY_OUTBOX,

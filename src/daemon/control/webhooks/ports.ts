@@ -1,6 +1,6 @@
 /** Interfaces between the parts of this folder, and to the host. */
-import type { Clock, Log, Outbox, Random, Webhook } from "../../../domain/index.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
+import type { Outbox, Webhook } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** The outboxes of one kind of subjects. */
 export interface Outboxes {
@@ -47,12 +47,7 @@ export interface WebhookMeter {
   dropped(webhook: string, reason: DropReason): void;
 }
 
-export interface WebhookDeps {
-  readonly nodeId: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly queues: WorkQueues;
+export interface WebhookDeps extends NodeDeps<"nodeId" | "clock" | "random" | "log" | "queues"> {
   readonly meter: WebhookMeter;
   /** Sends one request within `WEBHOOK_LIMITS.responseMs`. Never rejects. */
   readonly post: (request: Post) => Promise<PostResult>;

@@ -9,7 +9,7 @@ import {
   type WebhookList,
   type WebhookProgress,
 } from "../../../domain/index.ts";
-import type { Members, Transport } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Channel } from "./channel.ts";
@@ -30,9 +30,7 @@ export const webhookProtocol = defineProtocol({
   },
 });
 
-export interface ProgressDeps {
-  readonly transport: Transport;
-  readonly members: Members;
+export interface ProgressDeps extends NodeDeps<"transport" | "members"> {
   readonly shared: Channel;
   readonly local: Channel;
   readonly history: History;

@@ -9,16 +9,13 @@ import {
   observeSandbox,
   observeTemplate,
   toLifecycleType,
-  type Catalog,
   type ChangeEvent,
-  type Clock,
   type EventData,
-  type Log,
   type OwnEvent,
-  type Random,
   type SandboxInfo,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import { newEventId } from "./message.ts";
 
 const ROW = "sandbox-event/";
@@ -37,13 +34,7 @@ const rowSchema = z.object({
 });
 export type KeptEvent = z.infer<typeof rowSchema>;
 
-export interface SandboxHistoryDeps {
-  readonly catalog: Pick<Catalog, "table" | "merge">;
-  readonly nodeId: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-}
+export type SandboxHistoryDeps = NodeDeps<"nodeId" | "clock" | "random" | "log" | "catalog">;
 
 export class SandboxHistory {
   readonly #deps: SandboxHistoryDeps;

@@ -8,9 +8,8 @@ import {
   type WebhookProgress,
   type WebhookService,
 } from "../../../domain/index.ts";
-import type { Liveness, Members, Transport } from "../../../gossip/index.ts";
-import type { EventHub } from "../records/events.ts";
-import type { Records } from "../records/records.ts";
+import type { Liveness } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import { Channel } from "./channel.ts";
 import { History } from "./history.ts";
@@ -24,14 +23,10 @@ const SWEEP_MS = 5 * 60_000;
 /** Time for running requests at the daemon's shutdown. Their events are sent again otherwise. */
 const STOP_MS = 1_000;
 
-export interface WebhooksDeps extends Omit<
-  TemplateWatchDeps & SandboxWatchDeps,
-  "webhooks" | "stopping"
-> {
-  readonly records: Records;
-  readonly hub: EventHub;
-  readonly transport: Transport;
-  readonly members: Members;
+export interface WebhooksDeps
+  extends
+    Omit<TemplateWatchDeps & SandboxWatchDeps, "webhooks" | "stopping">,
+    NodeDeps<"records" | "hub" | "transport" | "members"> {
   readonly liveness: Pick<Liveness, "isUp">;
 }
 

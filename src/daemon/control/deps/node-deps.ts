@@ -1,0 +1,56 @@
+/**
+ * The dependencies that the modules of a node share. A module picks those that it uses, and declares
+ * the rest itself: `interface GcDeps extends NodeDeps<"catalog" | "clock"> { … }`.
+ */
+import type {
+  ArtifactStore,
+  Catalog,
+  Clock,
+  Folders,
+  Log,
+  Random,
+  Tracer,
+} from "../../../domain/index.ts";
+import type { Liveness, Members, Transport } from "../../../gossip/index.ts";
+import type { EventHub } from "../records/events.ts";
+import type { Leases } from "../records/leases.ts";
+import type { Nodes } from "../records/nodes.ts";
+import type { Facts, Records } from "../records/records.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
+
+export interface AllNodeDeps {
+  /** The id of this node. */
+  readonly nodeId: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** Absent when tracing is off. */
+  readonly tracer?: Tracer;
+  readonly queues: WorkQueues;
+
+  readonly catalog: Catalog;
+  /** Records that all members share. */
+  readonly records: Records;
+  /** Facts that this node publishes about itself. */
+  readonly facts: Facts;
+  readonly hub: EventHub;
+
+  readonly dataDir: string;
+  readonly store: ArtifactStore;
+  readonly folders: Folders;
+
+  readonly transport: Transport;
+  readonly members: Members;
+  readonly liveness: Liveness;
+  readonly nodes: Nodes;
+  readonly leases: Leases;
+  /** Reports whether a member is believed to be up. */
+  readonly isUp: (nodeId: string) => boolean;
+  /** False while other nodes may know records, and therefore references, that this node lacks. */
+  readonly isInTouch: () => boolean;
+
+  /** True if no guest gets a network, whatever its request says. */
+  readonly isolateGuests: boolean;
+}
+
+export type NodeDeps<Name extends keyof AllNodeDeps> = Pick<AllNodeDeps, Name>;
