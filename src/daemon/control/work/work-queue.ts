@@ -7,7 +7,6 @@ import {
   backoffMs,
   errorText,
   isAppError,
-  untilTick,
   type BackoffPolicy,
   type Clock,
   type Log,
@@ -60,8 +59,14 @@ export interface WorkDeps {
   readonly onRun?: (queue: string, result: "done" | "failed", milliseconds: number) => void;
 }
 
-type Timer = { cancel(): void };
-type TimerName = "settle" | "list" | "resync" | "turn";
+interface QueueDeps extends WorkDeps {
+  /** Contains each queue from its start to its stop. */
+  readonly active: Set<WorkQueue>;
+  readonly atTick: (ms: number, callback: () => void) => Timer;
+}
+
+export type Timer = { cancel(): void };
+type TimerName = "settle" | "list" | "turn";
 
 interface Run {
   readonly abort: AbortController;
@@ -80,7 +85,7 @@ interface Retry {
 
 /** A queue that has only one piece of work leaves the key out. */
 export class WorkQueue {
-  readonly #deps: WorkDeps;
+  readonly #deps: QueueDeps;
   readonly #kind: WorkKind;
   readonly #settling = new Set<string>();
   /** Keys that wait for a free run. The sets take turns, so that a long list delays no event. */
@@ -96,19 +101,19 @@ export class WorkQueue {
   #isListedNext = false;
   #unsubscribe: (() => void)[] = [];
   #isActive = false;
-  /** Contains this queue from its start to its stop. */
-  readonly #active: Set<WorkQueue>;
+  #resync: Timer | undefined;
+  /** Shared by the runs without a key: a new signal costs more than most periodic runs. */
+  readonly #keylessAbort = new AbortController();
 
-  constructor(deps: WorkDeps, kind: WorkKind, active: Set<WorkQueue>) {
+  constructor(deps: QueueDeps, kind: WorkKind) {
     this.#deps = deps;
     this.#kind = kind;
-    this.#active = active;
   }
 
   /** Requests before the start are ignored, because the start checks the whole list. */
   start(): this {
     this.#isActive = true;
-    this.#active.add(this);
+    this.#deps.active.add(this);
     this.#unsubscribe = this.#kind.watch?.() ?? [];
     if (this.#kind.waitsForResync !== true) this.addAll();
     this.#planResync();
@@ -118,8 +123,9 @@ export class WorkQueue {
   /** Aborts the runs, and resolves when they have ended. */
   async stop(): Promise<void> {
     this.#isActive = false;
-    this.#active.delete(this);
+    this.#deps.active.delete(this);
     for (const unsubscribe of this.#unsubscribe.splice(0)) unsubscribe();
+    this.#resync?.cancel();
     for (const timer of this.#timers.values()) timer.cancel();
     for (const key of [...this.#retries.keys(), ...this.#delayed.keys()]) this.forget(key);
     const reason = new AppError("daemon_draining", "the daemon is stopping");
@@ -218,7 +224,7 @@ export class WorkQueue {
 
   #planResync(): void {
     if (this.#kind.resyncMs === undefined) return;
-    this.#setTimer("resync", untilTick(this.#deps.clock, this.#kind.resyncMs), () => {
+    this.#resync = this.#deps.atTick(this.#kind.resyncMs, () => {
       this.#planResync();
       this.#list();
     });
@@ -298,7 +304,8 @@ export class WorkQueue {
     if (this.#isFull()) return void waiting.add(key);
     this.#waiting.added.delete(key);
     this.#waiting.listed.delete(key);
-    const abort = new AbortController();
+    const isShared = key === "" && !this.#keylessAbort.signal.aborted;
+    const abort = isShared ? this.#keylessAbort : new AbortController();
     this.#running.set(key, { abort, done: this.#run(key, abort.signal) });
   }
 

@@ -1,10 +1,12 @@
 /** Creates a node's work queues, and reports on all of them. */
 import { untilTick, type WorkQueueStatus } from "../../../domain/index.ts";
-import { WorkQueue, type WorkDeps, type WorkKind } from "./work-queue.ts";
+import { WorkQueue, type Timer, type WorkDeps, type WorkKind } from "./work-queue.ts";
 
 export class WorkQueues {
   readonly #deps: WorkDeps;
   readonly #active = new Set<WorkQueue>();
+  /** By the second of the monotonic clock. */
+  readonly #ticks = new Map<number, { callbacks: Set<() => void>; timer: Timer }>();
 
   constructor(deps: WorkDeps) {
     this.#deps = deps;
@@ -12,7 +14,7 @@ export class WorkQueues {
 
   /** The caller starts and stops the queue. */
   create(kind: WorkKind): WorkQueue {
-    return new WorkQueue(this.#deps, kind, this.#active);
+    return new WorkQueue({ ...this.#deps, active: this.#active, atTick: this.#atTick }, kind);
   }
 
   start(kind: WorkKind): WorkQueue {
@@ -24,7 +26,7 @@ export class WorkQueues {
    * @returns a function that stops the repetition, and does not wait for the current run
    */
   every(name: string, ms: number, work: () => unknown): () => Promise<void> {
-    const plan = () => queue.addAfter(untilTick(this.#deps.clock, ms));
+    const plan = () => this.#atTick(ms, () => queue.add());
     const run = async () => {
       await work();
       plan();
@@ -38,6 +40,29 @@ export class WorkQueues {
   status(): WorkQueueStatus[] {
     return [...this.#active].map((queue) => queue.status());
   }
+
+  /** Calls back after about `ms`. All queues share one timer for each tick, to keep idling cheap. */
+  readonly #atTick = (ms: number, callback: () => void): Timer => {
+    const { clock } = this.#deps;
+    const delayMs = untilTick(clock, ms);
+    const second = Math.round((clock.monotonic() + delayMs) / 1_000);
+    const tick = this.#ticks.get(second) ?? {
+      callbacks: new Set<() => void>(),
+      timer: clock.after(delayMs, () => {
+        this.#ticks.delete(second);
+        for (const call of tick.callbacks) call();
+      }),
+    };
+    this.#ticks.set(second, tick);
+    tick.callbacks.add(callback);
+    return {
+      cancel: () => {
+        if (!tick.callbacks.delete(callback) || tick.callbacks.size > 0) return;
+        tick.timer.cancel();
+        this.#ticks.delete(second);
+      },
+    };
+  };
 }
 
 export async function stopAll(queues: readonly Pick<WorkQueue, "stop">[]): Promise<void> {

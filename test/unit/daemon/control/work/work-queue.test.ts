@@ -141,3 +141,15 @@ test("a periodic activity keeps its period after a failure", async () => {
     expect(listFailures(queues)).toHaveLength(failures);
   }
 });
+
+test("queues with the same period share one timer, which outlives a stopped queue", async () => {
+  const { queues, runs, fire } = start({
+    resyncMs: 5_000,
+    waitsForResync: true,
+    list: () => ["a"],
+  });
+  const other = queues.start({ name: "other", resyncMs: 5_000, run: fail });
+  expect(await fire()).toEqual([5_000]);
+  await other.stop();
+  expect([await fire(), runs]).toEqual([[5_000], ["a", "a"]]);
+});
