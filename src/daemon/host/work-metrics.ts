@@ -1,4 +1,4 @@
-/** Metrics of the work queues. Keys are no labels: there are many, and everybody may read metrics. */
+/** Metrics of the work queues. Keys are not labels, because everybody may read metrics. */
 import { Counter, Gauge, type Registry } from "prom-client";
 import type { WorkQueueStatus } from "../../domain/index.ts";
 

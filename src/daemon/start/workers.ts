@@ -55,7 +55,9 @@ export async function startWorkers(
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());
   durability.start();
-  opened.push(async () => void (await Promise.all([durability.stop(), moves.close()])));
+  opened.push(async () => {
+    await Promise.all([durability.stop(), moves.close()]);
+  });
   awaitAtStop(control.resnapshot.queue.start());
   leaveAtStop(queues.start(control.deletions.unfinished));
   leaveAtStop(queues.start(lostImageWork({ ...forModule(shared, "lost-images"), redo })));

@@ -123,10 +123,11 @@ export class PlacementWorker {
     this.queue.add(POSTPONED);
   }
 
-  #addPostponed(): typeof NOT_YET | void {
+  #addPostponed(): typeof NOT_YET | undefined {
     if (!this.#deps.isInTouch()) return NOT_YET;
     for (const id of this.#postponed) this.queue.add(id);
     this.#postponed.clear();
+    return undefined;
   }
 
   #sight(): Sight {

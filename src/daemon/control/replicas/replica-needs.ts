@@ -22,8 +22,8 @@ export class ReplicaNeeds {
   }
 
   /**
-   * Lists the templates of which this node may have to make or remove a replica. A repeated id comes
-   * as undefined: skipping thousands in a row would make one turn long.
+   * Lists the templates of which this node may have to make or remove a replica. A repeated id
+   * comes as undefined: skipping thousands in a row would make one turn long.
    */
   *list(): Iterable<string | undefined> {
     const { catalog, facts } = this.#deps;

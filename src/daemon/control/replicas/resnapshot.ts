@@ -130,11 +130,11 @@ export class ResnapshotWorker {
     return first === nodes.self;
   }
 
-  async #step(): Promise<typeof NOT_YET | void> {
+  async #step(): Promise<unknown> {
     if (this.#stale.isBehind()) return this.queue.add();
     const step = resnapshotStep(this.#record(), this.#sight());
     if (step.step === "wait") return this.queue.addAfter(Math.max(step.ms, SETTLE_MS));
-    if (step.step === "none" || !this.#isOurs()) return;
+    if (step.step === "none" || !this.#isOurs()) return undefined;
     return step.step === "ask" ? this.#requestRedo(step.turn) : this.#write();
   }
 
@@ -154,13 +154,13 @@ export class ResnapshotWorker {
     log.info("making stale replicas again", { ...step, current, failure });
   }
 
-  async #requestRedo(turn: Turn): Promise<typeof NOT_YET | void> {
+  async #requestRedo(turn: Turn): Promise<unknown> {
     try {
-      await this.#deps.redo(turn.template_id, turn.node_id, turn.request_id);
+      return await this.#deps.redo(turn.template_id, turn.node_id, turn.request_id);
     } catch (error) {
       if (isAppError(error, "template_attempt_in_progress")) return NOT_YET;
       if (isAppError(error) && error.row.retryable) throw error;
-      await this.#write({ turn, error: errorText(error) });
+      return this.#write({ turn, error: errorText(error) });
     }
   }
 }

@@ -52,10 +52,10 @@ export class OwnSnapshots implements WorkKind {
 
   isDue = (id: string): boolean => !this.#deps.replicas.isWorking(id);
 
-  async run(id: string): Promise<typeof NOT_YET | void> {
+  async run(id: string): Promise<unknown> {
     const kept = this.#deps.replicas.findKept(id);
     if (kept === undefined) return this.#publishGone(id);
-    if (!(await this.#settle(kept))) return NOT_YET;
+    return (await this.#settle(kept)) ? undefined : NOT_YET;
   }
 
   /** @returns false if it has to wait for other nodes */

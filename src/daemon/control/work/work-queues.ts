@@ -41,7 +41,7 @@ export class WorkQueues {
     return [...this.#active].map((queue) => queue.status());
   }
 
-  /** Calls back after about `ms`. All queues share one timer for each tick, to keep idling cheap. */
+  /** Calls back after about `ms`. Queues share one timer for each tick, to keep idling cheap. */
   readonly #atTick = (ms: number, callback: () => void): Timer => {
     const { clock } = this.#deps;
     const delayMs = untilTick(clock, ms);

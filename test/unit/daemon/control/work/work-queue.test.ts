@@ -69,7 +69,7 @@ test("pauses double up to their limit, only hurry ends them, and a success reset
 test("doctor and the metrics show what keeps failing, until the work is no longer due", async () => {
   let isDue = true;
   const { queues, fire, registry } = start({
-    list: () => [..."abcde"],
+    list: () => ["a", "b", "c", "d", "e"],
     isDue: () => isDue,
     run: fail,
   });
@@ -78,7 +78,7 @@ test("doctor and the metrics show what keeps failing, until the work is no longe
   expect(details()).toEqual(["nothing keeps failing"]);
   await fire();
   expect(details()).toEqual([
-    ...[..."abc"].map((key) => `copies ${key} has failed 3 times: the disk is full`),
+    ...["a", "b", "c"].map((key) => `copies ${key} has failed 3 times: the disk is full`),
     "copies: 5 keys keep failing",
   ]);
   expect(await registry.metrics()).toContain('work_keys{queue="copies",state="failing"} 5');
