@@ -124,7 +124,7 @@ export class Fleet {
     await cp(from, to, { recursive: true });
     if (!node.isRunning) return;
     const { agent_version } = JSON.parse(await readFile(join(to, "guest.json"), "utf8")) as Row;
-    await must(node, "POST", "/v1/compat/rescan", {});
+    await must(node, "POST", "/v1/compat/rescan", { node_ids: [name] });
     await expect.poll(() => node.get(`/v1/nodes/${name}`)).toMatchObject({ agent_version });
   }
 
