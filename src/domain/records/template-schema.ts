@@ -212,8 +212,8 @@ export const resolveResultSchema = z.object({
 export type ResolveResult = z.infer<typeof resolveResultSchema>;
 
 /**
- * Error of a restored template until its turn comes. It is FAILED meanwhile, because no node works on such a
- * template, and thousands of jobs at once would run into their deadlines.
+ * Error of a restored template until its turn comes. It is FAILED meanwhile, because no node works
+ * on such a template, and thousands of jobs at once would run into their deadlines.
  */
 export const AWAITS_RESTORE = "restored from a backup: its replicas are not made yet";
 

@@ -1,7 +1,7 @@
 /** `tpl export`, `snapshot export` and `import`: templates and snapshots as files. */
 import { once } from "node:events";
 import { createReadStream } from "node:fs";
-import { open, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { Readable } from "node:stream";
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";

@@ -17,7 +17,7 @@ import {
 import { LINE_BYTES, checked, invalid, parseJson } from "./format.ts";
 
 /** A record in the form in which the catalog stores it. */
-export interface StoredRecord {
+interface StoredRecord {
   readonly kind: RecordKind;
   readonly id: string;
   readonly value: Readonly<Record<string, unknown>>;

@@ -83,7 +83,7 @@ export class CopyFiles {
     return { saved, chunk_bytes };
   }
 
-  /** Hashes the files, and serves them. @throws AppError artifact_corrupt, artifact_source_missing */
+  /** Hashes and serves the files. @throws AppError artifact_corrupt, artifact_source_missing */
   async open(copy: HeldCopy): Promise<ChunkSource> {
     const { files, closing } = this.#deps;
     const wanted = listFiles(copy.saved);

@@ -1,4 +1,4 @@
-/** What the protocols of moves and of copies share: requests for chunks, and polls for long work. */
+/** What the protocols of moves and copies share: requests for chunks, and polls for long work. */
 import { z } from "zod";
 import { AppError, digestSchema, type Clock } from "../../../domain/index.ts";
 import { Deflater, inflateChunk, type Compressor } from "../../../gossip/index.ts";
