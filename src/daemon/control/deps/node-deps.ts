@@ -1,6 +1,6 @@
 /**
- * The dependencies that the modules of a node share. A module picks those that it uses, and declares
- * the rest itself: `interface GcDeps extends NodeDeps<"catalog" | "clock"> { … }`.
+ * The dependencies that the modules of a node share. A module picks those that it uses, and
+ * declares the rest itself: `interface GcDeps extends NodeDeps<"catalog" | "clock"> { … }`.
  */
 import type {
   ArtifactStore,
