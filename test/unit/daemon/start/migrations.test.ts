@@ -15,7 +15,9 @@ test("a migration runs once, and again after an interruption or a downgrade", as
     await migrate(catalog, log, migrations).finally(() => catalog.close());
   };
   let runs = 0;
-  const count = async () => void runs++;
+  const count = async () => {
+    runs++;
+  };
   await expect(start({ count: () => Promise.reject(new Error("cut")) })).rejects.toThrow("cut");
   await start({ count });
   await start({ count });
