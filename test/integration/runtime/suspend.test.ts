@@ -1,4 +1,4 @@
-/** Nothing changes a suspended guest, so that its memory and its devices are saved as of one moment. */
+/** Nothing changes a suspended guest, so that memory and devices are saved as of one moment. */
 import { createHash } from "node:crypto";
 import { connect } from "node:net";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ import { fork, resume } from "./saved-guests.ts";
 const on = shareGuests();
 afterEach(() => void vi.restoreAllMocks());
 
-/** How long the daemon leaves the agent's socket unread after the guest's processors have stopped. */
+/** How long the daemon leaves the agent's socket unread after the guest has been stopped. */
 const STALL_MS = 200;
 
 async function startStreaming(sandboxId: string, script = "true") {

@@ -114,8 +114,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       return network === undefined ? { api } : { api, network };
     },
     /**
-     * `memoryBytes` divides shared pages among the processes that share them, so that the sum is the
-     * memory really used.
+     * `memoryBytes` divides shared pages among the processes that share them, so that the sum is
+     * the memory really used.
      */
     async usage() {
       const sandboxes = await driver.list();
