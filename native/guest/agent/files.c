@@ -179,6 +179,7 @@ static int remove_all(int parent, const char *name) {
 
 /* Creates a folder with its parents. EEXIST when there is nothing to do. */
 static int make_folders(char *path, uint32_t mode, uint32_t uid, uint32_t gid) {
+  if (!*path) return ENOENT;
   int is_new = 0;
   for (char *end = path + 1;; end++) {
     if (*end && *end != '/') continue;

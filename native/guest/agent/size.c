@@ -13,7 +13,7 @@
 
 #define MEMORY "/sys/devices/system/memory"
 /* 128 MiB, as the kernel writes it. The host counts in such blocks. */
-#define BLOCK_SIZE "8000000\n"
+#define BLOCK_SIZE_TEXT "8000000\n"
 enum { MAX_BLOCKS = 1024, PAGES_PER_BLOCK = 32768, OFFLINE_LIMIT_S = 2 };
 enum block_state { ABSENT, OFFLINE, ONLINE };
 
@@ -79,7 +79,7 @@ static int take_offline(int number) {
 
 static int set_memory(uint32_t wanted) {
   uint8_t states[MAX_BLOCKS] = {ABSENT};
-  if (!begins_with(MEMORY "/block_size_bytes", BLOCK_SIZE)) return ENODEV;
+  if (!begins_with(MEMORY "/block_size_bytes", BLOCK_SIZE_TEXT)) return ENODEV;
   uint32_t before = list_blocks(states), online = before;
   for (int number = 0; number < MAX_BLOCKS && online < wanted; number++) {
     if (states[number] != OFFLINE) continue;

@@ -199,6 +199,16 @@ describe("files and ports", () => {
     expect((await work("l", join(dir, "a"), 1)).code).toBe(2);
   });
 
+  test("an operation without a path fails as for a missing file", async () => {
+    const link = await openLink();
+    for (const operation of Buffer.from("delfmco")) {
+      for (const rest of [[], [0o755, 0, 0, ""]]) {
+        const { end } = await link.open(REQUEST.fileWork, operation, ...rest).collect();
+        expect(end, String.fromCharCode(operation)).toMatchObject({ code: 2, signal: 0 });
+      }
+    }
+  });
+
   test("a folder is watched", async () => {
     const link = await openLink();
     const watching = link.open(REQUEST.watch, dir);

@@ -1,0 +1,24 @@
+/** Runs the tests of agent and launcher with AddressSanitizer and UndefinedBehaviorSanitizer. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { beforeAll, describe } from "vitest";
+import { BINARIES, compileSanitized } from "../../../scripts/lib/native.mjs";
+import { underTest } from "../../support/native.ts";
+
+beforeAll(() => {
+  const dir = mkdtempSync(join(tmpdir(), "tc-sanitizers-"));
+  for (const name of ["agent", "launcher"] as const) {
+    underTest[name] = join(dir, name);
+    compileSanitized(BINARIES[name], underTest[name]);
+  }
+  return () => rmSync(dir, { recursive: true });
+});
+
+describe("the agent with sanitizers", async () => {
+  await import("./agent.test.ts");
+});
+
+describe("the launcher with sanitizers", async () => {
+  await import("./confinement.test.ts");
+});
