@@ -52,7 +52,7 @@ describe("the repository", () => {
   test("contains no large file", () => {
     const large = tracked.filter((path) => {
       // Images, and files generated from the whole API.
-      const isLarge = path.startsWith("docs/images/") || path === "openapi.json";
+      const isLarge = path.startsWith("docs/images/") || /(^open|\/)api\.json$/.test(path);
       const isReleasedData = /^test\/fixtures\/released\/\w+\/[\w.]+\.zst$/.test(path);
       if (isReleasedData || path === "package-lock.json") return false;
       return statSync(join(root, path)).size > (isLarge ? 800_000 : 200_000);

@@ -10,7 +10,7 @@ import {
 } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { QEMU_FORMAT, ROOTFS_BACKING } from "../../../src/daemon/runtime/qemu/format.ts";
-import { readIntactSnapshot } from "../../../src/daemon/runtime/vm/snapshots/snapshot.ts";
+import { readIntactSnapshot } from "../../../src/daemon/runtime/vm/folders/snapshot-record.ts";
 import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/snapshots/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { errorText, frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";

@@ -18,7 +18,7 @@ import { writeOverlay } from "../disk/qcow2.ts";
 import { copyRootfs } from "../disk/rootfs-file.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { expandMemory } from "../vm/snapshots/expand-memory.ts";
-import { completeSnapshot, readCompleteSnapshot } from "../vm/snapshots/snapshot.ts";
+import { completeSnapshot, readCompleteSnapshot } from "../vm/folders/snapshot-record.ts";
 import { VM_FILES } from "./command.ts";
 import { QEMU_FORMAT, ROOTFS_BACKING } from "./format.ts";
 import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";

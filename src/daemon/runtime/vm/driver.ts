@@ -18,9 +18,9 @@ import { resumeSandbox } from "./operations/resume.ts";
 import { rollBack } from "./operations/rollback.ts";
 import { SleepingSandboxes } from "./operations/sleep.ts";
 import { snapshotSandbox } from "./operations/take-snapshot.ts";
-import { createSnapshotStore } from "./snapshots/snapshot-store.ts";
+import { createSnapshotStore } from "./operations/snapshot-store.ts";
 import { bindHostPorts } from "./starts/host-ports.ts";
-import { SandboxStarts } from "./starts/sandbox-starts.ts";
+import { SandboxStarts } from "./operations/sandbox-starts.ts";
 import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
 import { measureMemory, measureUsage } from "./supervision/usage.ts";
 

@@ -18,6 +18,7 @@ import {
   type HostIsolation,
   type Log,
   type RuntimeDriver,
+  type Random,
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
@@ -322,4 +323,13 @@ export interface PreparedVm extends OwnVm {
   load(): Promise<void>;
   /** Forwards the guest ports from the preferred host ports, or else from free ports. */
   claimPorts(guestPorts: readonly number[], preferred: PortMap): Promise<PortMap>;
+}
+
+/** What starting a VM needs, once the hypervisor has examined the host. */
+export interface RestoreDeps {
+  readonly hypervisor: Hypervisor;
+  readonly launcher: VmLauncher;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { errorText, type Clock } from "../../../../domain/index.ts";
 import type { FoundVm, VmDeps } from "../hypervisor.ts";
 import { endProcess } from "../process-id.ts";
-import { assertPausedState } from "../snapshots/snapshot.ts";
+import { assertPausedState } from "./snapshot-record.ts";
 import { exists, foldersIn } from "./sandbox-folders.ts";
 import {
   hasSavedMemory,

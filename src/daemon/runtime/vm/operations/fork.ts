@@ -5,7 +5,7 @@ import PQueue from "p-queue";
 import type { DriverSandbox, DriverSnapshot, RuntimeDriver } from "../../../../domain/index.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
-import type { SandboxStarts } from "../starts/sandbox-starts.ts";
+import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import { snapshotSandbox } from "./take-snapshot.ts";
 

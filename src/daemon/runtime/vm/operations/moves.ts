@@ -38,7 +38,7 @@ import {
 } from "../folders/vm-folder.ts";
 import type { Hypervisor, VmDeps } from "../hypervisor.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
-import { assertPausedState } from "../snapshots/snapshot.ts";
+import { assertPausedState } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 /** No process has this id, so nothing that runs on this host is taken for the sandbox's VM. */

@@ -16,7 +16,7 @@ import {
 } from "../folders/vm-folder.ts";
 import { endProcess } from "../process-id.ts";
 import { flushGuest, saveVm, settleDisk } from "../snapshots/live-snapshot.ts";
-import { completeSnapshot } from "../snapshots/snapshot.ts";
+import { completeSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 /** Saves a sandbox by `save`, and ends its process. */

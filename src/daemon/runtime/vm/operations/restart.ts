@@ -20,7 +20,7 @@ import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopp
 import type { VmRecord } from "../folders/vm-folder.ts";
 import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
 import { repairVolumes } from "../guests/volumes.ts";
-import { readSnapshot } from "../snapshots/snapshot.ts";
+import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import { growOrWarn } from "./live-volumes.ts";

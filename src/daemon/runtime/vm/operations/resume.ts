@@ -20,7 +20,7 @@ import {
   type VmRecord,
 } from "../folders/vm-folder.ts";
 import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
-import { assertPausedState } from "../snapshots/snapshot.ts";
+import { assertPausedState } from "../folders/snapshot-record.ts";
 import { fillFolder, initializeFrom } from "../starts/restore.ts";
 import type { Supervisor, Swap } from "../supervision/supervisor.ts";
 import { growOrWarn } from "./live-volumes.ts";

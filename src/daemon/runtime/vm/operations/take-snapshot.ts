@@ -11,9 +11,9 @@ import { workFolder } from "../folders/snapshot-folders.ts";
 import { roomToGrow } from "../guests/machine-size.ts";
 import { refuseVolumes } from "../guests/volumes.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
-import { readSnapshot } from "../snapshots/snapshot.ts";
+import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
-import type { RestoreDeps } from "../starts/restore.ts";
+import type { RestoreDeps } from "../hypervisor.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 export function snapshotSandbox(

@@ -7,7 +7,7 @@ import { toSnapshotRecord, type BackingSnapshot } from "../folders/vm-folder.ts"
 import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
 import type { SaveTimings } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
-import { publishSnapshot } from "./snapshot.ts";
+import { publishSnapshot } from "../folders/snapshot-record.ts";
 
 /**
  * The sandbox keeps running in any case.

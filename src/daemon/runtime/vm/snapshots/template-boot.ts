@@ -22,10 +22,9 @@ import { findRootfs } from "../../disk/rootfs-file.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { readConsole } from "../guests/console.ts";
-import type { BootConfig, BootedVm, PortMap } from "../hypervisor.ts";
-import type { RestoreDeps } from "../starts/restore.ts";
+import type { BootConfig, BootedVm, PortMap, RestoreDeps } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
-import { publishSnapshot } from "./snapshot.ts";
+import { publishSnapshot } from "../folders/snapshot-record.ts";
 
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;

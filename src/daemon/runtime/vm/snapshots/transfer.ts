@@ -29,7 +29,7 @@ import {
   publishSnapshot,
   readCompleteSnapshot,
   readIntactSnapshot,
-} from "./snapshot.ts";
+} from "../folders/snapshot-record.ts";
 
 /** One number for each drive, because a description has only numbers: -1 for an unknown one. */
 const DRIVES = Array.from({ length: 8 }, (_, slot) => `volume_drive_${slot}`);

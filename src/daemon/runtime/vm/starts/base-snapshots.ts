@@ -27,9 +27,9 @@ import { findProblem } from "../folders/data-paths.ts";
 import { exists, foldersIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
 import { countBlocks } from "../guests/machine-size.ts";
-import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../snapshots/snapshot.ts";
+import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
-import type { RestoreDeps } from "./restore.ts";
+import type { RestoreDeps } from "../hypervisor.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;

@@ -1,13 +1,7 @@
 /** Restores a sandbox from a snapshot, with a new VM or with a VM from the warm pool. */
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type {
-  Clock,
-  DriverSnapshot,
-  Log,
-  Random,
-  RuntimeDriver,
-} from "../../../../domain/index.ts";
+import type { DriverSnapshot, RuntimeDriver } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
 import { warmUp } from "../../agent/warm-up.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
@@ -21,8 +15,8 @@ import {
   type Continuation,
   type Initialization,
 } from "../guests/initialization.ts";
-import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "../hypervisor.ts";
-import { listSnapshotFiles, readIntactSnapshot } from "../snapshots/snapshot.ts";
+import type { PreparedVm, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
+import { listSnapshotFiles, readIntactSnapshot } from "../folders/snapshot-record.ts";
 import { within } from "../within.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
 
@@ -30,14 +24,6 @@ import type { WarmPool, WarmVm } from "./warm-pool.ts";
 const WARM_UP_MS = 30_000;
 
 export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
-
-export interface RestoreDeps {
-  readonly hypervisor: Hypervisor;
-  readonly launcher: VmLauncher;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-}
 
 export interface Restored extends WarmVm, Initialization {
   /** Milliseconds from the request until the guest's processors ran. */

@@ -8,7 +8,7 @@ import { agentVersion } from "../../../../../../src/daemon/runtime/guest/guest-a
 import { QEMU_FORMAT as format } from "../../../../../../src/daemon/runtime/qemu/format.ts";
 import { BaseSnapshots } from "../../../../../../src/daemon/runtime/vm/starts/base-snapshots.ts";
 import type { Hypervisor } from "../../../../../../src/daemon/runtime/vm/hypervisor.ts";
-import { completeSnapshot } from "../../../../../../src/daemon/runtime/vm/snapshots/snapshot.ts";
+import { completeSnapshot } from "../../../../../../src/daemon/runtime/vm/folders/snapshot-record.ts";
 import { realClock, manualClock, recordedLog } from "../../../../../support/storage.ts";
 
 const HOUR_MS = 3_600_000;

@@ -21,15 +21,20 @@ import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folder
 import { writeVmRecord } from "../folders/vm-folder.ts";
 import { maxSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";
-import { growOrWarn } from "../operations/live-volumes.ts";
-import { resizeGuest } from "../operations/resize.ts";
-import { readSnapshot } from "../snapshots/snapshot.ts";
+import { growOrWarn } from "./live-volumes.ts";
+import { resizeGuest } from "./resize.ts";
+import { readSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
-import { BaseSnapshots } from "./base-snapshots.ts";
-import { startImageCommand } from "./image-start.ts";
-import { readRestoreConfig, startSandbox, startWarmVm, type RestoreInput } from "./restore.ts";
-import { restoreSized } from "./sized-restore.ts";
-import { WarmPool, type WarmVm } from "./warm-pool.ts";
+import { BaseSnapshots } from "../starts/base-snapshots.ts";
+import { startImageCommand } from "../starts/image-start.ts";
+import {
+  readRestoreConfig,
+  startSandbox,
+  startWarmVm,
+  type RestoreInput,
+} from "../starts/restore.ts";
+import { restoreSized } from "../starts/sized-restore.ts";
+import { WarmPool, type WarmVm } from "../starts/warm-pool.ts";
 
 /** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 const POOL_FOLDER = ".waiting";

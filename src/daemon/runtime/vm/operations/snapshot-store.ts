@@ -4,11 +4,11 @@ import { isAppError, type DriverSnapshot, type RuntimeDriver } from "../../../..
 import { findProblem } from "../folders/data-paths.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findTemplateClass } from "../starts/base-snapshots.ts";
-import type { SandboxStarts } from "../starts/sandbox-starts.ts";
+import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
-import { readIntactSnapshot } from "./snapshot.ts";
-import { bootTemplate } from "./template-boot.ts";
-import { copyFiles, exportFiles, importFiles } from "./transfer.ts";
+import { readIntactSnapshot } from "../folders/snapshot-record.ts";
+import { bootTemplate } from "../snapshots/template-boot.ts";
+import { copyFiles, exportFiles, importFiles } from "../snapshots/transfer.ts";
 
 const ignore = (): void => undefined;
 

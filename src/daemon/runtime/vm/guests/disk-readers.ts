@@ -16,7 +16,7 @@ import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startGuest } from "../../agent/guest-start.ts";
 import { resetFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
-import { readConsole } from "../guests/console.ts";
+import { readConsole } from "./console.ts";
 import type { BootedVm, VmDeps } from "../hypervisor.ts";
 
 /** Bounds the memory of these guests, which the admission of sandboxes does not reserve. */

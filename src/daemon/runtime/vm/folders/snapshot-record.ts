@@ -5,16 +5,16 @@ import { z } from "zod";
 import type { DriverSnapshot } from "../../../../domain/index.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../../memory/saved-memory.ts";
-import { assertSizes, readRecord, rootfsFrom } from "../folders/data-paths.ts";
-import { storedCpuSchema, storedDrivesSchema } from "../folders/earlier-releases.ts";
+import { assertSizes, readRecord, rootfsFrom } from "./data-paths.ts";
+import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import {
   completeFolder,
   guestSizeSchema,
   incompleteSnapshot,
   publishFolder,
   SNAPSHOT_RECORD,
-} from "../folders/snapshot-folders.ts";
-import { PAUSED } from "../folders/vm-folder.ts";
+} from "./snapshot-folders.ts";
+import { PAUSED } from "./vm-folder.ts";
 import type { SnapshotRecord, VmFormat } from "../hypervisor.ts";
 
 const recordSchema = z.object({
