@@ -20,7 +20,7 @@ import {
   type SandboxRequest,
 } from "../../../domain/index.ts";
 import type { SandboxContext } from "./context.ts";
-import { explainSighting, noteExit, surveyHost } from "./monitor.ts";
+import { explainSighting, giveUpMissing, noteExit, surveyHost } from "./monitor.ts";
 import { withSaveSpace } from "./pause.ts";
 import { networkFacts } from "./sandbox-network.ts";
 import type { SandboxRow } from "./sandbox-row.ts";
@@ -122,7 +122,10 @@ export class SandboxHandOver {
   async keep(row: MovableRow, signal: AbortSignal): Promise<void> {
     const sandbox = this.#context.registry.get(row.info.sandbox_id);
     if (sandbox?.state.kind !== "leaving") return;
-    await sandbox.record({ type: "cancel" }, ...(await this.#continue(row, sandbox.info, signal)));
+    const sighting = await this.#continue(row, signal);
+    const events = sighting ? await explainSighting(this.#context, sandbox.info, sighting) : [];
+    await sandbox.record({ type: "cancel" }, ...events);
+    if (sighting === undefined) await giveUpMissing(this.#context, sandbox);
   }
 
   /** Removes the row of a sandbox that another node owns now. May be repeated. */
@@ -236,7 +239,9 @@ export class SandboxHandOver {
     };
     let events: SandboxEvent[] = [];
     if (resumed !== undefined) events = [{ type: "run", found: resumed }];
-    else if (hasProcess(here)) events = await this.#continue(row, here, signal);
+    else if (hasProcess(here)) {
+      events = await explainSighting(this.#context, here, await this.#continue(row, signal));
+    }
     const now = this.#context.clock.now();
     const { info } = events.reduce((at, event) => transition(at, event, now), toSandboxModel(here));
     await this.#arrive(sandbox, { ...row, info }, local);
@@ -255,10 +260,10 @@ export class SandboxHandOver {
 
   /**
    * Resumes a guest that the move has paused. A guest that cannot be resumed stays paused.
-   * @returns the events that lead from `info` to the result
+   * @returns what the driver has of the sandbox afterwards
    */
-  async #continue(row: MovableRow, info: SandboxInfo, signal: AbortSignal) {
-    const { sandbox_id } = info;
+  async #continue(row: MovableRow, signal: AbortSignal) {
+    const { sandbox_id } = row.info;
     let sighting = (await surveyHost(this.#context)).get(sandbox_id);
     try {
       if (hasProcess(row.info) && sighting?.kind === "paused") {
@@ -269,7 +274,7 @@ export class SandboxHandOver {
       const why = errorText(error);
       this.#context.log.error("the sandbox stays paused after its move", { sandbox_id, why });
     }
-    return explainSighting(this.#context, info, sighting);
+    return sighting;
   }
 
   #require(sandboxId: string): Sandbox {

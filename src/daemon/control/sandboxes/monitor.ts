@@ -155,7 +155,7 @@ async function recoverSandbox(
   id: string,
   sighting: Sighting | undefined,
 ): Promise<void> {
-  const { registry, driver, log } = context;
+  const { registry, driver } = context;
   if (isBuildGuest(id)) return driver.stop(id);
   const sandbox = registry.get(id);
   if (sandbox === undefined) return sighting && adoptWithoutRow(context, sighting);
@@ -165,18 +165,23 @@ async function recoverSandbox(
   // The move decides what becomes of the sandbox.
   if (["leaving", "left", "arriving"].includes(sandbox.state.kind)) return;
   await sandbox.run("update", async () => {
-    const { info, state } = sandbox;
-    if (sighting !== undefined && state.kind !== "starting") {
-      await sandbox.record(...(await explainSighting(context, info, sighting)));
-    } else if (sighting === undefined && (await checkForeign(context, sandbox))) {
-      log.warn("the sandbox can't be used now", { sandbox_id: id, why: sandbox.info.note });
-    } else {
-      log.warn("the sandbox did not survive the restart", { sandbox_id: id, was: info.status });
-      if (state.kind === "starting") await undoStart(context, sandbox);
-      // The checkpoints stay, so that a durable sandbox continues from them.
-      else await deleteLocally(context, sandbox, info.end ?? (await readExit(context, id)));
-    }
+    if (sighting === undefined) await giveUpMissing(context, sandbox);
+    else if (sandbox.state.kind === "starting") await undoStart(context, sandbox);
+    else await sandbox.record(...(await explainSighting(context, sandbox.info, sighting)));
   });
+}
+
+/** Forgets a sandbox of which the driver has nothing, unless another driver has started it. */
+export async function giveUpMissing(context: SandboxContext, sandbox: Sandbox): Promise<void> {
+  const { log } = context;
+  const { id, info, state } = sandbox;
+  if (await checkForeign(context, sandbox)) {
+    return log.warn("the sandbox can't be used now", { sandbox_id: id, why: sandbox.info.note });
+  }
+  log.warn("the sandbox did not survive the restart", { sandbox_id: id, was: info.status });
+  if (state.kind === "starting") return undoStart(context, sandbox);
+  // The checkpoints stay, so that a durable sandbox continues from them.
+  await deleteLocally(context, sandbox, info.end ?? (await readExit(context, id)));
 }
 
 async function adoptWithoutRow(context: SandboxContext, sighting: Sighting): Promise<void> {

@@ -18,7 +18,7 @@ export const contentsProtocol = defineProtocol({
   methods: { list: { request: z.object({}), response: nodeContentsSchema } },
 });
 
-export interface ContentsDeps extends NodeDeps<"transport" | "members" | "nodes"> {
+export interface ContentsDeps extends NodeDeps<"catalog" | "transport" | "members" | "nodes"> {
   readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted" | "saved">;
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];
@@ -47,16 +47,19 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
   });
 
   /** Reads everything in one turn, so that a start is either pending or listed. */
-  const own = (): NodeContents => {
+  const own = async (): Promise<NodeContents> => {
     if (!inventory.isStarted) {
       throw new AppError("catalog_unavailable", `${members.self} has not found its sandboxes yet`);
     }
     const sandboxes = [...deps.listLocal()];
     const handovers = members.isDrained(members.self) ? deps.countHandovers() : 0;
     const work = { pending: starts.pending + handovers, evacuation: deps.evacuation() };
-    return { ...lastKnown(members.self), responds: true, ...work, sandboxes };
+    const contents = { ...lastKnown(members.self), responds: true, ...work, sandboxes };
+    // A drain arrives unflushed. A node that confirms it must still know it after a power cut.
+    if (contents.drained) await deps.catalog.merge([]).catch(() => (contents.drained = false));
+    return nodeContentsSchema.parse(contents);
   };
-  serveRpc(deps.transport, contentsProtocol, { list: () => nodeContentsSchema.parse(own()) });
+  serveRpc(deps.transport, contentsProtocol, { list: own });
 
   const read = async (nodeId: string): Promise<NodeContents> => {
     if (nodeId === members.self) return own();
