@@ -346,10 +346,15 @@ function describeChange(before: Version, next: Version): Record<string, unknown>
     if (!isListed(state)) return undefined;
     return before.state.kind === "arriving" ? { ...info, arrived: true } : info;
   }
-  const subject = { sandbox_id: info.sandbox_id, ...projectField(info) };
-  if (state.kind === "left") return { ...subject, moved_to: state.to };
+  const { sandbox_id } = info;
+  if (state.kind === "left") return { sandbox_id, moved_to: state.to, ...projectField(info) };
   if (state.kind === "deleted") {
-    return { ...subject, deleted: true, ...(state.end && { end: state.end }) };
+    return {
+      sandbox_id,
+      deleted: true,
+      ...(state.end && { end: state.end }),
+      ...projectField(info),
+    };
   }
   const isEqual = isDeepStrictEqual(toPublished(before), toPublished(next));
   return isEqual && before.spec === next.spec ? undefined : toPublished(next);
