@@ -71,14 +71,18 @@ export async function writeFileWhole(
   checkSize?: (bytes: number) => void,
 ): Promise<void> {
   const partial = `${file}.part`;
+  const output = createWriteStream(partial, { flags: "wx", flush: true });
+  const closed = new Promise<void>((resolve) => output.once("close", resolve));
+  let isCreated = false as boolean;
+  output.once("open", () => (isCreated = true));
   try {
-    const output = createWriteStream(partial, { flags: "wx", flush: true });
     await pipeline(body, output);
     checkSize?.(output.bytesWritten);
     await rename(partial, file);
   } catch (error) {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
-    if (code !== "EEXIST") await rm(partial, { force: true });
+    // A body may fail while the file is still being created.
+    await closed;
+    if (isCreated) await rm(partial, { force: true });
     throw writeFailure(file, error);
   }
 }

@@ -2,14 +2,13 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import type { Release } from "../../scripts/lib/released.mjs";
 import type { ClusterState } from "../support/cluster.ts";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
 import { filesBelow, projectOnto, releasedLists, unpackReleased } from "../support/released.ts";
 import { PrivateLoopback } from "./private-loopback.ts";
 import { THREE_TOKENS } from "./three-tokens.ts";
-import { longTest } from "../support/long.ts";
 
 type Members = readonly [TestDaemon, TestDaemon, TestDaemon];
 
@@ -63,30 +62,24 @@ async function expectCompleteCluster(cluster: Awaited<ReturnType<typeof startMem
   expect((await nodes[0].request("PUT", "/v1/tags/next", { template_id })).status).toBe(200);
 }
 
-longTest(
-  "members of b0686d1 form their cluster again at new ports, with all their data",
-  async () => {
-    const cluster = await startMembers("b0686d1", 7_401);
-    for (const node of cluster.nodes.slice(1)) {
-      expect(await node.cli(["cluster", "connect", "127.0.0.1:7401"])).toMatchObject({ code: 0 });
-    }
-    await expectCompleteCluster(cluster);
-  },
-);
+it("members of b0686d1 form their cluster again at new ports, with all their data", async () => {
+  const cluster = await startMembers("b0686d1", 7_401);
+  for (const node of cluster.nodes.slice(1)) {
+    expect(await node.cli(["cluster", "connect", "127.0.0.1:7401"])).toMatchObject({ code: 0 });
+  }
+  await expectCompleteCluster(cluster);
+});
 
-longTest(
-  "members of f9e846cc find each other by themselves, with their data and tokens",
-  async () => {
-    const cluster = await startMembers("f9e846cc", 23_011);
-    await expectCompleteCluster(cluster);
-    const { admin, read, revoked } = THREE_TOKENS;
-    for (const node of cluster.nodes) {
-      const responses = [admin, read, revoked, undefined].map((token) =>
-        cluster.loopback.request("GET", `${node.url}/v1/tokens`, token),
-      );
-      expect((await Promise.all(responses)).map(({ status }) => status)).toEqual([
-        200, 403, 401, 401,
-      ]);
-    }
-  },
-);
+it("members of f9e846cc find each other by themselves, with their data and tokens", async () => {
+  const cluster = await startMembers("f9e846cc", 23_011);
+  await expectCompleteCluster(cluster);
+  const { admin, read, revoked } = THREE_TOKENS;
+  for (const node of cluster.nodes) {
+    const responses = [admin, read, revoked, undefined].map((token) =>
+      cluster.loopback.request("GET", `${node.url}/v1/tokens`, token),
+    );
+    expect((await Promise.all(responses)).map(({ status }) => status)).toEqual([
+      200, 403, 401, 401,
+    ]);
+  }
+});
