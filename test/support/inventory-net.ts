@@ -125,6 +125,7 @@ export class InventoryNet {
       nodes: { get: () => undefined },
       sandboxes: {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
+        startingIds: () => [...rows.keys()].filter((id) => rows.get(id)?.status === "STARTING"),
         gate: new RequestGate(clock),
         ended: () => [],
         findSigner: () => undefined,

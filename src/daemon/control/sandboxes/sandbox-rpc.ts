@@ -110,7 +110,7 @@ export interface SandboxRpc {
 
 export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "members"> {
   readonly nodes: Pick<Nodes, "get">;
-  readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "findSigner" | "gate">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "startingIds" | "ended" | "findSigner" | "gate">;
   readonly inventory: Inventory;
   readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
 }
@@ -130,7 +130,11 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {
     const ended = filter.all === true ? sandboxes.ended() : [];
-    const ids = filter.until === undefined ? undefined : ownIdsInRange(inventory, filter);
+    // The inventory learns of a sandbox only when its first row is written.
+    const ids =
+      filter.until === undefined
+        ? undefined
+        : [...new Set([...ownIdsInRange(inventory, filter), ...sandboxes.startingIds()])];
     return selectSandboxes([...sandboxes.list(ids), ...ended], filter);
   };
   const findHere = (key: string) => {

@@ -186,6 +186,9 @@ export class Sandboxes {
     return infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   }
 
+  startingIds = (): string[] =>
+    this.#registry.all().flatMap(({ id, state }) => (state.kind === "starting" ? id : []));
+
   /** Lists the sandboxes that were deleted within the last day, newest first. */
   ended(): readonly SandboxInfo[] {
     const isReplaced = (info: SandboxInfo) => this.#registry.listed([info.sandbox_id]).length > 0;

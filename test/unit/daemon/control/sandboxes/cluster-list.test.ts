@@ -36,6 +36,16 @@ it.each([1, 4, 12, 13])(
   },
 );
 
+it("has a starting sandbox whose first row is still being written", async () => {
+  const net = await InventoryNet.make(...NAMES);
+  const all = fill(net, 6, () => "b");
+  await net.gossip();
+  const { rows } = net.node("b");
+  const first = rows.get(all[0]!)!;
+  rows.set("sb-0", { ...first, sandbox_id: "sb-0", status: "STARTING" });
+  expect(await readIds(net, { limit: 2, oldest_first: true })).toEqual(["sb-0", ...all]);
+});
+
 it("is exact although the gossip lacks starts and deletions", async () => {
   const net = await InventoryNet.make(...NAMES);
   const old = fill(net, 20, () => "b");
