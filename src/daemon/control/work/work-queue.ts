@@ -347,7 +347,9 @@ export class WorkQueue {
 
   /** Warns ever more rarely, and not at once about errors that usually pass, like `no_quorum`. */
   #logFailure(key: string, error: unknown, count: number): void {
-    const mayPass = isAppError(error) && error.row.retryable && count < 4;
+    // A request may be repeated after `disk_space_low`, but only the operator ends its cause.
+    const isTransient = isAppError(error) && error.row.retryable && error.code !== "disk_space_low";
+    const mayPass = isTransient && count < 4;
     const level = !mayPass && Number.isInteger(Math.log2(count)) ? "warn" : "debug";
     const fields = { queue: this.#kind.name, subject: key, count, err: error };
     this.#deps.log[level]("background work has failed, and is repeated", fields);

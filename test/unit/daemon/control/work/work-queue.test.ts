@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { NOT_YET, type WorkKind } from "../../../../../src/daemon/control/work/work-queue.ts";
 import { WorkQueues } from "../../../../../src/daemon/control/work/work-queues.ts";
 import { countWork } from "../../../../../src/daemon/host/work-metrics.ts";
-import { untilAborted } from "../../../../../src/domain/index.ts";
+import { AppError, untilAborted } from "../../../../../src/domain/index.ts";
 import { workFindings } from "../../../../../src/domain/maintenance/work-findings.ts";
 import { manualClock, recordedLog } from "../../../../support/storage.ts";
 import { fireUpTo, listFailures } from "../../../../support/work.ts";
@@ -14,9 +14,10 @@ function start(kind: Partial<WorkKind> = {}) {
   const clock = { ...manualClock(), monotonic: () => 0 };
   const registry = new Registry();
   const metrics = countWork(registry, "");
+  const log = recordedLog();
   const queues = new WorkQueues({
     clock,
-    log: recordedLog(),
+    log,
     onRun: (...run) => metrics.workRan(...run),
   });
   metrics.watchQueues(() => queues.status());
@@ -31,7 +32,7 @@ function start(kind: Partial<WorkKind> = {}) {
     await nextTurn();
     return delays;
   };
-  return { queue, queues, runs, fire, registry };
+  return { queue, queues, runs, fire, registry, log };
 }
 
 function fail(): never {
@@ -87,6 +88,16 @@ test("doctor and the metrics show what keeps failing, until the work is no longe
   expect(details()).toEqual(["nothing keeps failing"]);
   await fire();
   expect(await fire()).toEqual([]);
+});
+
+test.each([
+  ["no_quorum", "debug"],
+  ["disk_space_low", "warn"],
+] as const)("the first failure with %s is logged at the level %s", async (code, level) => {
+  const { queue, log } = start({ run: () => Promise.reject(new AppError(code, "it has failed")) });
+  queue.add();
+  await nextTurn();
+  expect(log.lines.map((line) => line.level)).toEqual([level]);
 });
 
 test("a run that is not done yet is repeated, and is no failure", async () => {
