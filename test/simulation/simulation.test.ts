@@ -28,7 +28,7 @@ describe("the simulation", () => {
   });
 
   longTest("repairs the copies of on-demand images, and keeps those that are read", async () => {
-    const { found, totals } = await runSeeds("ondemand", 1, 4);
+    const { found, totals } = await runSeeds("ondemand", 7, 4);
     expect(found, JSON.stringify(found)).toBeUndefined();
     expect(totals["replicas on demand"]).toBeGreaterThan(0);
     expect(totals["repairs heard"]).toBeGreaterThan(0);

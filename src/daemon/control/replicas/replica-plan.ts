@@ -88,7 +88,10 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   const isFailed = attemptAt(replica, generation)?.phase === "FAILED";
   // A snapshot can only be fetched. That is tried once per start of the daemon, and on request.
   const isRequestedAgain = isFrozen && replica?.last_job_id !== template.job_id;
-  const isFirst = isFrozen && sight.retry === "none";
+  // A restart forgets which attempts were to be repeated, and an on-demand image needs its copies.
+  const isImageHolder =
+    template.on_demand === true && template.desired_nodes.includes(sight.nodeId);
+  const isFirst = (isFrozen || isImageHolder) && sight.retry === "none";
   if (isFailed && !isRequestedAgain && !isFirst && sight.retry !== "due") return "nothing";
   if (template.status === "FAILED" && !isFrozen) {
     return replica !== undefined && replicaState(replica) === "MAKING" ? "abandon" : "nothing";
