@@ -41,7 +41,10 @@ async function save(reader: MemoryReader, { prepares = true } = {}): Promise<str
 
 test("QEMU's monitor gives the same written pages as its process", async () => {
   const { pid, ...sandbox } = await on.restore("large");
-  await fetchGuest(sandbox, "/cgi-bin/fill");
+  await fetchGuest(sandbox, "/note");
+  // `fetchGuest` would repeat a slow request while the guest still works on the first one.
+  const { host, port } = sandbox.ports["80"]!;
+  expect(await (await fetch(`http://${host}:${port}/cgi-bin/fill`)).text()).toBe("written");
   const vmDir = on.sandboxDir("large");
   const qmp = await Qmp.open(join(vmDir, VM_FILES.qmp), realClock);
   await qmp.execute("stop");
