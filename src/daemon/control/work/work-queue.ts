@@ -347,9 +347,9 @@ export class WorkQueue {
 
   /** Warns ever more rarely, and not at once about errors that usually pass, like `no_quorum`. */
   #logFailure(key: string, error: unknown, count: number): void {
-    // A request may be repeated after `disk_space_low`, but only the operator ends its cause.
-    const isTransient = isAppError(error) && error.row.retryable && error.code !== "disk_space_low";
-    const mayPass = isTransient && count < 4;
+    // Work that is repeated only once a minute would otherwise fail silently for minutes.
+    const isRepeatedSoon = (this.#kind.retry ?? RETRY.write).firstMs < 60_000;
+    const mayPass = isAppError(error) && error.row.retryable && isRepeatedSoon && count < 4;
     const level = !mayPass && Number.isInteger(Math.log2(count)) ? "warn" : "debug";
     const fields = { queue: this.#kind.name, subject: key, count, err: error };
     this.#deps.log[level]("background work has failed, and is repeated", fields);

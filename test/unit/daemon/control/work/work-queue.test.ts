@@ -91,10 +91,13 @@ test("doctor and the metrics show what keeps failing, until the work is no longe
 });
 
 test.each([
-  ["no_quorum", "debug"],
-  ["disk_space_low", "warn"],
-] as const)("the first failure with %s is logged at the level %s", async (code, level) => {
-  const { queue, log } = start({ run: () => Promise.reject(new AppError(code, "it has failed")) });
+  [1_000, "debug"],
+  [60_000, "warn"],
+])("with a pause of %i ms, the first retryable failure is logged as %s", async (ms, level) => {
+  const { queue, log } = start({
+    retry: { firstMs: ms, maxMs: ms },
+    run: () => Promise.reject(new AppError("storage_not_writable", "the disk is full")),
+  });
   queue.add();
   await nextTurn();
   expect(log.lines.map((line) => line.level)).toEqual([level]);
