@@ -1,8 +1,9 @@
 /** Tests quotas and usage with three real daemons, each reached over TCP on loopback. */
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import type { QuotaStatus, SandboxInfo, UsageReport } from "../../src/domain/index.ts";
@@ -164,6 +165,41 @@ longTest("no timeout, pause or copy takes a sandbox beyond its lifetime", async 
   expect(await pausing.send("resume")).toMatchObject(refusedBy("max_lifetime_s"));
   await limit({ max_paused_s: 1 });
   await expect.poll(pausing.info, { timeout: 60_000 }).toMatchObject(ended("max_paused_s"));
+});
+
+test("uploads count on all nodes, and any node lists and deletes them", async () => {
+  const { token, call, status } = await customer("uploader", { max_disk_bytes: 5_000_000 });
+  const other = await customer("bystander", {});
+  const upload = async (at: number, isStreamed = false) => {
+    const bytes = randomBytes(2_000_000);
+    const hash = createHash("sha256").update(bytes).digest("hex");
+    const response = await nodes[at]!.fetch(nodes[at]!.url, `/v1/uploads/${hash}`, {
+      method: "PUT",
+      headers: { authorization: `Bearer ${token}` },
+      body: isStreamed ? Readable.from([bytes]) : bytes,
+      duplex: "half",
+    });
+    return { hash, status: response.status, body: (await response.json()) as Row };
+  };
+  const [first, second] = [await upload(0), await upload(1, true)];
+  expect([first.status, second.status]).toEqual([201, 201]);
+  expect(await upload(2)).toMatchObject(refusedBy("max_disk_bytes", { requested: 2_000_000 }));
+  expect(await upload(2, true)).toMatchObject(refusedBy("max_disk_bytes"));
+  expect(await nodes[2]!.names("uploads")).toEqual([]);
+  expect((await status()).disk.uploads).toBe(4_000_000);
+  expect(await operate(nodes[0]!, "storage")).toContain("uploads of project uploader (1.9 MiB)");
+
+  expect((await call(2, "GET", "/v1/uploads")).body["items"]).toContainEqual(
+    expect.objectContaining({ sha256: second.hash, project: "uploader", nodes: ["b"] }),
+  );
+  expect((await other.call(2, "GET", "/v1/uploads")).body["items"]).toEqual([]);
+  const path = `/v1/uploads/${first.hash}`;
+  expect((await other.call(0, "DELETE", `${path}?project=uploader`)).status).toBe(404);
+  expect((await call(2, "DELETE", path)).status).toBe(200);
+  expect((await call(2, "DELETE", path)).body).toMatchObject({ code: "upload_not_found" });
+  expect(await operate(nodes[2]!, "upload list -q")).toBe(`uploader/${second.hash}\n`);
+  await operate(nodes[2]!, "upload delete --unused --project uploader");
+  expect([await nodes[1]!.names("uploads"), (await status()).used.disk_bytes]).toEqual([[], 0]);
 });
 
 longTest(

@@ -79,6 +79,8 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   put("/v1/uploads/{sha256}", 201, { path: { sha256: TEXT_HASH }, body: "text" }),
   get("/v1/uploads/{sha256}", 200, { path: { sha256: TEXT_HASH } }),
   get("/v1/uploads/{sha256}/content", 200, { path: { sha256: TEXT_HASH } }),
+  get("/v1/uploads", 200),
+  remove("/v1/uploads/{sha256}", 200, { path: { sha256: TEXT_HASH } }),
   post("/v1/images/inspect", 200, { body: { image } }),
   post("/v1/images/template", 404, { body: { image, pull: "never" } }),
   post("/v1/templates/build", 200, {

@@ -111,7 +111,15 @@ export const fakeUsage: UsageService = {
     project,
     limits: { max_sandboxes: 5 },
     used: sumAmounts([{ sandboxes: 2 }]),
-    disk: { sandboxes: 0, snapshots: 0, volumes: 0, templates: 0 },
+    disk: {
+      sandboxes: 0,
+      snapshots: 0,
+      volumes: 0,
+      templates: 0,
+      checkpoints: 0,
+      uploads: 0,
+      builds: 0,
+    },
     unanswered: [],
   }),
   report: async ({ project = "acme", period = "total" }) => ({

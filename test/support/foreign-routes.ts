@@ -81,7 +81,9 @@ const TEMPLATES = {
   "POST /v1/import": refused({ body: "bundle" }),
 
   "PUT /v1/uploads/{sha256}": unused({ body: "other bytes" }),
+  "GET /v1/uploads": filtered({}, { query: { project: "$project" } }),
   "GET /v1/uploads/{sha256}": hidden(),
+  "DELETE /v1/uploads/{sha256}": hidden({}, { query: { project: "$project" } }),
   "GET /v1/uploads/{sha256}/content": hidden(),
 
   "GET /v1/tags": filtered(),

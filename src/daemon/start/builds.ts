@@ -18,7 +18,9 @@ import { sourceOptions } from "./secrets.ts";
 import type { State } from "./state.ts";
 import type { GuestMemory } from "../control/builds/build-guest.ts";
 import { createStepBuilds } from "../control/builds/step-builds.ts";
+import { BuildDisks } from "../control/builds/build-disks.ts";
 import { StepCache } from "../control/builds/step-cache.ts";
+import { createClusterUploads } from "../control/builds/upload-rpc.ts";
 import { Uploads } from "../control/builds/uploads.ts";
 import { changeArchive, listArchive, writeArchive } from "../images/archives.ts";
 import { BuildsWorker } from "../control/templates/builds.ts";
@@ -38,6 +40,7 @@ export interface Work {
   /** Absent where no steps of builds run. */
   readonly stepCache?: StepCache;
   readonly uploads?: Uploads;
+  readonly buildDisks?: BuildDisks;
 }
 
 /** Guests in which steps run. */
@@ -55,8 +58,9 @@ export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
     options: await sourceOptions(config),
   });
   const scratch = (jobId: string) => join(state.dirs.work, `job-${jobId}`);
-  const made = openSteps(state, runtime);
-  return createBuilds(state, {
+  const { buildDisks, ...made } = openSteps(state, runtime);
+  await made.uploads.load();
+  const work = createBuilds(state, {
     ...made,
     source,
     builder: createRootfsBuilder({ clock }),
@@ -69,6 +73,7 @@ export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
     planInjection: (request) =>
       readInjectionPlan(request, { caFile: config.ca_file, envdPath: config.envd_path }),
   });
+  return { ...work, buildDisks };
 }
 
 /** Creates what runs the steps of builds. */
@@ -79,8 +84,11 @@ function openSteps(state: State, { driver, memory }: Guests) {
   const stepCache = new StepCache({ ...common, driver, dir: dirs.builds, limitBytes });
   state.buildCache.bytes = () => stepCache.bytes;
   const uploads = new Uploads({ ...common, dir: dirs.uploads });
+  uploads.cluster = createClusterUploads({ ...state, own: uploads });
+  const buildDisks = new BuildDisks(driver);
   const steps = createStepBuilds({
     ...common,
+    buildDisks,
     driver,
     memory,
     cache: stepCache,
@@ -89,7 +97,7 @@ function openSteps(state: State, { driver, memory }: Guests) {
     upload: (hash) => uploads.read(hash),
     sandboxesDir: dirs.sandboxes,
   });
-  return { steps, stepCache, uploads };
+  return { steps, stepCache, uploads, buildDisks };
 }
 
 interface SourceDeps extends Pick<

@@ -4,14 +4,13 @@
  */
 import { parseNodeLabel } from "../../domain/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
-import { createHolderMeter } from "../control/disk/holders.ts";
-import { volumeHolding } from "../control/quotas/holdings.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { RETRY, type WorkQueue } from "../control/work/work-queue.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
+import { startCounting } from "./disk-use.ts";
 import type { HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createControl, type Control } from "./services.ts";
@@ -80,7 +79,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
       await recoverArtifacts(work.artifacts, log);
       await control.durability.load();
       await control.moves.recover();
-      startCounting(state, runtime);
+      startCounting(state, runtime, work);
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),
         volumes: () => state.volumes.list(),
@@ -108,16 +107,6 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     },
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
-}
-
-/** Tells the disk meter and the quotas about this node's sandboxes and volumes. */
-function startCounting(state: State, { sandboxes }: Runtime): void {
-  const { clock, volumes, holders, quotas } = state;
-  holders.measure = createHolderMeter({ sandboxes, volumes, clock });
-  quotas.start((project) => [
-    ...sandboxes.holdings(project),
-    ...volumes.list().flatMap((one) => (one.project === project ? [volumeHolding(one)] : [])),
-  ]);
 }
 
 /**

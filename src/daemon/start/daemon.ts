@@ -23,7 +23,7 @@ import { openBackups } from "./backups.ts";
 import { openBuilds } from "./builds.ts";
 import { createCore } from "./core.ts";
 import { createDebugReport } from "./debug.ts";
-import { createDisk } from "./disk.ts";
+import { createDisk, guardDisk } from "./disk.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
 import { readTokens } from "./secrets.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
@@ -112,6 +112,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   metrics.watchQueues(() => queues.status());
   await core.work(opened);
+  opened.push(guardDisk(state, runtime, work, disk.evictions));
   bucket?.start(opened);
   const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());

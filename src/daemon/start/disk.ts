@@ -2,6 +2,8 @@
 import { isDiskFull } from "../../domain/index.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
+import { createFileSystemReader } from "../control/disk/file-systems.ts";
+import { DiskGuard } from "../control/disk/guard.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
@@ -57,4 +59,29 @@ export function createDisk(
   };
   metrics.watchOrphans(() => orphans.latest());
   return { orphans, evictions };
+}
+
+/** Starts to watch what guests write. @returns the function that ends this */
+export function guardDisk(
+  state: State,
+  { driver: { disks }, sandboxes }: Pick<Runtime, "driver" | "sandboxes">,
+  { buildDisks }: Pick<Work, "buildDisks">,
+  evictions: Evictions,
+): () => Promise<void> {
+  if (disks === undefined) return () => Promise.resolve();
+  const { queue } = new DiskGuard({
+    ...forModule(state, "guest-disks"),
+    disks,
+    readFileSystems: createFileSystemReader(state.dirs),
+    findProject: ({ sandboxId, templateId = "" }) =>
+      sandboxId === undefined
+        ? state.records.get("template", templateId)?.project
+        : (sandboxes.findProject(sandboxId) ?? buildDisks?.findProject(sandboxId)),
+    async relieve() {
+      await state.meter.measure();
+      await evictions.relieve();
+    },
+  });
+  queue.start();
+  return () => queue.stop();
 }

@@ -76,9 +76,10 @@ interface Lifecycle extends HostLoad, HistoryHost {
 export function createControl(
   state: State,
   runtime: Runtime,
-  { artifacts, builds, cleanup, files, inspectImage }: Work,
+  work: Work,
   { isDraining, restart, publishNode, bucket, ...host }: Lifecycle,
 ): Control {
+  const { artifacts, builds, cleanup, files, inspectImage } = work;
   const { config, clock, metrics, catalog, records, cluster, membership, nodes, members } = state;
   const { sandboxes, sandboxRpc, replicas, refs, clusterRefs, snapshotWork } = runtime;
   const policy = imagePolicy(config);
@@ -178,7 +179,7 @@ export function createControl(
     refuseWhenDraining,
     bucket,
   });
-  const usage = createUsage(state, runtime);
+  const usage = createUsage(state, runtime, work);
   const history = createHistory(state, runtime, host, {
     nodes: nodeService,
     sandboxes: scheduling.sandboxes,

@@ -8,7 +8,6 @@ import {
   type Catalog,
   type ChunkStore,
   type Clock,
-  type DiskHolders,
   type Folders,
   type ReclaimableSpace,
   type StorageService,
@@ -54,6 +53,7 @@ import { createFacts, createRecords, holdBackNewKinds } from "../control/records
 import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
+import type { HolderReport } from "../control/disk/holders.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
@@ -102,7 +102,7 @@ export interface DiskState {
 
 /** Measures the sandboxes and volumes on the disk, once the node has found them. */
 export interface HolderSource {
-  measure?: () => Promise<DiskHolders>;
+  measure?: () => Promise<HolderReport>;
 }
 
 /** Reports the size of the cached results of build steps, once the cache exists. */

@@ -1,9 +1,11 @@
 /** The part of the composition root that counts usage. */
-import { countVolumeBytes, type UsageService } from "../../domain/index.ts";
+import { sumByProject, type UsageService } from "../../domain/index.ts";
 import { Ledger } from "../control/usage/ledger.ts";
-import { UsageMeter, type DiskLevels } from "../control/usage/usage-meter.ts";
+import { UsageMeter } from "../control/usage/usage-meter.ts";
 import { createUsageReports } from "../control/usage/usage-reports.ts";
+import type { Work } from "./builds.ts";
 import { forModule } from "./deps.ts";
+import { createHoldings } from "./disk-use.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -14,16 +16,10 @@ export interface Usage {
   round(): Promise<void>;
 }
 
-function sumByProject(
-  items: readonly { readonly project?: string; readonly bytes: number }[],
-): DiskLevels {
-  const sums = new Map<string, number>();
-  for (const { project = "", bytes } of items) sums.set(project, (sums.get(project) ?? 0) + bytes);
-  return Object.fromEntries(sums);
-}
-
-export function createUsage(state: State, { sandboxes, driver }: Runtime): Usage {
-  const { clock, catalog, volumes, projects, quotas, templateSizes, members, isUp } = state;
+export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
+  const { sandboxes, driver } = runtime;
+  const holdings = createHoldings(state, runtime, work);
+  const { clock, catalog, projects, quotas, templateSizes, members, isUp } = state;
   /** Templates belong to no node, so the first member that is up counts them for all. */
   const listTemplates = () =>
     members.others().some((nodeId) => nodeId < members.self && isUp(nodeId))
@@ -39,13 +35,16 @@ export function createUsage(state: State, { sandboxes, driver }: Runtime): Usage
     ledger,
     driver,
     listSandboxes: () => sandboxes.list(),
-    measureDisk: async () => ({
-      own: sumByProject([
-        ...(await sandboxes.measureResting()),
-        ...volumes.list().map((one) => ({ project: one.project, bytes: countVolumeBytes(one) })),
-      ]),
-      shared: sumByProject(listTemplates()),
-    }),
+    async measureDisk() {
+      await holdings.measure();
+      const own = holdings
+        .list()
+        .map(({ project, amounts }) => ({ project, bytes: amounts.disk_bytes ?? 0 }));
+      return {
+        own: Object.fromEntries(sumByProject(own)),
+        shared: Object.fromEntries(sumByProject(listTemplates())),
+      };
+    },
     isAlone: () => members.others().length === 0,
   });
   sandboxes.beforeProcessEnds(meter.countTraffic);

@@ -22,7 +22,7 @@ export const quotaSchema = z.object({
   max_memory_mib: limit("sum of the memory sizes of its running sandboxes"),
   max_cpus: limit("sum of the processors of its running sandboxes"),
   max_disk_bytes: limit(
-    "size of its paused and stopped sandboxes, snapshots, volumes and templates",
+    "size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds",
   ),
   max_lifetime_s: limit("time that one sandbox may run, over all its resumes", 1, TEN_YEARS_S),
   max_paused_s: limit("time after which a paused sandbox is deleted", 1, TEN_YEARS_S),
@@ -60,7 +60,15 @@ export const quotaStatusSchema = z.object({
   limits: quotaSchema,
   used: amountsSchema,
   disk: z
-    .object({ sandboxes: amount, snapshots: amount, volumes: amount, templates: amount })
+    .object({
+      sandboxes: amount,
+      snapshots: amount,
+      volumes: amount,
+      templates: amount,
+      checkpoints: amount,
+      uploads: amount,
+      builds: amount.describe("guests of builds, and cached steps"),
+    })
     .describe("bytes of disk_bytes by kind; the rest is reserved for operations in progress"),
   unanswered: z
     .array(z.string())
@@ -83,7 +91,7 @@ const HINTS: Readonly<Record<Resource, string>> = {
   sandboxes: FREE_RUNNING,
   memory_mib: FREE_RUNNING,
   cpus: FREE_RUNNING,
-  disk_bytes: "delete paused or stopped sandboxes, snapshots, volumes or templates",
+  disk_bytes: "delete sandboxes, snapshots, volumes, templates or uploads",
   starts_per_minute: "try again later",
 };
 

@@ -96,6 +96,7 @@ export const ERRORS = {
   runtime_ref_not_found: row(404, 3, "the sandbox has no active runtime ref"),
   build_step_failed: row(422, 1, "a step of the build failed"),
   upload_not_found: row(404, 3, "there is no such upload"),
+  upload_in_use: row(409, 4, "a build needs the upload"),
   image_not_found: row(404, 3, "the image was not found at its source"),
   image_refused: row(422, 1, "the image was refused"),
   image_digest_mismatch: row(502, 1, "downloaded content does not match its digest", "warn"),

@@ -22,6 +22,12 @@ export const sandboxEndSchema = z.looseObject({
   exit_code: z.number().int().optional(),
   signal: z.number().int().optional().describe("the signal that killed its command"),
   detail: z.string().max(4_096).optional(),
+  exceeded: z
+    .string()
+    .optional()
+    .describe(
+      "the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space",
+    ),
   at: z.string(),
 });
 export type SandboxEnd = z.infer<typeof sandboxEndSchema>;

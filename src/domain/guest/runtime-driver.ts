@@ -6,6 +6,7 @@ import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
+import type { DriverDisks } from "./driver-disks.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { DriverVolumes } from "./driver-volumes.ts";
 import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
@@ -140,6 +141,7 @@ export interface DriverExit {
   readonly exitCode?: number;
   readonly signal?: number;
   readonly detail?: string;
+  readonly exceeded?: SandboxEnd["exceeded"];
 }
 
 export type GuestLog = (line: string) => void;
@@ -343,6 +345,8 @@ export interface RuntimeDriver {
   readonly moves?: DriverMoves;
   /** Only drivers with the capability `volumes` have this. */
   readonly volumes?: DriverVolumes;
+  /** Absent if the driver cannot measure the disks of its guests. */
+  readonly disks?: DriverDisks;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
   paused(): Promise<readonly DriverSandbox[]>;
   /**

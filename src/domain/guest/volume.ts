@@ -6,6 +6,16 @@ const GIB = 1024 ** 3;
 export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
 export const MAX_VOLUME_SNAPSHOTS = 32;
 
+/**
+ * Chooses the size of a volume whose request has none. A volume counts with its whole size, so under
+ * a small quota it takes half of what is free, and leaves the rest to the sandboxes.
+ */
+export function chooseVolumeBytes(freeQuotaBytes: number): number {
+  if (freeQuotaBytes >= VOLUME_BYTES.usual + GIB) return VOLUME_BYTES.usual;
+  const mib = 1024 ** 2;
+  return Math.max(VOLUME_BYTES.min, Math.floor(freeQuotaBytes / 2 / mib) * mib);
+}
+
 export const volumeNameSchema = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes");
@@ -63,7 +73,9 @@ export const createVolumeSchema = z.strictObject({
   name: volumeNameSchema,
   size_bytes: sizeSchema
     .optional()
-    .describe("maximum size, 10 GiB by default; it takes space only as it is filled"),
+    .describe(
+      "maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB",
+    ),
   copies: copiesSchema.optional(),
   from: z
     .string()

@@ -6,6 +6,7 @@ import type { ResnapshotView } from "./resnapshot.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { Attention } from "../records/responses.ts";
 import { describeHolders, holdersText } from "../node/disk-holders.ts";
+import { largestObjectsText, largestProjectsText } from "../node/disk-users.ts";
 import { storageState } from "../node/storage-state.ts";
 
 type CompatSummary = TemplateCompatMatrix["summary"];
@@ -171,20 +172,34 @@ export function storageAdvice(storage: NodeFact["storage"]): string {
     return "the host's kernel log says why (`dmesg`): repair the file system and mount it writable";
   }
   const used = total_bytes - free_bytes;
+  const limit = "`templatecenter project update --max-disk` limits a project's";
   const notable = describeHolders(held_by).filter(({ bytes }) => bytes > NOTABLE_SHARE * used);
   const templates =
     "delete unused templates: `templatecenter gc --dry-run`, `templatecenter tpl delete`";
+  const [largest] = storage.largest?.objects ?? [];
+  if (largest !== undefined && largest.bytes > used / 2 && notable.length === 0) {
+    const how = largest.kind === "uploads" ? " (`templatecenter upload list`)" : "";
+    return `delete ${largestObjectsText(storage.largest, 1)}${how}; ${limit}`;
+  }
   if (notable.length === 0) return `free space below the data directory, or ${templates}`;
   const lists = notable.map(({ plural, command }) => `${plural} (\`templatecenter ${command}\`)`);
   const isMost = notable.reduce((sum, { bytes }) => sum + bytes, 0) > used / 2;
-  const limit = "`templatecenter project update --max-disk` limits a project's";
   return `delete ${lists.join(" or ")}; ${limit}${isMost ? "" : `; or ${templates}`}`;
 }
+
+/** `templatecenter storage` names more of them. */
+const NAMED_USERS = 3;
 
 /** Describes a disk's problem or how full it is, with what users keep on it. */
 export function storageDetail(storage: NodeFact["storage"]): string {
   const held = holdersText(storage.held_by);
-  return held === "" ? storageState(storage) : `${storageState(storage)}, with ${held}`;
+  const objects = largestObjectsText(storage.largest, NAMED_USERS);
+  const projects = largestProjectsText(storage.largest, NAMED_USERS);
+  return [
+    held === "" ? storageState(storage) : `${storageState(storage)}, with ${held}`,
+    ...(objects === "" ? [] : [`largest: ${objects}`]),
+    ...(projects === "" ? [] : [`by project: ${projects}`]),
+  ].join("; ");
 }
 
 const REFUSES = {

@@ -28,6 +28,20 @@ const holderSchema = z.object({
   bytes: z.number().nonnegative(),
 });
 
+const largestSchema = z.object({
+  objects: z.array(
+    z.object({
+      kind: z
+        .string()
+        .describe("sandbox, snapshot, volume, checkpoint, build, build_cache or uploads"),
+      id: z.string().optional().describe("absent for build_cache and uploads, which are sums"),
+      project: z.string().optional(),
+      bytes: z.number().nonnegative(),
+    }),
+  ),
+  projects: z.array(z.object({ project: z.string(), bytes: z.number().nonnegative() })),
+});
+
 const chunkStoreSchema = z.object({
   bytes: z.number().nonnegative().describe("space that the cached chunks take"),
   limit_bytes: z.number().nonnegative(),
@@ -66,6 +80,9 @@ export const storageSchema = z.object({
     })
     .optional()
     .describe("space that only users can free; absent on nodes of earlier releases"),
+  largest: largestSchema
+    .optional()
+    .describe("what takes the most space besides templates; absent on nodes of earlier releases"),
 });
 export type NodeStorage = z.infer<typeof storageSchema>;
 

@@ -23,6 +23,8 @@ const savedMarkSchema = z.looseObject({
   volumes: z.array(shortTextSchema),
   /** Digest of the subject's rows, which also change while its files do not. */
   rows: z.string(),
+  /** Size of a sandbox's own files in it. Absent if an earlier release has taken it. */
+  size_bytes: z.number().nonnegative().optional(),
 });
 export type SavedMark = z.infer<typeof savedMarkSchema>;
 

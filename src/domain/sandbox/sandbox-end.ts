@@ -1,5 +1,6 @@
 /** Describes for users why a sandbox ended. */
 import type { SandboxEnd } from "../guest/end-reason.ts";
+import type { SandboxInfo } from "./sandbox.ts";
 
 const END_TEXTS = {
   exited: "its command ended",
@@ -12,9 +13,21 @@ const END_TEXTS = {
 } as const satisfies Record<SandboxEnd["reason"], string>;
 
 /** Says why a sandbox ended, for people: "its command ended with code 7". */
-export function endText({ reason, exit_code: code, signal, detail }: SandboxEnd): string {
+export function endText({ reason, exit_code: code, signal, detail, exceeded }: SandboxEnd): string {
+  if (exceeded !== undefined && detail !== undefined) return detail;
   const how =
     signal !== undefined ? ` by signal ${signal}` : code !== undefined ? ` with code ${code}` : "";
   const more = detail === undefined ? "" : `: ${detail}`;
   return `${END_TEXTS[reason]}${reason === "exited" ? how : ""}${more}`;
+}
+
+/**
+ * Tells the owner of a sandbox that its node has stopped what to do. The note is not stored, because
+ * a stored note keeps a sandbox from moving.
+ */
+export function withStopNote(info: SandboxInfo): SandboxInfo {
+  const { status, end, note } = info;
+  if (status !== "STOPPED" || end?.exceeded === undefined || note !== undefined) return info;
+  const advice = "its disk is kept: copy its files, or free space and start it again";
+  return { ...info, note: `${endText(end)}; ${advice}` };
 }

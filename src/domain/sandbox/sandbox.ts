@@ -160,6 +160,7 @@ export const sandboxSchema = z.looseObject({
       taken_at: z.string(),
       is_current: z.boolean().describe("it has not run since, so no work would be lost"),
       holders: z.array(z.string()),
+      size_bytes: z.number().optional().describe("what it counts in a quota"),
     })
     .optional()
     .describe("the latest copy of a durable sandbox outside its node"),

@@ -17,6 +17,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "contents",
   "compat",
   "storage",
+  "uploads",
   "bundle",
   "audit",
   "webhooks",

@@ -76,6 +76,7 @@ export type Protocol =
   | "compat"
   /** Disk usage of a node. */
   | "storage"
+  | "uploads"
   /** Exports that another node forwards, piece by piece. */
   | "bundle"
   /** Events that wait for webhooks on a node, and those that it has dropped. */

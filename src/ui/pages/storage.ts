@@ -1,5 +1,11 @@
 /** Shows how full the disks are, and a dry run of garbage collection on all nodes. */
-import { holdersText, type GcReport, type StorageList, type Unusable } from "../../domain/index.ts";
+import {
+  holdersText,
+  largestObjectsText,
+  type GcReport,
+  type StorageList,
+  type Unusable,
+} from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
@@ -29,7 +35,7 @@ export const storageTable = (
 const disks = ({ items }: StorageList, now: number): Html =>
   storageTable(
     "Storage of the nodes",
-    ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Checked"],
+    ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Largest", "Checked"],
     items.map(
       (one) =>
         html`<tr>
@@ -47,6 +53,9 @@ const disks = ({ items }: StorageList, now: number): Html =>
           </td>
           <td>${formatSize(one.free_bytes)} of ${formatSize(one.total_bytes)}</td>
           <td>${holdersText(one.held_by) || (one.held_by === undefined ? "unknown" : "none")}</td>
+          <td>
+            ${largestObjectsText(one.largest, 3) || (one.largest === undefined ? "unknown" : "none")}
+          </td>
           <td>${timeAgo(new Date(one.last_updated_at * 1_000).toISOString(), now)}</td>
         </tr>`,
     ),

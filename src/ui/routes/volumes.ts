@@ -56,7 +56,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
         {
           name: "size_bytes",
           label: "Size",
-          hint: "Default: 10Gi. It takes space only as it is filled",
+          hint: "Default: 10Gi, or less under a small quota. It takes space only as it is filled",
           format: FORMATS.bytes,
           flag: "--size",
         },

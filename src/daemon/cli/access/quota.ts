@@ -58,7 +58,7 @@ const OPTIONS = {
   maxDisk: {
     field: "max_disk_bytes",
     flags: "--max-disk <size>",
-    help: "disk for its paused and stopped sandboxes, snapshots, volumes and templates, in MiB or such as 50g",
+    help: "disk for its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds, in MiB or such as 50g",
     parse: size,
     format: (bytes) => formatBytes(bytes),
     used: "disk_bytes",

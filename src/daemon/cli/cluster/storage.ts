@@ -1,14 +1,20 @@
 import type { Command } from "commander";
-import { chunkStoreText, formatBytes, holdersText } from "../../../domain/core.ts";
+import {
+  chunkStoreText,
+  formatBytes,
+  holdersText,
+  largestObjectsText,
+  largestProjectsText,
+} from "../../../domain/core.ts";
 import type { StorageList } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, table } from "../kit/table.ts";
+import { json, plain, table } from "../kit/table.ts";
 
 /** `storage`: how full the nodes' disks are. */
 export function registerStorage(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("storage"))
-    .description("show how full each node's disk is, and what the node still accepts")
+    .description("show how full each node's disk is, what it still accepts, and its largest users")
     .option("--refresh", "query every node now")
     .action(async (flags: { json?: boolean; refresh?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
@@ -43,6 +49,13 @@ function storageText({ items, error }: StorageList): string {
   const held = items.flatMap(({ node_id, held_by }) =>
     holdersText(held_by) === "" ? [] : [`${node_id} keeps ${holdersText(held_by)}\n`],
   );
+  const largest = items.flatMap(({ node_id, largest: users }) => {
+    const [objects, projects] = [largestObjectsText(users), largestProjectsText(users)];
+    return [
+      objects === "" ? "" : `largest on ${node_id}: ${plain(objects)}\n`,
+      projects === "" ? "" : `largest projects on ${node_id}: ${plain(projects)}\n`,
+    ];
+  });
   const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
-  return `${rows}${held.join("")}${caches.join("")}${chunks.join("")}${missing}`;
+  return `${rows}${held.join("")}${caches.join("")}${chunks.join("")}${largest.join("")}${missing}`;
 }

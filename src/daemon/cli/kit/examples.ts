@@ -82,6 +82,8 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "job list": ["@ --status RUNNING", "@ --template-id web -q"],
   "job log": ["@ 5f0c2a9e", "@ -f 5f0c2a9e"],
   "job cancel": ["@ 5f0c2a9e"],
+  "upload list": ["@", "@ --project acme -q"],
+  "upload delete": ["@ --unused", "@ --unused --project acme"],
   "volume create": ["@ data --size 20GiB", "@ data --node host-2", "@ trial --from data:monday"],
   "volume list": ["@", "@ -q --filter dangling=true"],
   "volume copies": ["@ data 2"],

@@ -32,12 +32,14 @@ import { registerResolve } from "../templates/resolve.ts";
 import { registerRetention } from "../templates/retention.ts";
 import { registerTag } from "../templates/tag.ts";
 import { registerTemplate } from "../templates/template.ts";
+import { registerUpload } from "../templates/upload.ts";
 
 const COMMANDS: CommandTable = [
   [["tpl", "template"], registerTemplate],
   [["tag"], registerTag],
   [["job"], registerJob],
   [["artifact"], registerArtifact],
+  [["upload"], registerUpload],
   [["sandbox"], registerSandbox],
   [["volume"], registerVolume],
   [["snapshot", "snap"], registerSnapshot],

@@ -73,7 +73,11 @@ export function registerVolume(program: Command, context: CliContext): void {
   withJson(group.command("create"))
     .description("create a volume, empty or from a snapshot")
     .argument("<name>", "lower-case letters, digits and dashes")
-    .option("--size <size>", "capacity (default: 10GiB, or that of the snapshot)", size)
+    .option(
+      "--size <size>",
+      "capacity (default: 10GiB, less under a small quota, or that of the snapshot)",
+      size,
+    )
     .option("--copies <n>", "keep it on this many nodes, so that it outlives its own", positive)
     .option("--from <volume:snapshot>", "begin with the files of a volume's snapshot")
     .option(

@@ -8,6 +8,9 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 import { saveBytes, type Space } from "../disk/space.ts";
+import { cacheHolding } from "../quotas/holdings.ts";
+import type { Quotas } from "../quotas/quotas.ts";
+import type { BuildDisks, BuildOwner } from "./build-disks.ts";
 import type { StepCache, StepResult } from "./step-cache.ts";
 
 /** Reserves memory of this node for the guests in which steps run. */
@@ -25,6 +28,9 @@ export interface GuestDeps {
   readonly driver: RuntimeDriver;
   readonly cache: StepCache;
   readonly space: Pick<Space, "reserve">;
+  readonly quotas: Pick<Quotas, "within">;
+  readonly buildDisks: Pick<BuildDisks, "add" | "remove">;
+  readonly owner: BuildOwner;
   readonly memory: GuestMemory;
   /** Folder of the guests. */
   readonly sandboxesDir: string;
@@ -54,11 +60,12 @@ export class BuildGuest {
 
   /** @throws AppError driver_unsupported, no_capacity, restore_failed, sandbox_unavailable */
   static async start(deps: GuestDeps, from: StepResult): Promise<BuildGuest> {
-    const { driver, cache, memory, guest, signal, sandboxesDir } = deps;
+    const { driver, cache, memory, guest, signal, sandboxesDir, buildDisks } = deps;
     assertCapability(driver, "buildSteps");
     const id = buildGuestId(cache.allocate().id);
     const dir = join(sandboxesDir, id);
     const reservation = await memory.reserveBuild(from.key, guest.memoryMib * MEBIBYTE);
+    buildDisks.add(id, deps.owner);
     try {
       await driver.restore(
         { sandboxId: id, snapshot: from.snapshot, guest, dir },
@@ -67,6 +74,7 @@ export class BuildGuest {
       reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
       return new BuildGuest(deps, id, await driver.guest(id), reservation);
     } catch (error) {
+      buildDisks.remove(id);
       await driver.stop(id).finally(() => reservation.release());
       throw error;
     }
@@ -75,22 +83,26 @@ export class BuildGuest {
   /**
    * Saves the guest's present state in the build cache.
    * @param path keys of all results that led here, the last one for this state
-   * @throws AppError disk_space_low, storage_not_writable, snapshot_failed
+   * @throws AppError quota_exceeded, disk_space_low, storage_not_writable, snapshot_failed
    */
   async save(path: readonly string[]): Promise<StepResult> {
-    const { driver, cache, space, guest, signal } = this.#deps;
+    const { driver, cache, space, quotas, owner, guest, signal } = this.#deps;
+    const { project } = owner;
     const { id, dir } = cache.allocate();
-    const reservation = await space.reserve(await saveBytes(driver, this.#id, guest), "snapshot");
-    try {
-      const snapshot = await driver.snapshotSandbox(
-        // Flush the guest's file systems: the artifact is made from the disk.
-        { sandboxId: this.#id, snapshotId: id, dir, sync: true },
-        { signal },
-      );
-      return await cache.keep({ id, key: path.at(-1) ?? "", path, snapshot });
-    } finally {
-      reservation.release();
-    }
+    const bytes = await saveBytes(driver, this.#id, guest);
+    return quotas.within(project, { holdings: [cacheHolding(id, bytes)] }, async () => {
+      const reservation = await space.reserve(bytes, "snapshot");
+      try {
+        const snapshot = await driver.snapshotSandbox(
+          // Flush the guest's file systems: the artifact is made from the disk.
+          { sandboxId: this.#id, snapshotId: id, dir, sync: true },
+          { signal },
+        );
+        return await cache.keep({ id, key: path.at(-1) ?? "", path, snapshot, project });
+      } finally {
+        reservation.release();
+      }
+    });
   }
 
   async end(): Promise<void> {
@@ -100,6 +112,7 @@ export class BuildGuest {
   }
 
   #stop(): Promise<void> {
+    this.#deps.buildDisks.remove(this.#id);
     return this.#deps.driver.stop(this.#id);
   }
 }

@@ -28,7 +28,6 @@ import {
   type RuntimeDriver,
   type StoredArtifact,
   type StoredBuild,
-  type Owned,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import {
@@ -44,6 +43,8 @@ import {
 } from "../artifacts/package-lists.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
+import type { Quotas } from "../quotas/quotas.ts";
+import type { BuildOwner } from "./build-disks.ts";
 import type { GuestMemory } from "./build-guest.ts";
 import { Stage, type StageBase, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
@@ -58,6 +59,8 @@ export interface StepBuildDeps extends PublisherDeps {
   readonly listPackages: (path: string, signal: AbortSignal) => Promise<PackageList>;
   readonly upload: StageDeps["upload"];
   readonly space: Pick<Space, "reserve">;
+  readonly quotas: Pick<Quotas, "within" | "limits" | "measureDisk">;
+  readonly buildDisks: StageDeps["buildDisks"];
   readonly memory: GuestMemory;
   readonly sandboxesDir: string;
   /** True if no guest gets a network. */
@@ -121,11 +124,18 @@ class StepBuild {
   readonly #guest: GuestSpec;
   /** Part of all keys, so that a project finds and replaces only its own results. */
   readonly #owner: readonly string[];
+  readonly #job: BuildOwner;
   readonly #stages = new Map<number, Stage>();
   /** Root filesystems of the stages that begin with an image or a template. */
   readonly #bases = new Map<number, Base>();
 
-  constructor(deps: StepBuildDeps, build: StoredBuild, hooks: StepBuildHooks, { project }: Owned) {
+  constructor(
+    deps: StepBuildDeps,
+    build: StoredBuild,
+    hooks: StepBuildHooks,
+    { job_id, project }: JobRecord,
+  ) {
+    this.#job = { jobId: job_id, project };
     this.#owner = project === undefined ? [] : [project];
     this.#deps = deps;
     this.#build = build;
@@ -151,7 +161,16 @@ class StepBuild {
       return await this.#publish(job, config, made ?? plain?.file);
     } finally {
       for (const stage of this.#stages.values()) await stage.release();
+      await this.#trimCache();
     }
+  }
+
+  /** A measurement removes the results that do not fit into the quota, now that none is pinned. */
+  async #trimCache(): Promise<void> {
+    const { quotas } = this.#deps;
+    const { project } = this.#job;
+    if (project === undefined || typeof quotas.limits(project).max_disk_bytes !== "number") return;
+    await quotas.measureDisk(project).catch(() => undefined);
   }
 
   async #stage(index: number): Promise<Stage> {
@@ -160,6 +179,7 @@ class StepBuild {
     const deps: StageDeps = {
       ...this.#deps,
       guest: this.#guest,
+      owner: this.#job,
       force,
       signal: this.#hooks.signal,
       say: (message) => this.#hooks.say(message),
@@ -219,7 +239,7 @@ class StepBuild {
       try {
         const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir };
         const snapshot = await driver.makeSnapshot(input, { signal, onStep: say });
-        return await cache.keep({ id, key, path: [key], snapshot });
+        return await cache.keep({ id, key, path: [key], snapshot, project: this.#job.project });
       } finally {
         reservation.release();
       }

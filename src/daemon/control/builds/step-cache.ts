@@ -25,6 +25,8 @@ export interface StepResult {
   /** Keys of the results on the way, including this result's key. */
   readonly path: readonly string[];
   readonly snapshot: DriverSnapshot;
+  /** The project in whose disk quota the result counts. */
+  readonly project?: string | undefined;
   readonly used_ms: number;
 }
 
@@ -40,6 +42,7 @@ const schema = z.looseObject({
   key: z.string(),
   path: z.array(z.string()),
   snapshot: z.custom<DriverSnapshot>((value) => typeof value === "object" && value !== null),
+  project: z.string().optional(),
   used_ms: z.number(),
 });
 
@@ -82,6 +85,8 @@ export class StepCache {
   get bytes(): number {
     return [...this.#results.values()].reduce((sum, { snapshot }) => sum + snapshot.bytes, 0);
   }
+
+  list = (): StepResult[] => [...this.#results.values(), ...this.#leaving.values()];
 
   /** Reads the results of earlier runs, and removes incomplete and outdated ones. */
   load(): Promise<void> {
@@ -195,11 +200,14 @@ export class StepCache {
   /**
    * Removes the oldest results until that many bytes are free. A boot's result goes only after the
    * results of its steps: they link its memory file, but do not count it.
+   * @param project only results of this project are removed
    * @returns the bytes
    */
-  async reclaim(bytes: number): Promise<number> {
+  async reclaim(bytes: number, project?: string): Promise<number> {
     let freed = 0;
-    const oldest = [...this.#results.values()].sort((a, b) => a.used_ms - b.used_ms);
+    const oldest = [...this.#results.values()]
+      .filter((one) => project === undefined || one.project === project)
+      .sort((a, b) => a.used_ms - b.used_ms);
     /** Results of boots that are old enough to go as soon as their steps have gone. */
     const waiting: StepResult[] = [];
     for (const next of oldest) {

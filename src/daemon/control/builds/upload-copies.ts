@@ -28,7 +28,8 @@ export function chooseKeepers(
   return [...after, ...ids.filter((id) => id < first)].slice(0, COPIES);
 }
 
-const listUploads = (job: JobRecord): string[] =>
+/** Lists the names under which the uploads of a build are stored. */
+export const listUploads = (job: JobRecord): string[] =>
   (parseStoredBuild(job)?.stages ?? []).flatMap(({ steps }) =>
     steps.flatMap((step) =>
       step.type === "copy" ? [step.upload ?? [], step.times ?? []].flat() : [],

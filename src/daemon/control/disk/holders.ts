@@ -1,38 +1,74 @@
-/** Measures how much of this node's disk its paused and stopped sandboxes and its volumes take. */
-import type { Clock, DiskHolders, SandboxInfo } from "../../../domain/index.ts";
+/** Measures who takes how much of this node's disk. */
+import {
+  countVolumeBytes,
+  findLargestUsers,
+  projectField,
+  volumeKey,
+  type Clock,
+  type DiskUser,
+  type NodeStorage,
+  type SandboxInfo,
+  type VolumeSizes,
+} from "../../../domain/index.ts";
 
 /** Every large write measures the disk, and must not examine every volume each time. */
-const VOLUMES_FRESH_MS = 2_000;
+const FRESH_MS = 2_000;
+
+export type HolderReport = Pick<NodeStorage, "held_by" | "largest">;
+
+type Volume = VolumeSizes & { readonly name: string; readonly project?: string };
 
 export interface HolderDeps {
-  readonly sandboxes: {
-    measureResting(): Promise<
-      readonly { readonly status: SandboxInfo["status"]; readonly bytes: number }[]
-    >;
-  };
-  readonly volumes: { measureAll(): Promise<readonly number[]>; list(): readonly unknown[] };
+  /** A sleeping sandbox has the status PAUSED here. */
+  readonly measureSandboxes: () => Promise<
+    readonly (DiskUser & { readonly status: SandboxInfo["status"] })[]
+  >;
+  readonly volumes: { list(): readonly Volume[]; usedBytes(key: string): Promise<number> };
+  /** Lists what else belongs to users, such as snapshots and uploads. */
+  readonly listOthers: () => readonly DiskUser[];
   readonly clock: Pick<Clock, "monotonic">;
 }
 
-const total = (sizes: readonly number[]) => ({
-  count: sizes.length,
-  bytes: sizes.reduce((sum, bytes) => sum + bytes, 0),
+const total = (users: readonly DiskUser[]) => ({
+  count: users.length,
+  bytes: users.reduce((sum, { bytes }) => sum + bytes, 0),
 });
 
-export function createHolderMeter({ sandboxes, volumes, clock }: HolderDeps) {
-  let last = { at: -Infinity, sizes: [] as readonly number[] };
-  return async (): Promise<DiskHolders> => {
-    const isOld = clock.monotonic() - last.at > VOLUMES_FRESH_MS;
-    if (isOld || last.sizes.length !== volumes.list().length) {
-      last = { at: clock.monotonic(), sizes: await volumes.measureAll() };
+export function createHolderMeter({ measureSandboxes, volumes, listOthers, clock }: HolderDeps) {
+  const measureVolume = async (volume: Volume): Promise<DiskUser> => {
+    const size_bytes = await volumes.usedBytes(volumeKey(volume));
+    const bytes = countVolumeBytes({ size_bytes, snapshots: volume.snapshots });
+    return { kind: "volume", id: volume.name, project: volume.project, bytes };
+  };
+  let last = { at: -Infinity, volumes: [] as readonly DiskUser[] };
+  return async (): Promise<HolderReport> => {
+    const listed = volumes.list();
+    if (clock.monotonic() - last.at > FRESH_MS || last.volumes.length !== listed.length) {
+      last = { at: clock.monotonic(), volumes: await Promise.all(listed.map(measureVolume)) };
     }
-    const resting = await sandboxes.measureResting();
+    const sandboxes = await measureSandboxes();
     const withStatus = (wanted: SandboxInfo["status"]) =>
-      total(resting.flatMap(({ status, bytes }) => (status === wanted ? [bytes] : [])));
+      total(sandboxes.filter(({ status }) => status === wanted));
+    const { objects, projects } = findLargestUsers([
+      ...sandboxes,
+      ...last.volumes,
+      ...listOthers(),
+    ]);
     return {
-      paused_sandboxes: withStatus("PAUSED"),
-      stopped_sandboxes: withStatus("STOPPED"),
-      volumes: total(last.sizes),
+      held_by: {
+        paused_sandboxes: withStatus("PAUSED"),
+        stopped_sandboxes: withStatus("STOPPED"),
+        volumes: total(last.volumes),
+      },
+      largest: {
+        objects: objects.map(({ kind, id, project, bytes }) => ({
+          kind,
+          ...(id === undefined ? {} : { id }),
+          ...projectField({ project }),
+          bytes,
+        })),
+        projects,
+      },
     };
   };
 }

@@ -12,10 +12,10 @@ import {
   usagePercent,
   type ChunkStoreStatus,
   type Clock,
-  type DiskHolders,
   type NodeStorage,
   type StorageThresholds,
 } from "../../../domain/index.ts";
+import type { HolderReport } from "./holders.ts";
 
 export interface DiskMeter {
   /** Measures now. The mode is `unknown` if the disk can't be examined. */
@@ -37,7 +37,7 @@ export interface MeterDeps {
     readonly buildCacheBytes?: number;
   };
   /** Resolves with undefined until the node has found its sandboxes. */
-  readonly holders?: () => Promise<DiskHolders | undefined>;
+  readonly holders?: () => Promise<HolderReport | undefined>;
   readonly chunkStore?: () => ChunkStoreStatus | undefined;
 }
 
@@ -81,11 +81,11 @@ export function createDiskMeter(deps: MeterDeps): DiskMeter {
           ...(buildCacheBytes === undefined ? {} : { build_cache_bytes: buildCacheBytes }),
           ...(files === 0 ? {} : { inode_usage_pct: usagePercent(files - ffree, files) }),
         };
-        const held_by = await holders?.();
+        const held = await holders?.();
         const chunk_store = chunkStore?.();
         const measured = {
           ...storageFrom(metrics, now, thresholds),
-          ...(held_by && { held_by }),
+          ...held,
           ...(chunk_store && { chunk_store }),
         };
         const writeError = await tryWrite(join(dir, `.trial-${trials++}`));

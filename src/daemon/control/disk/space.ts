@@ -23,7 +23,7 @@ export interface Reservation {
 }
 
 /** Purpose of a reservation, for metrics and messages. */
-export type BigWrite = "build" | "fetch" | "snapshot" | "import";
+export type BigWrite = "build" | "fetch" | "snapshot" | "import" | "upload";
 
 export interface Space {
   /**
@@ -52,6 +52,13 @@ export interface SpaceDeps extends NodeDeps<"nodeId" | "log"> {
 /** Space that big writes leave free for the catalog, logs and sandboxes: 1 %, at most 256 MiB. */
 const RESERVE = { share: 0.01, maxBytes: 256 * 1024 ** 2 } as const;
 
+/**
+ * Space that guests and uploads leave free, so that the node can still pause and start sandboxes:
+ * 10 %, at most 2 GiB.
+ */
+export const guestReserveBytes = (totalBytes: number): number =>
+  Math.min(2 * 1024 ** 3, Math.floor(totalBytes / 10));
+
 /** Device state, and data that a guest writes to its disk while it starts. */
 const BOOT_BYTES = 64 * 1024 ** 2;
 
@@ -59,7 +66,7 @@ const BOOT_BYTES = 64 * 1024 ** 2;
 export const snapshotBytes = ({ memoryMib }: Pick<GuestSpec, "memoryMib">): number =>
   memoryMib * 1024 ** 2 + BOOT_BYTES;
 
-/** Size of a pause or snapshot of a running sandbox, which may be far less than its memory. */
+/** Size of a pause or snapshot of a running sandbox, with its written disk. */
 export async function saveBytes(
   driver: Pick<RuntimeDriver, "capabilities" | "measureSave">,
   sandboxId: string,
@@ -68,29 +75,31 @@ export async function saveBytes(
   if (!driver.capabilities.runsGuests) return 0;
   // If the sandbox does not run, the save itself says why.
   const measured = await driver.measureSave?.(sandboxId).catch(() => undefined);
-  return Math.min(measured ?? Infinity, snapshotBytes(guest));
+  return measured ?? snapshotBytes(guest);
 }
 
-const reservedBytes = ({ total_bytes }: NodeStorage): number =>
-  Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));
+const reservedBytes = ({ total_bytes }: NodeStorage, what?: BigWrite): number =>
+  what === "upload"
+    ? guestReserveBytes(total_bytes)
+    : Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));
 
 export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
   const held = new Set<{ left: number }>();
   let reclaim: ((bytes: number) => Promise<void>) | undefined;
 
-  const available = (storage: NodeStorage): number =>
+  const available = (storage: NodeStorage, what?: BigWrite): number =>
     Math.max(
       0,
       [...held].reduce(
         (free, { left }) => free - left,
-        storage.free_bytes - reservedBytes(storage),
+        storage.free_bytes - reservedBytes(storage, what),
       ),
     );
   /**
    * Number of missing bytes; 0 if free space is unknown, so that an unreadable disk refuses
    * nothing.
    */
-  const missingBytes = (bytes: number, storage: NodeStorage): number => {
+  const missingBytes = (bytes: number, storage: NodeStorage, what?: BigWrite): number => {
     if (storage.mode === "unknown" || bytes === 0) return 0;
     if (storage.mode === "delete_only" && !isDiskFull(storage)) return 0;
     const { thresholds } = meter;
@@ -99,12 +108,12 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       storage.mode === "delete_only"
         ? Math.max(1, total - storage.free_bytes - (total * thresholds.reject) / 100)
         : 0;
-    return Math.ceil(Math.max(bytes - available(storage), above));
+    return Math.ceil(Math.max(bytes - available(storage, what), above));
   };
   /** Measures the disk, after an attempt to free space if it is short. */
-  const measureAfterReclaim = async (bytes: number): Promise<NodeStorage> => {
+  const measureAfterReclaim = async (bytes: number, what?: BigWrite): Promise<NodeStorage> => {
     const storage = await meter.measure();
-    const short = missingBytes(bytes, storage);
+    const short = missingBytes(bytes, storage, what);
     if (short <= 0 || reclaim === undefined) return storage;
     log.info("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
     await reclaim(short);
@@ -117,9 +126,9 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       assertWritable(nodeId, await measureAfterReclaim(1));
     },
     async reserve(bytes, what) {
-      const storage = await measureAfterReclaim(bytes);
+      const storage = await measureAfterReclaim(bytes, what);
       // Runs synchronously from here, so that simultaneous requests are served one after the other.
-      const free = available(storage);
+      const free = available(storage, what);
       try {
         assertGrowable(nodeId, storage);
         if (storage.mode !== "unknown" && free < bytes) {

@@ -45,6 +45,8 @@ export interface SaveOrder {
   readonly exported?: SandboxExport | undefined;
   /** Where to read an image of a volume. Default: the image itself. */
   readonly imagePath?: (name: string) => string;
+  /** The space that the files take, which is less than their size if they have holes. */
+  readonly diskBytes?: number | undefined;
   /** When the state was captured. Default: now. */
   readonly takenAt?: string;
   readonly signal?: AbortSignal;
@@ -186,6 +188,8 @@ export class Copies {
       this.#sources.delete(checkpoint_id),
     );
     const mark = toMark(saved, holders, order.isCurrent);
+    if (mark.size_bytes !== undefined)
+      mark.size_bytes = Math.min(mark.size_bytes, order.diskBytes ?? Infinity);
     const record = await owners.update(record_id, (now) => commitSave(now, mark));
     if (record?.saved?.checkpoint_id !== checkpoint_id) throw changedError(label);
     return mark;

@@ -3,6 +3,7 @@ import type { Folders } from "../../../domain/index.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import type { SideDeps } from "../migration/deps.ts";
 import type { KeptBases } from "../migration/kept-bases.ts";
+import type { Quotas } from "../quotas/quotas.ts";
 import type { WorkQueues } from "../work/work-queues.ts";
 import type { CopyClient } from "./copy-rpc.ts";
 import type { CheckpointHolder } from "./holder.ts";
@@ -16,6 +17,7 @@ export interface DurabilityDeps extends Omit<SideDeps, "client" | "inventory"> {
   readonly folders: Pick<Folders, "names">;
   readonly queues: WorkQueues;
   readonly copiesDir: string;
+  readonly quotas: Pick<Quotas, "claim">;
   /** Holders that get every checkpoint besides the nodes. */
   readonly externalHolders: () => readonly CheckpointHolder[];
   /** For how long a node may be down before others take its place without a request. */

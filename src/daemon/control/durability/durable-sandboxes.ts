@@ -11,6 +11,7 @@ import {
   toGuestSpec,
   unsupportedError,
   volumeKey,
+  withoutUndefined,
   writesVolumes,
   hasProcess,
   type SandboxInfo,
@@ -18,6 +19,8 @@ import {
 import { saveBytes } from "../disk/space.ts";
 import type { MoveSubject } from "../migration/move-rpc.ts";
 import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../migration/move-subject.ts";
+import type { Claim } from "../quotas/claims.ts";
+import { checkpointHolding } from "../quotas/holdings.ts";
 import type { DurabilityHooks } from "../sandboxes/durability-hooks.ts";
 import type { WorkKind } from "../work/work-queue.ts";
 import type { Copies } from "./copies.ts";
@@ -44,6 +47,8 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
   readonly name = "durable-sandboxes";
   readonly #deps: CopyDeps;
   readonly #copies: Copies;
+  /** Why the quota has refused the last checkpoint, by record id. */
+  readonly #refusals = new Map<string, string>();
 
   constructor(deps: CopyDeps, copies: Copies) {
     this.#deps = deps;
@@ -64,11 +69,13 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
   beforeDelete = (info: SandboxInfo): Promise<void> => this.#copies.drop(identifySandbox(info));
 
   describe(info: SandboxInfo): SandboxInfo["checkpoint"] {
-    const { taken_at, is_current, holders } = this.#copies.find(sandboxRecordId(info)) ?? {};
-    return taken_at === undefined
-      ? undefined
-      : { taken_at, is_current: is_current === true, holders: holders ?? [] };
+    const mark = this.#copies.find(sandboxRecordId(info));
+    if (mark === undefined) return undefined;
+    const { taken_at, is_current, holders, size_bytes } = mark;
+    return withoutUndefined({ taken_at, is_current, holders, size_bytes });
   }
+
+  findRefusal = (info: SandboxInfo) => this.#refusals.get(sandboxRecordId(info));
 
   isSaved(info: SandboxInfo): boolean {
     const mark = this.#copies.find(sandboxRecordId(info));
@@ -93,6 +100,12 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     this.#deps.sandboxes.list().flatMap((info) => (info.durable ? sandboxRecordId(info) : []));
 
   isDue(recordId: string): boolean {
+    const isDue = this.#needsSave(recordId);
+    if (!isDue) this.#refusals.delete(recordId);
+    return isDue;
+  }
+
+  #needsSave(recordId: string): boolean {
     const { inventory, owners, clock } = this.#deps;
     const info = findOwnSandbox(this.#deps, recordId);
     if (info?.durable !== true || owners.isBusy(recordId)) return false;
@@ -124,31 +137,66 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     if (id === undefined) return;
     const begin = async () =>
       this.isDue(recordId) ? this.#begin(id, this.#deps.closing) : undefined;
-    // A resume does not wait for the transfer, but aborts it.
-    await (
-      await this.#deps.sandboxes.handOver.lock(id, begin)
-    )?.saved;
+    try {
+      // A resume does not wait for the transfer, but aborts it.
+      await (
+        await this.#deps.sandboxes.handOver.lock(id, begin)
+      )?.saved;
+    } catch (error) {
+      // The sandbox's warning tells its owner. The work stays due, and nothing is wrong on the node.
+      if (!isAppError(error, "quota_exceeded")) throw error;
+    }
   }
 
   /** The caller holds the sandbox's lock until this has resolved. */
   async #begin(id: string, signal: AbortSignal): Promise<{ readonly saved: Promise<unknown> }> {
+    const { driver, sandboxes, clock } = this.#deps;
     const subject = readSubject(this.#deps, id);
-    const takenAt = timestampNow(this.#deps.clock);
-    const exported = await this.#export(subject, id, signal);
-    const order = { subject, exported, takenAt, signal, copies: COPIES };
+    const { sandbox } = subject;
+    if (sandbox === undefined) throw new AppError("internal", `sandbox ${id} has no row`);
+    const isRunning = hasProcess(sandbox.info);
+    const bytes = isRunning
+      ? await saveBytes(driver, id, toGuestSpec(sandbox.spec))
+      : await sandboxes.measureDisk(sandbox.info);
+    const claim = await this.#claim(sandbox.info, bytes);
+    const takenAt = timestampNow(clock);
+    const exported = await this.#export(id, isRunning ? bytes : undefined, signal).catch(
+      (error: unknown) => {
+        claim.cancel();
+        throw error;
+      },
+    );
+    const diskBytes = isRunning ? undefined : bytes;
+    const order = { subject, exported, takenAt, diskBytes, signal, copies: COPIES };
     const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
-    const saved = saving.finally(() => exported.release());
+    // From now on the checkpoint counts by the owner record, if it was saved.
+    const saved = saving.finally(() => claim.done()).finally(() => exported.release());
     // The caller awaits it only after it has left the lock.
     saved.catch(() => undefined);
     return { saved };
   }
 
-  async #export({ sandbox }: MoveSubject, id: string, signal: AbortSignal) {
+  /** A checkpoint replaces the earlier one, so it needs quota only for its growth. */
+  async #claim(info: SandboxInfo, bytes: number): Promise<Claim> {
+    const holdings = [checkpointHolding(info.sandbox_id, bytes)];
+    try {
+      const claim = await this.#deps.quotas.claim(info.project, { holdings });
+      this.#refusals.delete(sandboxRecordId(info));
+      return claim;
+    } catch (error) {
+      if (isAppError(error, "quota_exceeded")) {
+        this.#refusals.set(sandboxRecordId(info), `it gets no new checkpoint: ${error.message}`);
+      }
+      throw error;
+    }
+  }
+
+  /** @param savedBytes the space that a running sandbox needs for its copy; undefined for others */
+  async #export(id: string, savedBytes: number | undefined, signal: AbortSignal) {
     const { driver, space } = this.#deps;
     if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
-    if (sandbox === undefined || !hasProcess(sandbox.info)) return driver.moves.export(id);
-    const bytes = await saveBytes(driver, id, toGuestSpec(sandbox.spec));
-    const reservation = await space.reserve(bytes, "snapshot");
+    if (savedBytes === undefined) return driver.moves.export(id);
+    const reservation = await space.reserve(savedBytes, "snapshot");
     return driver.moves.checkpoint(id, { signal }).finally(() => reservation.release());
   }
 }

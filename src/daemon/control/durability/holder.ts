@@ -58,7 +58,7 @@ export const digestRows = (subject: MoveSubject): string =>
 
 /** Describes the checkpoint for its owner record. */
 export function toMark(
-  { checkpoint_id, epoch, taken_at, subject }: SavedCheckpoint,
+  { checkpoint_id, epoch, taken_at, subject, checkpoint }: SavedCheckpoint,
   holders: readonly string[],
   is_current: boolean,
 ): SavedMark {
@@ -68,5 +68,15 @@ export function toMark(
     : volumes[0] && summarizeVolume(volumes[0], "");
   if (item === undefined) throw new AppError("wire_invalid", "a checkpoint has no subject");
   const contents = { item, volumes: volumes.map(volumeKey), rows: digestRows(subject) };
-  return { checkpoint_id, epoch, taken_at, is_current, holders: [...holders], ...contents };
+  const own = checkpoint.files.filter(({ is_base }) => is_base !== true);
+  const size = sandbox && { size_bytes: own.reduce((sum, { size_bytes }) => sum + size_bytes, 0) };
+  return {
+    checkpoint_id,
+    epoch,
+    taken_at,
+    is_current,
+    holders: [...holders],
+    ...contents,
+    ...size,
+  };
 }

@@ -20,7 +20,7 @@ import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
 
 export interface MovesDeps
   extends Omit<OwnerDeps, "closing">, NodeDeps<"random" | "transport" | "members" | "nodes"> {
-  readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover">;
+  readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover" | "measureDisk">;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;

@@ -8,7 +8,16 @@ import {
   type Amounts,
   type Clock,
 } from "../../../domain/index.ts";
-import { SANDBOX_KEY, TEMPLATE_KEY, VOLUME_KEY, type Holding } from "./holdings.ts";
+import {
+  BUILD_KEY,
+  CACHE_KEY,
+  CHECKPOINT_KEY,
+  SANDBOX_KEY,
+  UPLOAD_KEY,
+  TEMPLATE_KEY,
+  VOLUME_KEY,
+  type Holding,
+} from "./holdings.ts";
 import type { NodeReport } from "./quota-rpc.ts";
 
 /** Longest time that a record takes to reach the other nodes. */
@@ -45,16 +54,21 @@ export function mergeHoldings(holdings: Iterable<Holding>): Map<string, Partial<
   return merged;
 }
 
-/** Sums up a node's sandboxes and volumes. */
+/** Sums up what a project has on a node. */
 export function reportHoldings(holdings: Iterable<Holding>): NodeReport {
   const merged = [...mergeHoldings(holdings)];
   const withKey = (prefix: string) => merged.filter(([key]) => key.startsWith(prefix));
-  const total = (prefix: string) => sumAmounts(withKey(prefix).map(([, amounts]) => amounts));
-  const [sandboxes, volumes] = [total(SANDBOX_KEY), total(VOLUME_KEY)];
+  const bytesOf = (prefix: string) =>
+    withKey(prefix).reduce((sum, [, { disk_bytes = 0 }]) => sum + disk_bytes, 0);
+  const own = merged.flatMap(([key, amounts]) => (key.startsWith(TEMPLATE_KEY) ? [] : amounts));
   return {
-    used: sumAmounts([sandboxes, volumes]),
-    sandbox_bytes: sandboxes.disk_bytes,
-    volume_bytes: volumes.disk_bytes,
+    used: sumAmounts(own),
+    sandbox_bytes: bytesOf(SANDBOX_KEY),
+    volume_bytes: bytesOf(VOLUME_KEY),
+    checkpoint_bytes: bytesOf(CHECKPOINT_KEY),
+    upload_bytes: bytesOf(UPLOAD_KEY),
+    build_bytes: bytesOf(BUILD_KEY),
+    cache_bytes: bytesOf(CACHE_KEY),
     waiting: [],
     templates: withKey(TEMPLATE_KEY).map(([key, { disk_bytes: bytes = 0 }]) => ({
       id: key.slice(TEMPLATE_KEY.length),

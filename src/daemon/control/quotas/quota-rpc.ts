@@ -6,10 +6,15 @@ import { defineProtocol } from "../rpc/protocol.ts";
 const bytes = z.number().nonnegative();
 
 const reportSchema = z.object({
-  /** Its sandboxes and volumes, with the claims for them that were granted. */
+  /** All but its templates and snapshots, with the claims that were granted. */
   used: amountsSchema,
   sandbox_bytes: bytes,
   volume_bytes: bytes,
+  /** Absent in reports of 0.2.0, like the next three fields. */
+  checkpoint_bytes: bytes.optional(),
+  upload_bytes: bytes.optional(),
+  build_bytes: bytes.optional(),
+  cache_bytes: bytes.optional(),
   /** Claims that are not decided yet. */
   waiting: z.array(z.object({ ticket: z.number(), amounts: amountsSchema })),
   /** Granted claims for templates and snapshots, whose records may not have spread yet. */
@@ -28,6 +33,12 @@ export const quotaProtocol = defineProtocol({
       request: z.object({ project: z.string().max(256), ticket: z.number().int().nonnegative() }),
       response: reportSchema,
       timeoutMs: 5_000,
+    },
+    /** Removes that much of the project's cached build steps, as far as no build needs them. */
+    dropCache: {
+      request: z.object({ project: z.string().max(256), bytes }),
+      response: z.object({ freed_bytes: bytes }),
+      timeoutMs: 30_000,
     },
   },
 });

@@ -20,6 +20,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
+import type { RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import {
   ProjectClaims,
@@ -39,8 +40,15 @@ export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members" | 
   readonly templateSizes: Pick<TemplateSizes, "list">;
 }
 
-/** Lists a project's sandboxes and volumes on this node. */
+/** Lists what a project has on this node, besides templates and snapshots. */
 export type OwnHoldings = (project: string) => readonly Holding[];
+
+export interface OwnDisk {
+  /** Brings the sizes in the project's holdings up to date. Never rejects. */
+  measure(project: string): Promise<unknown>;
+  /** Removes that much of the project's cached build steps. @returns the freed bytes */
+  dropCache(project: string, bytes: number): Promise<number>;
+}
 
 interface Reports {
   readonly byNode: ReadonlyMap<string, NodeReport>;
@@ -63,21 +71,29 @@ export class Quotas {
   readonly #claims = new Map<string, ProjectClaims>();
   #ticket = 0;
   #ownHoldings: OwnHoldings | undefined;
+  #ownDisk: OwnDisk | undefined;
 
   constructor(deps: QuotaDeps) {
     this.#deps = deps;
-    this.#client = createRpcClient(deps, quotaProtocol);
-    serveRpc(deps.transport, quotaProtocol, {
-      report: ({ project, ticket }) => {
+    const handlers: RpcHandlers<typeof quotaProtocol.methods> = {
+      report: async ({ project, ticket }) => {
         this.#ticket = Math.max(this.#ticket, ticket);
+        // A question without a ticket is about the present use, and not about a claim.
+        if (ticket === 0 || this.#limitsDisk(project)) await this.#ownDisk?.measure(project);
         return this.#ownReport(project);
       },
-    });
+      dropCache: async ({ project, bytes }) => ({
+        freed_bytes: (await this.#ownDisk?.dropCache(project, bytes)) ?? 0,
+      }),
+    };
+    this.#client = createRpcClient(deps, quotaProtocol, handlers);
+    serveRpc(deps.transport, quotaProtocol, handlers);
   }
 
   /** Call this when the node has found the sandboxes of its last run. */
-  start(ownHoldings: OwnHoldings): void {
+  start(ownHoldings: OwnHoldings, ownDisk?: OwnDisk): void {
     this.#ownHoldings = ownHoldings;
+    this.#ownDisk = ownDisk;
   }
 
   /** The project's limits as this node knows them; none without a project. */
@@ -120,7 +136,7 @@ export class Quotas {
   /** @throws AppError project_not_found */
   async status(project: string): Promise<QuotaStatus> {
     const limits = quotaSchema.parse(await this.#deps.projects.read(project));
-    const { byNode, unanswered } = await this.#askOthers(project, 0);
+    const { byNode, unanswered } = await this.#measure(project, 0);
     const reports = [...byNode.values(), this.#ownReport(project)];
     const sizes = this.#deps.templateSizes.list(project);
     const sum = (values: readonly number[]) => values.reduce((total, one) => total + one, 0);
@@ -130,6 +146,9 @@ export class Quotas {
       snapshots: ofKind("snapshot"),
       volumes: sum(reports.map(({ volume_bytes }) => volume_bytes)),
       templates: ofKind("template"),
+      checkpoints: sum(reports.map(({ checkpoint_bytes = 0 }) => checkpoint_bytes)),
+      uploads: sum(reports.map(({ upload_bytes = 0 }) => upload_bytes)),
+      builds: sum(reports.map(({ build_bytes = 0, cache_bytes = 0 }) => build_bytes + cache_bytes)),
     };
     return {
       project,
@@ -138,6 +157,61 @@ export class Quotas {
       disk,
       unanswered: [...unanswered],
     };
+  }
+
+  /**
+   * Measures the bytes that count for the project's disk limit. Above the limit, its cached build
+   * steps are removed first.
+   * @throws AppError sandbox_unavailable until this node knows its sandboxes
+   */
+  async measureDisk(project: string): Promise<number> {
+    const { byNode } = await this.#makeRoom(project, 0, []);
+    return this.#total(project, [...byNode.values(), this.#ownReport(project)]).disk_bytes;
+  }
+
+  /** Measures the disk quota that is free, counting cached build steps as free. */
+  async measureFreeDisk(project: string | undefined): Promise<number> {
+    if (project === undefined) return Infinity;
+    const limit = findLimit(await this.#deps.projects.read(project), "disk_bytes");
+    if (limit === undefined) return Infinity;
+    const reports = [
+      ...(await this.#measure(project, 0)).byNode.values(),
+      this.#ownReport(project),
+    ];
+    const cached = reports.reduce((sum, { cache_bytes = 0 }) => sum + cache_bytes, 0);
+    return limit - this.#total(project, reports).disk_bytes + cached;
+  }
+
+  #limitsDisk = (project: string): boolean =>
+    findLimit(this.limits(project), "disk_bytes") !== undefined;
+
+  /** Asks the other nodes, and measures this node meanwhile. Never rejects. */
+  async #measure(project: string, ticket: number): Promise<Reports> {
+    const own = this.#ownDisk?.measure(project);
+    return (await Promise.all([this.#askOthers(project, ticket), own]))[0];
+  }
+
+  /**
+   * Like `#measure`, after removing the cached build steps that keep the added holdings from
+   * fitting: a cache must never be the reason for a refusal.
+   */
+  async #makeRoom(project: string, ticket: number, added: readonly Holding[]): Promise<Reports> {
+    const others = await this.#measure(project, ticket);
+    const limit = findLimit(this.limits(project), "disk_bytes");
+    if (limit === undefined || this.#ownHoldings === undefined) return others;
+    const { self } = this.#deps.members;
+    const { disk_bytes: wanted } = this.#total(project, [
+      ...others.byNode.values(),
+      this.#ownReport(project, added),
+    ]);
+    let freed = 0;
+    for (const [nodeId, report] of [...others.byNode, [self, this.#ownReport(project)] as const]) {
+      const bytes = wanted - limit - freed;
+      if (bytes <= 0 || (report.cache_bytes ?? 0) === 0) continue;
+      const dropping = this.#client.call(nodeId, "dropCache", { project, bytes });
+      freed += (await dropping.catch(() => undefined))?.freed_bytes ?? 0;
+    }
+    return freed === 0 ? others : this.#askOthers(project, ticket);
   }
 
   #claimsOf(project: string): ProjectClaims {
@@ -151,7 +225,14 @@ export class Quotas {
     claims.isDeciding = true;
     while (claims.waiting.length > 0) {
       const round = [...claims.waiting];
-      const others = await this.#askOthers(project, this.#ticket);
+      const wantsDisk = round.some((claim) => namedResources(claim).includes("disk_bytes"));
+      const others = await (wantsDisk && this.#limitsDisk(project)
+        ? this.#makeRoom(
+            project,
+            this.#ticket,
+            round.flatMap(({ holdings }) => holdings),
+          )
+        : this.#askOthers(project, this.#ticket));
       const quota = this.#deps.projects.find(project) ?? known;
       // Nothing is awaited from here on, so a report has each claim as waiting or as granted.
       for (const claim of round) {

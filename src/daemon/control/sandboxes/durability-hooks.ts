@@ -13,6 +13,8 @@ export interface DurabilityHooks {
   /** Copies a paused sandbox, whose lock the caller holds. @throws AppError not_durable, fenced */
   save(info: SandboxInfo, signal: AbortSignal): Promise<void>;
   describe(info: SandboxInfo): SandboxInfo["checkpoint"];
+  /** Says why the sandbox gets no new checkpoint, if its project's quota is the reason. */
+  findRefusal(info: SandboxInfo): string | undefined;
 }
 
 /** Calls the hooks for durable sandboxes only. */
@@ -30,9 +32,10 @@ export class SandboxDurability {
     throw new AppError("driver_unsupported", "this node has no durable sandboxes");
   }
 
-  /** Adds the latest checkpoint, which no row has. */
+  /** Adds the latest checkpoint, or why there is no new one. No row has either. */
   withCheckpoint(info: SandboxInfo): SandboxInfo {
-    const checkpoint = info.durable === true ? this.#hooks?.describe(info) : undefined;
-    return checkpoint === undefined ? info : { ...info, checkpoint };
+    if (info.durable !== true) return info;
+    const [checkpoint, warning] = [this.#hooks?.describe(info), this.#hooks?.findRefusal(info)];
+    return { ...info, ...(checkpoint && { checkpoint }), ...(warning && { warning }) };
   }
 }

@@ -45,8 +45,8 @@ export async function surveyHost(
 async function readExit({ driver, clock }: SandboxContext, id: string): Promise<SandboxEnd> {
   const at = timestampNow(clock);
   const exit = await driver.exitStatus?.(id).catch(() => undefined);
-  const { reason, exitCode, signal, detail } = exit ?? { reason: "unknown" };
-  return withoutUndefined({ reason, exit_code: exitCode, signal, detail, at });
+  const { reason, exitCode, signal, detail, exceeded } = exit ?? { reason: "unknown" };
+  return withoutUndefined({ reason, exit_code: exitCode, signal, detail, exceeded, at });
 }
 
 const isSaved = (info: SandboxInfo): boolean => info.status === "PAUSED" || isAsleep(info);

@@ -12,7 +12,7 @@ import type { SandboxContext } from "./context.ts";
 import { wakeSandbox } from "./resume.ts";
 import type { Sandbox } from "./sandbox.ts";
 
-const measureSave = ({ driver }: SandboxContext, sandbox: Sandbox): Promise<number> =>
+export const measureSave = ({ driver }: SandboxContext, sandbox: Sandbox): Promise<number> =>
   saveBytes(driver, sandbox.id, toGuestSpec(sandbox.requireSpec()));
 
 /** Reserves the space for a save that ends the process. @throws AppError disk_space_low */

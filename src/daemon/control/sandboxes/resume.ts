@@ -97,13 +97,14 @@ export async function restartSandbox(
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  await admission.assertMayRestart(info);
   const volumes = takeVolumes(info.volumes ?? [], context.volumes, registry.infos(), info.project);
   assertNoDurableSharing(info, registry.infos());
   await sandbox.record({ type: "restart" });
   try {
     await durability.of(info)?.beforeRun(info);
     await beforeMounting(info, context.volumes);
-    const { diskBytes = 0 } = (await driver.measure?.(sandboxId)) ?? {};
+    const diskBytes = (await sandbox.measureDisk()) ?? 0;
     // The disk is copied, and the memory of the booted guest is saved beside it.
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
     return await withReservation(admission.reserve(info), async () => {

@@ -2,6 +2,8 @@
 import {
   assertLifetimeLeft,
   baseSnapshotId,
+  findRefusal,
+  sumAmounts,
   type Quota,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -13,11 +15,13 @@ import type { Sandbox } from "./sandbox.ts";
 
 interface AdmissionDeps {
   /** Absent where there are no projects. */
-  readonly quotas?: Pick<Quotas, "claim" | "limits">;
+  readonly quotas?: Pick<Quotas, "claim" | "limits" | "measureFreeDisk">;
   readonly memory: Pick<MemoryAdmission, "reserve" | "assertHolds">;
 }
 
 const MIB = 1_048_576;
+/** Sandboxes still start in a project that is above its disk limit by that limit, or by this much. */
+const MIN_RESTART_EXCESS_BYTES = 1_024 * MIB;
 
 /** Sandboxes of one snapshot use more of the host's memory when they are larger. */
 export const sizedBase = (info: SandboxInfo): string =>
@@ -43,8 +47,8 @@ export class SandboxAdmission {
     const { quotas, memory } = this.#deps;
     assertLifetimeLeft(info, this.limits(info));
     const all = [info, ...copies];
-    // A sandbox that ends by itself keeps its disk without asking. So a project that is above its
-    // disk limit gets no new sandboxes, but may resume those that it has.
+    // A project that is above its disk limit gets no new sandboxes. It may resume and start those
+    // that it has, in order to delete files in them.
     const disk = info.status === "STARTING" ? [restingHolding(info, 0)] : [];
     const demand = { holdings: [...all.map(runningHolding), ...disk], starts: all.length };
     const claim = (await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
@@ -88,15 +92,33 @@ export class SandboxAdmission {
   }
 
   /**
-   * @param memoryBytes the most that its saved memory can take
+   * Call this before a stopped sandbox starts. Each start lets a guest write a little more above
+   * the quota, so there must be an end to that.
    * @throws AppError quota_exceeded
    */
-  async claimPause(sandbox: Sandbox, memoryBytes: number): Promise<Claim> {
+  async assertMayRestart({ project }: SandboxInfo): Promise<void> {
+    const { quotas } = this.#deps;
+    const limit = this.limits({ project }).max_disk_bytes ?? undefined;
+    if (quotas === undefined || project === undefined || limit === undefined) return;
+    const freeBytes = await quotas.measureFreeDisk(project);
+    if (-freeBytes <= Math.max(limit, MIN_RESTART_EXCESS_BYTES)) return;
+    const used = sumAmounts([{ disk_bytes: limit - freeBytes }]);
+    const quota = { max_disk_bytes: limit };
+    const refusal = findRefusal({ project, quota, used, requested: { disk_bytes: 0 } });
+    if (refusal !== undefined) throw refusal;
+  }
+
+  /**
+   * Call this before a pause or a sleep.
+   * @param savedBytes the most that its saved memory and disk can take
+   * @throws AppError quota_exceeded
+   */
+  async claimPause(sandbox: Sandbox, savedBytes: number): Promise<Claim> {
     const { quotas } = this.#deps;
     const { info } = sandbox;
     if (quotas === undefined || typeof this.limits(info).max_disk_bytes !== "number")
       return NO_CLAIM;
-    const bytes = memoryBytes + ((await sandbox.measureDisk()) ?? 0);
+    const bytes = Math.max(savedBytes, (await sandbox.measureDisk()) ?? 0);
     return quotas.claim(info.project, { holdings: [restingHolding(info, bytes)] });
   }
 }

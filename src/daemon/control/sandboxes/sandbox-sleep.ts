@@ -1,10 +1,11 @@
 /** Puts sandboxes to sleep: after their idle time, or earlier when others need their memory. */
-import { errorText } from "../../../domain/index.ts";
+import { errorText, isAppError } from "../../../domain/index.ts";
+import type { Claim } from "../quotas/claims.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
 import { IdleWatch, MIN_IDLE_MS } from "./idle-watch.ts";
 import type { Reclaimer } from "./memory-admission.ts";
-import { withSaveSpace } from "./pause.ts";
+import { measureSave, withSaveSpace } from "./pause.ts";
 import type { Sandbox } from "./sandbox.ts";
 
 export class SandboxSleep implements Reclaimer {
@@ -73,19 +74,29 @@ export class SandboxSleep implements Reclaimer {
 
   /** Never waits for the lock: two wakes that need each other's memory would wait for ever. */
   async #attempt(sandbox: Sandbox, idleMs: number): Promise<void> {
-    const { sleep } = this.#context.driver;
+    const { driver, admission, clock } = this.#context;
+    const { sleep } = driver;
     if (sleep === undefined || sandbox.operation !== undefined) return;
     await sandbox.run("sleep", async (signal) => {
       if ((await this.#idle.readIdleMs(sandbox)) < idleMs) return;
+      const save = async () => {
+        signal.throwIfAborted();
+        await sandbox.commit({ type: "fall_asleep" });
+        if (await sleep.begin(sandbox.id, { signal })) await sandbox.record({ type: "sleep" });
+      };
+      let claim: Claim | undefined;
       try {
-        await withSaveSpace(this.#context, sandbox, async () => {
-          signal.throwIfAborted();
-          await sandbox.commit({ type: "fall_asleep" });
-          if (await sleep.begin(sandbox.id, { signal })) await sandbox.record({ type: "sleep" });
-        });
+        const bytes = await measureSave(this.#context, sandbox);
+        claim = await admission.claimPause(sandbox, bytes);
+        await withSaveSpace(this.#context, sandbox, save, bytes);
+        await sandbox.measureDisk();
       } catch (error) {
-        if (!signal.aborted) throw error;
+        // Without disk quota the sandbox stays awake for another idle period.
+        if (isAppError(error, "quota_exceeded"))
+          sandbox.readings.idle?.idleness.noteUse(clock.monotonic());
+        else if (!signal.aborted) throw error;
       } finally {
+        claim?.done();
         if (sandbox.state.kind === "falling_asleep") await sandbox.record({ type: "cancel" });
       }
     });

@@ -9,6 +9,7 @@ import {
   KeyedLock,
   RELEASE_REASONS,
   baseSnapshotId,
+  endText,
   isListed,
   projectField,
   toSandboxModel,
@@ -46,7 +47,7 @@ export interface SandboxDeps extends NodeDeps<"clock" | "random" | "log" | "cata
   readonly ended: EndedSandboxes;
   readonly driver: RuntimeDriver;
   /** Absent where there are no projects. */
-  readonly quotas?: Pick<Quotas, "claim" | "limits">;
+  readonly quotas?: Pick<Quotas, "claim" | "limits" | "measureFreeDisk">;
 }
 
 /** What a sandbox needs from the registry that lists it. */
@@ -76,7 +77,8 @@ export type Operation = keyof typeof INTERRUPTED_BY;
 
 /** Measurements that hold only for one state and one process. */
 interface Readings {
-  diskBytes?: number;
+  /** `diskBytes` was measured in this state. */
+  isDiskMeasured?: boolean;
   cpu?: { readonly cpuMs: number; readonly at: number };
   idle?: {
     readonly idleness: Idleness;
@@ -98,6 +100,8 @@ const movingError = (sandboxId: string): AppError =>
 export class Sandbox implements SandboxModel {
   readonly id: string;
   readings: Readings = {};
+  /** The last result of `measureDisk`. */
+  diskBytes: number | undefined;
   /** The guest's last report about itself, which stays true while the guest sleeps. */
   guestUse: GuestUse | undefined;
   /** When the sandbox's time is over: as its row says, and by the monotonic clock. */
@@ -162,7 +166,8 @@ export class Sandbox implements SandboxModel {
     if (status === "RUNNING") return { info: this.info, spec: this.requireSpec() };
     const advice = { PAUSED: ": resume it first", STOPPED: ": start it first" }[status as string];
     const what = `sandbox ${this.id} is ${status}, not RUNNING${advice ?? ""}`;
-    throw new AppError("wrong_status", what);
+    const why = this.info.end?.exceeded === undefined ? "" : `; ${endText(this.info.end)}`;
+    throw new AppError("wrong_status", what + why);
   }
 
   /**
@@ -291,8 +296,11 @@ export class Sandbox implements SandboxModel {
   /** Measures the files that only this sandbox has. Undefined if its driver cannot. */
   async measureDisk(): Promise<number | undefined> {
     const { readings } = this;
-    const use = await this.#deps.driver.measure?.(this.id).catch(() => undefined);
-    return (readings.diskBytes = use?.diskBytes ?? readings.diskBytes);
+    const bytes = await this.#deps.driver.disks?.measure(this.id);
+    // A measurement that began in an earlier state must not replace a later measurement.
+    if (readings === this.readings || this.readings.isDiskMeasured !== true) this.diskBytes = bytes;
+    readings.isDiskMeasured = true;
+    return bytes;
   }
 
   #transition(version: Version, event: SandboxEvent): Version {

@@ -4,11 +4,13 @@ import {
   hasProcess,
   isAsleep,
   timestampNow,
+  withStopNote,
+  type DiskUser,
   type LogPart,
   type SandboxInfo,
   type SandboxRequest,
 } from "../../../domain/index.ts";
-import { sandboxHolding, type Holding } from "../quotas/holdings.ts";
+import { checkpointHolding, sandboxHolding, type OwnedHolding } from "../quotas/holdings.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { deleteSandbox } from "./deletion.ts";
@@ -181,7 +183,7 @@ export class Sandboxes {
     const infos = this.#registry.listed(ids).map(({ id, info }) => {
       const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
       const shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
-      return durability.withCheckpoint(shown);
+      return withStopNote(durability.withCheckpoint(shown));
     });
     return infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   }
@@ -213,23 +215,40 @@ export class Sandboxes {
       .filter(({ info }) => info.status === "RUNNING" || info.status === "PAUSED")
       .find((sandbox) => sandbox.heldTokens().some(({ envd }) => isSignedWith(envd, signed)))?.id;
 
-  /** Lists what the project's sandboxes on this node take of its quota. */
-  holdings(project: string): Holding[] {
-    const own = this.#registry.listed().filter(({ info }) => info.project === project);
-    return own.map(({ row, readings }) => sandboxHolding(row.info, readings.diskBytes));
+  /** Lists what the sandboxes and their checkpoints take of quotas, as of `measureDisks`. */
+  holdings(project?: string): OwnedHolding[] {
+    return this.#listOf(project).flatMap(({ id, row: { info }, diskBytes }) => {
+      const { size_bytes } = this.#context.durability.withCheckpoint(info).checkpoint ?? {};
+      const copies = size_bytes === undefined ? [] : [checkpointHolding(id, size_bytes)];
+      const all = [sandboxHolding(info, diskBytes), ...copies];
+      return all.map(({ key, amounts }) => ({ key, amounts, project: info.project }));
+    });
   }
 
-  /** Lists the sleeping, paused and stopped sandboxes with their size on disk. */
-  async measureResting(): Promise<(Pick<SandboxInfo, "status" | "project"> & { bytes: number })[]> {
-    const resting = [];
-    for (const sandbox of this.#registry.listed()) {
-      const status = isAsleep(sandbox.info) ? "PAUSED" : sandbox.row.info.status;
-      if (status !== "PAUSED" && status !== "STOPPED") continue;
-      const bytes = sandbox.readings.diskBytes ?? (await sandbox.measureDisk()) ?? 0;
-      resting.push({ status, project: sandbox.info.project, bytes });
+  /** Measures the disks that may have changed. A sleeping sandbox has the status PAUSED here. */
+  async measureDisks(project?: string): Promise<(DiskUser & Pick<SandboxInfo, "status">)[]> {
+    const users = [];
+    for (const sandbox of this.#listOf(project)) {
+      const { id, info, readings, state } = sandbox;
+      if (state.kind === "starting") continue;
+      if (hasProcess(info) || readings.isDiskMeasured !== true) await sandbox.measureDisk();
+      const status = isAsleep(info)
+        ? "PAUSED"
+        : state.kind === "restarting"
+          ? "STOPPED"
+          : info.status;
+      const bytes = sandbox.diskBytes ?? 0;
+      users.push({ kind: "sandbox", id, project: info.project, bytes, status });
     }
-    return resting;
+    return users;
   }
+
+  /** Lists the sandboxes of the project. Default: all sandboxes. */
+  #listOf = (project: string | undefined): Sandbox[] =>
+    this.#registry.listed().filter(({ info }) => project === undefined || info.project === project);
+
+  /** Also knows the sandboxes that are not listed yet. */
+  findProject = (id: string): string | undefined => this.#registry.get(id)?.info.project;
 
   /** Measures the files that only this sandbox has; 0 if its driver cannot. */
   measureDisk = async ({ sandbox_id }: SandboxInfo): Promise<number> =>

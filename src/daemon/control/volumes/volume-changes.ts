@@ -24,7 +24,7 @@ import { assertUnused, volumeUsers } from "./volume-use.ts";
 
 export interface VolumeChangesDeps extends NodeDeps<"nodeId"> {
   readonly volumes: Volumes;
-  readonly quotas: Pick<Quotas, "within">;
+  readonly quotas: Pick<Quotas, "within" | "measureFreeDisk">;
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly sandboxes: {
     list(): readonly SandboxInfo[];

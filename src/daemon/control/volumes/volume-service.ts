@@ -4,7 +4,7 @@
  */
 import {
   AppError,
-  VOLUME_BYTES,
+  chooseVolumeBytes,
   ambiguousError,
   assertCapability,
   errorText,
@@ -162,7 +162,10 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
       const source = from === undefined ? undefined : findSource(caller?.project, from);
-      const { size_bytes = source?.size_bytes ?? VOLUME_BYTES.usual } = request;
+      const size_bytes =
+        request.size_bytes ??
+        source?.size_bytes ??
+        chooseVolumeBytes(await deps.quotas.measureFreeDisk(caller?.project));
       if (source !== undefined && size_bytes < source.size_bytes) {
         const what = `a volume from ${from} needs at least ${formatBytes(source.size_bytes)}`;
         throw new AppError("invalid_request", what);

@@ -7,7 +7,6 @@
 import { join } from "node:path";
 import {
   AppError,
-  countVolumeBytes,
   timestampNow,
   splitName,
   volumeKey,
@@ -193,14 +192,6 @@ export class Volumes {
     if (volume !== undefined) return volume;
     throw new AppError("volume_not_found", `volume ${name} not found`);
   }
-
-  /** Returns the space that each volume takes with its snapshots. */
-  measureAll = (): Promise<number[]> =>
-    Promise.all(
-      [...this.#known].map(async ([key, { snapshots }]) =>
-        countVolumeBytes({ size_bytes: await this.usedBytes(key), snapshots }),
-      ),
-    );
 
   /**
    * @param options.from the image of a snapshot to begin with

@@ -3,6 +3,8 @@ import { z } from "zod";
 import {
   LIMITS,
   nameSchema,
+  qualifiedName,
+  splitName,
   toGuestSpec,
   type JobInfo,
   type JobLogLine,
@@ -12,9 +14,8 @@ import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { requireUploads } from "../v1/uploads.ts";
+import { receiveUpload, requireUploads } from "../v1/uploads.ts";
 import { projectUploadName } from "../scope/project-uploads.ts";
-import { streamBody } from "../kit/upload.ts";
 import { readE2bBody } from "./body.ts";
 import {
   toBuildRequest,
@@ -122,7 +123,7 @@ const files: E2bRoute = {
     const present = await requireUploads(deps).has(upload);
     const node = encodeURIComponent(deps.services.nodeId);
     // The upload comes without a token, so the permit has to carry the project.
-    const permit = deps.permits.give(projectUploadName(c.get("caller").project, upload));
+    const permit = deps.permits.give(qualifiedName(c.get("caller").project, upload));
     const url = `${requestOrigin(c)}/e2b/uploads/${node}?permit=${permit}`;
     return json({ present, url }, 201);
   },
@@ -137,8 +138,9 @@ const upload: E2bRoute = {
   ownership: "none",
   upload: { type: "application/x-tar" },
   async handle(deps, c) {
-    const name = deps.permits.take(c.req.query("permit") ?? "");
-    await requireUploads(deps).receive(name, streamBody(c), { isNamed: true, storeAs: name });
+    const { project, name } = splitName(deps.permits.take(c.req.query("permit") ?? ""));
+    const storeAs = projectUploadName(project, name);
+    await receiveUpload(deps, c, name, { isNamed: true, project, storeAs });
     return json({});
   },
 };

@@ -158,7 +158,7 @@ export interface AppDeps {
   /** Absent unless one is configured. */
   readonly bucket?: BucketService | undefined;
   /** Archives for builds. Absent where no steps run. */
-  readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read"> | undefined;
+  readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read" | "cluster"> | undefined;
   /** Makes the daemon's part of a debug bundle. */
   readonly debugReport?: (includesOutput: boolean) => Promise<object>;
   readonly artifactSums?: ArtifactSums;

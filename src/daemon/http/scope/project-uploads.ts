@@ -14,11 +14,17 @@ export const projectUploadName = (project: string | undefined, name: string): st
 
 export function projectUploads(uploads: Uploads, project: string): Uploads {
   const stored = (name: string): string => projectUploadName(project, name);
+  const { cluster } = uploads;
   return {
     own: (name) => uploads.own(stored(name)),
     has: (name) => uploads.has(stored(name)),
     read: (name) => uploads.read(stored(name)),
     receive: (name, body, options) =>
-      uploads.receive(name, body, { storeAs: stored(name), ...options }),
+      uploads.receive(name, body, { storeAs: stored(name), project, ...options }),
+    cluster: cluster && {
+      list: async (wanted = project) =>
+        wanted === project ? cluster.list(project) : { items: [], unanswered: [] },
+      delete: (name, label) => cluster.delete(stored(name), label),
+    },
   };
 }

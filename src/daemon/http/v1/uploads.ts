@@ -1,10 +1,12 @@
 /** Routes for archives that steps of a build copy files from. */
 import { z } from "@hono/zod-openapi";
-import { AppError, uploadHash } from "../../../domain/index.ts";
+import { AppError, qualifiedName, uploadHash, uploadListSchema } from "../../../domain/index.ts";
+import type { ReceiveOptions } from "../../control/builds/uploads.ts";
 import { API_HEADERS, invalidField, json } from "../kit/response.ts";
 import { listenerKind, type AppContext, type RouteDeps } from "../kit/ports.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import { streamBody } from "../kit/upload.ts";
+import { projectUploadName } from "../scope/project-uploads.ts";
 
 const tag = "templates";
 const TAR = "application/x-tar";
@@ -21,6 +23,48 @@ export function requireUploads({ uploads }: Pick<RouteDeps, "uploads">) {
   if (uploads !== undefined) return uploads;
   throw new AppError("driver_unsupported", "this node takes no uploads: it runs no builds");
 }
+
+/** @throws AppError driver_unsupported where no steps run */
+function requireCluster(deps: Pick<RouteDeps, "uploads">) {
+  const { cluster } = requireUploads(deps);
+  if (cluster !== undefined) return cluster;
+  throw new AppError("driver_unsupported", "this node cannot list or delete uploads");
+}
+
+/** The most that is read and dropped of a refused upload. Then the connection is closed. */
+const MAX_DISCARDED_BYTES = 256 * 1024 ** 2;
+
+/**
+ * Stores the request's body. After a refusal it reads the rest, because many clients look at the
+ * response only when they have sent everything, and would report a broken connection.
+ */
+export async function receiveUpload(
+  deps: Pick<RouteDeps, "uploads">,
+  c: AppContext,
+  name: string,
+  options: ReceiveOptions = {},
+) {
+  const uploads = requireUploads(deps);
+  const announcedBytes = Number(c.req.header("content-length") ?? 0) || 0;
+  const chunks = streamBody(c)[Symbol.asyncIterator]();
+  // Without `return`, a loop that ends early leaves the body open.
+  const body = { [Symbol.asyncIterator]: () => ({ next: () => chunks.next() }) };
+  try {
+    return await uploads.receive(name, body, { ...options, announcedBytes });
+  } catch (error) {
+    let left = announcedBytes > MAX_DISCARDED_BYTES ? 0 : MAX_DISCARDED_BYTES;
+    while (left > 0) {
+      const next = await chunks.next().catch(() => undefined);
+      left = next === undefined || next.done === true ? 0 : left - next.value.length;
+    }
+    throw error;
+  } finally {
+    await chunks.return?.();
+  }
+}
+
+const projectQuery = (description: string) =>
+  z.strictObject({ project: z.string().min(1).max(256).optional().describe(description) });
 
 const notFound = (hash: string): AppError =>
   new AppError("upload_not_found", `no node has the upload ${hash}`);
@@ -42,7 +86,48 @@ const put = route(
       },
     },
   },
-  async (deps, c) => json(await requireUploads(deps).receive(hashIn(c), streamBody(c)), 201),
+  async (deps, c) => json(await receiveUpload(deps, c, hashIn(c)), 201),
+);
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/uploads",
+    role: "read",
+    target: "local",
+    ownership: "none",
+    summary: "The uploads on all nodes",
+    tag,
+    query: projectQuery("only the uploads of this project"),
+    responses: { 200: { description: "the uploads", schema: uploadListSchema } },
+  },
+  async (deps, _c, { query }) => json(await requireCluster(deps).list(query.project)),
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/uploads/{sha256}",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Delete an upload on all nodes, unless an active build needs it",
+    tag,
+    query: projectQuery("the project that has uploaded it; default: that of the token"),
+    responses: {
+      200: {
+        description: "it is deleted; a copy on a node that did not respond goes within a day",
+        schema: uploadListSchema.pick({ unanswered: true }),
+      },
+    },
+  },
+  async (deps, c, { query }) => {
+    const hash = hashIn(c);
+    // The uploads that a project's token sees translate its names by themselves.
+    const project = query.project === c.get("caller").project ? undefined : query.project;
+    const id = projectUploadName(project, hash);
+    return json(await requireCluster(deps).delete(id, qualifiedName(project, hash)));
+  },
 );
 
 const get = route(
@@ -89,4 +174,4 @@ const content = route(
   },
 );
 
-export const uploadRoutes: readonly Route[] = [put, get, content];
+export const uploadRoutes: readonly Route[] = [put, list, get, content, remove];

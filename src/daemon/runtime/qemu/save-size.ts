@@ -18,7 +18,9 @@ export async function measureSave(pid: number, dir: string): Promise<number> {
   const pages = await WrittenPages.open(pid, memory);
   try {
     const written = (await pages.list()).reduce((sum, { count }) => sum + count, 0);
-    return files.reduce((sum, { size }) => sum + size, written * PAGE_BYTES + RESERVE_BYTES);
+    // What the guest has deleted is a hole in its disk file.
+    const sizes = files.map(({ size, blocks }) => Math.min(size, blocks * 512));
+    return sizes.reduce((sum, size) => sum + size, written * PAGE_BYTES + RESERVE_BYTES);
   } finally {
     await pages.close();
   }

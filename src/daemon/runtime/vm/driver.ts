@@ -40,6 +40,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     sleep,
     moves: createVmMoves(vms),
     volumes: createLiveVolumes(vms),
+    disks: vms.disks,
 
     restore: starts.restore,
     warm: (snapshot, guest, size) => starts.warm(snapshot, guest, size),
@@ -102,7 +103,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
         return vm?.closed.aborted === false && vm.isUnfiltered();
       }),
 
-    measure: (id) => measureUsage(running.folder(id), running.get(id)?.pid),
+    measure: async (id) => measureUsage(await vms.disks.measure(id), running.get(id)?.pid),
     async measureSave(id) {
       const pid = running.get(id)?.pid;
       if (pid === undefined) throw new Error(`sandbox ${id} does not run`);

@@ -168,6 +168,12 @@ export interface BootConfig {
   readonly isBase?: boolean | undefined;
 }
 
+/**
+ * Follows the disk of a guest that boots in the folder, and may abort the boot.
+ * @returns the function to call when the boot has ended
+ */
+export type WatchBoot = (dir: string, abort: (reason: AppError) => void) => () => void;
+
 export interface RestoreConfig {
   readonly snapshot: DriverSnapshot;
   readonly record: SnapshotRecord;

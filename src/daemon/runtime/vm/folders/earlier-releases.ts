@@ -22,6 +22,9 @@ export const LEGACY_MARKS: readonly (readonly [name: string, driver: RuntimeDriv
   ["sandbox.json", "rootfs"],
 ];
 
+/** Marks a VM that was started from the sandbox's own state, or from that of a forked sandbox. */
+export const OWN_ORIGIN = "own-origin";
+
 /** Without this mark, a downgrade to 0.2.0 deletes a stopped sandbox whose overlay is empty. */
 export const markOwnOrigin = (vmDir: string): Promise<void> =>
-  writeFile(join(vmDir, "own-origin"), "", { mode: 0o640 });
+  writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o640 });

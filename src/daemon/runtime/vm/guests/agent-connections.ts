@@ -44,6 +44,8 @@ export class AgentConnections {
   /** Readers of the sandboxes' logs. Unlike a log's own listeners, they outlast a connection. */
   readonly #followers = new Map<string, Set<(part: LogPart) => void>>();
   readonly #watchdog: AgentWatchdog;
+  /** Why the guests that are being stopped take no requests. */
+  readonly #refusals = new Map<string, AppError>();
 
   constructor(folder: (sandboxId: string) => string, deps: ConnectionDeps) {
     this.#folder = folder;
@@ -188,7 +190,31 @@ export class AgentConnections {
     });
   }
 
+  /**
+   * Fails new requests to the guest with the reason.
+   * @returns the function that allows requests again
+   */
+  refuse(sandboxId: string, reason: AppError): () => void {
+    this.#refusals.set(sandboxId, reason);
+    return () => void this.#refusals.delete(sandboxId);
+  }
+
+  /**
+   * Fails the running commands with the reason given to `refuse`, and kills the guest's programs.
+   * The guest then flushes its disks and powers off.
+   * @returns false if the guest has no main process
+   * @throws AppError as `get`
+   */
+  async killMain(sandboxId: string): Promise<boolean> {
+    // Clients would otherwise see only that their commands were killed.
+    (await this.#find(sandboxId))?.connection.close(this.#refusals.get(sandboxId));
+    const { connection } = await this.get(sandboxId);
+    return (await AgentClient.of(connection)).killMain();
+  }
+
   async guest(sandboxId: string): Promise<GuestAccess> {
+    const refusal = this.#refusals.get(sandboxId);
+    if (refusal !== undefined) throw refusal;
     const { connection } = await this.getResponsive(sandboxId);
     const known = this.#guests.get(connection);
     if (known !== undefined) return known;

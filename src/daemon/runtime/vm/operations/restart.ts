@@ -20,6 +20,7 @@ import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopp
 import type { VmRecord } from "../folders/vm-folder.ts";
 import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
 import { repairVolumes } from "../guests/volumes.ts";
+import type { WatchBoot } from "../hypervisor.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
@@ -32,6 +33,7 @@ interface Restart extends Omit<Resume, "record"> {
   /** Folder for the snapshot, which exists only meanwhile. */
   readonly bootDir: string;
   readonly isIdle: boolean;
+  readonly watchDisk: WatchBoot;
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
 }
 
@@ -55,12 +57,13 @@ export async function restartSandbox(
   const { hypervisor, sandboxesDir } = vms.deps;
   const bootDir = join(sandboxesDir, `.boot-${sandboxId}`);
   const disk = await findStoppedDisk(hypervisor, sandboxId, vms.running.folder(sandboxId));
+  const watchDisk = vms.disks.watchBoot({ sandboxId });
   return vms.withSwap(sandboxId, async (swap) => {
     await repairVolumes(volumes, hypervisor, signal);
     // Until the earlier connection is closed, it may still append to the log.
     await vms.agents.close(sandboxId);
     const started = await vms.work.during([bootDir, workFolder(bootDir)], () =>
-      restartGuest({ ...swap, disk, guest, volumes, isIdle, bootDir, signal }),
+      restartGuest({ ...swap, disk, guest, volumes, isIdle, bootDir, signal, watchDisk }),
     );
     const { vm, sandbox, drives } = started;
     vms.register(sandboxId, started);
@@ -107,7 +110,7 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
   }
 }
 
-async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal }: Restart) {
+async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal, watchDisk }: Restart) {
   const { hypervisor } = deps;
   const { sandbox, origin } = disk.record;
   const assets = await hypervisor.assets();
@@ -125,6 +128,7 @@ async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal }: Restart)
       signal,
       onLog: ignore,
       onStep: ignore,
+      watchDisk,
     });
   } catch (cause) {
     signal.throwIfAborted();

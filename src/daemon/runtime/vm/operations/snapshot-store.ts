@@ -32,7 +32,9 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       const deps = await vms.restoreDeps();
       const assets = await hypervisor.assets();
       signal.throwIfAborted();
-      const boot = () => bootTemplate({ ...input, ...deps, assets, signal, onLog, onStep });
+      const watchDisk = vms.disks.watchBoot({ templateId: input.templateId });
+      const boot = () =>
+        bootTemplate({ ...input, ...deps, assets, signal, onLog, onStep, watchDisk });
       const sizeClass = input.usesBase === true ? findTemplateClass(input.guest) : undefined;
       if (sizeClass === undefined) return write(input.dir, boot);
       return write(input.dir, () =>

@@ -13,7 +13,7 @@ import { refuseVolumes } from "../guests/volumes.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
-import type { RestoreDeps } from "../hypervisor.ts";
+import type { RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 export function snapshotSandbox(
@@ -27,7 +27,8 @@ export function snapshotSandbox(
     return vms.work.during([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
       try {
         if (guest !== undefined) {
-          const wanted = { snapshotId, dir, takenDir, guest };
+          const watchDisk = vms.disks.watchBoot({ sandboxId });
+          const wanted = { snapshotId, dir, takenDir, guest, watchDisk };
           return await snapshotDisk(await vms.restoreDeps(), live, wanted);
         }
         // The snapshot's versions are known only when VMs can be started.
@@ -48,6 +49,7 @@ interface DiskSnapshot {
   /** Folder for the sandbox's state, which exists only meanwhile. */
   readonly takenDir: string;
   readonly guest: GuestSpec;
+  readonly watchDisk: WatchBoot;
 }
 
 /**
@@ -58,7 +60,7 @@ interface DiskSnapshot {
 async function snapshotDisk(
   deps: RestoreDeps,
   live: LiveSandbox,
-  { snapshotId, dir, takenDir, guest }: DiskSnapshot,
+  { snapshotId, dir, takenDir, guest, watchDisk }: DiskSnapshot,
 ): Promise<DriverSnapshot> {
   const { hypervisor, signal, onStep } = live;
   const taken = await snapshotLive(live, { snapshotId, dir: takenDir, sync: true });
@@ -77,6 +79,7 @@ async function snapshotDisk(
       signal,
       onLog: () => undefined,
       onStep,
+      watchDisk,
     });
     return { ...booted, snapshotId, timings: { ...booted.timings, ...taken.timings } };
   } catch (cause) {

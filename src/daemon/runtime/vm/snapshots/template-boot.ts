@@ -22,7 +22,7 @@ import { findRootfs } from "../../disk/rootfs-file.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { readConsole } from "../guests/console.ts";
-import type { BootConfig, BootedVm, PortMap, RestoreDeps } from "../hypervisor.ts";
+import type { BootConfig, BootedVm, PortMap, RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
 
@@ -40,6 +40,8 @@ export interface TemplateBoot
   readonly signal: AbortSignal;
   readonly onLog: GuestLog;
   readonly onStep: (step: string) => void;
+  /** Absent for a guest that runs no command. */
+  readonly watchDisk?: WatchBoot;
 }
 
 /** Refuses the agents before 1.2, which would never respond to the request to start the command. */
@@ -56,13 +58,16 @@ function assertBootable({ kernel, versions }: GuestAssets): void {
  * @throws AppError guest_boot_failed, guest_probe_failed (with `console_tail`), snapshot_failed,
  * guest_assets_missing
  */
-export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> {
+export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot> {
+  const stopped = new AbortController();
+  const boot = { ...given, signal: AbortSignal.any([given.signal, stopped.signal]) };
   assertBootable(boot.assets);
   const dir = workFolder(boot.dir);
   const { templateId, guest, assets, rootfsPath } = boot;
   const versions = boot.hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
   await resetFolder(dir);
   let vm: BootedVm | undefined;
+  let endWatch: (() => void) | undefined;
   let console_tail: readonly string[] = [];
   try {
     const diskBytes = await readDiskSize(rootfsPath);
@@ -82,6 +87,7 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
     };
     const overlays = boot.overlays === undefined ? {} : { overlays: boot.overlays };
     vm = await boot.launcher.boot({ ...config, ...overlays }, dir, boot.signal);
+    endWatch = boot.watchDisk?.(dir, (reason) => stopped.abort(reason));
     const following = follow(boot, vm, (tail) => (console_tail = tail));
     const ports = await vm.forwardedPorts(guestPorts);
     await following.commandStarted;
@@ -120,6 +126,8 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
     await rm(dir, { recursive: true, force: true });
     if (boot.signal.aborted) throw boot.signal.reason;
     throw withConsole(thrown, console_tail);
+  } finally {
+    endWatch?.();
   }
 }
 

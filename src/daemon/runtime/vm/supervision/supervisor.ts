@@ -25,6 +25,7 @@ import { detachVolumes } from "../guests/volumes.ts";
 import type { OwnVm, Vm, VmDeps, RestoreDeps } from "../hypervisor.ts";
 import { DiskReaders } from "../guests/disk-readers.ts";
 import { SandboxExits } from "./exits.ts";
+import { GuestDisks } from "./guest-disks.ts";
 import { MemoryWatch } from "./memory-watch.ts";
 import { RunningSandboxes, type Control } from "./running.ts";
 
@@ -71,6 +72,7 @@ export class Supervisor {
   readonly exits: SandboxExits;
   readonly clocks: GuestClocks;
   readonly memory: MemoryWatch;
+  readonly disks: GuestDisks;
   readonly readers: DiskReaders;
   /** Folders of work in progress, which `reap` leaves alone. */
   readonly work = new WorkFolders();
@@ -110,6 +112,8 @@ export class Supervisor {
       connect: (id) => this.connect(id),
       onResponse: (id) => this.running.health.confirmRunning(id),
     });
+    const { running, agents, exits } = this;
+    this.disks = new GuestDisks({ ...deps, running, agents, exits });
     this.memory = new MemoryWatch({
       ...deps,
       folder: this.running.folder,

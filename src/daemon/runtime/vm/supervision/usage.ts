@@ -1,14 +1,10 @@
 /** Measures what the host spends on a sandbox. */
-import type { Stats } from "node:fs";
-import { lstat, readFile, readdir } from "node:fs/promises";
+import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { DriverUse } from "../../../../domain/index.ts";
-import { isPackName } from "../../memory/saved-memory.ts";
-import { PAUSED } from "../folders/vm-folder.ts";
 
 /** Linux gives processor time in hundredths of a second on every architecture. */
 const TICK_MS = 10;
-const BLOCK_BYTES = 512;
 
 /** Processor time that a process has used. Undefined when the process is gone. */
 export async function readCpuMs(pid: number): Promise<number | undefined> {
@@ -28,45 +24,7 @@ export async function isRunnable(pid: number | undefined): Promise<boolean> {
   return false;
 }
 
-/** Lists the files in a folder and those below it. */
-async function filesIn(dir: string): Promise<Stats[]> {
-  const entries = await readdir(dir, { withFileTypes: true }).catch(() => []);
-  const found = await Promise.all(
-    entries.map(async (entry) => {
-      const path = join(dir, entry.name);
-      if (entry.isDirectory()) return filesIn(path);
-      return [await lstat(path).catch(() => undefined)];
-    }),
-  );
-  return found.flat().filter((one) => one?.isFile() === true) as Stats[];
-}
-
-/**
- * Counts what only this sandbox has: links to its template's files take no space of their own. The
- * packs of a paused sandbox count in any case, because those who share them now may go at any time.
- */
-async function measureDisk(dir: string): Promise<number> {
-  const links = new Map<number, { readonly file: Stats; count: number }>();
-  for (const file of await filesIn(dir)) {
-    const known = links.get(file.ino) ?? { file, count: 0 };
-    known.count++;
-    links.set(file.ino, known);
-  }
-  const packs = await listPausedPacks(dir);
-  const own = [...links.values()].filter(
-    ({ file, count }) => file.nlink <= count || packs.some(({ ino }) => ino === file.ino),
-  );
-  return own.reduce((sum, { file }) => sum + file.blocks * BLOCK_BYTES, 0);
-}
-
-async function listPausedPacks(vmDir: string): Promise<Stats[]> {
-  const names = await readdir(join(vmDir, PAUSED)).catch(() => []);
-  const packs = names.filter(isPackName).map((name) => join(vmDir, PAUSED, name));
-  return (await Promise.all(packs.map((path) => lstat(path).catch(() => [])))).flat();
-}
-
-export async function measureUsage(vmDir: string, pid: number | undefined): Promise<DriverUse> {
-  const diskBytes = await measureDisk(vmDir);
+export async function measureUsage(diskBytes: number, pid: number | undefined): Promise<DriverUse> {
   if (pid === undefined) return { diskBytes };
   const [cpuMs, memory] = await Promise.all([readCpuMs(pid), readMemory(pid)]);
   if (cpuMs === undefined || memory === undefined) return { diskBytes };

@@ -1,6 +1,7 @@
 /** Guests of builds count in the memory that the node has for guests. */
 import { expect, test } from "vitest";
 import { MemoryAdmission } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
+import { BuildDisks } from "../../../../../src/daemon/control/builds/build-disks.ts";
 import {
   BuildGuest,
   type GuestDeps,
@@ -44,6 +45,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     memory,
     guest: { memoryMib },
     sandboxesDir: "/sandboxes",
+    buildDisks: new BuildDisks(driver),
     cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     signal: new AbortController().signal,
   } as unknown as GuestDeps;
@@ -105,6 +107,7 @@ test("a guest that does not start gives its memory back", async () => {
     cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     sandboxesDir: "/sandboxes",
     signal: new AbortController().signal,
+    buildDisks: new BuildDisks({}),
   } as unknown as GuestDeps;
   await expect(BuildGuest.start(deps, { key: "k" } as StepResult)).rejects.toThrow("no");
   expect([host.running, await free()]).toEqual([[], 1_000]);

@@ -1,6 +1,7 @@
 /** A stage that fails lets go of its results, which could otherwise never be evicted. */
 import { expect, test } from "vitest";
 import { toCapabilities } from "../../../../../src/domain/index.ts";
+import { BuildDisks } from "../../../../../src/daemon/control/builds/build-disks.ts";
 import { Stage } from "../../../../../src/daemon/control/builds/stage.ts";
 
 test.each(["forget", "stop"])("a stage holds no result after %s has failed", async (failing) => {
@@ -28,6 +29,9 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
     memory: { reserveBuild: async () => reservation },
     space: { reserve: async () => reservation },
     guest: { memoryMib: 1 },
+    buildDisks: new BuildDisks({}),
+    owner: { jobId: "job-1" },
+    quotas: { within: (_project: unknown, _demand: unknown, work: () => unknown) => work() },
     sandboxesDir: "/sandboxes",
     force: true,
     signal: new AbortController().signal,

@@ -2,8 +2,10 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import {
+  cacheHolding,
   runningHolding,
   templateHolding,
+  uploadHolding,
   type Holding,
 } from "../../../../../src/daemon/control/quotas/holdings.ts";
 import { Quotas, type QuotaDeps } from "../../../../../src/daemon/control/quotas/quotas.ts";
@@ -95,6 +97,26 @@ test("a refusal names the limit and the use", async () => {
       "and this needs 512.0 MiB of memory",
     meta: { project: "acme", quota: "max_memory_mib", limit: 1_000, used: 512, requested: 512 },
   });
+});
+
+test("a claim sees a disk that has just grown on another node", async () => {
+  const { a, b } = cluster({ max_disk_bytes: 100 });
+  const measure = async () => b.holdings.splice(0, 1, uploadHolding("grown", 90));
+  b.quotas.start(() => b.holdings, { measure, dropCache: async () => 0 });
+  const claim = a.quotas.claim("acme", { holdings: [uploadHolding("new", 20)] });
+  await expect(claim).rejects.toMatchObject({ meta: { used: 90, requested: 20 } });
+});
+
+test("cached build steps count, and are removed on any node before a claim is refused", async () => {
+  const { a, b } = cluster({ max_disk_bytes: 100 });
+  b.holdings.push(cacheHolding("step", 70));
+  const dropCache = async () => (b.holdings.pop() === undefined ? 0 : 70);
+  b.quotas.start(() => b.holdings, { measure: async () => undefined, dropCache });
+  await a.quotas.claim("acme", { holdings: [uploadHolding("first", 30)] });
+  expect((await a.quotas.status("acme")).disk).toMatchObject({ builds: 70, uploads: 30 });
+  expect(await a.quotas.measureFreeDisk("acme")).toBe(70);
+  await a.quotas.claim("acme", { holdings: [uploadHolding("second", 30)] });
+  expect((await a.quotas.status("acme")).disk).toMatchObject({ builds: 0, uploads: 60 });
 });
 
 test("a project without a limit for the demand costs no request", async () => {

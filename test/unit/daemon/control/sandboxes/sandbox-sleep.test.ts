@@ -32,6 +32,12 @@ class SleepingDriver extends FakeDriver {
       ...driver,
       capabilities: { ...driver.capabilities, sleep: true },
       measure: async () => ({ diskBytes: 4_096, ownMemoryBytes: OWN_BYTES }),
+      disks: {
+        measure: async () => 4_096,
+        findGuests: () => false,
+        listGuests: () => [],
+        stop: async () => undefined,
+      },
       sleep: {
         activity: async (id) => ({ ...quiet, hasConnections: this.connected.has(id) }),
         begin: async (sandboxId, options) => {
@@ -134,9 +140,12 @@ describe("an idle sandbox", () => {
     await run("nap", { sleep_after_s: 2 });
     await pass(5);
     await untilAsleep("nap");
-    expect(await node.sandboxes.measureResting()).toMatchObject([{ bytes: 4_096 }]);
+    expect(await node.sandboxes.measureDisks()).toMatchObject([{ bytes: 4_096, status: "PAUSED" }]);
+    expect(node.sandboxes.holdings()).toMatchObject([
+      { amounts: { disk_bytes: 4_096, sandboxes: 1 } },
+    ]);
     await node.sandboxes.wake("nap");
-    expect(await node.sandboxes.measureResting()).toEqual([]);
+    expect(await node.sandboxes.measureDisks()).toMatchObject([{ status: "RUNNING" }]);
   });
 
   it("stays awake if it is used while it falls asleep", async () => {

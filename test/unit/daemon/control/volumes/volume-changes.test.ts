@@ -51,6 +51,7 @@ async function start(images: Partial<VolumeImages> = {}) {
     volumes,
     inventory: { updateVolume: async () => undefined, volumes: () => [], findVolumes: () => [] },
     quotas: {
+      measureFreeDisk: async () => limits.quota,
       async within(_project, { holdings: [holding] }, work) {
         if ((holding?.amounts.disk_bytes ?? 0) > limits.quota) throw new AppError("quota_exceeded");
         return work();

@@ -65,7 +65,7 @@ const serve = async ({
     nodeId: "a",
     volumes: await open(),
     inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
-    quotas: { within: (_project, _demand, work) => work() },
+    quotas: { measureFreeDisk: async () => Infinity, within: (_project, _demand, work) => work() },
     claimName: (_key, create) => create(),
     sandboxes: { list: () => [], handOver: { lock: (_id, work) => work() } },
     driver,

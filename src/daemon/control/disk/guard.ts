@@ -1,0 +1,168 @@
+/**
+ * Stops the guests that write beyond their project's disk quota, or into the node's reserve. Only a
+ * guest's own growth counts against it, so the guests that write little keep running. An idle node
+ * only reads its free space, once a second.
+ */
+import {
+  AppError,
+  formatBytes,
+  type DriverDisks,
+  type WritingGuest,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import { Overdrafts, type OverdraftDeps } from "./overdrafts.ts";
+import { guestReserveBytes } from "./space.ts";
+
+const MIB = 1024 ** 2;
+const PERIOD_MS = 1_000;
+/** The period while a guest writes, and a limit is less than `NEAR_BYTES` away. */
+const SHORT_PERIOD_MS = 100;
+const NEAR_BYTES = 2_048 * MIB;
+/** Guests write in bursts, so the short period lasts this long after a write. */
+const HURRY_MS = 3_000;
+/** Guests are measured when the free space has changed by this much. */
+const CHANGE_BYTES = MIB;
+/** Guests are also measured after this time, because a deletion can hide their writes. */
+const MAX_AGE_MS = 10_000;
+/** In the reserve a guest may write this part of what is still free, and at least the minimum. */
+const RESERVE_ALLOWANCE = { share: 1 / 8, minBytes: 4 * MIB } as const;
+/** A guest that is being stopped may flush this part of the free space, and at most the maximum. */
+const FLUSH_ALLOWANCE = { share: 1 / 2, maxBytes: 256 * MIB } as const;
+const RELIEF_PERIOD_MS = 5_000;
+
+/** A file system to which guests write. */
+export interface GuestFileSystem {
+  readonly hasDisks: boolean;
+  readonly hasVolumes: boolean;
+  readonly freeBytes: number;
+  readonly totalBytes: number;
+}
+
+export interface GuardDeps extends NodeDeps<"nodeId" | "clock" | "log" | "queues">, OverdraftDeps {
+  readonly disks: Pick<DriverDisks, "findGuests" | "listGuests" | "stop">;
+  /** Reads the file systems, always in the same order. */
+  readonly readFileSystems: () => Promise<readonly GuestFileSystem[]>;
+  /** Removes caches and unneeded files, if the disk is nearly full. */
+  readonly relieve: () => Promise<void>;
+}
+
+interface Followed {
+  guest: WritingGuest;
+  /** For each file system, what the guest has written since its reserve was reached. */
+  readonly inReserve: number[];
+  /** Present from the moment when the guest is being stopped. */
+  flush?: { readonly abort: AbortController; leftBytes: number };
+}
+
+const bytesOn = ({ hasDisks, hasVolumes }: GuestFileSystem, guest: WritingGuest | undefined) =>
+  (hasDisks ? (guest?.diskBytes ?? 0) : 0) + (hasVolumes ? (guest?.volumeBytes ?? 0) : 0);
+
+const aboveReserve = ({ freeBytes, totalBytes }: GuestFileSystem): number =>
+  freeBytes - guestReserveBytes(totalBytes);
+
+export class DiskGuard {
+  readonly queue: WorkQueue;
+  readonly #deps: GuardDeps;
+  readonly #overdrafts: Overdrafts;
+  #followed = new Map<string, Followed>();
+  #last = { at: -Infinity, fileSystems: [] as readonly GuestFileSystem[] };
+  #hurryUntil = -Infinity;
+  #relievedAt = -Infinity;
+
+  constructor(deps: GuardDeps) {
+    this.#deps = deps;
+    this.#overdrafts = new Overdrafts(deps, (key, reason) => this.#stop(key, reason));
+    this.queue = deps.queues.create({
+      name: "guest-disks",
+      resyncMs: PERIOD_MS,
+      retry: { firstMs: PERIOD_MS, maxMs: PERIOD_MS },
+      list: () => [""],
+      isDue: () => deps.disks.findGuests(),
+      run: async () => {
+        await this.#check();
+        if (deps.clock.monotonic() < this.#hurryUntil) this.queue.addAfter(SHORT_PERIOD_MS);
+      },
+    });
+  }
+
+  async #check(): Promise<void> {
+    const { clock, disks, readFileSystems } = this.#deps;
+    const fileSystems = await readFileSystems();
+    const at = clock.monotonic();
+    const hasChanged = fileSystems.some(
+      ({ freeBytes }, index) =>
+        Math.abs(freeBytes - (this.#last.fileSystems[index]?.freeBytes ?? 0)) >= CHANGE_BYTES,
+    );
+    if (!hasChanged && at - this.#last.at < MAX_AGE_MS) return;
+    this.#last = { at, fileSystems };
+    const [guests, before] = [disks.listGuests(), this.#followed];
+    this.#followed = new Map();
+    let writtenBytes = 0;
+    for (const guest of guests) writtenBytes += this.#follow(guest, before.get(guest.key));
+    const quotaLeft = this.#overdrafts.check(guests);
+    if (writtenBytes < CHANGE_BYTES) return;
+    const spaceLeft = Math.min(...fileSystems.map(aboveReserve));
+    if (Math.min(quotaLeft, spaceLeft) < NEAR_BYTES) this.#hurryUntil = at + HURRY_MS;
+    if (spaceLeft < NEAR_BYTES) this.#relieve();
+  }
+
+  /** @returns the bytes that the guest has written since the last check */
+  #follow(guest: WritingGuest, known: Followed | undefined): number {
+    const earlier = known?.guest;
+    const followed = known ?? { guest, inReserve: [] };
+    const { inReserve, flush } = followed;
+    followed.guest = guest;
+    this.#followed.set(guest.key, followed);
+    let writtenBytes = 0;
+    for (const [index, fileSystem] of this.#last.fileSystems.entries()) {
+      const growth = bytesOn(fileSystem, guest) - bytesOn(fileSystem, earlier);
+      const usedOfReserve = -aboveReserve(fileSystem);
+      const bytes = Math.max(0, Math.min((inReserve[index] ?? 0) + growth, usedOfReserve));
+      inReserve[index] = bytes;
+      if (growth <= 0) continue;
+      writtenBytes += growth;
+      const { share, minBytes } = RESERVE_ALLOWANCE;
+      if (bytes > Math.max(minBytes, fileSystem.freeBytes * share)) {
+        this.#stop(guest.key, this.#reserveError(bytes, fileSystem));
+      }
+    }
+    if (flush !== undefined && (flush.leftBytes -= writtenBytes) < 0) flush.abort.abort();
+    return writtenBytes;
+  }
+
+  #reserveError(bytes: number, { freeBytes }: GuestFileSystem): AppError {
+    const { nodeId } = this.#deps;
+    const message =
+      `the guest was stopped because the disk of node ${nodeId} is nearly full: ` +
+      `it wrote ${formatBytes(bytes)} into the reserve, and ${formatBytes(freeBytes)} are free`;
+    const hint = "free space on the node; `templatecenter storage` names its largest users";
+    return new AppError("disk_space_low", message, { meta: { node_id: nodeId, hint } });
+  }
+
+  #stop(key: string, reason: AppError): void {
+    const { disks, log } = this.#deps;
+    const followed = this.#followed.get(key);
+    // A suspended guest takes no more space, and a stop would lose what it has not written yet.
+    if (followed === undefined || followed.flush !== undefined || followed.guest.isSuspended)
+      return;
+    const freeBytes = Math.min(...this.#last.fileSystems.map((one) => one.freeBytes));
+    const leftBytes = Math.min(FLUSH_ALLOWANCE.maxBytes, freeBytes * FLUSH_ALLOWANCE.share);
+    const abort = new AbortController();
+    followed.flush = { abort, leftBytes };
+    const { sandboxId: sandbox_id, templateId: template_id } = followed.guest;
+    const fields = { sandbox_id, template_id };
+    log.warn("a guest writes too much, and is stopped", { ...fields, reason: reason.message });
+    disks.stop(key, reason, { signal: abort.signal }).catch((err: unknown) => {
+      log.warn("a guest could not be stopped yet", { ...fields, err });
+      delete followed.flush;
+    });
+  }
+
+  #relieve(): void {
+    const { clock, relieve, log } = this.#deps;
+    if (clock.monotonic() - this.#relievedAt < RELIEF_PERIOD_MS) return;
+    this.#relievedAt = clock.monotonic();
+    relieve().catch((err: unknown) => log.warn("no disk space could be freed", { err }));
+  }
+}

@@ -1,0 +1,188 @@
+/** Follows what running and booting guests write to the host's disk, and stops them on request. */
+import {
+  untilAborted,
+  type AppError,
+  type DriverDisks,
+  type WritingGuest,
+} from "../../../../domain/index.ts";
+import { volumesFrom } from "../folders/data-paths.ts";
+import {
+  countSharers,
+  listWritableFiles,
+  measureFolder,
+  measureOpenFiles,
+  type DiskSize,
+} from "../folders/disk-size.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+import type { AgentConnections } from "../guests/agent-connections.ts";
+import type { VmDeps, WatchBoot } from "../hypervisor.ts";
+import { endProcess, isAlive, type ProcessId } from "../process-id.ts";
+import type { SandboxExits } from "./exits.ts";
+import { RESPONSE_MS } from "./health.ts";
+import type { RunningSandboxes } from "./running.ts";
+
+/** Time in which a guest without programs flushes its disks and powers off. */
+const POWER_OFF_MS = 30_000;
+const POLL_MS = 50;
+/** Logs, and files that have lost their other links, change a size without a write of the guest. */
+const MAX_SIZE_AGE_MS = 5 * 60_000;
+
+export interface GuestDiskDeps extends VmDeps {
+  readonly running: RunningSandboxes;
+  readonly agents: AgentConnections;
+  readonly exits: SandboxExits;
+}
+
+/** The files of a VM that its guest writes to. */
+class WritableFiles {
+  readonly #paths: readonly string[];
+  readonly #initialBytes: number;
+
+  /** @param isNew the files were empty at the start of the VM; otherwise they count from now on */
+  constructor(paths: readonly string[], isNew = false) {
+    this.#paths = paths;
+    this.#initialBytes = isNew ? 0 : measureOpenFiles(paths);
+  }
+
+  measureGrowth = (): number => measureOpenFiles(this.#paths) - this.#initialBytes;
+}
+
+/** What is known about the present VM of a sandbox. */
+interface RunningDisk {
+  readonly key: string;
+  readonly pid: number;
+  readonly files: WritableFiles;
+  /** Absent until the VM's record is read. */
+  volumes?: WritableFiles;
+  /** The last measurement, which holds while the written bytes and the sharers stay. */
+  size?: DiskSize & { readonly written: number; readonly sharers: number; readonly at: number };
+}
+
+interface Boot {
+  readonly owner: Pick<WritingGuest, "sandboxId" | "templateId">;
+  readonly files: WritableFiles;
+  readonly abort: (reason: AppError) => void;
+}
+
+const ignore = (): void => undefined;
+
+export class GuestDisks implements DriverDisks {
+  readonly #deps: GuestDiskDeps;
+  readonly #running = new Map<string, RunningDisk>();
+  /** By the VM's folder. */
+  readonly #boots = new Map<string, Boot>();
+
+  constructor(deps: GuestDiskDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the function by which a boot makes its guest known. */
+  watchBoot(owner: Boot["owner"]): WatchBoot {
+    return (dir, abort) => {
+      const files = new WritableFiles(listWritableFiles(this.#deps.hypervisor.format, dir));
+      this.#boots.set(dir, { owner, files, abort });
+      return () => void this.#boots.delete(dir);
+    };
+  }
+
+  async measure(sandboxId: string): Promise<number> {
+    const { hypervisor, running, clock } = this.#deps;
+    const [dir, disk] = [running.folder(sandboxId), this.#find(sandboxId)];
+    if (disk === undefined) return (await measureFolder(hypervisor.format, dir)).bytes;
+    const [last, written, at] = [disk.size, disk.files.measureGrowth(), clock.monotonic()];
+    // The temporary files of an operation, such as the copy that a pause makes, do not count.
+    if (last !== undefined && running.isBusy(sandboxId)) {
+      return Math.max(0, last.bytes + written - last.written);
+    }
+    const sharers = last?.hasShares === false ? 0 : countSharers(hypervisor.format, dir);
+    const isValid =
+      last?.written === written &&
+      (!last.hasShares || last.sharers === sharers) &&
+      at - last.at < MAX_SIZE_AGE_MS;
+    if (isValid) return last.bytes;
+    const size = await measureFolder(hypervisor.format, dir);
+    if (!running.isBusy(sandboxId)) disk.size = { ...size, written, sharers, at };
+    return size.bytes;
+  }
+
+  findGuests(): boolean {
+    const { running } = this.#deps;
+    const known = running.known();
+    for (const sandboxId of known) this.#find(sandboxId);
+    for (const sandboxId of this.#running.size > known.length ? this.#running.keys() : []) {
+      if (running.get(sandboxId) === undefined) this.#running.delete(sandboxId);
+    }
+    return known.length + this.#boots.size > 0;
+  }
+
+  listGuests(): WritingGuest[] {
+    const guests: WritingGuest[] = [];
+    for (const [sandboxId, { key, files, volumes }] of this.#running) {
+      guests.push({
+        key,
+        sandboxId,
+        isBoot: false,
+        isSuspended: this.#deps.running.connectedVm(sandboxId)?.isDiskFull === true,
+        diskBytes: files.measureGrowth(),
+        volumeBytes: volumes?.measureGrowth() ?? 0,
+      });
+    }
+    for (const [key, { owner, files }] of this.#boots) {
+      const sizes = { diskBytes: files.measureGrowth(), volumeBytes: 0 };
+      guests.push({ key, ...owner, isBoot: true, isSuspended: false, ...sizes });
+    }
+    return guests;
+  }
+
+  async stop(key: string, reason: AppError, { signal }: { signal: AbortSignal }): Promise<void> {
+    this.#boots.get(key)?.abort(reason);
+    const [sandboxId, disk] = [...this.#running].find(([, one]) => one.key === key) ?? [];
+    if (sandboxId === undefined) return;
+    const record = await readVmRecord(this.#deps.running.folder(sandboxId));
+    if (record === undefined || record.process.pid !== disk?.pid) return;
+    if (await isAlive(record.process))
+      await this.#stopVm(sandboxId, record.process, reason, signal);
+  }
+
+  async #stopVm(sandboxId: string, id: ProcessId, reason: AppError, signal: AbortSignal) {
+    const { running, agents, exits, clock } = this.#deps;
+    const exceeded = reason.code === "quota_exceeded" ? "disk_quota" : "disk_reserve";
+    exits.announce(sandboxId, { reason: "killed", detail: reason.message, exceeded });
+    const until = clock.monotonic() + POWER_OFF_MS;
+    const allow = agents.refuse(sandboxId, reason);
+    try {
+      const mayPowerOff = await untilAborted(agents.killMain(sandboxId), signal).catch(() => false);
+      while (mayPowerOff && !signal.aborted && clock.monotonic() < until && (await isAlive(id))) {
+        await clock.sleep(POLL_MS);
+      }
+      const vm = running.connectedVm(sandboxId);
+      if (vm !== undefined && running.get(sandboxId)?.pid === id.pid) {
+        // A suspension makes the hypervisor write the disk's tables, which a kill would lose.
+        await untilAborted(vm.suspend(), AbortSignal.timeout(RESPONSE_MS)).catch(ignore);
+      }
+      await endProcess(id, clock);
+    } finally {
+      allow();
+    }
+  }
+
+  /** Undefined for a sandbox without a VM. */
+  #find(sandboxId: string): RunningDisk | undefined {
+    const { hypervisor, running } = this.#deps;
+    const [vm, known] = [running.get(sandboxId), this.#running.get(sandboxId)];
+    if (vm === undefined) return undefined;
+    if (known?.pid === vm.pid) return known;
+    const dir = running.folder(sandboxId);
+    const files = new WritableFiles(
+      listWritableFiles(hypervisor.format, dir),
+      vm.own !== undefined,
+    );
+    const disk: RunningDisk = { key: `${sandboxId}/${vm.pid}`, pid: vm.pid, files };
+    this.#running.set(sandboxId, disk);
+    void readVmRecord(dir).then((record) => {
+      const volumes = volumesFrom(dir, record?.sandbox.volumes).filter((one) => !one.readOnly);
+      disk.volumes = new WritableFiles(volumes.map(({ path }) => path));
+    });
+    return disk;
+  }
+}

@@ -1,0 +1,37 @@
+/** The part of a runtime driver that tells what guests take of the host's disk, and stops them. */
+import type { AppError } from "../base/errors.ts";
+
+/** A guest that can write to the host's disk now. */
+export interface WritingGuest {
+  /** Identifies the VM: a sandbox that gets a new VM gets a new key. */
+  readonly key: string;
+  /** The sandbox or build that the guest belongs to. Absent for the boot of a template. */
+  readonly sandboxId?: string;
+  readonly templateId?: string;
+  /** The guest boots for a snapshot, in a folder that `measure` does not count. */
+  readonly isBoot: boolean;
+  /** A full disk has suspended the guest, which continues when there is space. */
+  readonly isSuspended: boolean;
+  /** By how much its disk has grown since the driver has started or found the VM. */
+  readonly diskBytes: number;
+  /** Like `diskBytes`, for its volumes. Negative if it has freed space. */
+  readonly volumeBytes: number;
+}
+
+export interface DriverDisks {
+  /**
+   * Measures the files of a sandbox in any state, without those that it shares with its template or
+   * snapshot. Cheap for a running sandbox that has written nothing since the last call.
+   */
+  measure(sandboxId: string): Promise<number>;
+  /** Finds the guests that run or boot now. @returns whether there are any */
+  findGuests(): boolean;
+  /** Measures the guests that were found. Cheap enough for several calls a second. */
+  listGuests(): readonly WritingGuest[];
+  /**
+   * Ends the guest's programs, and lets it flush its file systems and power off. The sandbox keeps
+   * its disk. Commands and boots that are under way fail with the reason.
+   * @param options.signal ends the VM at once, without the rest of the flush
+   */
+  stop(key: string, reason: AppError, options: { signal: AbortSignal }): Promise<void>;
+}
