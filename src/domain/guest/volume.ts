@@ -7,8 +7,8 @@ export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * G
 export const MAX_VOLUME_SNAPSHOTS = 32;
 
 /**
- * Chooses the size of a volume whose request has none. A volume counts with its whole size, so under
- * a small quota it takes half of what is free, and leaves the rest to the sandboxes.
+ * Chooses the size of a volume whose request has none. A volume counts with its whole size, so
+ * under a small quota it takes half of what is free, and leaves the rest to the sandboxes.
  */
 export function chooseVolumeBytes(freeQuotaBytes: number): number {
   if (freeQuotaBytes >= VOLUME_BYTES.usual + GIB) return VOLUME_BYTES.usual;

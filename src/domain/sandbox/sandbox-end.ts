@@ -22,8 +22,8 @@ export function endText({ reason, exit_code: code, signal, detail, exceeded }: S
 }
 
 /**
- * Tells the owner of a sandbox that its node has stopped what to do. The note is not stored, because
- * a stored note keeps a sandbox from moving.
+ * Adds advice to a sandbox that its node has stopped. The note is not stored, because a stored
+ * note keeps a sandbox from moving.
  */
 export function withStopNote(info: SandboxInfo): SandboxInfo {
   const { status, end, note } = info;

@@ -143,7 +143,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
         await this.#deps.sandboxes.handOver.lock(id, begin)
       )?.saved;
     } catch (error) {
-      // The sandbox's warning tells its owner. The work stays due, and nothing is wrong on the node.
+      // The sandbox's warning tells its owner, and the work stays due. The node has no fault.
       if (!isAppError(error, "quota_exceeded")) throw error;
     }
   }

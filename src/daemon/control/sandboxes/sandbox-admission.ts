@@ -20,7 +20,7 @@ interface AdmissionDeps {
 }
 
 const MIB = 1_048_576;
-/** Sandboxes still start in a project that is above its disk limit by that limit, or by this much. */
+/** Stopped sandboxes start until the disk limit is exceeded by both that limit and this much. */
 const MIN_RESTART_EXCESS_BYTES = 1_024 * MIB;
 
 /** Sandboxes of one snapshot use more of the host's memory when they are larger. */
