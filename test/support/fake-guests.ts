@@ -83,6 +83,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     readAccess: async () => access as GuestAccess,
     start: unsupported,
     restartMain: unsupported,
+    noteUse: () => undefined,
     attach: () => () => undefined,
     process: unsupported,
     log: async () => ({ position: 0, bytes: Buffer.from(log) }),

@@ -13,7 +13,7 @@ const PLAIN = toSet(`
   origin_sandbox_id last_job_id forked_from trace_id cluster_id node_id peer_id token_id
   node peer owner submitted_to worked_by workers no_room_on target_nodes desired_nodes voters alive
   time at since created_at updated_at started_at ended_at deadline_at joined_at expires_at end_at
-  paused_at due_at liveness_since certificate_ends_at
+  idle_end_at paused_at due_at liveness_since certificate_ends_at
   status phase last_error_phase resume_phase template_status artifact_status compat_status
   compat_policy operation redo_mode resource_type kind mode liveness on_timeout code error_code
   digest artifact_digest source_image_digest state_hash template_spec_fingerprint

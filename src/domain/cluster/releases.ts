@@ -8,6 +8,17 @@ export const RECORD_LEVEL = 3;
 /** Level of the previous release, which stays when a new kind of record raises RECORD_LEVEL. */
 const PREVIOUS_LEVEL = 3;
 
+/** What this release can do, and 0.2.0 cannot. Each node publishes the list in its fact. */
+export const FEATURES = ["idle_timeouts", "cube_api"] as const;
+
+export const hasFeature = (
+  { features = [] }: { readonly features?: readonly string[] | undefined },
+  feature: (typeof FEATURES)[number],
+): boolean => features.includes(feature);
+
+/** Follows the id of a node without the feature `idle_timeouts`. */
+export const NO_IDLE_TIMEOUTS = "runs 0.2.0, which has no idle timeouts";
+
 /** Reports whether a node's fact or its request to join is from before the previous release. */
 export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>
   record_level < PREVIOUS_LEVEL;

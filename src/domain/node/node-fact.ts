@@ -51,6 +51,11 @@ export const nodeFactSchema = z.looseObject({
   resnapshot_interval_ms: z.number().int().positive().optional(),
   /** Oldest and newest wire version that it supports. */
   wire: z.object({ min: z.number().int(), max: z.number().int() }).optional(),
+  features: z
+    .array(z.string().max(64))
+    .max(64)
+    .optional()
+    .describe("what its release can do beyond 0.2.0, such as idle_timeouts"),
   record_level: z.number().int().optional().describe("level of the records it reads; absent: 1"),
   certificate_ends_at: shortTextSchema
     .optional()

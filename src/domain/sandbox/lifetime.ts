@@ -32,11 +32,40 @@ export const withNewDeadline = (
   end_at: endAfter(nowMs, timeoutS),
 });
 
+/** Returns the earlier of the ends that the fixed timeout and the idle timeout give the sandbox. */
+export const nextTimeoutAt = ({
+  end_at,
+  idle_end_at,
+}: Pick<SandboxInfo, "end_at" | "idle_end_at">): string | undefined =>
+  end_at === undefined || (idle_end_at !== undefined && idle_end_at < end_at)
+    ? idle_end_at
+    : end_at;
+
+/** An idle timeout replaces every fixed timeout, also those that a resume would start. */
+const idleTimeoutFields = (timeoutS: number | null): Partial<SandboxInfo> => ({
+  idle_timeout_s: timeoutS === null ? undefined : Math.max(1, timeoutS),
+  timeout_s: undefined,
+  auto_resume_timeout_s: undefined,
+  end_at: undefined,
+  requested_end_at: undefined,
+});
+
+/** Returns the fields that a new timeout changes. Only an extension keeps an idle timeout. */
+export function timeoutFields(
+  info: SandboxInfo,
+  request: SandboxTimeoutRequest,
+  nowMs: number,
+): Partial<SandboxInfo> {
+  if (request.idle === true) return idleTimeoutFields(request.timeout_s);
+  const fields = fixedTimeoutFields(info, request, nowMs);
+  return request.extend_only === true ? fields : { ...fields, idle_timeout_s: undefined };
+}
+
 /**
  * Returns the fields that move the deadline. The timeout that applies after a resume stays, unless
  * there was none: a sandbox that was paused by a short timeout would otherwise pause again at once.
  */
-export function timeoutFields(
+function fixedTimeoutFields(
   info: SandboxInfo,
   { timeout_s, extend_only = false }: SandboxTimeoutRequest,
   nowMs: number,

@@ -1,5 +1,6 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { AppError, type ErrorCode } from "../base/errors.ts";
+import { NO_IDLE_TIMEOUTS, hasFeature } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
@@ -12,6 +13,7 @@ export interface MoveNeeds {
   /** Absent if there is no memory to resume. */
   readonly versions?: PublishedVersions | undefined;
   readonly hasVolumes: boolean;
+  readonly hasIdleTimeout?: boolean;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
   /** The nodes that its template is limited to; empty for all. */
@@ -26,6 +28,9 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   for (const name of needs.hasVolumes ? (["move", "volumes"] as const) : (["move"] as const)) {
     if (capabilities[name]) continue;
     return obstacle("driver_unsupported", `has a driver that cannot ${capabilityAction(name)}`);
+  }
+  if (needs.hasIdleTimeout === true && !hasFeature(node, "idle_timeouts")) {
+    return obstacle("driver_unsupported", NO_IDLE_TIMEOUTS);
   }
   const { driver = node.driver, versions, labels, scope } = needs;
   if (driver !== node.driver) {

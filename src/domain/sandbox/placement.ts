@@ -6,6 +6,7 @@
 import { z } from "zod";
 import type { Random } from "../base/effects.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
+import { NO_IDLE_TIMEOUTS } from "../cluster/releases.ts";
 import {
   capabilityAction,
   type DriverCapabilities,
@@ -21,6 +22,8 @@ export interface Candidate {
   readonly isDrained: boolean;
   readonly labels: Labels;
   readonly capabilities: DriverCapabilities;
+  /** It runs 0.2.0. */
+  readonly lacksIdleTimeouts?: boolean;
   /** Its replica of the sandbox's template or snapshot. */
   readonly replica: "ready" | "stale" | "none";
   /** The template is on demand, and the node would first have to make its replica. */
@@ -35,6 +38,10 @@ export interface PlacementNeeds {
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
   readonly nodeId?: string | undefined;
+  /** The only nodes that may start the sandbox. */
+  readonly among?: readonly string[] | undefined;
+  /** `preferred`: the sandbox has no idle timeout yet, but its client may set one. */
+  readonly idleTimeouts?: "required" | "preferred" | undefined;
 }
 
 interface Filter {
@@ -70,6 +77,11 @@ const FILTERS: readonly Filter[] = [
       `has a driver that cannot ${capabilityAction(missingCapability(node, needs) ?? "runsGuests")}`,
   },
   {
+    passes: (node, needs) => needs.idleTimeouts !== "required" || node.lacksIdleTimeouts !== true,
+    code: "driver_unsupported",
+    reason: () => NO_IDLE_TIMEOUTS,
+  },
+  {
     passes: ({ replica }) => replica !== "none",
     code: "template_has_no_ready_replica",
     reason: () => "has no ready replica",
@@ -83,14 +95,16 @@ const FILTERS: readonly Filter[] = [
   { passes: ({ isDrained }) => !isDrained, code: "no_capacity", reason: () => "is drained" },
 ];
 
-const isWanted = (node: Candidate, { nodeId }: PlacementNeeds): boolean =>
-  nodeId === undefined || nodeId === node.nodeId;
+const isWanted = (node: Candidate, { nodeId, among }: PlacementNeeds): boolean =>
+  (nodeId === undefined || nodeId === node.nodeId) && (among?.includes(node.nodeId) ?? true);
 
 export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
   isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
 
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
-function tier({ isTroubled, isCold, capabilities }: Candidate): number {
+function tier(node: Candidate, needs: PlacementNeeds): number {
+  const { isTroubled, isCold, capabilities, lacksIdleTimeouts } = node;
+  if (needs.idleTimeouts !== undefined && lacksIdleTimeouts === true) return 2;
   const mustDownload = isCold && !capabilities.onDemand;
   return isTroubled || mustDownload ? 1 : 0;
 }
@@ -125,7 +139,7 @@ export interface SampleInput {
  * not get all its sandboxes.
  */
 export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleInput): Candidate[] {
-  const left = needs.nodeId === undefined ? [...nodeIds] : [needs.nodeId];
+  const left = needs.nodeId === undefined ? [...(needs.among ?? nodeIds)] : [needs.nodeId];
   const draw = createDraw(random);
   let sample: Candidate[] = [];
   let cold: Candidate[] = [];
@@ -135,8 +149,8 @@ export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleI
     const node = describe(left[at] ?? "");
     left[at] = left.at(-1) ?? "";
     left.pop();
-    if (node === undefined || tier(node) > bestTier || !fitsNode(node, needs)) continue;
-    if (tier(node) < bestTier) [sample, cold, bestTier] = [[], [], tier(node)];
+    if (node === undefined || tier(node, needs) > bestTier || !fitsNode(node, needs)) continue;
+    if (tier(node, needs) < bestTier) [sample, cold, bestTier] = [[], [], tier(node, needs)];
     const drawn = node.isCold ? cold : sample;
     if (drawn.length < count) drawn.push(node);
   }

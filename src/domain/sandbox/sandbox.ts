@@ -35,6 +35,12 @@ export const sandboxLifecycleFields = {
     .min(1)
     .optional()
     .describe("seconds after which the sandbox ends; default: no timeout"),
+  idle_timeout_s: sandboxTimeoutS
+    .min(1)
+    .optional()
+    .describe(
+      "it also times out after so many seconds without use of its processes, files or ports",
+    ),
   on_timeout: z
     .enum(TIMEOUT_ACTIONS)
     .optional()
@@ -142,6 +148,12 @@ export const sandboxSchema = z.looseObject({
   trace_id: traceIdSchema.optional(),
   timeout_s: sandboxTimeoutS.optional(),
   end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
+  // Not a mode of `timeout_s`, by which a node of 0.2.0 would end a sandbox that is in use.
+  idle_timeout_s: sandboxTimeoutS.optional(),
+  idle_end_at: z
+    .string()
+    .optional()
+    .describe("when its idle timeout expires unless it is used; present while it is RUNNING"),
   on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
   auto_resume: z.boolean().optional(),
   auto_resume_timeout_s: sandboxTimeoutS.optional(),
@@ -221,10 +233,19 @@ export interface SandboxTokens {
   readonly traffic: string;
 }
 
-export const sandboxTimeoutSchema = z.strictObject({
-  timeout_s: sandboxTimeoutS.nullable().describe("seconds from now; null: no timeout"),
-  extend_only: z.boolean().optional().describe("never moves the end to an earlier time"),
-});
+export const sandboxTimeoutSchema = z
+  .strictObject({
+    timeout_s: sandboxTimeoutS.nullable().describe("seconds from now; null: no timeout"),
+    extend_only: z.boolean().optional().describe("never moves the end to an earlier time"),
+    idle: z
+      .boolean()
+      .optional()
+      .describe("sets an idle timeout, which each use restarts, instead of a fixed end"),
+  })
+  .refine(({ idle, extend_only }) => idle !== true || extend_only !== true, {
+    path: ["extend_only"],
+    message: "does not apply to an idle timeout",
+  });
 export type SandboxTimeoutRequest = z.infer<typeof sandboxTimeoutSchema>;
 
 /** Returns when the timeout expires, as an RFC 3339 time. Undefined without a timeout. */

@@ -23,6 +23,10 @@ import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 export interface StartOptions {
   /** What the node's driver must be able to do. */
   readonly capabilities?: readonly DriverCapability[];
+  /** The only nodes that may start the sandbox. */
+  readonly among?: readonly string[] | undefined;
+  /** The client may set an idle timeout later, so nodes of 0.2.0 are the last choice. */
+  readonly prefersIdleTimeouts?: boolean;
   /** The result has the sandbox's tokens, which only its node knows. */
   readonly withTokens?: boolean;
   /** The sandbox's node calls its listeners of `onMonitoredStart`. */

@@ -31,7 +31,8 @@ export const portList = (box: SandboxInfo, visit: Visit, isShort = false): Html 
 
 /** The time until the sandbox ends, which the page's script counts down. */
 export const timeLeft = (box: SandboxInfo, now: number): Html =>
-  box.end_at === undefined
+  // Each use moves the end by an idle timeout, so a countdown would be wrong.
+  box.end_at === undefined || box.idle_end_at !== undefined
     ? html`${endsIn(box, now)}`
     : html`<span data-until="${box.end_at}" title="${box.end_at}">${endsIn(box, now)}</span>`;
 

@@ -1,5 +1,5 @@
 /** Texts, filters and addresses of sandboxes. Pure. */
-import { SANDBOX_STATUSES, endText } from "../../domain/index.ts";
+import { SANDBOX_STATUSES, endText, nextTimeoutAt } from "../../domain/index.ts";
 import type { SandboxFilter, SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { absoluteTime, formatSize, formatDuration, parseTime } from "../frame/format.ts";
 import { sentence } from "./templates.ts";
@@ -18,7 +18,7 @@ export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
 /** `in 12 min`, `no end`, or blank for a sandbox that has ended. */
 export function endsIn(box: SandboxInfo, now: number): string {
   if (hasEnded(box) || box.unreachable === true) return "";
-  const end = parseTime(box.end_at ?? box.paused_until);
+  const end = parseTime(nextTimeoutAt(box) ?? box.paused_until);
   if (end !== undefined) return `in ${formatDuration(Math.max(0, end - now))}`;
   if (box.status !== "PAUSED") return "no end";
   if (box.timeout_s === undefined) return "paused";
@@ -40,7 +40,13 @@ export function sandboxSentence(box: SandboxInfo): string {
   if (hasEnded(box)) return `It no longer runs ${where}.`;
   const action = box.on_timeout === "pause" ? "is paused" : "ends";
   const at = parseTime(box.end_at);
-  const end = at === undefined ? "It has no end" : `It ${action} at ${absoluteTime(at)}`;
+  const ends = [
+    ...(at === undefined ? [] : [`at ${absoluteTime(at)}`]),
+    ...(box.idle_timeout_s === undefined
+      ? []
+      : [`after ${formatDuration(box.idle_timeout_s * 1_000)} without use`]),
+  ];
+  const end = ends.length === 0 ? "It has no end" : `It ${action} ${ends.join(", or ")}`;
   if (box.asleep_since !== undefined) return `Sleeps ${where}; any use wakes it. ${end}.`;
   return `Runs ${where}. ${end}.`;
 }

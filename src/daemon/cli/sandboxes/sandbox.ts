@@ -262,6 +262,8 @@ const sandboxText = (one: SandboxInfo): string =>
     ["end", one.end && `${endText(one.end)}, at ${one.end.at}`],
     ["end_at", one.end_at],
     ["timeout", timeoutAfterResume(one)],
+    ["idle_timeout", one.idle_timeout_s === undefined ? undefined : `${one.idle_timeout_s} s`],
+    ["idle_end_at", one.idle_end_at],
     ["delete_when", one.delete_when],
     ["started_by", one.started_by],
     ["paused_until", one.paused_until],

@@ -2,6 +2,7 @@
  * Publishes this node's fact (address, versions, capacity, disk) at the start and when it changes.
  */
 import {
+  FEATURES,
   RECORD_LEVEL,
   WIRE,
   formatCapabilities,
@@ -104,6 +105,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       ...(audit_head === undefined ? {} : { audit_head }),
       ...(deps.bucket && { bucket: deps.bucket() }),
       wire: WIRE,
+      features: [...FEATURES],
       record_level: RECORD_LEVEL,
       // Once a node has had all templates, it does not count as new again when it lacks one.
       warm: last?.warm === true || deps.isFilled(),

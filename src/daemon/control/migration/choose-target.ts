@@ -38,6 +38,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
   return {
     driver: sandbox && deps.driver.name,
     hasVolumes: volumes.length > 0,
+    hasIdleTimeout: info?.idle_timeout_s !== undefined,
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: template?.distribution_scope ?? [],
   };

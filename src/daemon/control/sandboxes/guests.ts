@@ -28,6 +28,11 @@ export interface CommandDefaults {
   readonly workingDir: string;
 }
 
+interface OpenRequest {
+  readonly closed: boolean;
+  once(event: "close", listener: () => void): unknown;
+}
+
 export interface SandboxGuests {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported */
   access(sandboxId: string): Promise<GuestAccess>;
@@ -40,6 +45,11 @@ export interface SandboxGuests {
    * @throws AppError as `start`
    */
   restartMain(sandboxId: string): Promise<void>;
+  /**
+   * Holds back the sandbox's idle timeout until the client's request or connection closes. Call
+   * this after the client was admitted, so that strangers keep no sandbox alive.
+   */
+  noteUse(idOrName: string, client?: OpenRequest): void;
   /** See `AutoDelete.attach`. */
   attach(sandboxId: string): () => void;
   /** @throws AppError as `access`; not_found when no such process was started here */
@@ -134,6 +144,11 @@ export function createGuests({
       });
       // Without a reader, its output goes only to the log.
       process.output().leave();
+    },
+    noteUse(idOrName, client) {
+      const endUse = sandboxes.beginUse(idOrName);
+      if (client === undefined || client.closed) endUse();
+      else client.once("close", endUse);
     },
     attach: (idOrName) => autoDelete?.attach(sandboxes.resolveId(idOrName)) ?? (() => undefined),
     async process(sandboxId, pid) {

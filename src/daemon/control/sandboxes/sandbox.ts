@@ -31,6 +31,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { EndedSandboxes } from "./ended.ts";
+import { IdleTimer } from "./idle-timer.ts";
 import { toSandboxWrites, type SandboxRow } from "./sandbox-row.ts";
 import {
   allTokens,
@@ -106,6 +107,7 @@ export class Sandbox implements SandboxModel {
   guestUse: GuestUse | undefined;
   /** When the sandbox's time is over: as its row says, and by the monotonic clock. */
   deadline: { readonly at?: string; readonly monotonic: number } | undefined;
+  readonly idleTimer: IdleTimer;
   /** The sandbox was started by a driver that this daemon does not use now. */
   isForeign = false;
   /** A process that has exited while the sandbox was arriving. */
@@ -128,6 +130,7 @@ export class Sandbox implements SandboxModel {
     this.#parent = parent;
     this.#current = { ...toSandboxModel(row.info, state), spec: row.spec };
     this.#tokens = row.tokens;
+    this.idleTimer = new IdleTimer(deps.clock);
   }
 
   get state(): SandboxState {
@@ -145,6 +148,12 @@ export class Sandbox implements SandboxModel {
   /** The operation that holds the lock. */
   get operation(): Operation | undefined {
     return this.#lock.holder("operation") as Operation | undefined;
+  }
+
+  /** Time until the idle timeout expires. Infinite if there is none, or it does not run now. */
+  get idleLeftMs(): number {
+    const { status, idle_timeout_s: timeoutS = Infinity } = this.info;
+    return status === "RUNNING" ? timeoutS * 1_000 - this.idleTimer.idleMs : Infinity;
   }
 
   /** The catalog does not have the current state yet. */
@@ -314,6 +323,9 @@ export class Sandbox implements SandboxModel {
     const [was, info] = [toPublished(before), toPublished(next)];
     this.#current = next;
     if (READING_FIELDS.some((field) => was[field] !== info[field])) this.readings = {};
+    const hasNewTimeout = was.idle_timeout_s !== info.idle_timeout_s;
+    const isNewRun = was.status !== info.status || before.state.kind === "arriving";
+    if (hasNewTimeout || isNewRun) this.idleTimer.restart();
     if (before.state.kind === "arriving") this.targetRef = undefined;
     if (next.state.kind === "deleted" && info.end !== undefined) this.#deps.ended.keep(info);
     const event = describeChange(before, next);

@@ -32,7 +32,7 @@ import type { TokenHolder } from "./sandbox-tokens.ts";
 import type { Operation, Sandbox } from "./sandbox.ts";
 import { isSignedWith, type SignedFile } from "./signed-files.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./start.ts";
-import { applyLimits, changeTimeout, watchDeadlines } from "./timeouts.ts";
+import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./timeouts.ts";
 
 type Work<R, T> = (
   context: SandboxContext,
@@ -168,6 +168,10 @@ export class Sandboxes {
     await this.lifecycle.resume(sandbox.id, { timeout_s: auto_resume_timeout_s });
   }
 
+  /** Holds back the sandbox's idle timeout. @returns the function that ends the use */
+  beginUse = (idOrName: string): (() => void) =>
+    this.#registry.find(idOrName)?.idleTimer.beginUse() ?? (() => undefined);
+
   /** Changes the stored request, which later commands and starts use. @throws catalog_degraded */
   async changeSpec(id: string, change: (spec: SandboxRequest) => SandboxRequest): Promise<void> {
     const sandbox = this.#registry.find(id);
@@ -180,10 +184,11 @@ export class Sandboxes {
   /** Newest first. @param ids only those of them that exist */
   list(ids?: readonly string[]): readonly SandboxInfo[] {
     const { driver, durability } = this.#context;
-    const infos = this.#registry.listed(ids).map(({ id, info }) => {
+    const infos = this.#registry.listed(ids).map((sandbox) => {
+      const { id, info } = sandbox;
       const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
       const shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
-      return withStopNote(durability.withCheckpoint(shown));
+      return withStopNote(durability.withCheckpoint(withIdleEnd(this.#context, sandbox, shown)));
     });
     return infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   }
@@ -276,15 +281,20 @@ export class Sandboxes {
     };
   }
 
-  /** Like `#locked`, for work that needs the sandbox's process. */
+  /** Like `#locked`, for work that needs the sandbox's process. That counts as a use. */
   #awake<R, T>(operation: Operation, work: Work<R, T>) {
     return async (idOrName: string, request: R): Promise<T> => {
       const sandbox = this.#registry.require(idOrName);
       void sandbox.interrupt("use");
-      return sandbox.run(operation, async (signal) => {
-        await wakeSandbox(this.#context, sandbox, signal);
-        return work(this.#context, sandbox, request, signal);
-      });
+      const endUse = sandbox.idleTimer.beginUse();
+      try {
+        return await sandbox.run(operation, async (signal) => {
+          await wakeSandbox(this.#context, sandbox, signal);
+          return work(this.#context, sandbox, request, signal);
+        });
+      } finally {
+        endUse();
+      }
     };
   }
 

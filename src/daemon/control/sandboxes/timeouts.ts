@@ -1,10 +1,13 @@
 /**
  * Pauses or deletes sandboxes when their time is over. A deadline is stored as wall-clock time, but
  * measured by the monotonic clock, so that a host whose clock is set ends no sandbox too early.
+ * A use moves no timer: when the timer of an idle timeout fires, it is set again for the time left.
  */
 import {
   AppError,
   assertTimeoutAllowed,
+  durationText,
+  endAfter,
   isAppError,
   isListed,
   timestampNow,
@@ -25,17 +28,32 @@ import type { Sandbox } from "./sandbox.ts";
 const MAX_TIMER_MS = 24 * 60 * 60_000;
 const LIMIT_FIELDS = ["end_at", "paused_until", "running_since"] as const;
 
-export function changeTimeout(
-  { admission, clock }: SandboxContext,
+/** Adds the end by the idle timeout, which changes with each use and is therefore not stored. */
+export function withIdleEnd(
+  { clock }: Pick<SandboxContext, "clock">,
+  { idleLeftMs }: Sandbox,
+  info: SandboxInfo,
+): SandboxInfo {
+  if (idleLeftMs === Infinity) return info;
+  return { ...info, idle_end_at: endAfter(clock.now(), idleLeftMs / 1_000) };
+}
+
+export async function changeTimeout(
+  context: SandboxContext,
   sandbox: Sandbox,
   request: SandboxTimeoutRequest,
 ): Promise<SandboxInfo> {
+  const { admission, clock } = context;
   const { id, info } = sandbox;
   if (info.status === "STOPPED") {
     throw new AppError("wrong_status", `cannot change the timeout of sandbox ${id}: it is STOPPED`);
   }
-  assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
-  return sandbox.commit({ type: "update", fields: timeoutFields(info, request, clock.now()) });
+  // An idle timeout promises no lifetime, so it cannot conflict with the project's limit.
+  if (request.idle !== true) assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
+  const fields = timeoutFields(info, request, clock.now());
+  const changed = await sandbox.commit({ type: "update", fields });
+  sandbox.idleTimer.restart();
+  return withIdleEnd(context, sandbox, changed);
 }
 
 /** Gives the sandboxes of projects the deadlines that follow from the current limits. */
@@ -51,22 +69,30 @@ export async function applyLimits({ registry, admission, clock }: SandboxContext
 
 export function watchDeadlines(context: SandboxContext): WorkQueue {
   const { registry, clock } = context;
-  const leftMs = ({ deadline }: Sandbox) => (deadline?.monotonic ?? Infinity) - clock.monotonic();
+  const fixedLeftMs = ({ deadline }: Sandbox) =>
+    (deadline?.monotonic ?? Infinity) - clock.monotonic();
+  const leftMs = (sandbox: Sandbox | undefined) =>
+    sandbox === undefined || !isListed(sandbox.state)
+      ? Infinity
+      : Math.min(fixedLeftMs(sandbox), sandbox.idleLeftMs);
   const plan = (sandbox: Sandbox): void => {
-    if (sandbox.deadline === undefined) return;
+    if (leftMs(sandbox) === Infinity) return;
     queue.addAfter(Math.max(0, Math.min(leftMs(sandbox), MAX_TIMER_MS)), sandbox.id);
   };
   const queue = context.queues.create({
     name: "sandbox-timeouts",
     concurrency: Infinity,
     retry: { firstMs: 10_000, maxMs: 10_000 },
-    isDue: (id) => registry.get(id)?.deadline !== undefined,
+    isDue: (id) => leftMs(registry.get(id)) !== Infinity,
     run(id) {
       const sandbox = registry.get(id);
+      if (sandbox === undefined) return;
+      // Requests would take a held lock for a pause.
+      if (leftMs(sandbox) > 0) return plan(sandbox);
       // The timeout may be extended during the wait for the lock.
-      return sandbox?.run(pausesAtEnd(sandbox.info) ? "pause" : "delete", async (signal) => {
+      return sandbox.run(pausesAtEnd(sandbox.info) ? "pause" : "delete", async (signal) => {
         if (leftMs(sandbox) > 0) plan(sandbox);
-        else await expire(context, sandbox, signal);
+        else await expire(context, sandbox, { signal, isIdle: fixedLeftMs(sandbox) > 0 });
       });
     },
   });
@@ -88,7 +114,11 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
 const pausesAtEnd = ({ status, on_timeout }: SandboxInfo): boolean =>
   status !== "PAUSED" && on_timeout === "pause";
 
-async function expire(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
+async function expire(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  { signal, isIdle }: { readonly signal: AbortSignal; readonly isIdle: boolean },
+) {
   const { clock, log, admission } = context;
   const { info } = sandbox;
   const { sandbox_id, status, project = "" } = info;
@@ -98,9 +128,11 @@ async function expire(context: SandboxContext, sandbox: Sandbox, signal: AbortSi
   };
   const action = pausesAtEnd(info) ? "pause" : "stop";
   if (action === "pause" && status !== "RUNNING") return;
-  const isLimited = info.requested_end_at !== undefined;
+  const isLimited = !isIdle && info.requested_end_at !== undefined;
   const limit = status === "PAUSED" ? "max_paused_s" : isLimited ? "max_lifetime_s" : undefined;
-  const detail = limit && `by ${limit} of project ${project}`;
+  const detail = isIdle
+    ? `not used for ${durationText(info.idle_timeout_s ?? 0)}`
+    : limit && `by ${limit} of project ${project}`;
   log.info("the sandbox has timed out", { sandbox_id, action, detail });
   if (action === "stop") return remove(detail);
   try {

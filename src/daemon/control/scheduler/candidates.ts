@@ -1,6 +1,7 @@
 /** Describes members for the placement of a sandbox, from the facts that this node has. */
 import {
   effectiveCompat,
+  hasFeature,
   isWritable,
   nodeCapabilities,
   CLUSTER,
@@ -58,6 +59,7 @@ export class Candidates {
       isDrained: fact.drained || members.isDrained(nodeId),
       labels: fact.labels ?? NO_LABELS,
       capabilities: this.#capabilitiesOf(fact),
+      lacksIdleTimeouts: !hasFeature(fact, "idle_timeouts"),
       replica: isCold ? "ready" : verdict,
       isCold,
       isTroubled:

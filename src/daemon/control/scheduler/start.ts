@@ -105,6 +105,11 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
   ];
 }
 
+function idleTimeoutNeed(request: RunSandboxRequest, options: StartOptions) {
+  if (request.idle_timeout_s !== undefined) return "required";
+  return options.prefersIdleTimeouts === true ? "preferred" : undefined;
+}
+
 export class Scheduler {
   readonly #deps: SchedulerDeps;
 
@@ -125,6 +130,11 @@ export class Scheduler {
     const template_id = findTemplate(request.template_id, context);
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
     const nodeId = await this.#nodeWithVolumes(request, named, context);
+    const { among } = options;
+    if (nodeId !== undefined && among?.includes(nodeId) === false) {
+      const text = `the volumes are on node ${nodeId}, but the request allows only ${among.join(", ")}`;
+      throw new AppError("volume_elsewhere", text, { meta: { node_id: nodeId } });
+    }
     return {
       // The sandbox keeps the labels for its moves.
       request: {
@@ -136,6 +146,8 @@ export class Scheduler {
         capabilities: neededCapabilities(request, options),
         labels: node_labels,
         nodeId,
+        among,
+        idleTimeouts: idleTimeoutNeed(request, options),
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
     };
@@ -174,7 +186,8 @@ export class Scheduler {
   /** The node's own checks are more recent than its facts, and their errors say more. */
   #mayTryHere({ request, needs }: StartPlan, { capabilities = [] }: StartOptions): boolean {
     const { candidates, nodeId } = this.#deps;
-    if (capabilities.length === 0 && Object.keys(needs.labels).length === 0) return true;
+    const isAnyNode = Object.keys(needs.labels).length === 0 && needs.among === undefined;
+    if (capabilities.length === 0 && isAnyNode) return true;
     const self = candidates.describe(nodeId, request.template_id);
     return self !== undefined && fitsNode(self, needs);
   }

@@ -189,6 +189,7 @@ export function createEnvd(deps: EnvdDeps) {
         if (url.pathname === "/health") return await serveHealth(deps, call);
         audit.holder = identifyHolder(deps, request, about);
         deps.revocations.watch(audit.holder, response);
+        deps.guests.noteUse(sandbox.sandbox_id, response);
         await route(deps, states, call);
         audit.record();
       } catch (cause) {
