@@ -277,6 +277,7 @@ const E2B = {
   "GET /e2b/templates/{id}": hidden(),
   "POST /e2b/templates/{id}": hidden(json()),
   "PATCH /e2b/templates/{id}": hidden(json({ public: true })),
+  "PUT /e2b/templates/{id}/alias": hidden(json({ alias: "mine" })),
   "GET /e2b/default-templates": filtered(),
   "DELETE /e2b/templates/{id}": hidden({}, { path: { id: "$snapshot" } }),
   "GET /e2b/templates/aliases/{name}": hidden(),
@@ -340,12 +341,26 @@ const CUBE = {
   "GET /internal/meta/nodes/{id}": refused(),
 };
 
-/** By method and path, as the route declares them. E2B's paths begin with `/e2b`. */
+/** CubeAPI has some of E2B's routes, and the same requests fit them. */
+const CUBE_API: Record<string, ForeignRow> = {
+  ...Object.fromEntries(
+    Object.entries(E2B)
+      .filter(
+        ([route]) =>
+          !/fork|network|metrics|events|tags|teams|default-|files|upload|content/.test(route),
+      )
+      .map(([route, requests]) => [route.replace("/e2b", "/cubeapi"), requests]),
+  ),
+  "POST /cubeapi/volumes": filtered(json({ name: "Own_Cube_Volume" })),
+};
+
+/** By method and path, as the route declares them, with `/e2b` or `/cubeapi` for those APIs. */
 export const FOREIGN_ROUTES: Readonly<Record<string, ForeignRow>> = {
   ...TEMPLATES,
   ...SANDBOXES,
   ...CLUSTER,
   ...E2B,
+  ...CUBE_API,
   ...CUBE,
 };
 

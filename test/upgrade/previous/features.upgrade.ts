@@ -11,6 +11,23 @@ async function succeeds(node: TestDaemon, ...args: string[]): Promise<string> {
   return result.stdout;
 }
 
+/** Uses CubeAPI at an upgraded node, for a template that only a node of 0.2.0 has. */
+async function useCubeApi(entry: TestDaemon, templateID: string): Promise<void> {
+  const refused = { status: 501, body: { message: expect.stringContaining("runs 0.2.0") } };
+  const timed = await entry.request("POST", "/cubeapi/sandboxes", { templateID, timeout: 60 });
+  expect(timed).toMatchObject(refused);
+  const { sandboxID } = await must(entry, "POST", "/cubeapi/sandboxes", { templateID });
+  const path = `/cubeapi/sandboxes/${String(sandboxID)}`;
+  expect(await entry.request("POST", `${path}/timeout`, { timeout: 60 })).toMatchObject(refused);
+  await must(entry, "POST", `${path}/timeout`, { timeout: -1 });
+  await must(entry, "POST", `${path}/pause`, {});
+  expect(await must(entry, "POST", `${path}/connect`, {})).toHaveProperty("envdAccessToken");
+  expect((await entry.request("POST", `${path}/resume`, {})).status).toBe(409);
+  const info = await entry.get(path);
+  expect([info["state"], info["endAt"]]).toEqual(["running", undefined]);
+  await must(entry, "DELETE", path);
+}
+
 it("serves requests about nodes of the other version, and allows a downgrade", async () => {
   const [fleet, receiver] = await Promise.all([Fleet.make(), startReceiver()]);
   onTestFinished(() => fleet.remove().finally(() => receiver.close()));
@@ -76,6 +93,7 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
       const placed = await must(entry, "POST", "/v1/sandboxes", { template_id, name: "far" });
       expect(placed).toMatchObject({ node_id, name: "far" });
       await must(entry, "DELETE", "/v1/sandboxes/far");
+      await useCubeApi(entry, template_id);
     }
     await must(entry, "DELETE", `/e2b/sandboxes/${String(started["sandboxID"])}`);
   }

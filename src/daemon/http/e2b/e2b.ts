@@ -3,14 +3,20 @@ import type { Hono } from "hono";
 import { getPath } from "hono/utils/url";
 import { AppError, type Log } from "../../../domain/index.ts";
 import { createSandboxDomains, hostName } from "../middleware/host.ts";
-import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
+import {
+  CUBE_API_BASE,
+  E2B_BASE,
+  type AppContext,
+  type AppEnv,
+  type RouteDeps,
+} from "../kit/ports.ts";
 import { BuildLogs } from "./build-logs.ts";
 import { buildRoutes } from "./build-routes.ts";
 import { cubeCompatRoutes, cubeRoutes } from "./cube-routes.ts";
 import { LogLines } from "./log-lines.ts";
 import { MetricsHistory } from "./metrics-history.ts";
 import { e2bErrorResponse } from "./error-response.ts";
-import { isE2bClient, register, type E2bRoute } from "./route.ts";
+import { isE2bClient, register, type E2bDeps, type E2bRoute } from "./route.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
 import { tagRoutes } from "./tag-routes.ts";
 import { templateRoutes } from "./template-routes.ts";
@@ -35,8 +41,10 @@ export const E2B_ROUTES: readonly E2bRoute[] = [
   ...cubeRoutes,
 ];
 
-export const isE2bPath = (path: string): boolean =>
-  path === E2B_BASE || path.startsWith(`${E2B_BASE}/`);
+const BASE = new RegExp(`^(?:${E2B_BASE}|${CUBE_API_BASE})(?=/|$)`);
+
+/** Also true for CubeSandbox's variant of the API, whose errors have the same form. */
+export const isE2bPath = (path: string): boolean => BASE.test(path);
 
 /** Returns the path for the router: at `api.DOMAIN` it has no prefix of its own. */
 export function createGetPath(allowedHosts: readonly string[]): (request: Request) => string {
@@ -64,15 +72,16 @@ export function unknownRouteResponse(c: AppContext, log: Log): Response {
     client: describeClient(c),
     sdk_version: c.req.header("package_version"),
   });
-  const route = `${method} ${path.replace(E2B_BASE, "")}`;
+  const route = `${method} ${path.replace(BASE, "")}`;
   const error = new AppError("not_found", `${route} is not served here`);
   c.set("failure", error);
   return e2bErrorResponse(error);
 }
 
-export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
+/** @returns the dependencies of the routes; undefined if the daemon has no guests and no routes */
+export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): E2bDeps | undefined {
   const { guests, services, clock, streams } = deps;
-  if (guests === undefined) return;
+  if (guests === undefined) return undefined;
   const metricsHistory = new MetricsHistory({
     clock,
     measure: (id) => services.sandboxes.stats(id),
@@ -90,5 +99,6 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
     fetch: (request, env) => app.fetch(request, env),
   });
   const own = { ...deps, guests, sandboxApi, metricsHistory, logLines, ...builds };
-  for (const route of E2B_ROUTES) register(app, route, own);
+  for (const route of E2B_ROUTES) register(app, route, own, E2B_BASE);
+  return own;
 }

@@ -2,7 +2,7 @@
 import type { Hono } from "hono";
 import { isAppError } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
+import type { AppContext, AppEnv, RouteDeps } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
 import type { SandboxApi } from "../page/sandbox-api.ts";
@@ -21,7 +21,7 @@ export interface E2bDeps extends RouteDeps {
   readonly sandboxApi: SandboxApi;
 }
 
-/** The path is below `/e2b`. */
+/** The path is below `/e2b` or `/cubeapi`. */
 export type E2bRoute = RouteDefinition & {
   readonly handle: (deps: E2bDeps, c: AppContext) => Response | Promise<Response>;
 };
@@ -37,14 +37,14 @@ function setAuditSubject({ services }: E2bDeps, c: AppContext): void {
   }
 }
 
-export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): void {
+export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps, base: string): void {
   const changesTemplate = route.method !== "get" && route.path.startsWith("/templates/{id}");
   const handle = (c: AppContext) => {
     const scoped = deps.scope(deps, c);
     if (changesTemplate) setAuditSubject(scoped, c);
     return route.handle(scoped, c);
   };
-  addRoute(app, route, handle, [E2B_BASE, `${E2B_BASE}/:version{v[0-9]}`]);
+  addRoute(app, route, handle, [base, `${base}/:version{v[0-9]}`]);
 }
 
 /** Reports whether the request is from one of E2B's own clients, which all say so. */

@@ -4,15 +4,14 @@ import {
   AppError,
   MAX_FORKS,
   assertMayWorkIn,
-  isAppError,
   isErrorCode,
-  mayWorkIn,
   sandboxTimeoutS,
-  type SandboxFilter,
+  type ResumedSandbox,
+  type ResumeSandboxRequest,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { listenerKind, type AppContext } from "../kit/ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { readE2bBody, notOffered } from "./body.ts";
@@ -24,10 +23,10 @@ import {
   toRunRequest,
   updateNetworkSchema,
 } from "./create-request.ts";
-import { readPage, readTime } from "./query.ts";
 import { toE2bError } from "./error-response.ts";
 import { pageHeaders, apiVersion, type E2bDeps, type E2bRoute } from "./route.ts";
-import { respondWithNamed, assertNetworkRules, idempotentName, startSandbox } from "./start.ts";
+import { listSandboxes } from "./sandbox-list.ts";
+import { assertNetworkRules, startOnce } from "./start.ts";
 import { findTemplate } from "./templates.ts";
 import { infoView, sandboxView } from "./views.ts";
 
@@ -57,66 +56,10 @@ const create: E2bRoute = {
     const version = apiVersion(c);
     const template = findTemplate(deps.services, body.templateID);
     const timeout = body.timeout ?? (version > 1 ? DEFAULT_TIMEOUT_S : UNVERSIONED_TIMEOUT_S);
-    const name = listenerKind(c) === "member" ? c.req.query("name") : idempotentName(c, body);
-    const wanted = {
-      ...toRunRequest({ ...body, timeout }, template.template_id),
-      ...(name === undefined ? {} : { name }),
-    };
-    try {
-      return await startSandbox(deps, c, wanted);
-    } catch (error) {
-      const isRepeated = name !== undefined && isAppError(error, "sandbox_already_exists");
-      if (!isRepeated || listenerKind(c) === "member") throw error;
-      return respondWithNamed(deps, c, name);
-    }
+    const wanted = toRunRequest({ ...body, timeout }, template.template_id);
+    return startOnce(deps, c, { body, wanted });
   },
 };
-
-/** Reads `k=v&k=v`, whose parts are encoded once more. */
-function labelsIn(metadata: string | undefined): string[] {
-  const decoded = (text: string): string => {
-    try {
-      return decodeURIComponent(text);
-    } catch {
-      return text;
-    }
-  };
-  const pairs = [...new URLSearchParams(metadata ?? "")];
-  return pairs.map(([key, value]) => `${decoded(key)}=${decoded(value)}`);
-}
-
-const STATUS_BY_STATE = { running: "RUNNING", paused: "PAUSED" } as const;
-
-/** @throws AppError invalid_request */
-function readFilter({ services }: E2bDeps, c: AppContext): SandboxFilter | undefined {
-  const states = c.req.queries("state")?.flatMap((text) => text.split(",")) ?? [];
-  const known = states.filter(
-    (state): state is keyof typeof STATUS_BY_STATE => state in STATUS_BY_STATE,
-  );
-  if (known.length < states.length) throw notOffered("state", "must be running or paused");
-  const both = apiVersion(c) > 1 ? (["running", "paused"] as const) : (["running"] as const);
-  const order = c.req.query("order") ?? "desc";
-  if (order !== "asc" && order !== "desc") throw notOffered("order", "must be asc or desc");
-  const after = readTime(c, "startedAfter");
-  const named = c.req.query("template");
-  let template: string | undefined;
-  try {
-    if (named) template = findTemplate(services, named).template_id;
-  } catch (error) {
-    if (isAppError(error, "template_not_found")) return undefined;
-    throw error;
-  }
-  return {
-    cluster: true,
-    statuses: (known.length === 0 ? both : known).map((state) => STATUS_BY_STATE[state]),
-    labels: labelsIn(c.req.query("metadata")),
-    oldest_first: order === "asc",
-    ...(template === undefined ? {} : { template }),
-    // E2B's `startedAfter` is inclusive.
-    ...(after === undefined ? {} : { started_after: new Date(after - 1).toISOString() }),
-    ...readPage(c),
-  };
-}
 
 const list: E2bRoute = {
   method: "get",
@@ -125,20 +68,9 @@ const list: E2bRoute = {
   target: "local",
   ownership: "none",
   async handle(deps, c) {
-    const filter = readFilter(deps, c);
-    if (filter === undefined) return json([]);
-    const caller = c.get("caller");
-    const found: SandboxInfo[] = [];
-    let next = filter.next_token;
-    // A page may have none of the caller's own sandboxes.
-    do {
-      const from = next === undefined ? {} : { next_token: next };
-      const page = await deps.services.sandboxes.list({ ...filter, ...from });
-      found.push(...page.items.filter((one) => mayWorkIn(caller, one)));
-      next = page.next_token;
-    } while (found.length === 0 && next !== undefined);
-    const items = found.map((sandbox) => infoView(deps.services, sandbox));
-    return json(items, 200, pageHeaders(next));
+    const { items, next } = await listSandboxes(deps, c, { showsPaused: apiVersion(c) > 1 });
+    const views = items.map((sandbox) => infoView(deps.services, sandbox));
+    return json(views, 200, pageHeaders(next));
   },
 };
 
@@ -197,6 +129,19 @@ const refresh: E2bRoute = {
 
 const memory = z.boolean().optional();
 
+/** Resumes a paused sandbox, and collects its metrics and log lines again. */
+export async function resumeMonitored(
+  deps: E2bDeps,
+  c: AppContext,
+  request: ResumeSandboxRequest,
+): Promise<ResumedSandbox> {
+  const { sandbox_id } = sandboxFor(deps, c);
+  const done = await deps.services.sandboxes.resume(sandbox_id, request, callContext(c));
+  deps.metricsHistory.follow(sandbox_id);
+  void deps.logLines.follow(done.sandbox).catch(() => undefined);
+  return done;
+}
+
 const connect = (path: string): E2bRoute => ({
   method: "post",
   path,
@@ -206,14 +151,12 @@ const connect = (path: string): E2bRoute => ({
   async handle(deps, c) {
     const schema = z.object({ timeout: sandboxTimeoutS.default(DEFAULT_TIMEOUT_S), memory });
     const body = await readE2bBody(c, schema.extend({ autoPause: z.boolean().optional() }));
-    const { sandbox_id, on_timeout } = sandboxFor(deps, c);
+    const { on_timeout } = sandboxFor(deps, c);
     if (body.autoPause === true && on_timeout !== "pause") {
       throw notOffered("autoPause", "can only be chosen when the sandbox is created");
     }
     const request = { timeout_s: body.timeout, boot: body.memory === false };
-    const done = await deps.services.sandboxes.resume(sandbox_id, request, callContext(c));
-    deps.metricsHistory.follow(sandbox_id);
-    void deps.logLines.follow(done.sandbox).catch(() => undefined);
+    const done = await resumeMonitored(deps, c, request);
     return json(await sandboxView(c, done.sandbox, deps), done.resumed ? 201 : 200);
   },
 });

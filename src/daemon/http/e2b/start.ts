@@ -1,17 +1,17 @@
 /** Starts sandboxes for E2B's clients, spread over the cluster. */
 import { createHash } from "node:crypto";
-import { json as readJson } from "node:stream/consumers";
 import {
   ANY_NODE,
   AppError,
+  isAppError,
   nodeCapabilities,
   type DriverCapability,
   type RunSandboxRequest,
+  type StartOptions,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { connectionLost, requestMember } from "../forward/client.ts";
-import { forwardingContext } from "../forward/context.ts";
-import type { AppContext } from "../kit/ports.ts";
+import { callNode } from "../forward/call-node.ts";
+import { E2B_BASE, listenerKind, type AppContext } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
 import { notOffered } from "./body.ts";
 import type { E2bDeps } from "./route.ts";
@@ -43,11 +43,17 @@ function assertOffered({ services }: E2bDeps, { on_timeout, network }: RunSandbo
   throw new AppError("driver_unsupported", what);
 }
 
+interface StartInput extends Pick<StartOptions, "among" | "prefersIdleTimeouts"> {
+  readonly wanted: RunSandboxRequest;
+  /** Path of the API in the response's `Location`. */
+  readonly base?: string;
+}
+
 /** @throws AppError as `SandboxService.run` */
-export async function startSandbox(
+async function startSandbox(
   deps: E2bDeps,
   c: AppContext,
-  wanted: RunSandboxRequest,
+  { wanted, base = E2B_BASE, ...placement }: StartInput,
 ): Promise<Response> {
   assertOffered(deps, wanted);
   const context = { ...callContext(c), signal: c.req.raw.signal };
@@ -55,37 +61,30 @@ export async function startSandbox(
     capabilities: wanted.network === undefined ? ["runsGuests"] : ["runsGuests", "networkRules"],
     withTokens: true,
     isMonitored: true,
+    ...placement,
   });
-  const headers = { location: `/e2b/sandboxes/${sandbox.sandbox_id}` };
+  const headers = { location: `${base}/sandboxes/${sandbox.sandbox_id}` };
   return json(await sandboxView(c, sandbox, deps), 201, headers);
 }
 
 /** Gets the view of another node's sandbox. @throws AppError peer_unreachable */
 async function connectThere(
-  { relay, services }: E2bDeps,
+  deps: E2bDeps,
   c: AppContext,
   { node_id, sandbox_id }: { readonly node_id: string; readonly sandbox_id: string },
 ): Promise<Response> {
-  if (relay === undefined) throw new AppError("peer_unreachable", `no way to node ${node_id}`);
-  const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
-  const response = await requestMember(relay, node_id, {
+  const response = await callNode(deps, c, {
+    nodeId: node_id,
     method: "POST",
     path: `/e2b/sandboxes/${sandbox_id}/connect`,
-    headers: { ...headers, "content-type": "application/json" },
     body: JSON.stringify({ timeout: 1 }),
-    onBehalfOf,
-    signal: c.req.raw.signal,
   });
-  const body: unknown = await readJson(response).catch((cause: unknown) => {
-    throw connectionLost(node_id, cause);
-  });
-  c.set("passedOn", true);
-  const status = response.statusCode === 200 ? 201 : (response.statusCode ?? 502);
-  return json(body, status, status >= 500 ? { "should-retry": "false" } : {});
+  const status = response.status === 200 ? 201 : response.status;
+  return json(await response.json(), status, status >= 500 ? { "should-retry": "false" } : {});
 }
 
 /** The name of a sandbox that was started with an idempotency key, equal at every node. */
-export function idempotentName(c: AppContext, body: unknown): string | undefined {
+function idempotentName(c: AppContext, body: unknown): string | undefined {
   const key = c.req.header("idempotency-key");
   if (key === undefined) return undefined;
   const parts = JSON.stringify([c.get("actor"), key, body]);
@@ -96,11 +95,7 @@ export function idempotentName(c: AppContext, body: unknown): string | undefined
  * Responds to a retried request with the sandbox that another node has started for the first one.
  * @throws AppError idempotency_in_progress while that starts
  */
-export async function respondWithNamed(
-  deps: E2bDeps,
-  c: AppContext,
-  name: string,
-): Promise<Response> {
+async function respondWithNamed(deps: E2bDeps, c: AppContext, name: string): Promise<Response> {
   const { items } = await deps.services.sandboxes.list({ cluster: true, name });
   const [sandbox] = items;
   if (sandbox === undefined || sandbox.status === "STARTING") {
@@ -110,4 +105,24 @@ export async function respondWithNamed(
     return json(await sandboxView(c, sandbox, deps), 201);
   }
   return connectThere(deps, c, sandbox);
+}
+
+/**
+ * Starts a sandbox, or responds with the sandbox of an earlier request with the same idempotency
+ * key and body.
+ * @throws AppError as `SandboxService.run`, idempotency_in_progress
+ */
+export async function startOnce(
+  deps: E2bDeps,
+  c: AppContext,
+  { body, wanted, ...options }: StartInput & { readonly body: unknown },
+): Promise<Response> {
+  const name = listenerKind(c) === "member" ? c.req.query("name") : idempotentName(c, body);
+  if (name === undefined) return startSandbox(deps, c, { wanted, ...options });
+  try {
+    return await startSandbox(deps, c, { wanted: { ...wanted, name }, ...options });
+  } catch (error) {
+    if (!isAppError(error, "sandbox_already_exists") || listenerKind(c) === "member") throw error;
+    return respondWithNamed(deps, c, name);
+  }
 }

@@ -4,6 +4,7 @@ import {
   isShared,
   qualifiedName,
   splitName,
+  type Services,
   type SnapshotInfo,
   type TemplateInfo,
 } from "../../../domain/index.ts";
@@ -93,19 +94,36 @@ const listTemplates: E2bRoute = {
   },
 };
 
+function detailView(services: Services, found: TemplateInfo) {
+  const view = templateView(services, found, ENVD_VERSION);
+  const { buildID, cpuCount, memoryMB, diskSizeMB, createdAt, updatedAt, buildStatus } = view;
+  const sizes = { cpuCount, memoryMB, diskSizeMB, envdVersion: ENVD_VERSION };
+  const build = { buildID, ...sizes, createdAt, updatedAt, status: buildStatus };
+  return { ...view, ...cubeDetail(services, found), builds: [build] };
+}
+
 const template: E2bRoute = {
   method: "get",
   path: "/templates/{id}",
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ services }, c) {
-    const found = findTemplate(services, param(c));
-    const view = templateView(services, found, ENVD_VERSION);
-    const { buildID, cpuCount, memoryMB, diskSizeMB, createdAt, updatedAt, buildStatus } = view;
-    const sizes = { cpuCount, memoryMB, diskSizeMB, envdVersion: ENVD_VERSION };
-    const build = { buildID, ...sizes, createdAt, updatedAt, status: buildStatus };
-    return json({ ...view, ...cubeDetail(services, found), builds: [build] });
+  handle: ({ services }, c) => json(detailView(services, findTemplate(services, param(c)))),
+};
+
+/** Only CubeSandbox's API has this route. A blank alias removes the name. */
+const rename: E2bRoute = {
+  method: "put",
+  path: "/templates/{id}/alias",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  async handle({ services }, c) {
+    const schema = z.object({ alias: z.string().trim().max(256).default("") });
+    const body = await readE2bBody(c, schema);
+    const { template_id } = findTemplate(services, param(c));
+    const renamed = await services.templates.rename(template_id, body.alias, callContext(c));
+    return json(detailView(services, renamed));
   },
 };
 
@@ -212,5 +230,5 @@ const teams: E2bRoute = {
 
 export const templateRoutes: readonly E2bRoute[] = [
   ...[createSnapshot, listSnapshots, listTemplates, alias, template, remove, teams],
-  ...[publish, listDefaults],
+  ...[publish, rename, listDefaults],
 ];

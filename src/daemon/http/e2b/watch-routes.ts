@@ -56,16 +56,16 @@ const metricsOfSeveral: E2bRoute = {
   },
 };
 
+export const notReady = (): Response =>
+  json({ code: 503, message: "this node is not ready; /readyz?verbose says why" }, 503);
+
 const health: E2bRoute = {
   method: "get",
   path: "/health",
   role: "open",
   target: "local",
   ownership: "none",
-  handle(deps) {
-    if (deps.health.ready().ok) return new Response(null, { status: 204 });
-    return json({ code: 503, message: "this node is not ready; /readyz?verbose says why" }, 503);
-  },
+  handle: (deps) => (deps.health.ready().ok ? new Response(null, { status: 204 }) : notReady()),
 };
 
 const toLogEntry = ({ at, text }: LogLine) => ({

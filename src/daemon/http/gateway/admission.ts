@@ -3,7 +3,7 @@
  * ones may be meant for the program in the sandbox.
  */
 import type { IncomingMessage } from "node:http";
-import type { Caller, Clock } from "../../../domain/index.ts";
+import { isAppError, type Caller, type Clock } from "../../../domain/index.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { callerHeader, parseForwardedCaller } from "../kit/forwarded-caller.ts";
 import { CALLER_HEADER, type AuthConfig, type ListenerKind } from "../kit/ports.ts";
@@ -17,12 +17,29 @@ export interface Admitted {
   readonly from: string;
   /** Describes the caller to the node that has the sandbox, which decides. */
   readonly header: string;
+  /**
+   * `X-API-Key` has a token of this cluster, which the sandbox must not see. CubeSandbox's Python
+   * SDK sends its key with every request.
+   */
+  readonly hasOwnApiKey?: boolean;
 }
 
 export type Admit = (request: IncomingMessage, listener: ListenerKind) => Admitted;
 
 export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Admit {
   const identify = createIdentify(auth, createTokenCheck(auth, clock));
+  // Limits guesses by itself, because the keys of programs in sandboxes must lock nobody out.
+  const apiKeys = createTokenCheck(auth, clock);
+  const isOwnKey = (key: string | undefined, from: string): boolean => {
+    if (key === undefined) return false;
+    try {
+      apiKeys.identify(key.trim(), from);
+      return true;
+    } catch (error) {
+      if (isAppError(error)) return false;
+      throw error;
+    }
+  };
   /** @throws AppError unauthorized for a wrong token, too_many_requests, wire_invalid */
   return ({ headers, socket }, listener) => {
     if (listener === "member") {
@@ -33,6 +50,7 @@ export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Adm
     const from = socket.remoteAddress ?? "unix";
     const token = single(headers[TOKEN_HEADER])?.trim();
     const caller = identify(listener, (name) => (name === "x-api-key" ? token : undefined), from);
-    return { caller, from, header: callerHeader({ caller, from, via: nodeId }) };
+    const hasOwnApiKey = isOwnKey(single(headers["x-api-key"]), from);
+    return { caller, from, header: callerHeader({ caller, from, via: nodeId }), hasOwnApiKey };
   };
 }

@@ -24,7 +24,12 @@ import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts
 import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { GuestDuplex } from "./duplex.ts";
-import { TRAFFIC_HEADER, admitToPorts, assertMayUsePorts } from "./port-rules.ts";
+import {
+  CUBE_TRAFFIC_HEADER,
+  TRAFFIC_HEADER,
+  admitToPorts,
+  assertMayUsePorts,
+} from "./port-rules.ts";
 import { securePort, withRequestHost } from "./port-options.ts";
 import { SandboxPorts, type ReachDeps } from "./reach.ts";
 import { sendError } from "./error-response.ts";
@@ -71,6 +76,7 @@ function headersFor(
   { isNode, door: listener, admitted }: { isNode: boolean; door: ListenerKind; admitted: Admitted },
 ): OutgoingHttpHeaders {
   const { [TOKEN_HEADER]: _token, [CALLER_HEADER]: _caller, ...passed } = endToEndHeaders(headers);
+  if (admitted.hasOwnApiKey === true) delete passed["x-api-key"];
   passed["host"] ??= single(headers[":authority"]);
   if (listener !== "member") {
     const before = headers["x-forwarded-for"];
@@ -83,7 +89,7 @@ function headersFor(
     return { ...passed, ...next, [CALLER_HEADER]: admitted.header };
   }
   const { [SANDBOX_HEADER]: _id, [PORT_HEADER]: _port, ...rest } = passed;
-  const { [TRAFFIC_HEADER]: _secret, ...others } = rest;
+  const { [TRAFFIC_HEADER]: _secret, [CUBE_TRAFFIC_HEADER]: _cube, ...others } = rest;
   return others;
 }
 
@@ -154,8 +160,11 @@ function createReach(deps: GatewayDeps) {
     if (port === ENVD_PORT && (await ports.hasAgent(sandbox))) {
       return { sandbox, from: admitted.from };
     }
-    const trafficToken = single(incoming.headers[TRAFFIC_HEADER]);
+    const trafficToken = single(
+      incoming.headers[TRAFFIC_HEADER] ?? incoming.headers[CUBE_TRAFFIC_HEADER],
+    );
     const holder = admitToPorts(deps, sandbox, { ...admitted, trafficToken });
+    deps.guests?.noteUse(sandbox.sandbox_id, client);
     const connection = await securePort(await ports.connect(sandbox, port), sandbox, port);
     if (holder !== undefined) deps.revocations.watch(holder, connection);
     const headers = headersFor(incoming, target, { isNode: false, door: listener, admitted });

@@ -16,6 +16,8 @@ import type { Admitted } from "./admission.ts";
 
 /** The sandbox's own token for its ports. */
 export const TRAFFIC_HEADER = "e2b-traffic-access-token";
+/** The name of that header at CubeSandbox. */
+export const CUBE_TRAFFIC_HEADER = "cube-traffic-access-token";
 
 /** @throws AppError unauthorized, forbidden */
 export function assertMayUsePorts(caller: Caller): void {

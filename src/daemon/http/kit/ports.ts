@@ -247,6 +247,8 @@ export const CALLER_HEADER = "x-templatecenter-caller";
 
 /** Path below which E2B's API is served. */
 export const E2B_BASE = "/e2b";
+/** Path below which CubeSandbox's variant of that API is served. */
+export const CUBE_API_BASE = "/cubeapi";
 
 /** Carries the client's Host header to the node that serves the request. */
 export const CLIENT_HOST_HEADER = "x-templatecenter-client-host";

@@ -21,8 +21,8 @@ export function namedInPath(c: AppContext): NamedInPath | undefined {
   const pattern = routePattern(c).split("/");
   const at = pattern.findIndex((part) => part === "{id}" || part === "{name}");
   if (at < 0) return undefined;
-  // The pattern lacks the version in paths of E2B's API.
-  const hasVersion = /^\/e2b\/v\d\//.test(c.req.path);
+  // The pattern lacks the version in paths of E2B's API and of CubeAPI.
+  const hasVersion = /^\/(?:e2b|cubeapi)\/v\d\//.test(c.req.path);
   const text = c.req.path.split("/")[hasVersion ? at + 1 : at];
   return text ? { noun: pattern[at - 1] ?? "", text: tryDecodeURIComponent(text) } : undefined;
 }

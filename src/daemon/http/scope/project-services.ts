@@ -29,6 +29,7 @@ function publicFact(node: NodeFact): NodeFact {
     labels: node.labels,
     driver: node.driver,
     driver_capabilities: node.driver_capabilities,
+    features: node.features,
     driver_detail: "",
     guest_image_version: node.guest_image_version,
     agent_version: node.agent_version,

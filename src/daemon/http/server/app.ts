@@ -7,6 +7,8 @@ import { AppError } from "../../../domain/index.ts";
 import { problem } from "../kit/response.ts";
 import { noteUnserved, registerCube } from "../cube/cube.ts";
 import { isForCube, cubeErrorResponse as refuseCube } from "../cube/envelope.ts";
+import { cubeApiErrorResponse, isForCubeApi, registerCubeApi } from "../cube-api/cube-api.ts";
+import { createServeOnOldNode } from "../cube-api/old-nodes.ts";
 import { accessLog, logFailure } from "../middleware/access-log.ts";
 import { createGetPath, isForE2b, unknownRouteResponse, registerE2b } from "../e2b/e2b.ts";
 import { e2bErrorResponse } from "../e2b/error-response.ts";
@@ -25,11 +27,13 @@ import { relayToNode } from "../forward/relay.ts";
 import { requestId } from "../middleware/request-id.ts";
 import { endWithToken } from "../middleware/revocation.ts";
 import { createRevocations } from "../kit/revocations.ts";
+import { noteSandboxUse } from "../middleware/sandbox-use.ts";
 import { secureHeaders } from "../middleware/secure-headers.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
 import { openApiDocument } from "../v1/openapi.ts";
 import { createGate, type Gate } from "./overload/gate.ts";
 import {
+  CUBE_API_BASE,
   E2B_BASE,
   type AppContext,
   type AppDeps,
@@ -77,6 +81,7 @@ export function createApp(given: AppDeps): HttpApp {
     const fields = { request_id: c.get("requestId"), method: c.req.method, route: routePattern(c) };
     logFailure(log, error, fields);
     if (isForCube(c)) return refuseCube(c, error);
+    if (isForCubeApi(c)) return cubeApiErrorResponse(error);
     return isForE2b(c) ? e2bErrorResponse(error) : problem(error, c.get("requestId"));
   });
   const identify = createIdentify(deps.auth, createTokenCheck(deps.auth, clock));
@@ -93,15 +98,17 @@ export function createApp(given: AppDeps): HttpApp {
     sameOrigin,
     authenticate(identify),
     endWithToken(createRevocations(deps.auth, clock)),
-    relayToNode(deps),
+    relayToNode(deps, createServeOnOldNode(deps)),
     noteSubject(deps),
     checkOwnership(deps),
+    noteSandboxUse(deps),
     bodyLimit,
   );
   app.use("/v1/*", preferWait(deps.services, clock, streams), idempotency(deps.idempotency));
   for (const route of ROUTES) route.register(app, deps);
-  app.use(`${E2B_BASE}/*`, idempotency(deps.idempotency));
-  registerE2b(app, deps);
+  for (const base of [E2B_BASE, CUBE_API_BASE]) app.use(`${base}/*`, idempotency(deps.idempotency));
+  const e2bDeps = registerE2b(app, deps);
+  if (e2bDeps !== undefined) registerCubeApi(app, e2bDeps);
   registerCube(app, deps);
   mountPage(app, deps.ui);
   const onUnmatched = unmatched(app);

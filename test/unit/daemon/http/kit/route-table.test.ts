@@ -3,6 +3,7 @@ import { IncomingMessage, ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { Hono } from "hono";
 import { expect, test } from "vitest";
+import { CUBE_API_ROUTES } from "../../../../../src/daemon/http/cube-api/cube-api.ts";
 import { CUBE_ROUTES } from "../../../../../src/daemon/http/cube/cube.ts";
 import type { CubeRoute } from "../../../../../src/daemon/http/cube/route.ts";
 import { E2B_ROUTES } from "../../../../../src/daemon/http/e2b/e2b.ts";
@@ -23,6 +24,7 @@ import { httpFixture } from "../../../../support/http-app.ts";
 const ALL: readonly RouteDefinition[] = [
   ...ROUTES.map(({ spec }) => spec),
   ...E2B_ROUTES.map((e2b) => ({ ...e2b, path: `/e2b${e2b.path}` })),
+  ...CUBE_API_ROUTES.map((cube) => ({ ...cube, path: `/cubeapi${cube.path}` })),
   ...CUBE_ROUTES,
 ];
 const label = ({ method, path }: RouteDefinition) => `${method.toUpperCase()} ${path}`;
@@ -81,6 +83,7 @@ test("only these routes need no role", () => {
   expect(select(({ role, path }) => role === "open" && !path.includes("/volumecontent/"))).toEqual([
     "GET /cube/ca/{filename}",
     "GET /cube/template/artifact/download",
+    "GET /cubeapi/health",
     "GET /e2b/health",
     "GET /healthz",
     "GET /metrics",
@@ -101,6 +104,7 @@ test("the role read allows only GET, and POST requests that change nothing", () 
 
 test("the role use reaches only its own sandboxes, and starts new ones", () => {
   expect(select(({ role, ownership }) => role === "use" && ownership === "none")).toEqual([
+    "POST /cubeapi/sandboxes",
     "POST /e2b/sandboxes",
     "POST /v1/sandbox-batches",
     "POST /v1/sandboxes",
@@ -167,7 +171,7 @@ test.each(OWNED.map((owned) => [label(owned), owned] as const))(
     // A name that equals another sandbox's id must not lend its owner to that sandbox.
     const decoy = { sandbox_id: "sb-mine", name: "sb-foreign", token_id: "mine" };
     service.sandboxes.push({ ...aSandbox(), ...decoy }, { ...aSandbox(), ...foreign });
-    for (const template of new Set([path, path.replace("/e2b", "/e2b/v2")])) {
+    for (const template of new Set([path, path.replace(/^\/(e2b|cubeapi)/, "$&/v2")])) {
       const to = (id: string) => template.replace("{id}", id).replace("{pid}", "1");
       for (const verb of method === "get" ? ["GET", "HEAD"] : [method.toUpperCase()]) {
         for (const id of ["sb-foreign", "foreign", "%66oreign"]) {

@@ -1,4 +1,5 @@
 import { expect, it } from "vitest";
+import { CUBE_API_ROUTES } from "../../../../../src/daemon/http/cube-api/cube-api.ts";
 import { CUBE_ROUTES } from "../../../../../src/daemon/http/cube/cube.ts";
 import { E2B_ROUTES } from "../../../../../src/daemon/http/e2b/e2b.ts";
 import { createProjectServices } from "../../../../../src/daemon/http/scope/project-services.ts";
@@ -17,6 +18,7 @@ yours there if projects need it. test/e2e/projects.test.ts sends the rows. Route
 const served = [
   ...ROUTES.map(({ spec }) => spec),
   ...E2B_ROUTES.map((route) => ({ ...route, path: `/e2b${route.path}` })),
+  ...CUBE_API_ROUTES.map((route) => ({ ...route, path: `/cubeapi${route.path}` })),
   ...CUBE_ROUTES,
 ].map(({ method, path }) => `${method.toUpperCase()} ${path}`);
 
