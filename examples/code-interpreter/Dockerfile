@@ -13,6 +13,9 @@ RUN useradd --create-home --shell /bin/bash user && \
 COPY *.py /opt/interpreter/
 # A sandbox is disposable, so pip may install beside Debian's packages.
 ENV LANG=C.UTF-8 PIP_BREAK_SYSTEM_PACKAGES=1
+# With false, everybody who reaches port 49999 may run code, as CubeSandbox's SDKs expect.
+ARG NEEDS_TOKEN=true
+ENV INTERPRETER_NEEDS_TOKEN=$NEEDS_TOKEN
 USER user
 WORKDIR /home/user
 # The server responds once its first kernel is ready, so every sandbox begins with that kernel.

@@ -3,6 +3,7 @@
 import json
 import os
 import select
+import socket
 import urllib.error
 import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,6 +12,8 @@ from context import Context
 
 PORT = 49999
 ENVD = "http://127.0.0.1:49983/envs"
+# CubeSandbox's SDKs send no token with their code.
+NEEDS_TOKEN = os.environ.get("INTERPRETER_NEEDS_TOKEN") != "false"
 
 default = Context(os.getcwd())
 contexts = {default.id: default}
@@ -49,6 +52,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def fetch_variables(self):
         """Also checks the caller's token: everybody may reach a sandbox's ports by default."""
+        if not NEEDS_TOKEN and self.headers["x-access-token"] is None:
+            # Only the token gives the sandbox's variables. A new name gives new random numbers.
+            return {"HOSTNAME": socket.gethostname()}
         headers = {"X-Access-Token": self.headers["x-access-token"] or ""}
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:

@@ -184,6 +184,17 @@ it("a template's alias is set and removed", async () => {
   expect((await send(`PUT ${path}`, { alias: "" })).body).toMatchObject({ aliases: [] });
 });
 
+it("an alias is taken from the template that has it", async () => {
+  const { templates, tags } = fixture.service.services;
+  const rename = templates.rename.bind(templates);
+  const moved: unknown[] = [];
+  tags.promote = async (name, request) => void moved.push([name, request]) as never;
+  templates.rename = (...call) =>
+    moved.length === 0 ? Promise.reject(new AppError("name_taken")) : rename(...call);
+  const { body } = await send(`PUT /cubeapi/templates/${TPL}/alias`, { alias: "shop" });
+  expect([body["aliases"], moved]).toEqual([["shop"], [["shop", { template_id: TPL }]]]);
+});
+
 it("the error for a mounted volume has the words by which the SDKs know it", async () => {
   fixture.service.services.volumes.delete = () => Promise.reject(new AppError("volume_in_use"));
   expect(await send("DELETE /cubeapi/volumes/data")).toMatchObject({

@@ -1,6 +1,7 @@
 /** Routes for snapshots, and those that list templates and find them by name. */
 import { z } from "zod";
 import {
+  isAppError,
   isShared,
   qualifiedName,
   splitName,
@@ -8,6 +9,7 @@ import {
   type SnapshotInfo,
   type TemplateInfo,
 } from "../../../domain/index.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { json } from "../kit/response.ts";
 import { readPages, wholeList } from "../kit/whole-list.ts";
 import { param } from "../kit/route.ts";
@@ -111,6 +113,24 @@ const template: E2bRoute = {
   handle: ({ services }, c) => json(detailView(services, findTemplate(services, param(c)))),
 };
 
+/** As at CubeSandbox, the template takes the name from another template that has it. */
+async function setAlias(
+  { templates, tags }: Services,
+  c: AppContext,
+  template_id: string,
+  alias: string,
+): Promise<TemplateInfo> {
+  const context = callContext(c);
+  try {
+    return await templates.rename(template_id, alias, context);
+  } catch (error) {
+    if (!isAppError(error, "name_taken")) throw error;
+  }
+  // Moving the tag leaves no moment in which the name means nothing.
+  await tags.promote(alias, { template_id }, context);
+  return templates.rename(template_id, alias, context);
+}
+
 /** Only CubeSandbox's API has this route. A blank alias removes the name. */
 const rename: E2bRoute = {
   method: "put",
@@ -122,8 +142,7 @@ const rename: E2bRoute = {
     const schema = z.object({ alias: z.string().trim().max(256).default("") });
     const body = await readE2bBody(c, schema);
     const { template_id } = findTemplate(services, param(c));
-    const renamed = await services.templates.rename(template_id, body.alias, callContext(c));
-    return json(detailView(services, renamed));
+    return json(detailView(services, await setAlias(services, c, template_id, body.alias)));
   },
 };
 
