@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { readBackup } from "../../src/daemon/control/backups/read.ts";
+import { readBackup, readUsage } from "../../src/daemon/control/backups/read.ts";
 import { loadConfig } from "../../src/daemon/host/config.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { longTest } from "../support/long.ts";
@@ -115,6 +115,15 @@ it("restores a whole new cluster without the registry", async () => {
   const pulls = site.registry.blobRequests;
   expect((await documented(b, "restore FILE", file("all"))).stdout).toContain("ready: 4\n");
   expect(await seenBy(b)).toEqual(before);
+  let seconds = 0;
+  for await (const rows of readUsage(await readBackup(createReadStream(file("all").FILE)))) {
+    for (const { counters } of rows) seconds += counters.sandbox_seconds;
+  }
+  expect(seconds).toBeGreaterThan(0);
+  await documented(a, "restore FILE --merge", file("small"));
+  expect(await a.items("/v1/usage?since=2020-01-01T00:00:00Z")).toMatchObject([
+    { sandbox_seconds: expect.closeTo(seconds, 2) },
+  ]);
   for (const id of ["prod", pinned, committed]) await runs(a, id);
   await runs(b, snapshot);
   expect(site.registry.blobRequests).toBe(pulls);

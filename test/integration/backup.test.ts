@@ -2,17 +2,18 @@
 import { execFileSync } from "node:child_process";
 import { gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { readBackup } from "../../src/daemon/control/backups/read.ts";
+import { readBackup, readUsage } from "../../src/daemon/control/backups/read.ts";
 import { restoreRecords } from "../../src/daemon/control/backups/restore-records.ts";
 import { captureRecords } from "../../src/daemon/control/backups/write.ts";
 import { pendingJob } from "../../src/daemon/control/jobs/job-record.ts";
 import {
   AWAITS_RESTORE,
+  BUNDLE_FILE_BYTES,
   emptyBackup,
   promoteTag,
   restoredTag,
   toCarrier,
-  BUNDLE_FILE_BYTES,
+  addCounters,
   type BackupHeader,
   type AccessToken,
 } from "../../src/domain/index.ts";
@@ -61,6 +62,39 @@ it("says what to do with a bundle, and with a newer format", async () => {
   await expect(read(await createBundle(file))).rejects.toThrow("templatecenter import");
   const newer = member("backup.json", Buffer.from(JSON.stringify({ ...header, version: 2 })));
   await expect(read(Buffer.concat([...newer]))).rejects.toThrow("install a newer one");
+});
+
+const usageRow = {
+  hour: "2026-11-21T12:00:00.000Z",
+  ledger: "l",
+  project: "acme",
+  counters: addCounters({ cpu_seconds: 1.5 }, undefined),
+};
+const withUsage = (change: object = {}) =>
+  createBackup(file, {
+    header,
+    async *readUsage() {
+      yield [{ ...usageRow, ...change }];
+    },
+  });
+
+it("stores usage as an owner record, which earlier releases accept and leave out", async () => {
+  const input = await withUsage();
+  const text = gunzipSync(execFileSync("tar", ["-xOf", "-", "records.jsonl.gz"], { input }));
+  const line = text.toString().trimEnd().split("\n").at(-1)!;
+  expect(JSON.parse(line)).toMatchObject({ kind: "cluster", id: "owner-usage" });
+  expect(parseLine(line)).toBeUndefined();
+  expect((await readUsage(await read(input)).next()).value).toEqual([usageRow]);
+});
+
+it.each([
+  { hour: "2026-11-21T12:30:00.000Z" },
+  { hour: "2026-13" },
+  { project: "a/b" },
+  { counters: { ...usageRow.counters, cpu_seconds: -1 } },
+  { counters: {} },
+])("refuses usage with %j", async (change) => {
+  await expect(read(await withUsage(change))).rejects.toThrow("usage is invalid");
 });
 
 const carrier = toCarrier("token", "a", token("a"));

@@ -21,6 +21,7 @@ import type { Work } from "./builds.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
+import type { Usage } from "./usage.ts";
 
 type Settings = BackupHeader["settings"];
 
@@ -76,11 +77,12 @@ type BackupDeps = Pick<Runtime, "driver" | "replicas"> &
   Pick<Work, "files" | "artifacts"> & {
     readonly services: Pick<Services, "templates" | "bundles">;
     readonly bucket: BucketRestore | undefined;
+    readonly usage: Usage["reports"];
   };
 
 export function openBackups(
   state: State,
-  { services, driver, replicas, files, artifacts, bucket }: BackupDeps,
+  { services, driver, replicas, files, artifacts, bucket, usage }: BackupDeps,
   opened: Closers,
 ): Backups {
   const { config, clock, random } = state;
@@ -106,6 +108,7 @@ export function openBackups(
       yield* writeBackup({
         header: await createHeader(state, wanted),
         records: captureRecords(state.catalog),
+        readUsage: (warnings) => usage.history(warnings),
         async open(id) {
           await clock.sleep(0);
           return services.bundles.export(id, context);
@@ -118,7 +121,7 @@ export function openBackups(
       try {
         const { restoreBackup } = await import("../control/backups/restore.ts");
         const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing, bucket };
-        return await restoreBackup(all, source, options);
+        return await restoreBackup({ ...all, usage }, source, options);
       } finally {
         isRestoring = false;
       }

@@ -122,7 +122,13 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   let apiTokens = await readTokens(config);
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const restoring = { ...runtime, ...work, services, bucket: bucket?.restore };
+  const restoring = {
+    ...runtime,
+    ...work,
+    services,
+    bucket: bucket?.restore,
+    usage: core.usage.reports,
+  };
   const backups = openBackups(state, restoring, opened);
   const served = {
     catalog,

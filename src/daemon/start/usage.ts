@@ -2,7 +2,7 @@
 import { sumByProject, type UsageService } from "../../domain/index.ts";
 import { Ledger } from "../control/usage/ledger.ts";
 import { UsageMeter } from "../control/usage/usage-meter.ts";
-import { createUsageReports } from "../control/usage/usage-reports.ts";
+import { createUsageReports, type UsageReports } from "../control/usage/usage-reports.ts";
 import type { Work } from "./builds.ts";
 import { forModule } from "./deps.ts";
 import { createHoldings } from "./disk-use.ts";
@@ -12,6 +12,7 @@ import type { State } from "./state.ts";
 export interface Usage {
   readonly service: UsageService;
   readonly meter: UsageMeter;
+  readonly reports: Pick<UsageReports, "history" | "restore">;
   /** Counts up to now, copies other members' usage, and deletes old rows. */
   round(): Promise<void>;
 }
@@ -52,6 +53,7 @@ export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
   const began = { at: clock.now(), monotonic: clock.monotonic() };
   return {
     meter,
+    reports,
     service: {
       quota: (project) => quotas.status(project),
       report: (request) => reports.report(request),

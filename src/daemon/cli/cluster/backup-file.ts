@@ -69,6 +69,7 @@ export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: t
     tags: records.tag.size,
     tokens: records.token.size,
     files,
+    usage_rows: backup.usage.rows,
   };
   const warnings = [...header.warnings];
   const exposed = all.filter((one) => isIrreplaceable(one, records)).length;

@@ -21,6 +21,7 @@ import {
 import { MANIFEST } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
 import { Members, NOWHERE, readEnd, readFile, type FileSink } from "../bundles/read.ts";
+import type { HourRow } from "../usage/ledger.ts";
 import {
   BACKUP_SUM,
   END,
@@ -34,10 +35,13 @@ import {
   refusalReason,
 } from "./format.ts";
 import { parseLine } from "./record-lines.ts";
+import { isUsageLine, parseUsageLine } from "./usage-lines.ts";
 
 export interface Backup {
   readonly header: BackupHeader;
   readonly records: BackupRecords;
+  /** The members with usage stay compressed, because a year may have millions of rows. */
+  readonly usage: { readonly rows: number; readonly members: readonly Buffer[] };
   /** Templates and snapshots with files. Others may share their root filesystems. */
   readonly manifests: readonly BundleManifest[];
   readonly missing: readonly BackupTrouble[];
@@ -77,19 +81,39 @@ function addRecord(records: BackupRecords, line: string): void {
   byId.set(record.id, record.value);
 }
 
+const decompress = (bytes: Buffer): Promise<Buffer> =>
+  promisify(gunzip)(bytes, { maxOutputLength: TEXT_BYTES }).catch((cause: unknown) =>
+    Promise.reject(invalid("its records cannot be decompressed", cause)),
+  );
+
+const splitLines = (text: Buffer): string[] => text.toString().trimEnd().split("\n");
+
+export async function* readUsage({ usage }: Backup): AsyncGenerator<HourRow[]> {
+  for (const bytes of usage.members) {
+    yield* splitLines(await decompress(bytes))
+      .filter(isUsageLine)
+      .map(parseUsageLine);
+  }
+}
+
 async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promise<Backup> {
   const members = new Members(input);
   const header = await readHeader(members);
   const records = emptyBackup();
+  const usage = { rows: 0, members: [] as Buffer[] };
   const next = () => members.next([RECORDS, MANIFEST, END], TEXT);
   let member = await next();
   for (let total = 0; member.name === RECORDS; member = await next()) {
-    const text = await promisify(gunzip)(member.bytes, { maxOutputLength: TEXT_BYTES }).catch(
-      (cause: unknown) => Promise.reject(invalid("its records cannot be decompressed", cause)),
-    );
+    const text = await decompress(member.bytes);
     total += text.length;
     if (total > RECORDS_BYTES) throw invalid(`its records exceed ${RECORDS_BYTES} bytes`);
-    for (const line of text.toString().trimEnd().split("\n")) addRecord(records, line);
+    const rowsBefore = usage.rows;
+    for (const line of splitLines(text)) {
+      if (isUsageLine(line)) usage.rows += parseUsageLine(line).length;
+      else addRecord(records, line);
+    }
+    // A copy, because the bytes may be a part of a larger buffer.
+    if (usage.rows > rowsBefore) usage.members.push(Buffer.from(member.bytes));
   }
   const manifests: BundleManifest[] = [];
   const digests = new Set<string>();
@@ -104,7 +128,7 @@ async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promi
   }
   const { missing } = checked(backupEndSchema, parseJson(member.bytes.toString(), END), END);
   await readEnd(input, BACKUP_SUM, sum);
-  return { header, records, manifests, missing };
+  return { header, records, usage, manifests, missing };
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Restores a backup: checks all of it, adds its records and files, and has the replicas made. */
+/** Restores a backup: checks all of it, adds its records, usage and files, and has replicas made. */
 import {
   AWAITS_RESTORE,
   AppError,
@@ -15,7 +15,8 @@ import {
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import { listReplicas } from "../records/records.ts";
-import { readBackup, type Backup } from "./read.ts";
+import type { UsageReports } from "../usage/usage-reports.ts";
+import { readBackup, readUsage, type Backup } from "./read.ts";
 import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { restoreRecords, type RecordDeps } from "./restore-records.ts";
 import type { Rebuilder } from "./rebuild.ts";
@@ -34,6 +35,7 @@ export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly rebuilder: Pick<Rebuilder, "begin">;
   readonly bucket: BucketRestore | undefined;
+  readonly usage: Pick<UsageReports, "restore">;
   /** Names the saved settings that are not in force here. */
   readonly differing: (saved: BackupHeader["settings"]) => readonly string[];
 }
@@ -129,6 +131,7 @@ export async function restoreBackup(
     const backup = await readBackup(admitted(), files.begin);
     await files.finish();
     const { warnings, ...counts } = await restoreRecords(deps, backup.records, isInUse);
+    await deps.usage.restore(readUsage(backup));
     const lost = await findLost(deps, backup);
     const bucket = await deps.bucket?.list().then(
       () => deps.bucket,

@@ -1,5 +1,5 @@
 /**
- * Writes a backup as a stream: the records, then the requested files. A record or file that a
+ * Writes a backup as a stream: the records, usage, and then the requested files. A record or file that a
  * restore would refuse is left out and named in the backup, so that the rest can be restored.
  */
 import { promisify } from "node:util";
@@ -8,15 +8,16 @@ import {
   BUNDLE_MANIFEST_BYTES,
   CLUSTER,
   CONFIG_ID,
+  AppError,
+  RECORD_KINDS,
   encodeChunkManifest,
   errorText,
   isAppError,
   isInService,
   isIrreplaceable,
-  AppError,
-  RECORD_KINDS,
   backupHeaderSchema,
   parseBundleManifest,
+  slices,
   type BackupHeader,
   type BackupTrouble,
   type Catalog,
@@ -28,6 +29,7 @@ import { MANIFEST, SIGNATURE, chunksName, segmentName, splitSegments } from "../
 import { BundleInput } from "../bundles/input.ts";
 import { Members, readChunks } from "../bundles/read.ts";
 import { member, withEnd } from "../bundles/write.ts";
+import type { HourRow } from "../usage/ledger.ts";
 import {
   BACKUP_SUM,
   BATCH_CHARACTERS,
@@ -40,6 +42,7 @@ import {
   refusalReason,
 } from "./format.ts";
 import { formatLine, isBackupKind } from "./record-lines.ts";
+import { USAGE_LINE_ROWS, formatUsageLine } from "./usage-lines.ts";
 
 /** Records by stored kind and id. */
 type CapturedRecords = { readonly [K in RecordKind]: Map<string, RecordValues[K]> };
@@ -49,6 +52,8 @@ const MAX_WARNINGS = 100;
 export interface BackupContent {
   readonly header: BackupHeader;
   readonly records: CapturedRecords;
+  /** Reads the usage of all members. @param warnings gets what may be missing */
+  readonly readUsage?: (warnings: string[]) => AsyncIterable<readonly HourRow[]>;
   /** Exports a template or snapshot from any node that has its files. */
   readonly open: (templateId: string) => Promise<Export>;
 }
@@ -91,8 +96,15 @@ function* batchRecords(records: CapturedRecords, warnings: string[]): Generator<
   if (text !== "") yield text;
 }
 
+async function* batchUsage(content: BackupContent, warnings: string[]): AsyncGenerator<string> {
+  for await (const rows of content.readUsage?.(warnings) ?? []) {
+    for (const some of slices(rows, USAGE_LINE_ROWS)) yield formatUsageLine(some);
+  }
+}
+
 /** The header names the records that are left out, so all batches are compressed before it. */
-async function* writeRecords({ header, records }: BackupContent): AsyncGenerator<Uint8Array> {
+async function* writeRecords(content: BackupContent): AsyncGenerator<Uint8Array> {
+  const { header, records } = content;
   const warnings = [...header.warnings];
   const batches: Buffer[] = [];
   let total = 0;
@@ -108,6 +120,16 @@ async function* writeRecords({ header, records }: BackupContent): AsyncGenerator
   }
   const more = warnings.splice(MAX_WARNINGS).length;
   if (more > 0) warnings.push(`${more} more records are left out`);
+  for await (const text of batchUsage(content, warnings)) {
+    total += Buffer.byteLength(text);
+    if (total > RECORDS_BYTES) {
+      warnings.push(
+        `the latest usage is left out: a backup holds at most ${RECORDS_BYTES} bytes of records and usage`,
+      );
+      break;
+    }
+    batches.push(await promisify(gzip)(text));
+  }
   yield* member(HEADER, toJson(checked(backupHeaderSchema, { ...header, warnings }, HEADER)));
   for (const batch of batches) yield* member(RECORDS, batch);
 }

@@ -1,14 +1,16 @@
 /**
  * Stores usage in local rows: one for each hour, ledger and project. A ledger is what one data
- * folder has counted. A node has its own, and copies of those of some other members. Counters only
- * grow.
+ * folder has counted. A node has its own, and copies of those of some other members and of
+ * those in restored backups. Counters only grow.
  */
 import {
   HOUR_MS,
   LIMITS,
+  KeyedLock,
   addCounters,
   hourStart,
   splitByHour,
+  combineCounters,
   type Catalog,
   type Clock,
   type LocalWrite,
@@ -27,6 +29,16 @@ export interface HourRow {
 export const rowKey = ({ hour, ledger, project }: Omit<HourRow, "counters">): string =>
   `${hour}/${ledger}/${project}`;
 
+/** Keeps one of several copies of each row. The newest copy has the greatest counters. */
+export function newestRows(rows: readonly HourRow[]): HourRow[] {
+  const newest = new Map<string, HourRow>();
+  for (const row of rows) {
+    const counters = combineCounters(newest.get(rowKey(row))?.counters, row.counters, Math.max);
+    newest.set(rowKey(row), { ...row, counters });
+  }
+  return [...newest.values()];
+}
+
 const toWrite = (row: HourRow): LocalWrite => ({
   table: "setting",
   key: PREFIX + rowKey(row),
@@ -36,6 +48,8 @@ const toWrite = (row: HourRow): LocalWrite => ({
 export class Ledger {
   readonly #catalog: Pick<Catalog, "table" | "merge">;
   readonly #clock: Pick<Clock, "now">;
+  /** Writes read their rows first, and a backup may have rows of this node's own ledger. */
+  readonly #lock = new KeyedLock();
   /** What was counted since the last write, by `HOUR/PROJECT`. */
   #unwritten = new Map<string, Partial<UsageCounters>>();
 
@@ -71,10 +85,14 @@ export class Ledger {
 
   /**
    * Writes what was counted, in one batch with the row that says up to when. After a failure the
-   * amounts are kept for the next write. Only one write may run at a time.
+   * amounts are kept for the next write.
    * @throws AppError catalog_degraded
    */
-  async write(ledger: string, checkpoint: LocalWrite): Promise<void> {
+  write(ledger: string, checkpoint: LocalWrite): Promise<void> {
+    return this.#lock.run("", () => this.#write(ledger, checkpoint));
+  }
+
+  async #write(ledger: string, checkpoint: LocalWrite): Promise<void> {
     const taken = this.#unwritten;
     this.#unwritten = new Map();
     try {
@@ -94,9 +112,20 @@ export class Ledger {
     }
   }
 
-  /** Stores rows of another member's ledger, with the row that says how far they were copied. */
-  async keepCopies(rows: readonly HourRow[], position: LocalWrite): Promise<void> {
-    await this.#catalog.merge([], { local: [...rows.map(toWrite), position], sync: false });
+  /**
+   * Stores copies of rows, and lowers no counter. A copy that arrives twice thus counts once.
+   * @param position a row that says how far the copying has come
+   */
+  keepCopies(rows: readonly HourRow[], position?: LocalWrite): Promise<void> {
+    return this.#lock.run("", async () => {
+      const stored = rows.map(async (row) => {
+        const counters = await this.#catalog.table("setting").get(PREFIX + rowKey(row));
+        return counters === undefined ? [] : [{ ...row, counters: counters as UsageCounters }];
+      });
+      const local = newestRows([...rows, ...(await Promise.all(stored)).flat()]).map(toWrite);
+      if (position !== undefined) local.push(position);
+      await this.#catalog.merge([], { local, sync: false });
+    });
   }
 
   /** @param after an hour, whose rows are included, or the key of the last row that was read */

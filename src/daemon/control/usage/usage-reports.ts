@@ -22,12 +22,17 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import { rowKey, type HourRow, type Ledger } from "./ledger.ts";
+import { newestRows, rowKey, type HourRow, type Ledger } from "./ledger.ts";
+import { readHistory } from "./usage-history.ts";
 import type { UsageMeter } from "./usage-meter.ts";
 
 const COPIES = 2;
 const COPY_PAGE = 2_000;
 const POSITION = "usage-copied/";
+/** Row with an id that changes at each restore on this node. */
+const RESTORE_ID = "usage-restore-id";
+/** Rows with the last such id of each member whose rows were copied. */
+const COPIED_RESTORE = "usage-copied-restore/";
 
 const word = z.string().max(512);
 const keyPart = word.regex(/^[^/]*$/);
@@ -49,17 +54,17 @@ const usageProtocol = defineProtocol({
   methods: {
     /** Sums of every ledger that the node has. */
     sums: { request: querySchema, response: z.object({ rows: rowsSchema }), timeoutMs: 30_000 },
-    /** A page of the node's own ledger. */
+    /** A page of the node's own ledger, or of all ledgers of a node that has a `restore_id`. */
     rows: {
-      request: z.object({ after: word }),
-      response: z.object({ ledger: word, rows: rowsSchema }),
+      request: z.object({ after: word, all: z.boolean().optional() }),
+      response: z.object({ ledger: word, rows: rowsSchema, restore_id: word.optional() }),
       timeoutMs: 30_000,
     },
   },
 });
 
 export interface UsageReportDeps extends NodeDeps<
-  "clock" | "catalog" | "transport" | "members" | "isUp"
+  "clock" | "random" | "catalog" | "transport" | "members" | "isUp"
 > {
   readonly ledger: Ledger;
   readonly meter: Pick<UsageMeter, "update" | "ledgerId">;
@@ -70,6 +75,10 @@ export interface UsageReports {
   report(request: UsageRequest): Promise<UsageReport>;
   /** Fetches what is new in the ledgers that this node copies. Never rejects. */
   copy(): Promise<void>;
+  /** Reads the rows of all members, each once. @param warnings gets what may be missing */
+  history(warnings: string[]): AsyncIterable<readonly HourRow[]>;
+  /** Adds the rows of a backup. What the cluster has counted already does not count again. */
+  restore(pages: AsyncIterable<readonly HourRow[]>): Promise<void>;
 }
 
 /** @throws AppError invalid_request */
@@ -113,15 +122,10 @@ async function sumRows(
   return [...sums.values()];
 }
 
-/** Adds up the ledgers. Of several copies of one ledger, the newest has the greatest counters. */
+/** Adds up the ledgers, each once. */
 function mergeLedgers(rows: readonly HourRow[]): UsageRow[] {
-  const newest = new Map<string, HourRow>();
-  for (const row of rows) {
-    const counters = combineCounters(newest.get(rowKey(row))?.counters, row.counters, Math.max);
-    newest.set(rowKey(row), { ...row, counters });
-  }
   const sums = new Map<string, UsageRow>();
-  for (const { hour, project, counters } of newest.values()) {
+  for (const { hour, project, counters } of newestRows(rows)) {
     const key = `${hour}/${project}`;
     sums.set(key, { project, period_start: hour, ...addCounters(sums.get(key), counters) });
   }
@@ -132,22 +136,43 @@ function mergeLedgers(rows: readonly HourRow[]): UsageRow[] {
 }
 
 export function createUsageReports(deps: UsageReportDeps): UsageReports {
-  const { transport, members, catalog, ledger, meter, isUp, clock } = deps;
+  const { transport, members, catalog, ledger, meter, isUp, clock, random } = deps;
   const handlers: RpcHandlers<typeof usageProtocol.methods> = {
     async sums(query) {
       await meter.update();
       return { rows: await sumRows(ledger, query) };
     },
-    async rows({ after }) {
+    async rows({ after, all = false }) {
       const rows: HourRow[] = [];
       for await (const row of ledger.rows(after)) {
-        if (row.ledger === meter.ledgerId && rows.push(row) === COPY_PAGE) break;
+        if ((all || row.ledger === meter.ledgerId) && rows.push(row) === COPY_PAGE) break;
       }
-      return { ledger: meter.ledgerId, rows };
+      const restore_id = (await catalog.table("setting").get(RESTORE_ID)) as string | undefined;
+      return { ledger: meter.ledgerId, rows, restore_id };
     },
   };
   serveRpc(transport, usageProtocol, handlers);
   const client = createRpcClient(deps, usageProtocol, handlers);
+
+  const readSums = async (nodeId: string, query: Query): Promise<HourRow[]> => {
+    if (nodeId !== members.self && !isUp(nodeId)) throw new Error("it seems to be down");
+    return (await client.call(nodeId, "sums", query)).rows;
+  };
+
+  /** Copies all rows of a member once after each restore there: no other node may have them. */
+  const copyRestored = async (nodeId: string, restoreId: string): Promise<void> => {
+    const key = COPIED_RESTORE + nodeId;
+    if ((await catalog.table("setting").get(key)) === restoreId) return;
+    for (let after = ""; ;) {
+      const { rows } = await client.call(nodeId, "rows", { after, all: true });
+      const last = rows[COPY_PAGE - 1];
+      if (last === undefined) {
+        return ledger.keepCopies(rows, { table: "setting", key, value: restoreId });
+      }
+      await ledger.keepCopies(rows);
+      after = rowKey(last);
+    }
+  };
 
   const copyFrom = async (nodeId: string): Promise<void> => {
     const key = POSITION + nodeId;
@@ -157,6 +182,7 @@ export function createUsageReports(deps: UsageReportDeps): UsageReports {
     // before.
     let after = known === undefined ? "" : hourStart(Date.parse(known.hour) - HOUR_MS);
     let page = await client.call(nodeId, "rows", { after });
+    if (page.restore_id !== undefined) await copyRestored(nodeId, page.restore_id);
     // Another data folder has the node's name now.
     if (after !== "" && page.ledger !== known?.ledger)
       page = await client.call(nodeId, "rows", { after: "" });
@@ -179,8 +205,7 @@ export function createUsageReports(deps: UsageReportDeps): UsageReports {
       const found = await Promise.all(
         [members.self, ...members.others()].map(async (nodeId) => {
           try {
-            if (nodeId !== members.self && !isUp(nodeId)) throw new Error("it seems to be down");
-            return (await client.call(nodeId, "sums", query)).rows;
+            return await readSums(nodeId, query);
           } catch (error) {
             if (nodeId === members.self || isAppError(error, "invalid_request")) throw error;
             unanswered.push({ node_id: nodeId, reason: errorText(error) });
@@ -197,6 +222,23 @@ export function createUsageReports(deps: UsageReportDeps): UsageReports {
       const ring = [...others.slice(before.length), ...before];
       // The next round asks a node again that does not respond now.
       await Promise.allSettled(ring.slice(-COPIES).filter(isUp).map(copyFrom));
+    },
+    history: (warnings) =>
+      readHistory(
+        {
+          nodeIds: [members.self, ...members.others()],
+          readHours: (nodeId, since, until) => readSums(nodeId, { since, until, period: "hour" }),
+        },
+        warnings,
+      ),
+    async restore(pages) {
+      let hasRows = false;
+      for await (const rows of pages) {
+        await ledger.keepCopies(rows);
+        hasRows = true;
+      }
+      // This write also flushes the rows.
+      if (hasRows) await catalog.table("setting").put(RESTORE_ID, random.uuid());
     },
   };
 }

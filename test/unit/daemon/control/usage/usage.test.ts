@@ -1,5 +1,7 @@
 /** Tests the counting of usage over a real catalog, with a clock that the test moves. */
 import { expect, test, vi } from "vitest";
+import { readBackup, readUsage } from "../../../../../src/daemon/control/backups/read.ts";
+import { captureRecords, writeBackup } from "../../../../../src/daemon/control/backups/write.ts";
 import { createEventHub } from "../../../../../src/daemon/control/records/events.ts";
 import { Ledger } from "../../../../../src/daemon/control/usage/ledger.ts";
 import { UsageMeter } from "../../../../../src/daemon/control/usage/usage-meter.ts";
@@ -10,11 +12,15 @@ import {
 import {
   HOUR_MS,
   LIMITS,
+  addCounters,
+  hourStart,
   type SandboxInfo,
   type UsageRequest,
 } from "../../../../../src/domain/index.ts";
 import { openCatalog } from "../../../../../src/storage/index.ts";
+import { HEADER } from "../../../../support/backup.ts";
 import { realRandom as random } from "../../../../support/http-app.ts";
+import { longTest } from "../../../../support/long.ts";
 import { manualClock, memoryDatabase, recordedLog } from "../../../../support/storage.ts";
 
 const BEGIN = Date.parse("2026-01-31T23:30:00Z");
@@ -62,6 +68,7 @@ async function makeHost(self = "a", members = new Map<string, Handler>()) {
       ledger,
       meter,
       clock,
+      random,
       isUp: () => true,
       members: {
         self,
@@ -201,4 +208,91 @@ test("rows are deleted when they are too old", async () => {
   expect(await items()).toMatchObject([{ sandbox_seconds: 3_600 }]);
   await ledger.trim(clock.now());
   expect(await items()).toMatchObject([{ sandbox_seconds: 1_800 }]);
+});
+
+type Host = Awaited<ReturnType<typeof makeHost>>;
+
+const backUp = ({ reports }: Host) =>
+  readBackup(
+    writeBackup({
+      header: { ...HEADER, files: "none" },
+      records: captureRecords({ list: () => [] }),
+      readUsage: (warnings) => reports.history(warnings),
+      open: () => Promise.reject(new Error("the backup has no files")),
+    }),
+  );
+
+async function use(host: Host, seconds: number): Promise<void> {
+  host.set("RUNNING");
+  host.pass(seconds);
+  host.set("DELETED");
+  await host.meter.update();
+}
+
+test("a backup has each member's usage once, and no restore counts it twice", async () => {
+  const members = new Map<string, Handler>();
+  const [a, b] = [await makeHost("a", members), await makeHost("b", members)];
+  await use(a, 100);
+  await use(b, 20);
+  await a.reports.copy();
+  await use(b, 3);
+  const backup = await backUp(a);
+  expect(backup).toMatchObject({ usage: { rows: 2 }, header: { warnings: [] } });
+  await use(a, 1_000);
+  for (const node of [a, b, a]) await node.reports.restore(readUsage(backup));
+  for (const node of [a, b]) await node.reports.copy();
+  expect(await a.items()).toMatchObject([{ sandbox_seconds: 1_123 }]);
+
+  // The new node has the name of a lost node, and counts in the same hour.
+  const fresh = await makeHost("a");
+  await use(fresh, 7);
+  for (let count = 0; count < 2; count++) await fresh.reports.restore(readUsage(backup));
+  expect(await fresh.items()).toMatchObject([{ sandbox_seconds: 130, cpu_seconds: 260 }]);
+});
+
+test("restored usage outlives the restoring node, also at a member that joins later", async () => {
+  const lost = await makeHost();
+  await use(lost, 100);
+  const members = new Map<string, Handler>();
+  const a = await makeHost("a", members);
+  await a.reports.restore(readUsage(await backUp(lost)));
+  const b = await makeHost("b", members);
+  await b.reports.copy();
+  b.pass(1);
+  expect(await b.items()).toMatchObject([{ sandbox_seconds: 100 }]);
+  members.delete("a");
+  expect(await b.items()).toMatchObject([{ sandbox_seconds: 100 }]);
+});
+
+test("a backup names a member that does not respond, and has the copy of its usage", async () => {
+  const members = new Map<string, Handler>();
+  const [a, b] = [await makeHost("a", members), await makeHost("b", members)];
+  await use(b, 20);
+  await a.reports.copy();
+  members.set("b", () => Promise.reject(new Error("no route")));
+  const warnings = [
+    expect.stringContaining("the usage of b is missing, or only known from a copy"),
+  ];
+  expect(await backUp(a)).toMatchObject({ usage: { rows: 1 }, header: { warnings } });
+});
+
+longTest("a backup has more rows than one report may have, and members copy them all", async () => {
+  const [from, to] = [new Map<string, Handler>(), new Map<string, Handler>()];
+  const [a, b] = [await makeHost("a", from), await makeHost("b", from)];
+  const count = LIMITS.usageRows + 1;
+  await b.ledger.keepCopies(
+    Array.from({ length: count }, (_, at) => ({
+      hour: hourStart(BEGIN - (at % 500) * HOUR_MS),
+      ledger: "lost",
+      project: `p${Math.floor(at / 500)}`,
+      counters: addCounters({ sandbox_seconds: 1 }, undefined),
+    })),
+  );
+  const backup = await backUp(a);
+  expect(backup).toMatchObject({ usage: { rows: count }, header: { warnings: [] } });
+  const [c, d] = [await makeHost("c", to), await makeHost("d", to)];
+  await c.reports.restore(readUsage(backup));
+  await d.reports.copy();
+  to.delete("c");
+  expect((await d.items()).reduce((sum, row) => sum + row.sandbox_seconds, 0)).toBe(count);
 });
