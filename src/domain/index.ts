@@ -23,6 +23,8 @@ export * from "./base/duration.ts";
 export type * from "./base/effects.ts";
 export * from "./base/errors.ts";
 export * from "./base/event.ts";
+export * from "./base/fair-queue.ts";
+export * from "./base/fair-shares.ts";
 export * from "./base/fields.ts";
 export * from "./base/groups.ts";
 export * from "./base/ids.ts";

@@ -3,7 +3,15 @@
  * memory: a crash ends the request, and so releases its key.
  */
 import { hash } from "node:crypto";
-import { AppError, LIMITS, type Catalog, type Clock, type LocalTable } from "../domain/index.ts";
+import {
+  AppError,
+  LIMITS,
+  FairShares,
+  projectField,
+  type Catalog,
+  type Clock,
+  type LocalTable,
+} from "../domain/index.ts";
 
 export type IdempotencyState =
   { readonly state: "new" } | { readonly state: "replay"; readonly answer: unknown };
@@ -15,8 +23,11 @@ export interface IdempotencyStore {
    * @throws AppError idempotency_mismatch, idempotency_in_progress, idempotency_answer_dropped
    */
   begin(key: string, bodyHash: string): Promise<IdempotencyState>;
-  /** Stores the response (any JSON value) for replays. Valid only after `begin` returned "new". */
-  finish(key: string, response: unknown): Promise<void>;
+  /**
+   * Stores the response (any JSON value) for replays. Valid only after `begin` returned "new".
+   * @param project the caller's project, whose tokens share one part of the space
+   */
+  finish(key: string, response: unknown, project?: string): Promise<void>;
   /** Releases the key of a request that failed without effect. */
   abandon(key: string): void;
   /** Drops expired responses; returns how many. */
@@ -27,6 +38,7 @@ interface StoredResponse {
   readonly body_hash: string;
   readonly at: number;
   readonly answer: unknown;
+  readonly project?: string | undefined;
   /** The response was too large to be kept any longer. */
   readonly dropped?: boolean;
 }
@@ -99,15 +111,16 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
         if (!isNew) running.delete(id);
       }
     },
-    async finish(key, response) {
+    async finish(key, response, project) {
       const id = rowKey(key);
       const bodyHash = running.get(id);
       if (bodyHash === undefined) {
         throw new AppError("internal", "finish needs an idempotency key that is running");
       }
       try {
-        await table.put(id, { body_hash: bodyHash, at: clock.now(), answer: response ?? null });
-        await large.added(id, JSON.stringify(response ?? null).length);
+        const row = { body_hash: bodyHash, at: clock.now(), answer: response ?? null };
+        await table.put(id, { ...row, ...projectField({ project }) });
+        await large.added(toLargeRow(id, { ...row, project }));
       } finally {
         running.delete(id);
       }
@@ -120,6 +133,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       for await (const [id, row] of table.range()) {
         if (isStoredResponse(row) && isFresh(row)) continue;
         await table.delete(id);
+        await large.removed(id);
         dropped++;
       }
       return dropped;
@@ -127,59 +141,62 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
   };
 }
 
-/** Finds the oldest row of the caller whose rows take the most space, other than `kept`. */
-function findSurplus(sizes: ReadonlyMap<string, number>, kept: string): string | undefined {
-  const callers = new Map<string, { readonly oldest: string; total: number }>();
-  for (const [id, size] of sizes) {
-    if (id === kept) continue;
-    const caller = id.slice(0, CALLER_CHARACTERS);
-    const known = callers.get(caller) ?? { oldest: id, total: 0 };
-    known.total += size;
-    callers.set(caller, known);
-  }
-  return [...callers.values()].sort((a, b) => b.total - a.total)[0]?.oldest;
+interface LargeRow {
+  readonly id: string;
+  /** The project, or the caller for those of the operator. */
+  readonly owner: string;
+  readonly at: number;
+  readonly size: number;
 }
+
+/** Returns undefined for a small response. */
+function toLargeRow(id: string, { answer, at, project }: StoredResponse): LargeRow | undefined {
+  const size = JSON.stringify(answer).length;
+  const owner = project ?? `/${id.slice(0, CALLER_CHARACTERS)}`;
+  return size < LARGE_CHARACTERS ? undefined : { id, owner, at, size };
+}
+
+type Shares = FairShares<string, undefined>;
 
 /** Bounds the space of large responses: a client may send many large requests with a key each. */
 class LargeResponses {
   readonly #table: LocalTable;
-  /** Characters by row, oldest first. */
-  #sizes: Promise<Map<string, number>> | undefined;
+  #shares: Promise<Shares> | undefined;
 
   constructor(table: LocalTable) {
     this.#table = table;
   }
 
-  async added(id: string, size: number): Promise<void> {
-    if (size < LARGE_CHARACTERS) return;
-    this.#sizes ??= this.#read().catch((error: unknown) => {
+  async added(row: LargeRow | undefined): Promise<void> {
+    if (row === undefined) return;
+    this.#shares ??= this.#read().catch((error: unknown) => {
       // The catalog can't be read while it is reopened. The next response tries again.
-      this.#sizes = undefined;
+      this.#shares = undefined;
       throw error;
     });
-    const sizes = await this.#sizes;
-    sizes.delete(id);
-    sizes.set(id, size);
-    let total = [...sizes.values()].reduce((sum, one) => sum + one, 0);
-    while (total > LIMITS.idempotencyBytes) {
-      const old = findSurplus(sizes, id);
-      if (old === undefined) return;
-      total -= sizes.get(old) ?? 0;
-      sizes.delete(old);
-      const row = await this.#table.get(old);
+    await this.#add(await this.#shares, row);
+  }
+
+  async removed(id: string): Promise<void> {
+    (await this.#shares)?.delete(id);
+  }
+
+  async #add(shares: Shares, { id, owner, size }: LargeRow): Promise<void> {
+    for (const { key } of shares.set(owner, id, undefined, size)) {
+      const row = await this.#table.get(key);
       if (isStoredResponse(row))
-        await this.#table.put(old, { ...row, answer: null, dropped: true });
+        await this.#table.put(key, { ...row, answer: null, dropped: true });
     }
   }
 
-  async #read(): Promise<Map<string, number>> {
-    const found: { id: string; at: number; size: number }[] = [];
+  async #read(): Promise<Shares> {
+    const found: LargeRow[] = [];
     for await (const [id, row] of this.#table.range()) {
-      if (!isStoredResponse(row)) continue;
-      const size = JSON.stringify(row.answer).length;
-      if (size >= LARGE_CHARACTERS) found.push({ id, at: row.at, size });
+      const large = isStoredResponse(row) ? toLargeRow(id, row) : undefined;
+      if (large !== undefined) found.push(large);
     }
-    found.sort((a, b) => a.at - b.at);
-    return new Map(found.map(({ id, size }) => [id, size]));
+    const shares: Shares = new FairShares(LIMITS.idempotencyBytes);
+    for (const row of found.sort((a, b) => a.at - b.at)) await this.#add(shares, row);
+    return shares;
   }
 }

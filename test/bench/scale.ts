@@ -124,7 +124,7 @@ await inBatches(ids.slice(1), (some) =>
       const name = Number(id.slice(4)) % 2 === 0 ? {} : { display_name: `service-${id.slice(-4)}` };
       const named = { ...name, desired_nodes: all };
       const labels = { team: `team-${Number(id.slice(-4)) % 50}` };
-      const hasJob = Number(id.slice(4)) < LIMITS.endedJobsKept;
+      const hasJob = Number(id.slice(4)) < LIMITS.endedJobsKept.each;
       return [
         registers.update("template", id, () => ({
           ...rename(template, id),

@@ -31,6 +31,7 @@ export function createBundleService(
   const relay = createRelay({
     ...state,
     isUp: (nodeId) => nodes.get(nodeId)?.healthy === true,
+    findProject: (id) => records.get("template", id)?.project,
     async open(id, signal) {
       const record = records.get("template", id);
       if (record === undefined) throw withoutRecord(records, id);

@@ -117,7 +117,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({ ...runtime, autoDelete });
-  const relayDeps = { ...runtime, nodes: state.nodes, ...cluster, durability: core.durability };
+  const { nodes, inventory } = state;
+  const relayDeps = { ...runtime, nodes, inventory, ...cluster, durability: core.durability };
   const { accessTokens, auditTrail, store } = state;
   let apiTokens = await readTokens(config);
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };

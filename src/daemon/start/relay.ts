@@ -2,6 +2,7 @@
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
 import type { Durability } from "../control/durability/durability.ts";
+import type { Inventory } from "../control/inventory/inventory.ts";
 import type { Nodes } from "../control/records/nodes.ts";
 import { locateSandbox, type LocateDeps } from "../control/sandboxes/locate.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
@@ -12,6 +13,7 @@ export type RelayDeps = LocateDeps & {
   readonly nodes: Pick<Nodes, "get">;
   readonly sandboxes: Pick<Sandboxes, "gate">;
   readonly durability: Pick<Durability, "lostSandboxes" | "lostVolumes">;
+  readonly inventory: Pick<Inventory, "findSandboxes">;
   readonly transport: Transport;
   readonly members: Members;
   readonly volumeService: Pick<NodeVolumes, "get" | "findNode">;
@@ -31,6 +33,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
         throw error;
       }
     },
+    findOwner: (sandboxId) => deps.inventory.findSandboxes(sandboxId)[0],
     findSigner: async (signed) => deps.sandboxRpc?.findSigner(signed),
     async findVolumeNode(name) {
       const nodeId = await deps.durability.lostVolumes.findNode(deps.volumeService, name);

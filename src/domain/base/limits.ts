@@ -1,4 +1,7 @@
-/** Every limit with its unit in the name and its reason. */
+/**
+ * Every limit with its unit in the name and its reason. A limit with `each` and `total` is divided
+ * between projects (fair-shares.ts).
+ */
 export const LIMITS = {
   /** A job that is still active after this time ends as FAILED with `job_deadline_exceeded`. */
   jobDeadlineMs: 60 * 60_000,
@@ -15,7 +18,7 @@ export const LIMITS = {
   /** Longest log line; the rest is cut off. */
   jobLogLineBytes: 2_048,
   /** Ended jobs to keep; older ones are removed with their logs. */
-  endedJobsKept: 1_000,
+  endedJobsKept: { each: 1_000, total: 4_000 },
   /** Least time between two progress facts of a job. */
   progressIntervalMs: 250,
   /** Least time between two broadcasts of a progress fact. */
@@ -23,10 +26,9 @@ export const LIMITS = {
   /** How long the response to a change is kept for its Idempotency-Key. */
   idempotencyTtlMs: 24 * 60 * 60_000,
   /**
-   * Total size of the stored responses. Beyond it the oldest large responses of the caller with
-   * the most are dropped; their keys stay known.
+   * Size of the stored large responses. The keys of those that are dropped stay known.
    */
-  idempotencyBytes: 8 * 1024 * 1024,
+  idempotencyBytes: { each: 8 * 1024 ** 2, total: 32 * 1024 ** 2 },
   /** Labels of one template or sandbox, and the characters of their keys and values. */
   labels: 1_000,
   labelCharacters: 1024 * 1024,
@@ -67,7 +69,9 @@ export const LIMITS = {
   pageDefault: 100,
   pageMax: 1_000,
   /** Events kept for readers that resume their stream. */
-  eventRing: 1_024,
+  eventsKept: { each: 1_024, total: 16_384 },
+  /** Lifecycle events of sandboxes that a node stores for clients that poll. */
+  sandboxEventsKept: { each: 20_000, total: 80_000 },
   /** Event streams that one caller has open in parallel: each holds a socket. */
   eventStreams: 64,
   /** After SIGTERM, work must be parked and the catalog closed within this time. */
@@ -88,12 +92,12 @@ export const LIMITS = {
   memoryReserveShare: 0.05,
   /** How long the record and the log of a deleted sandbox can be read, and how many of them. */
   endedSandboxMs: 24 * 60 * 60_000,
-  endedSandboxesKept: 1_000,
+  endedSandboxesKept: { each: 1_000, total: 4_000 },
   /** Bytes of these records together: a list of all must fit into a frame between nodes. */
-  endedRecordsBytes: 4 * 1024 ** 2,
+  endedRecordsBytes: { each: 4 * 1024 ** 2, total: 4 * 1024 ** 2 },
   /** Bytes kept of each of these logs, and of all together. */
   endedLogBytes: 256 * 1024,
-  endedLogsBytes: 64 * 1024 ** 2,
+  endedLogsBytes: { each: 64 * 1024 ** 2, total: 128 * 1024 ** 2 },
   /** How long an artifact is kept before its use is checked again. */
   artifactTtlMs: 7 * 24 * 60 * 60_000,
   /** Another node may take over from a leader that has not renewed its session for this long. */

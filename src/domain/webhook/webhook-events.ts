@@ -18,6 +18,10 @@ export type Observation =
 
 export const isDeleted = (data: EventData): boolean => data["status"] === "DELETED";
 
+/** Returns the project that owns the subject of an event. */
+export const eventProject = (data: EventData | undefined): string | undefined =>
+  typeof data?.["project"] === "string" ? data["project"] : undefined;
+
 const pick = (from: EventData, names: readonly string[]): EventData =>
   Object.fromEntries(
     names.flatMap((name) => (from[name] === undefined ? [] : [[name, from[name]]])),

@@ -19,8 +19,11 @@ export const WEBHOOK_LIMITS = {
   /** Longest pause between attempts, also where a receiver requests a longer pause. */
   longestPauseMs: 3_600_000,
   responseMs: 10_000,
-  /** Events that wait for one webhook: in the cluster's records, and on each node. */
-  pending: 10_000,
+  /**
+   * Events that wait for one webhook: in the cluster's records, and on each node. The operator's
+   * webhooks get the events of all projects.
+   */
+  pending: { each: 10_000, total: 40_000 },
   /** Events that wait in one subject's outbox, which must fit into a message between members. */
   pendingPerSubject: 32,
   labelCharacters: 2_048,

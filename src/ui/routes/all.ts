@@ -6,7 +6,14 @@ import { Hono } from "hono";
 import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
-import { AppError, callerKey, errorText, isAppError, isActiveJob } from "../../domain/index.ts";
+import {
+  AppError,
+  callerKey,
+  errorText,
+  isAppError,
+  isActiveJob,
+  type Caller,
+} from "../../domain/index.ts";
 import type { JobLogPage, Services } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
 import { registerActions } from "./actions.ts";
@@ -43,7 +50,7 @@ import {
 } from "../live/regions.ts";
 import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
-import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in.ts";
+import { assertMayChange, findAccess, findVisitor, registerSignIn, turnAway } from "./sign-in.ts";
 import { registerSandboxActions } from "./sandbox-actions.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
 import { isMeasurable, measure, readVisit, registerSandboxes } from "./sandboxes.ts";
@@ -94,7 +101,10 @@ const toAssetUrls = (assets: Assets): PageContext["assetUrls"] => ({
 });
 
 /** @throws Error if the package lacks a file of the page */
-export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: readonly string[] } {
+export function createUi(deps: UiDependencies): Hono & {
+  readonly uploadPaths: readonly string[];
+  readonly findVisitor: (cookies: string) => Caller | undefined;
+} {
   const assets = loadAssets(roleSheet());
   const assetUrls = toAssetUrls(assets);
   const visitors = createVisitorServices(deps);
@@ -198,7 +208,10 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
     if (c.req.path === "/ui/" && c.req.method === "GET") return overview(ui, c);
     throw new AppError("not_found", `${c.req.path} does not exist`);
   });
-  return Object.assign(new Hono().route("/", app), { uploadPaths });
+  return Object.assign(new Hono().route("/", app), {
+    uploadPaths,
+    findVisitor: (cookies: string) => findVisitor(cookies, deps.services.nodeId, deps.signIns),
+  });
 }
 
 const HEADERS = {

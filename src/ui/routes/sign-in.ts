@@ -4,7 +4,8 @@
  */
 import type { Hono } from "hono";
 import { deleteCookie, getCookie, setCookie } from "hono/cookie";
-import { AppError, LIMITS, isAppError, reaches } from "../../domain/index.ts";
+import { parse } from "hono/utils/cookie";
+import { AppError, LIMITS, isAppError, reaches, type Caller } from "../../domain/index.ts";
 import type { SignIns } from "../../domain/index.ts";
 import { readNext, signInUrl, type Access } from "../frame/access.ts";
 import { actionRole, readingRole } from "./action-roles.ts";
@@ -22,6 +23,13 @@ const readSecret = (c: UiContext, nodeId: string): string => {
   const value = getCookie(c, signInCookieName(nodeId)) ?? "";
   return /^[0-9a-f]{64}$/.test(value) ? value : "";
 };
+
+/** Finds who is signed in with that Cookie header, before the request has a context. */
+export function findVisitor(cookies: string, nodeId: string, signIns: SignIns): Caller | undefined {
+  const name = signInCookieName(nodeId);
+  const secret = parse(cookies, name)[name];
+  return secret === undefined ? undefined : signIns.findCaller(secret);
+}
 
 /**
  * Identifies the visitor by the page's cookie, or as the listener has done (unix socket, bearer

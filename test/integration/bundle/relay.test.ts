@@ -49,6 +49,7 @@ beforeEach(async () => {
       } as RelayDeps["members"],
       clock: realClock,
       random: { uuid: () => randomUUID(), bytes: (count) => randomBytes(count) },
+      findProject: (id) => id.split("-")[1],
       isUp: (id) => up.has(id),
       open: (id, signal) => (at === 1 ? holder(id, signal) : Promise.reject(missing(["n1"]))),
     }),
@@ -101,4 +102,11 @@ it("is not requested from a node that is down", async () => {
   };
   await expect(relay.open("tpl-1")).rejects.toThrow("it is not on this node");
   expect(requested).toBe(0);
+});
+
+it("is not refused because another project has too many open", async () => {
+  const open = await Promise.all(Array.from({ length: 16 }, () => relay.open("tpl-acme")));
+  await expect(relay.open("tpl-acme")).rejects.toThrow("too many bundles");
+  open.push(await relay.open("tpl-globex"));
+  for (const { body: bytes } of open) await bytes.return?.();
 });

@@ -9,7 +9,12 @@ import { text } from "node:stream/consumers";
 import { afterEach, beforeEach, expect, it, onTestFinished } from "vitest";
 import { QUEUE_LIMITS } from "../../../src/daemon/http/server/overload/queue.ts";
 import { createReject } from "../../../src/daemon/http/server/overload/error-response.ts";
+import { findProject } from "../../../src/daemon/http/server/overload/find-project.ts";
+import { callerHeader } from "../../../src/daemon/http/kit/forwarded-caller.ts";
+import { CALLER_HEADER } from "../../../src/daemon/http/kit/ports.ts";
+import type { AccessToken } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
+import { tokenHash } from "../../support/http-app.ts";
 import { steppedClock } from "../../support/stepped-clock.ts";
 
 const { running, runningMs, slow, waiting, waitMs } = QUEUE_LIMITS;
@@ -63,8 +68,8 @@ async function occupy(count: number, headers = {}) {
   return { statuses };
 }
 
-async function overload() {
-  const { statuses } = await occupy(slow + waiting);
+async function overload(headers = {}) {
+  const { statuses } = await occupy(slow + waiting, headers);
   for (let count = running; count <= slow; count += running) {
     await expect.poll(() => started).toBe(count);
     clock.advance(runningMs);
@@ -93,6 +98,59 @@ it("refuses with Retry-After in the error form of each API, and counts it", asyn
     'shed_total{door="tcp",kind="change"} 5',
   );
   expect(shell.fixture.logs.filter(({ level }) => level === "warn")).toHaveLength(1);
+});
+
+/** Issues tokens whose secrets are their names. */
+function requireTokens(): void {
+  const tokens = [
+    { name: "acme", project: "acme" },
+    { name: "globex", project: "globex" },
+    { name: "revoked", project: "globex", revoked_at: "2026-01-01T00:00:00.000Z" },
+    { name: "operator", role: "admin" },
+  ].map((one) => ({ role: "write", token_id: one.name, ...one }) as AccessToken);
+  Object.assign(shell.fixture.deps.auth, {
+    tokens: [{ name: "api", sha256: tokenHash("chosen") }],
+    issued: {
+      isRequired: () => true,
+      find: (hash: string) => tokens.find(({ name }) => tokenHash(name) === hash),
+      isActive: () => true,
+      used: () => undefined,
+    },
+  });
+}
+
+const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
+
+it("serves a project while the operator's requests hang and are refused", async () => {
+  requireTokens();
+  await overload(bearer("operator"));
+  const send = async (token: string) =>
+    (await callApi("DELETE", "/v1/templates/missing", bearer(token))).status;
+  expect(await send("operator")).toBe(429);
+  expect(await send("globex")).toBe(404);
+});
+
+it("finds the project of a token, a forwarded caller, a sandbox and a sign-in", () => {
+  requireTokens();
+  const deps = {
+    ...shell.fixture.deps,
+    relay: { findOwner: (id: string) => (id === "sb-1" ? { project: "acme" } : undefined) },
+    ui: { findVisitor: (cookies: string) => (cookies === "in" ? { project: "acme" } : undefined) },
+  };
+  const find = (headers: object, listener: "tcp" | "unix" | "member" = "tcp") => {
+    const arrival = { request: { headers }, isForPort: "e2b-sandbox-id" in headers };
+    return findProject(deps as never, arrival as never, listener);
+  };
+  const caller = { actor: "token:acme", role: "write", project: "acme" } as const;
+  const forwarded = { [CALLER_HEADER]: callerHeader({ caller, from: "", via: "b" }) };
+  for (const headers of [{ "x-api-key": "acme" }, { "e2b-sandbox-id": "sb-1" }, { cookie: "in" }]) {
+    expect(find(headers)).toBe("acme");
+  }
+  expect(find(forwarded, "member")).toBe("acme");
+  expect([find(bearer("operator")), find({}, "unix")]).toEqual([undefined, undefined]);
+  const unknown = [{}, forwarded, bearer("revoked"), bearer("chosen"), { "e2b-sandbox-id": "x" }];
+  for (const headers of unknown) expect(find(headers)).toBe("?");
+  expect(find({ [CALLER_HEADER]: "damaged" }, "member")).toBe("?");
 });
 
 it("refuses requests for sandboxes in the forms that E2B's clients read", async () => {

@@ -217,15 +217,20 @@ describe("the outboxes of a node", () => {
     expect(types().slice(-2)).toEqual(["sandbox.resumed", "sandbox.paused"]);
   });
 
-  it("drop new events for a webhook that has too many", async () => {
+  it("drop a project's new events for a webhook that has too many of them", async () => {
     const { service, tell: publish } = await startStandalone();
     respond = () => never;
-    for (let at = 0; at < WEBHOOK_LIMITS.pending; at++) publish(sandbox(`sb-${at}`, "RUNNING"));
+    for (let at = 0; at < WEBHOOK_LIMITS.pending.each; at++)
+      publish(sandbox(`sb-${at}`, "RUNNING"));
     await pass(1_000);
     publish(sandbox("late", "RUNNING"));
+    publish({ ...sandbox("theirs", "RUNNING"), project: "globex" });
     await written();
     const failures = [{ subject: "late", state: "dropped" }];
-    expect(await service.info("ci")).toMatchObject({ pending: WEBHOOK_LIMITS.pending, failures });
+    expect(await service.info("ci")).toMatchObject({
+      pending: WEBHOOK_LIMITS.pending.each + 1,
+      failures,
+    });
   });
 
   it("follow a restored template whose versions are lower than before", async () => {

@@ -77,7 +77,7 @@ describe("idempotency store", () => {
   it("drops the large responses of the caller who has the most", async () => {
     const { catalog, clock } = await setUp();
     const store = createIdempotencyStore(catalog, clock);
-    const answer = "x".repeat(LIMITS.idempotencyBytes / 4);
+    const answer = "x".repeat(LIMITS.idempotencyBytes.each / 4);
     for (const key of ["alice 1", "bob 1", "bob 2", "bob 3", "bob 4"]) {
       await store.begin(key, "h");
       await store.finish(key, answer);

@@ -30,6 +30,7 @@ export class Rebuilder {
     this.#queue = deps.queues.start({
       name: "restored-templates",
       concurrency: 4,
+      findProject: (id) => deps.records.get("template", id)?.project,
       isDue: (id) => this.#waits(id),
       run: (id, signal) => this.#rebuild(id, signal),
     });

@@ -1,4 +1,4 @@
-/** Restores a backup: checks all of it, adds its records, usage and files, and has replicas made. */
+/** Restores a backup: checks it, adds its records, usage and files, and has the replicas made. */
 import {
   AWAITS_RESTORE,
   AppError,

@@ -1,5 +1,5 @@
 /**
- * Writes a backup as a stream: the records, usage, and then the requested files. A record or file that a
+ * Writes a backup as a stream: records, usage, and the requested files. A record or file that a
  * restore would refuse is left out and named in the backup, so that the rest can be restored.
  */
 import { promisify } from "node:util";

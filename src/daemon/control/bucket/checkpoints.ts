@@ -143,6 +143,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
         subject: record_id,
         version: ref.checkpoint_id,
         id: itemKeys(saved.item)[0] ?? record_id,
+        project: saved.item.project,
         holders: () => [node_id],
         ...(saved.holders.includes(this.id) && { upload: () => this.#repair(ref) }),
       };

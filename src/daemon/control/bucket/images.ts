@@ -3,6 +3,7 @@ import {
   restoredArtifact,
   type ArtifactRecord,
   type ArtifactStore,
+  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { Provenances } from "../artifacts/provenance.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -33,18 +34,17 @@ export class BucketImages implements ItemSource {
 
   list(): BucketItem[] {
     const { records } = this.#deps;
-    const users = new Map<string, { id: string; artifacts: Set<ArtifactRecord> }>();
+    const users = new Map<string, { first: TemplateRecord; artifacts: Set<ArtifactRecord> }>();
     for (const template of records.list("template")) {
       const artifact = records.get("artifact", template.artifact_id ?? "");
       if (!artifact || artifact.digest === "" || template.artifact_released === true) continue;
-      const known = users.get(artifact.digest) ?? {
-        id: template.template_id,
-        artifacts: new Set(),
-      };
+      const known = users.get(artifact.digest) ?? { first: template, artifacts: new Set() };
       users.set(artifact.digest, known);
       known.artifacts.add(artifact);
     }
-    return [...users].map(([digest, { id, artifacts }]) => this.#item(digest, id, [...artifacts]));
+    return [...users].map(([digest, { first, artifacts }]) =>
+      this.#item(digest, first, [...artifacts]),
+    );
   }
 
   findUnused = async (entries: readonly BucketEntry[]) =>
@@ -71,14 +71,15 @@ export class BucketImages implements ItemSource {
     return artifact?.status === "READY" && artifact.digest === saved.digest;
   }
 
-  #item(digest: string, id: string, artifacts: readonly ArtifactRecord[]): BucketItem {
+  #item(digest: string, user: TemplateRecord, artifacts: readonly ArtifactRecord[]): BucketItem {
     const { catalog, store, entries } = this.#deps;
     const key = { kind: this.kind, subject: digest, version: "" } as const;
     return {
       kind: key.kind,
       subject: digest,
       version: key.version,
-      id,
+      id: user.template_id,
+      project: user.project,
       digests: [digest],
       holders: () =>
         artifacts

@@ -4,6 +4,7 @@ import type { BucketEntry, EntryKey } from "./layout.ts";
 export interface BucketItem extends EntryKey {
   /** The id that operators know. */
   readonly id: string;
+  readonly project?: string | undefined;
   /** Its files, if they are known without reading its entry. */
   readonly digests?: readonly string[];
   /** The nodes that can upload it. */

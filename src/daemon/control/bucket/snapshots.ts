@@ -70,6 +70,7 @@ export class BucketSnapshots implements ItemSource {
         subject: snapshot.template_id,
         version: snapshotKey(snapshot).version,
         id: snapshot.template_id,
+        project: snapshot.project,
         holders: () =>
           listReplicas(catalog, snapshot.template_id)
             .filter(({ status }) => status === "READY")

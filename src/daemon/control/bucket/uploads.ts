@@ -34,6 +34,7 @@ export class Uploads {
       name: "bucket-uploads",
       // A small snapshot need not wait for a large image.
       concurrency: 2,
+      findProject: (key) => this.#pending.get(key)?.project,
       retry: RETRY.transfer,
       list: () => [...this.#pending.keys()],
       isDue: (key) => this.#pending.has(key),

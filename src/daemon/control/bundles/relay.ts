@@ -3,7 +3,13 @@
  * by piece. It requests a piece when its reader has taken the previous piece.
  */
 import { z } from "zod";
-import { AppError, bundleManifestSchema, errorText, isAppError } from "../../../domain/index.ts";
+import {
+  AppError,
+  bundleManifestSchema,
+  errorText,
+  isAppError,
+  hasShareLeft,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
@@ -16,7 +22,7 @@ const TIMEOUT_MS = 60_000;
 /** An export whose reader takes nothing for this long is closed. */
 const IDLE_MS = 5 * 60_000;
 /** Limits open exports, because each keeps files open. */
-const MAX_OPEN = 16;
+const MAX_OPEN = { each: 16, total: 64 };
 
 const id = z.string().min(1).max(256);
 export const bundleProtocol = defineProtocol({
@@ -41,12 +47,15 @@ export const bundleProtocol = defineProtocol({
 export interface RelayDeps extends NodeDeps<"clock" | "random" | "transport" | "members"> {
   /** Exports from this node's own files. @throws AppError as `Exports.open` */
   readonly open: (templateId: string, signal?: AbortSignal) => Promise<Export>;
+  /** Finds the owner of a template or snapshot. */
+  readonly findProject: (templateId: string) => string | undefined;
   /** Reports whether a member is believed to be up. */
   readonly isUp: (nodeId: string) => boolean;
 }
 
 interface Served {
   readonly peer: string;
+  readonly project: string | undefined;
   readonly body: Export["body"];
   idle: { cancel(): void };
 }
@@ -82,7 +91,7 @@ function holdersFromError(error: unknown): string[] {
   return Array.isArray(holders) ? holders.map(String) : [];
 }
 
-function serve({ transport, clock, random, open }: RelayDeps): void {
+function serve({ transport, clock, random, open, findProject }: RelayDeps): void {
   const served = new Map<string, Served>();
   const drop = async (exportId: string): Promise<void> => {
     const one = served.get(exportId);
@@ -94,12 +103,14 @@ function serve({ transport, clock, random, open }: RelayDeps): void {
     clock.after(IDLE_MS, () => void drop(exportId).catch(() => undefined));
 
   const begin = async (peer: string, templateId: string) => {
-    if (served.size >= MAX_OPEN) {
-      throw new AppError("too_many_requests", `${MAX_OPEN} bundles are being sent to other nodes`);
+    const project = findProject(templateId);
+    const own = [...served.values()].filter((one) => one.project === project).length;
+    if (!hasShareLeft(MAX_OPEN, own, served.size)) {
+      throw new AppError("too_many_requests", "too many bundles are being sent to other nodes");
     }
     const { manifest, body } = await open(templateId);
     const export_id = random.uuid();
-    served.set(export_id, { peer, body, idle: giveUpLater(export_id) });
+    served.set(export_id, { peer, project, body, idle: giveUpLater(export_id) });
     return { export_id, manifest };
   };
   const next = async (peer: string, exportId: string): Promise<Uint8Array> => {

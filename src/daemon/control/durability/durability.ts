@@ -20,6 +20,7 @@ import type { CheckpointRef } from "./holder.ts";
 import { LostSandboxes } from "./lost-sandboxes.ts";
 import { LostVolumes } from "./lost-volumes.ts";
 import { Outages } from "./outages.ts";
+import { findSubjectProject } from "./own-subjects.ts";
 import { Polls } from "./polls.ts";
 import { StaleCopies } from "./stale-copies.ts";
 import { takeOverHere } from "./take-over.ts";
@@ -84,6 +85,7 @@ export class Durability {
       name: kind.name,
       resyncMs: 5_000,
       concurrency: 4,
+      findProject: (recordId) => findSubjectProject(inventory, recordId),
       retry: RETRY.bulk,
       list: () => [...kind.list()],
       isDue: (recordId) => kind.isDue(recordId),

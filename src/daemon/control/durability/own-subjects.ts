@@ -1,5 +1,5 @@
-/** Finds this node's sandbox or volume by the id of its owner record. */
-import { parseOwnerRecordId, type SandboxInfo } from "../../../domain/index.ts";
+/** Finds this node's sandbox or volume, and the project of any, by the id of its owner record. */
+import { parseOwnerRecordId, splitName, type SandboxInfo } from "../../../domain/index.ts";
 import { sandboxRecordId, volumeRecordId } from "../migration/move-subject.ts";
 import type { StoredVolume } from "../volumes/volume-store.ts";
 import type { DurabilityDeps } from "./deps.ts";
@@ -18,4 +18,13 @@ export function findOwnVolume(
 ): StoredVolume | undefined {
   const volume = volumes.get(parseOwnerRecordId(recordId));
   return volume && volumeRecordId(volume) === recordId ? volume : undefined;
+}
+
+export function findSubjectProject(
+  inventory: DurabilityDeps["inventory"],
+  recordId: string,
+): string | undefined {
+  const key = parseOwnerRecordId(recordId);
+  const item = inventory.saved.get(recordId)?.saved?.item ?? inventory.findSandboxes(key)[0];
+  return item?.project ?? splitName(key).project;
 }

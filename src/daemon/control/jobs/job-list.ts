@@ -3,6 +3,7 @@ import {
   CLUSTER,
   LIMITS,
   isActiveJob,
+  findSurplus,
   type Catalog,
   type JobRecord,
 } from "../../../domain/index.ts";
@@ -35,15 +36,15 @@ export function createJobList(catalog: Catalog): JobList {
   };
 }
 
-/** Deletes the oldest finished jobs above the number to keep. @returns how many */
+/** Deletes the oldest finished jobs above each project's share. @returns how many */
 export async function trimJobs(records: Records): Promise<number> {
   const ended = [...records.list("job")]
     .filter((job) => !isActiveJob(job))
-    .sort((a, b) => (a.updated_at < b.updated_at ? 1 : -1));
+    .sort((a, b) => (a.updated_at < b.updated_at ? -1 : 1));
   // A redo that has not begun would take the absence of its failed job for a deletion.
-  const old = ended
-    .slice(LIMITS.endedJobsKept)
-    .filter(({ retried_by = "" }) => records.get("job", retried_by)?.status !== "PENDING");
+  const old = findSurplus(ended, LIMITS.endedJobsKept, (job) => job.project).filter(
+    ({ retried_by = "" }) => records.get("job", retried_by)?.status !== "PENDING",
+  );
   for (const job of old) {
     await records.update("job", job.job_id, (current) => (current ? null : undefined));
   }

@@ -33,8 +33,8 @@ export interface JobLog {
   /** Numbers new lines after that time, even if this node's clock is behind. */
   startAt(jobId: string, milliseconds: number): void;
   read(jobId: string, options?: LogRange): Promise<JobLogLine[]>;
-  /** Resolves when everything that was appended is stored. */
-  flush(): Promise<void>;
+  /** Resolves when everything that was appended is stored: to that job's log, or to any log. */
+  flush(jobId?: string): Promise<void>;
   /**
    * Deletes the lines of jobs whose records are gone, whichever node deleted them. A record may
    * arrive after its first log line, so a record counts as gone only if it was missing at the
@@ -69,11 +69,22 @@ async function jobsIn(table: LocalTable): Promise<Set<string>> {
 export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log: Log): JobLog {
   const table = catalog.table("job-log");
   const sequences = new Map<string, Promise<{ next: number; lines: number }>>();
-  let writing: Promise<void> = Promise.resolve();
+  /** The last write of each job. Jobs write in parallel, so that no job's output delays another. */
+  const writing = new Map<string, Promise<void>>();
   /** Jobs with lines here: those of this run, and earlier ones after the disk was read. */
   const jobs = new Set<string>();
   let isScanned = false;
   let missing: ReadonlySet<string> = new Set();
+
+  const enqueue = (jobId: string, write: () => Promise<void>): Promise<void> => {
+    const written = (writing.get(jobId) ?? Promise.resolve()).then(write);
+    const forget = (): void => {
+      if (writing.get(jobId) === ended) writing.delete(jobId);
+    };
+    const ended = written.then(forget, forget);
+    writing.set(jobId, ended);
+    return written;
+  };
 
   const loadCounter = (jobId: string) => {
     const known = sequences.get(jobId);
@@ -109,8 +120,8 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
     hub.publish("job-log", jobId, full);
   };
 
-  const remove = (jobId: string): Promise<void> => {
-    const removed = writing.then(async () => {
+  const remove = (jobId: string): Promise<void> =>
+    enqueue(jobId, async () => {
       const local: LocalWrite[] = [];
       for await (const [key] of table.range({ prefix: `${jobId}/` })) {
         local.push({ table: "job-log", key });
@@ -119,29 +130,24 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
       sequences.delete(jobId);
       jobs.delete(jobId);
     });
-    writing = removed.catch(() => undefined);
-    return removed;
-  };
 
   return {
     append(jobId, level, message, step) {
       const text = message.replaceAll(CONTROL, "").trimEnd().slice(0, LIMITS.jobLogLineBytes);
       if (text === "") return;
       const at = timestampNow(clock);
-      writing = writing
-        .then(() => store(jobId, { at, level, message: text, ...(step && { step }) }))
-        .catch((error: unknown) => log.warn("job log line lost", { job_id: jobId, err: error }));
+      enqueue(jobId, () => store(jobId, { at, level, message: text, ...(step && { step }) })).catch(
+        (error: unknown) => log.warn("job log line lost", { job_id: jobId, err: error }),
+      );
     },
     startAt(jobId, milliseconds) {
-      writing = writing
-        .then(() => loadCounter(jobId))
-        .then((counter) => {
-          counter.next = Math.max(counter.next, numberAt(milliseconds + 1));
-        })
-        .catch((error: unknown) => log.warn("job log not read", { job_id: jobId, err: error }));
+      enqueue(jobId, async () => {
+        const counter = await loadCounter(jobId);
+        counter.next = Math.max(counter.next, numberAt(milliseconds + 1));
+      }).catch((error: unknown) => log.warn("job log not read", { job_id: jobId, err: error }));
     },
     async read(jobId, options = {}) {
-      await writing;
+      await writing.get(jobId);
       const lines: JobLogLine[] = [];
       const after = options.after === undefined ? undefined : key(jobId, options.after);
       const rows = table.range({
@@ -152,7 +158,9 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
       for await (const [, value] of rows) lines.push(value as JobLogLine);
       return lines;
     },
-    flush: () => writing,
+    async flush(jobId) {
+      await (jobId === undefined ? Promise.all(writing.values()) : writing.get(jobId));
+    },
     async dropForgotten() {
       if (!isScanned) for (const jobId of await jobsIn(table)) jobs.add(jobId);
       isScanned = true;

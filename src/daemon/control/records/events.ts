@@ -1,9 +1,9 @@
 /**
- * Numbers all changes since the start of the daemon, and keeps the latest in a ring for readers
+ * Numbers all changes since the start of the daemon, and keeps each project's latest for readers
  * that reconnect. An id is `<boot>.<sequence>`. After a restart the old ids are unknown, and the
  * reader loads the whole state again.
  */
-import { LIMITS, timestampNow } from "../../../domain/index.ts";
+import { LIMITS, FairShares, timestampNow } from "../../../domain/index.ts";
 import type {
   Catalog,
   ChangeEvent,
@@ -13,6 +13,9 @@ import type {
   Random,
 } from "../../../domain/index.ts";
 import type { FindAudience } from "./event-owners.ts";
+
+/** The share of the events that all projects see. No project can have this name. */
+const SHARED = "*";
 
 export interface EventHub extends EventService {
   /** @param nodeId the node of a sandbox that is not on this one */
@@ -30,7 +33,9 @@ export function createEventHub(
   findAudience?: FindAudience,
 ): EventHub {
   const boot = random.uuid().slice(0, 8);
-  const ring: ChangeEvent[] = [];
+  const kept = new FairShares<number, ChangeEvent>(LIMITS.eventsKept);
+  /** Sequence of the newest event that is no longer kept, by share. */
+  const dropped = new Map<string | undefined, number>();
   const listeners = new Set<(event: ChangeEvent) => void>();
   let sequence = 0;
   return {
@@ -39,20 +44,21 @@ export function createEventHub(
       const event: ChangeEvent = { id: `${boot}.${++sequence}`, at, type, subject, data };
       if (nodeId !== undefined) event.node_id = nodeId;
       Object.assign(event, findAudience?.(event));
-      ring.push(event);
-      if (ring.length > LIMITS.eventRing) ring.shift();
+      const share = event.shared === true ? SHARED : event.project;
+      for (const { project, key } of kept.set(share, sequence, event)) dropped.set(project, key);
       for (const listener of listeners) listener(event);
     },
     subscribe(listener) {
       listeners.add(listener);
       return () => listeners.delete(listener);
     },
-    since(id) {
+    since(id, project) {
       const [ofBoot, text] = id.split(".");
       const last = Number(text);
       if (ofBoot !== boot || !Number.isInteger(last) || last > sequence) return undefined;
-      const first = sequence - ring.length;
-      return last < first ? undefined : ring.slice(last - first);
+      const visible = project === undefined ? [...dropped.keys()] : [project, SHARED];
+      if (last < 0 || visible.some((share) => (dropped.get(share) ?? 0) > last)) return undefined;
+      return [...kept.entries()].filter(({ key }) => key > last).map(({ value }) => value);
     },
     lastId: () => `${boot}.${sequence}`,
   };

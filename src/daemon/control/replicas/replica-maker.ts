@@ -2,9 +2,9 @@
  * Makes a replica: gets the artifact, and then a snapshot of the booted guest, which is another
  * node's or its own. Publishes each phase.
  */
-import PQueue from "p-queue";
 import {
   AppError,
+  FairSlots,
   toErrorCode,
   evaluateCompat,
   findDiskFailure,
@@ -47,13 +47,13 @@ export class ReplicaMaker {
   readonly #deps: Deps;
   readonly #made: MadeReplicas;
   readonly #needs: ReplicaNeeds;
-  readonly #boots: PQueue;
+  readonly #boots: FairSlots;
 
   constructor(deps: Deps, made: MadeReplicas, needs: ReplicaNeeds) {
     this.#deps = deps;
     this.#made = made;
     this.#needs = needs;
-    this.#boots = new PQueue({ concurrency: deps.concurrency });
+    this.#boots = new FairSlots(deps.concurrency);
   }
 
   #publish(
@@ -132,7 +132,7 @@ export class ReplicaMaker {
       await this.#publish(template, { status: "FAILED", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
-      const snapshot = await this.#boots.add(async () => {
+      const snapshot = await this.#boots.run(template.project, async () => {
         trace?.step(thawed === undefined ? "boot" : "restore");
         const restored = kept ?? (await thawed?.(artifact.path));
         return restored ?? (await this.#boot(template, artifact.path, signal));

@@ -1,16 +1,18 @@
 /**
  * Keeps the records and logs of deleted sandboxes for a while, so that somebody can still find out
- * why one ended. Both are bounded: the oldest are removed first, and the largest records when
- * their labels take too much memory.
+ * why one ended. Each project has its share of both. It loses its oldest first, and its largest
+ * records when their labels take too much memory.
  */
 import { join } from "node:path";
 import {
   LIMITS,
   errorText,
+  findSurplus,
   type Folders,
   type LocalWrite,
   type LogPart,
   type SandboxInfo,
+  type ShareLimits,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
@@ -29,6 +31,7 @@ interface Ended {
   readonly logBytes: number;
 }
 
+const getProject = ({ info }: Ended) => info.project;
 const endedAt = ({ info }: Ended): string => info.end?.at ?? info.created_at;
 
 const sizes = new WeakMap<Ended, number>();
@@ -39,17 +42,21 @@ function recordBytes(one: Ended): number {
   return bytes;
 }
 
-/** Picks the largest records until the rest fits, so that large ones displace no ordinary one. */
-function findOversized(all: readonly (readonly [string, Ended])[]): string[] {
-  let excess = all.reduce((sum, [, one]) => sum + recordBytes(one), -LIMITS.endedRecordsBytes);
-  if (excess <= 0) return [];
-  const found: string[] = [];
-  for (const [id, one] of [...all].sort(([, a], [, b]) => recordBytes(b) - recordBytes(a))) {
-    if (excess <= 0) break;
-    excess -= recordBytes(one);
-    found.push(id);
-  }
-  return found;
+/** Picks the records that exceed a project's share of their number, of logs or of memory. */
+function findExcess(all: readonly Ended[]): Ended[] {
+  const kept = new Set(
+    all.toSorted((a, b) => Number(endedAt(a) > endedAt(b)) - Number(endedAt(a) < endedAt(b))),
+  );
+  const drop = (items: Ended[], limits: ShareLimits, getSize?: (one: Ended) => number): void => {
+    for (const one of findSurplus(items, limits, getProject, getSize)) kept.delete(one);
+  };
+  drop([...kept], LIMITS.endedSandboxesKept);
+  const withLogs = [...kept].filter(({ logBytes }) => logBytes > 0);
+  drop(withLogs, LIMITS.endedLogsBytes, ({ logBytes }) => logBytes);
+  // The largest go first, so that large records displace no ordinary record.
+  const largestFirst = [...kept].sort((a, b) => recordBytes(b) - recordBytes(a));
+  drop(largestFirst, LIMITS.endedRecordsBytes, recordBytes);
+  return all.filter((one) => !kept.has(one));
 }
 
 export class EndedSandboxes {
@@ -118,14 +125,10 @@ export class EndedSandboxes {
 
   /** Removes the oldest ones above the limits. What a full disk keeps goes at the next start. */
   async trim(): Promise<void> {
-    const all = [...this.#kept].sort(([, a], [, b]) => (endedAt(a) < endedAt(b) ? 1 : -1));
-    let bytes = 0;
-    const oldest = all.flatMap(([id, one], index) => {
-      bytes += one.logBytes;
-      const isOver = index >= LIMITS.endedSandboxesKept || bytes > LIMITS.endedLogsBytes;
-      return isOver || this.#isOld(one) ? [id] : [];
-    });
-    const gone = [...new Set([...oldest, ...findOversized(all)])];
+    const all = [...this.#kept.values()];
+    const old = new Set(all.filter((one) => this.#isOld(one)));
+    const excess = findExcess(all.filter((one) => !old.has(one)));
+    const gone = [...old, ...excess].map(({ info }) => info.sandbox_id);
     if (gone.length === 0) return;
     for (const id of gone) this.#kept.delete(id);
     const local = gone.map((id): LocalWrite => ({ table: "setting", key: `${PREFIX}${id}` }));

@@ -63,5 +63,8 @@ export function watchFilters(context: SandboxContext): WorkQueue {
     const sandbox = registry.get(id);
     return sandbox?.lock("update", () => repair(sandbox));
   };
-  return queues.create({ name: "sandbox-filters", concurrency: 4, list, isDue, run }).start();
+  const findProject = (id: string) => registry.get(id)?.info.project;
+  return queues
+    .create({ name: "sandbox-filters", concurrency: 4, findProject, list, isDue, run })
+    .start();
 }

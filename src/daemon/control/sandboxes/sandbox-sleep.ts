@@ -19,6 +19,7 @@ export class SandboxSleep implements Reclaimer {
       name: "sandbox-sleep",
       // Nobody waits for these saves.
       concurrency: 2,
+      findProject: (id) => context.registry.get(id)?.info.project,
       retry: { firstMs: 60_000, maxMs: 60_000 },
       isDue: (id) => context.registry.get(id)?.state.kind === "running",
       run: (id) => {

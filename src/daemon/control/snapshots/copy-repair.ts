@@ -30,6 +30,7 @@ export function startCopyRepair(deps: CopyRepairDeps): WorkQueue {
     settleMs: 500,
     resyncMs: RESYNC_MS,
     concurrency: 2,
+    findProject: (id) => records.get("template", id)?.project,
     retry: RETRY.transfer,
     watch: () => [
       nodes.onChange(onNode),

@@ -3,9 +3,9 @@
  * the start, when a leadership changes, and on a slow timer, so that no job stays RUNNING
  * without a worker.
  */
-import PQueue from "p-queue";
 import {
   AppError,
+  FairSlots,
   isActiveJob,
   isAppError,
   isTemplateJob,
@@ -36,13 +36,13 @@ export class BuildsWorker {
   readonly #open = new Set<string>();
   readonly #times: JobTimes;
   readonly #credentials = new Map<string, RegistryCredentials>();
-  readonly #slots: PQueue;
+  readonly #slots: FairSlots;
   readonly #stop = new AbortController();
 
   constructor(deps: BuildDeps & { readonly queues: WorkQueues }) {
     this.#deps = deps;
     this.#times = new JobTimes(deps.clock);
-    this.#slots = new PQueue({ concurrency: deps.concurrency });
+    this.#slots = new FairSlots(deps.concurrency);
     const { catalog, records, leases } = deps;
     this.queue = deps.queues.create({
       name: "builds",
@@ -118,7 +118,7 @@ export class BuildsWorker {
       credentials: await this.#findCredentials(job),
     });
     try {
-      await this.#slots.add(() => run.drive());
+      await this.#slots.run(job.project, () => run.drive(), signal);
     } catch (thrown) {
       // When a step was aborted, the reason for the abort matters, not the error that it caused.
       const error: unknown = signal.aborted ? signal.reason : thrown;

@@ -143,7 +143,7 @@ export async function makeFromSteps(
     }
   };
   const isAvailable = (artifact: ArtifactRecord | undefined) => artifacts.isAvailable(artifact);
-  const flush = () => jobLog.flush();
+  const flush = () => jobLog.flush(jobId);
   const announce: StepBuildHooks["announce"] = (message, step) =>
     jobLog.append(jobId, "info", message, step);
   return steps.make(job, { signal, say, announce, flush, enter, image, isAvailable });

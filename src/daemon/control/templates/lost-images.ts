@@ -30,6 +30,7 @@ export function lostImageWork(deps: LostImageDeps): WorkKind {
     keysPerTurn: SCANNED_PER_TURN,
     // Thousands of redos at once would run into their deadlines.
     concurrency: 4,
+    findProject: (id) => records.get("template", id)?.project,
     // The registry may be down, or the image gone for good.
     retry: RETRY.rebuild,
     list: () => templateIds(records, isLost),

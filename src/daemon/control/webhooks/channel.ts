@@ -18,7 +18,7 @@ export class Channel {
     this.outboxes = deps.outboxes;
     this.recorder = new Recorder({
       ...deps,
-      pending: (webhookId) => this.dispatchers.get(webhookId)?.pending ?? 0,
+      hasRoom: (webhookId, project) => this.dispatchers.get(webhookId)?.hasRoom(project) ?? true,
     });
   }
 

@@ -9,6 +9,8 @@ import {
   mapEvents,
   retryPauseMs,
   withoutWebhook,
+  eventProject,
+  hasShareLeft,
   type Outbox,
   type QueuedEvent,
   type Webhook,
@@ -34,6 +36,7 @@ export interface DispatcherDeps extends WebhookDeps {
 
 /** The events of one subject that wait for this webhook. */
 interface Line {
+  readonly project: string | undefined;
   first: QueuedEvent;
   length: number;
   /** The next attempt, and the state for which it was planned. */
@@ -50,18 +53,32 @@ export class Dispatcher {
   readonly #firstAttempts: WorkQueue;
   readonly #retries: WorkQueue;
   #pending = 0;
+  readonly #pendingByProject = new Map<string | undefined, number>();
   #isStopped = false;
 
   constructor(deps: DispatcherDeps, webhookId: string) {
     this.#deps = deps;
     this.#id = webhookId;
-    const kind = { concurrency: REQUESTS, run: (subject: string) => this.#run(subject) };
+    const kind = {
+      concurrency: REQUESTS,
+      findProject: (subject: string) => this.#lines.get(subject)?.project,
+      run: (subject: string) => this.#run(subject),
+    };
     this.#firstAttempts = deps.queues.start({ ...kind, name: "webhook-deliveries" });
     this.#retries = deps.queues.start({ ...kind, name: "webhook-retries" });
   }
 
-  get pending(): number {
-    return this.#pending;
+  /** Reports whether one more event of the project may wait. */
+  hasRoom(project: string | undefined): boolean {
+    const own = this.#pendingByProject.get(project) ?? 0;
+    return hasShareLeft(WEBHOOK_LIMITS.pending, own, this.#pending);
+  }
+
+  #countPending(project: string | undefined, change: number): void {
+    const own = (this.#pendingByProject.get(project) ?? 0) + change;
+    if (own === 0) this.#pendingByProject.delete(project);
+    else this.#pendingByProject.set(project, own);
+    this.#pending += change;
   }
 
   /** Plans the subject's next attempt. Call it whenever its outbox or the webhook has changed. */
@@ -71,12 +88,14 @@ export class Dispatcher {
     const events = outbox.events.filter(({ to }) => to.includes(this.#id));
     const [first] = events;
     const known = this.#lines.get(subject);
-    this.#pending += events.length - (known?.length ?? 0);
+    if (known !== undefined) this.#countPending(known.project, -known.length);
     if (first === undefined) {
       this.#cancel(subject);
       return void this.#lines.delete(subject);
     }
-    const line: Line = { ...known, first, length: events.length };
+    const project = eventProject(first.data);
+    const line: Line = { ...known, project, first, length: events.length };
+    this.#countPending(project, line.length);
     this.#lines.set(subject, line);
     const state = `${this.#stateKey(first)} ${webhook.revision}`;
     if (this.#busy.has(subject) || state === line.planned?.state) return;

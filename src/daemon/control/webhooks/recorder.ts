@@ -3,13 +3,14 @@
  * memory only: after a crash the subject still differs from its outbox, and is observed again.
  */
 import {
-  timestampNow,
   WEBHOOK_LIMITS,
+  timestampNow,
   isNews,
   toLifecycleType,
   withKnown,
   withObserved,
   receivesEvent,
+  eventProject,
   type Observation,
   type Outbox,
 } from "../../../domain/index.ts";
@@ -18,14 +19,15 @@ import type { Drop, History } from "./history.ts";
 import { newEventId } from "./message.ts";
 import type { Outboxes, WebhookDeps } from "./ports.ts";
 
-const { pending: MAX_PENDING, pendingPerSubject: MAX_PER_SUBJECT } = WEBHOOK_LIMITS;
+const MAX_PER_SUBJECT = WEBHOOK_LIMITS.pendingPerSubject;
 /** Writes at once, which leaves the voters time for users' changes. */
 const WRITES = 64;
 
 export interface RecorderDeps extends WebhookDeps {
   readonly outboxes: Outboxes;
   readonly history: History;
-  readonly pending: (webhookId: string) => number;
+  /** Reports whether one more event of the project may wait for the webhook. */
+  readonly hasRoom: (webhookId: string, project: string | undefined) => boolean;
 }
 
 interface PendingObservation {
@@ -44,7 +46,15 @@ export class Recorder {
   constructor(deps: RecorderDeps) {
     this.#deps = deps;
     const run = (subject: string) => this.#writeNext(subject);
-    this.queue = deps.queues.start({ name: "webhook-events", concurrency: WRITES, run });
+    const findProject = (subject: string) =>
+      eventProject(this.#pending.get(subject)?.[0]?.seen.data) ??
+      eventProject(deps.outboxes.get(subject).state);
+    this.queue = deps.queues.start({
+      name: "webhook-events",
+      concurrency: WRITES,
+      findProject,
+      run,
+    });
   }
 
   /** @param isSilent the state is older than the webhooks, so it is noted without an event */
@@ -92,14 +102,14 @@ export class Recorder {
     { seen, timestamp }: PendingObservation,
     drops: Drop[],
   ): Outbox {
-    const { webhooks, pending, random } = this.#deps;
+    const { webhooks, hasRoom, random } = this.#deps;
     const next = withObserved(outbox, seen, (type, data) => {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
       for (const webhook of webhooks().filter((one) => receivesEvent(one, type, data))) {
         if (webhook.e2b !== undefined && !toLifecycleType(type, outbox.state)) continue;
-        const error = `${MAX_PENDING} events wait for this webhook already`;
-        if (pending(webhook.webhook_id) < MAX_PENDING) to.push(webhook.webhook_id);
+        const error = "too many events wait for this webhook already";
+        if (hasRoom(webhook.webhook_id, eventProject(data))) to.push(webhook.webhook_id);
         else drops.push({ webhook, subject, event, attempts: 0, error });
       }
       return { id: event.id, timestamp, to };

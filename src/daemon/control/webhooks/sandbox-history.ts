@@ -3,12 +3,15 @@
  */
 import { z } from "zod";
 import {
+  FairShares,
+  LIMITS,
   deriveEvents,
   errorText,
   isDeleted,
   observeSandbox,
   observeTemplate,
   toLifecycleType,
+  eventProject,
   type ChangeEvent,
   type EventData,
   type OwnEvent,
@@ -20,7 +23,6 @@ import { newEventId } from "./message.ts";
 
 const ROW = "sandbox-event/";
 const KEPT_MS = 7 * 24 * 3_600_000;
-const MAX_EVENTS = 20_000;
 /** Events within this time share one write. */
 const SAVE_MS = 1_000;
 
@@ -103,15 +105,18 @@ export class SandboxHistory {
     await this.#saved;
   }
 
-  /** Deletes the events that are too old or too many. */
+  /** Deletes the events that are too old, or above their project's share. */
   async trim(): Promise<void> {
     const { catalog, clock } = this.#deps;
     const oldest = ROW + new Date(clock.now() - KEPT_MS).toISOString();
-    const local = [];
-    let count = 0;
-    for await (const [key] of catalog.table("setting").range({ prefix: ROW, reverse: true })) {
-      if (++count > MAX_EVENTS || key < oldest) local.push({ table: "setting", key } as const);
+    const shares = new FairShares<string, undefined>(LIMITS.sandboxEventsKept);
+    const gone: string[] = [];
+    for await (const [key, row] of catalog.table("setting").range({ prefix: ROW })) {
+      const project = eventProject((row as Partial<KeptEvent> | null)?.data);
+      if (key < oldest) gone.push(key);
+      else for (const displaced of shares.set(project, key, undefined)) gone.push(displaced.key);
     }
+    const local = gone.map((key) => ({ table: "setting", key }) as const);
     if (local.length > 0) await catalog.merge([], { local, sync: false });
   }
 

@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  FairQueue,
   backoffMs,
   errorText,
   isAppError,
@@ -35,6 +36,8 @@ export interface WorkKind {
   run(key: string, signal: AbortSignal): unknown;
   /** Checked before each run, with any key. A key that is not due loses its failures. */
   isDue?(key: string): boolean;
+  /** Finds the owner of a key, so that projects take turns. Undefined stands for the operator. */
+  findProject?(key: string): string | undefined;
   /** Lists the keys that may be due, over several turns. Undefined stands for a skipped entry. */
   list?(): Iterable<string | undefined>;
   /** Subscribes to events at the start. @returns the functions that unsubscribe */
@@ -88,8 +91,8 @@ export class WorkQueue {
   readonly #deps: QueueDeps;
   readonly #kind: WorkKind;
   readonly #settling = new Set<string>();
-  /** Keys that wait for a free run. The sets take turns, so that a long list delays no event. */
-  readonly #waiting = { added: new Set<string>(), listed: new Set<string>() };
+  /** Keys that wait for a free run. The queues alternate, so that a long list delays no event. */
+  readonly #waiting = { added: new FairQueue<string>(), listed: new FairQueue<string>() };
   readonly #running = new Map<string, Run>();
   readonly #retries = new Map<string, Retry>();
   readonly #delayed = new Map<string, { readonly at: number; readonly timer: Timer }>();
@@ -139,7 +142,7 @@ export class WorkQueue {
     if (settleMs === undefined || this.#running.has(key)) return this.#check(key);
     this.#settling.add(key);
     this.#setTimer("settle", settleMs, () => {
-      for (const settled of this.#settling) this.#waiting.added.add(settled);
+      for (const settled of this.#settling) this.#wait(settled, this.#waiting.added);
       this.#settling.clear();
       this.#advance();
     });
@@ -258,7 +261,7 @@ export class WorkQueue {
     if (this.#isFull() || added.size + listed.size === 0) return false;
     const keys = added.size === 0 || (this.#isListedNext && listed.size > 0) ? listed : added;
     this.#isListedNext = keys === added;
-    const [key = ""] = keys;
+    const key = keys.peek()?.item ?? "";
     keys.delete(key);
     this.#check(key);
     return true;
@@ -295,13 +298,17 @@ export class WorkQueue {
     }
   }
 
+  #wait(key: string, waiting: FairQueue<string>): void {
+    waiting.add(this.#kind.findProject?.(key), key);
+  }
+
   #check(key: string, waiting = this.#waiting.added): void {
     if (!this.#isActive) return;
     const run = this.#running.get(key);
     if (run !== undefined) return void (run.again ??= "add");
     if (!this.#isDue(key)) return this.#dropRetry(key);
     if (this.#retries.get(key)?.pause !== undefined) return;
-    if (this.#isFull()) return void waiting.add(key);
+    if (this.#isFull()) return this.#wait(key, waiting);
     this.#waiting.added.delete(key);
     this.#waiting.listed.delete(key);
     const isShared = key === "" && !this.#keylessAbort.signal.aborted;
@@ -312,6 +319,8 @@ export class WorkQueue {
   async #run(key: string, signal: AbortSignal): Promise<void> {
     const { clock, onRun } = this.#deps;
     const began = clock.monotonic();
+    const project = this.#kind.findProject?.(key);
+    const turns = [this.#waiting.added.begin(project), this.#waiting.listed.begin(project)];
     // The run must not begin within the write or the event that has requested it.
     await Promise.resolve();
     try {
@@ -325,6 +334,7 @@ export class WorkQueue {
     onRun?.(this.#kind.name, result, clock.monotonic() - began);
     const again = this.#running.get(key)?.again;
     this.#running.delete(key);
+    for (const end of turns) end();
     this.#advance();
     // The end of a pause checks the key anyway.
     if (again === "hurry" || (again === "add" && !this.#retries.has(key))) this[again](key);

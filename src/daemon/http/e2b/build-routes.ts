@@ -123,7 +123,8 @@ const files: E2bRoute = {
     const present = await requireUploads(deps).has(upload);
     const node = encodeURIComponent(deps.services.nodeId);
     // The upload comes without a token, so the permit has to carry the project.
-    const permit = deps.permits.give(qualifiedName(c.get("caller").project, upload));
+    const { project } = c.get("caller");
+    const permit = deps.permits.give(project, qualifiedName(project, upload));
     const url = `${requestOrigin(c)}/e2b/uploads/${node}?permit=${permit}`;
     return json({ present, url }, 201);
   },
@@ -210,7 +211,7 @@ const status: E2bRoute = {
     const job = services.jobs.get(param(c, "build"));
     const limit = Math.min(readCount(c, "limit") ?? MAX_ENTRIES, MAX_ENTRIES);
     const offset = readCount(c, "logsOffset") ?? 0;
-    const lines = await buildLogs.read(services, job.job_id, { offset, limit });
+    const lines = await buildLogs.read(services, job, { offset, limit });
     const logEntries = lines.map(toLogEntry);
     return json({
       templateID: job.template_id,

@@ -130,7 +130,7 @@ const logs: E2bRoute = {
     const job = services.jobs.get(param(c, "build"));
     const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
     const offset = readCount(c, "offset") ?? readCount(c, "nextToken") ?? 0;
-    const lines = await buildLogs.read(services, job.job_id, { offset, limit });
+    const lines = await buildLogs.read(services, job, { offset, limit });
     const status = toBuildStatus(job);
     const { progress, message } = cubeBuild(job);
     return json({

@@ -2,7 +2,7 @@
  * Splits logs of sandboxes into lines with times. The stored log has none, so the times at which it
  * grew are noted while E2B's clients use the sandbox; earlier lines get that of the first note.
  */
-import type { Clock, LogPart, SandboxInfo } from "../../../domain/index.ts";
+import { FairShares, type Clock, type LogPart, type SandboxInfo } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 
 export interface LogLine {
@@ -22,7 +22,7 @@ interface Followed {
 }
 
 const MAX_NOTES = 2_000;
-const MAX_SANDBOXES = 2_000;
+const MAX_SANDBOXES = { each: 2_000, total: 4_000 };
 const NEWLINE = 10;
 
 export interface LogLineDeps {
@@ -32,19 +32,19 @@ export interface LogLineDeps {
 
 export class LogLines {
   readonly #deps: LogLineDeps;
-  readonly #followed = new Map<string, Followed>();
+  readonly #followed = new FairShares<string, Followed>(MAX_SANDBOXES);
 
   constructor(deps: LogLineDeps) {
     this.#deps = deps;
   }
 
   /** Notes from now on when the log grows. */
-  async follow({ sandbox_id: id, created_at }: SandboxInfo): Promise<LogPart> {
+  async follow({ sandbox_id: id, project, created_at }: SandboxInfo): Promise<LogPart> {
     const known = this.#followed.get(id);
     if (known !== undefined) return this.#deps.guests.log(id, {});
     const stop = new AbortController();
     const notes: Note[] = [];
-    this.#keep(id, { notes, stop });
+    for (const { value } of this.#followed.set(project, id, { notes, stop })) value.stop.abort();
     const onPart = ({ position, bytes }: LogPart) => this.#note(notes, position + bytes.length);
     const first = await this.#deps.guests.log(id, { onPart, signal: stop.signal });
     const end = first.position + first.bytes.length;
@@ -87,13 +87,5 @@ export class LogLines {
     if (last?.at === at) last.end = end;
     else notes.push({ end, at });
     if (notes.length > MAX_NOTES) notes.splice(0, 1);
-  }
-
-  #keep(id: string, followed: Followed): void {
-    this.#followed.set(id, followed);
-    const [oldest] = this.#followed.keys();
-    if (this.#followed.size <= MAX_SANDBOXES || oldest === undefined) return;
-    this.#followed.get(oldest)?.stop.abort();
-    this.#followed.delete(oldest);
   }
 }

@@ -1,9 +1,10 @@
 /**
  * Measures sandboxes regularly, so that clients get more than one point. Only those that were
  * started or queried through E2B's API are measured, and a few at a time: with many sandboxes the
- * points of each are further apart.
+ * points of each are further apart. Projects take turns.
  */
 import {
+  FairQueue,
   isAppError,
   type Clock,
   type SandboxInfo,
@@ -21,7 +22,7 @@ const MAX_POINTS = 720;
 export interface MetricsDeps {
   readonly clock: Clock;
   readonly measure: (sandboxId: string) => Promise<SandboxStats>;
-  readonly listSandboxes: () => readonly Pick<SandboxInfo, "sandbox_id" | "status">[];
+  readonly listSandboxes: () => readonly Pick<SandboxInfo, "sandbox_id" | "status" | "project">[];
   readonly closing: AbortSignal;
 }
 
@@ -36,6 +37,8 @@ interface Followed {
 export class MetricsHistory {
   readonly #deps: MetricsDeps;
   readonly #followed = new Map<string, Followed>();
+  /** Sandboxes whose metrics were requested, and whose next point is due. */
+  readonly #waiting = new FairQueue<string>();
   #isMeasuring = false;
   #unrequestedAt = -Infinity;
 
@@ -75,24 +78,49 @@ export class MetricsHistory {
     const oldestFirst = [...this.#followed]
       .filter(([, { at }]) => now - at >= APART_MS)
       .sort(([, a], [, b]) => a.at - b.at);
-    const due = oldestFirst.filter(([, one]) => one.isRequested === true).slice(0, AT_ONCE);
-    const unrequested = oldestFirst.find(([, one]) => one.isRequested !== true);
-    if (unrequested !== undefined && now - this.#unrequestedAt >= UNREQUESTED_MS) {
-      this.#unrequestedAt = now;
-      due.push(unrequested);
-    }
-    if (due.length === 0) return;
-    const statuses = new Map(listSandboxes().map((one) => [one.sandbox_id, one.status]));
+    const requested = oldestFirst.filter(([, one]) => one.isRequested === true);
+    const mayAddUnrequested = now - this.#unrequestedAt >= UNREQUESTED_MS;
+    const unrequested = oldestFirst.find(
+      ([, one]) => mayAddUnrequested && one.isRequested !== true,
+    );
+    if (requested.length === 0 && unrequested === undefined) return;
+    const sandboxes = new Map(listSandboxes().map((one) => [one.sandbox_id, one]));
     // Sandboxes may be deleted faster than they get their turns.
-    for (const id of this.#followed.keys()) if (!statuses.has(id)) this.#followed.delete(id);
+    for (const id of this.#followed.keys()) if (!sandboxes.has(id)) this.#forget(id);
+    for (const [id] of requested) {
+      if (sandboxes.has(id)) this.#waiting.add(sandboxes.get(id)?.project, id);
+    }
+    const due = this.#takeTurns();
+    if (unrequested !== undefined) {
+      this.#unrequestedAt = now;
+      due.push(unrequested[0]);
+    }
     await Promise.all(
-      due.map(async ([id, one]) => {
-        if (statuses.get(id) !== "RUNNING") return void (one.at = now);
+      due.map(async (id) => {
+        const one = this.#followed.get(id);
+        if (one === undefined) return;
+        if (sandboxes.get(id)?.status !== "RUNNING") return void (one.at = now);
         await this.#measure(id, one).catch((error: unknown) => {
-          if (isAppError(error, "sandbox_not_found")) this.#followed.delete(id);
+          if (isAppError(error, "sandbox_not_found")) this.#forget(id);
         });
       }),
     );
+  }
+
+  #takeTurns(): string[] {
+    const ids: string[] = [];
+    for (let next; ids.length < AT_ONCE && (next = this.#waiting.peek());) {
+      this.#waiting.delete(next.item);
+      const endTurn = this.#waiting.begin(next.project);
+      endTurn();
+      ids.push(next.item);
+    }
+    return ids;
+  }
+
+  #forget(sandboxId: string): void {
+    this.#followed.delete(sandboxId);
+    this.#waiting.delete(sandboxId);
   }
 
   #measure(sandboxId: string, one: Followed): Promise<void> {

@@ -1,14 +1,15 @@
 /** Lets clients upload files without a token, to addresses that nobody can guess. */
-import { AppError, type Clock, type Random } from "../../../domain/index.ts";
-import { bound } from "../kit/callers.ts";
+import { AppError, FairShares, type Clock, type Random } from "../../../domain/index.ts";
 
 const PERMIT_MS = 60 * 60_000;
-const MAX_PERMITS = 10_000;
+const MAX_PERMITS = { each: 10_000, total: 40_000 };
 
 export class UploadPermits {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #random: Pick<Random, "bytes">;
-  readonly #permits = new Map<string, { readonly upload: string; readonly until: number }>();
+  readonly #permits = new FairShares<string, { readonly upload: string; readonly until: number }>(
+    MAX_PERMITS,
+  );
 
   constructor(clock: Pick<Clock, "monotonic">, random: Pick<Random, "bytes">) {
     this.#clock = clock;
@@ -16,10 +17,9 @@ export class UploadPermits {
   }
 
   /** Returns a secret that permits one upload, for an hour. */
-  give(upload: string): string {
+  give(project: string | undefined, upload: string): string {
     const secret = Buffer.from(this.#random.bytes(24)).toString("base64url");
-    this.#permits.set(secret, { upload, until: this.#clock.monotonic() + PERMIT_MS });
-    bound(this.#permits, MAX_PERMITS);
+    this.#permits.set(project, secret, { upload, until: this.#clock.monotonic() + PERMIT_MS });
     return secret;
   }
 

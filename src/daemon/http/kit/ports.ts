@@ -11,17 +11,18 @@ import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import type { SandboxHistory } from "../../control/webhooks/sandbox-history.ts";
 import type { Uploads } from "../../control/builds/uploads.ts";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
-import type {
-  AccessToken,
-  Backups,
-  BucketService,
-  Caller,
-  Clock,
-  Log,
-  Services,
-  Random,
-  Tracer,
-  WebhookService,
+import {
+  type AccessToken,
+  type Backups,
+  type BucketService,
+  type Caller,
+  type Clock,
+  type Log,
+  type Services,
+  type Random,
+  type Tracer,
+  type WebhookService,
+  type Owned,
 } from "../../../domain/index.ts";
 
 /** A response as stored for its Idempotency-Key. */
@@ -37,7 +38,7 @@ export interface IdempotencyPort {
     key: string,
     bodyHash: string,
   ): Promise<{ state: "new" } | { state: "replay"; answer: unknown }>;
-  finish(key: string, response: StoredResponse): Promise<void>;
+  finish(key: string, response: StoredResponse, project?: string): Promise<void>;
   /** Forgets the key of a failed request, so that it can be used again. */
   abandon(key: string): unknown;
 }
@@ -98,6 +99,8 @@ export interface SandboxRelay {
    * @throws AppError name_ambiguous, peer_unreachable
    */
   findNode(sandboxId: string): Promise<string | undefined>;
+  /** Finds the owner of any node's sandbox in memory, without asking that node. */
+  findOwner?(sandboxId: string): Owned | undefined;
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;
   /** Undefined for a volume of this node, and for one that no node knows. */
@@ -167,7 +170,11 @@ export interface AppDeps {
   /** Registry for the HTTP metrics, which `/metrics` prints. */
   readonly metrics: Registry;
   /** The status page, mounted at `/ui`, with the paths of its forms that upload files. */
-  readonly ui?: Hono & { readonly uploadPaths?: readonly string[] };
+  readonly ui?: Hono & {
+    readonly uploadPaths?: readonly string[];
+    /** Finds who is signed in with that Cookie header. */
+    readonly findVisitor?: (cookies: string) => Owned | undefined;
+  };
   readonly auth: AuthConfig;
   readonly log: Log;
   readonly clock: Clock;

@@ -2,7 +2,7 @@
  * Manages server-sent events: limits each caller's streams, sends a comment every 15 s so that
  * proxies keep the connection and dead sockets are noticed, and ends all streams when the server
  * stops. A reader that is too slow is disconnected. It returns with Last-Event-ID and misses
- * nothing that the event ring still has.
+ * nothing that the node still keeps.
  */
 import { AppError, LIMITS, callerKey, type Clock } from "../../../domain/index.ts";
 import type { EventFrame, EventSink, EventStreams } from "./ports.ts";

@@ -88,5 +88,5 @@ export const idempotency =
       throw error;
     }
     if (c.res.status >= 400) await port.abandon(key);
-    else await port.finish(key, await captureResponse(c));
+    else await port.finish(key, await captureResponse(c), c.get("caller").project);
   };

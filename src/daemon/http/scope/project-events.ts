@@ -26,7 +26,7 @@ export function projectEvents({ project, services: { events } }: ProjectScope): 
         const seen = seenBy(project, event);
         if (seen !== undefined) listener(seen);
       }),
-    since: (id) => events.since(id)?.flatMap((event) => seenBy(project, event) ?? []),
+    since: (id) => events.since(id, project)?.flatMap((event) => seenBy(project, event) ?? []),
     lastId: () => events.lastId(),
   };
 }

@@ -66,7 +66,7 @@ export function withoutValues(
     },
     events: {
       subscribe: (listener) => events.subscribe((one) => listener(event(one))),
-      since: (id) => events.since(id)?.map(event),
+      since: (id, project) => events.since(id, project)?.map(event),
     },
   };
   const redacting =

@@ -15,7 +15,7 @@ export async function dropOversizedEnded(catalog: Catalog): Promise<void> {
   let total = 0;
   for (const { key, bytes } of rows.sort((a, b) => a.bytes - b.bytes)) {
     total += bytes;
-    if (total > LIMITS.endedRecordsBytes) await settings.delete(key);
+    if (total > LIMITS.endedRecordsBytes.total) await settings.delete(key);
   }
 }
 

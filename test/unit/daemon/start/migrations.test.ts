@@ -41,7 +41,7 @@ test("oversized records of deleted sandboxes and stray tokens are dropped, and n
   onTestFinished(() => catalog.close());
   const settings = catalog.table("setting");
   await settings.put("ended-sandbox/large", {
-    info: { note: "x".repeat(LIMITS.endedRecordsBytes) },
+    info: { note: "x".repeat(LIMITS.endedRecordsBytes.total) },
   });
   await settings.put("ended-sandbox/small", { info: { note: "x" } });
   await catalog.table("sandbox").put("own", { has_tokens: true });

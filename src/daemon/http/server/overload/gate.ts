@@ -10,6 +10,7 @@ import type { OverloadMetrics } from "../../middleware/overload-metrics.ts";
 import { createPaced } from "./paced.ts";
 import type { Queued } from "./queue.ts";
 import { createReject, type Arrival } from "./error-response.ts";
+import { findProject } from "./find-project.ts";
 import { Scheduler } from "./scheduler.ts";
 
 /** Shortest time between two warnings in the log. */
@@ -63,6 +64,7 @@ export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
       const queue = scheduler.queue(`${listener} ${kind}`);
       const leave = () => queue.remove(queued);
       const queued: Queued = {
+        project: findProject(deps, arrival, listener),
         start() {
           arrival.response.off("close", leave);
           if (arrival.request.destroyed) return undefined;

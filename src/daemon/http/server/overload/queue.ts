@@ -3,11 +3,12 @@
  * takes a long queue and a long wait together: a slow host alone makes only the wait long, and a
  * burst alone only the queue. The wait is also predicted from the cost of recent requests: until
  * the first rejection a flood opens a connection for each request, and probes queue behind those.
+ * Projects take turns, and each is overloaded on its own.
  */
-import type { Clock } from "../../../../domain/index.ts";
+import { FairQueue, FairShares, hasShareLeft, type Clock } from "../../../../domain/index.ts";
 
 export const QUEUE_LIMITS = {
-  /** Requests that may wait for any time without being rejected. */
+  /** Requests of one project that may wait for any time without being rejected. */
   waiting: 256,
   /** Longest wait in a longer queue, and thus the time that a recovery takes. */
   waitMs: 1_000,
@@ -17,8 +18,9 @@ export const QUEUE_LIMITS = {
   running: 64,
   /** A request that takes longer waits for something else than this process, and frees its slot. */
   runningMs: 250,
-  /** Such slow requests in progress. */
+  /** Such slow requests in progress: of one project, and of all. */
   slow: 256,
+  maxSlow: 1_024,
   /** A request no longer counts after this time, so that hanging ones can't block the queue. */
   slowMs: 30_000,
 } as const;
@@ -26,7 +28,12 @@ export const QUEUE_LIMITS = {
 /** The mean cost follows about this many requests, and one pause of the process barely moves it. */
 const COST = { samples: 32, maxMs: 20 } as const;
 
+const WAITING_SHARES = { each: QUEUE_LIMITS.maxWaiting, total: QUEUE_LIMITS.maxWaiting };
+const SLOW_SHARES = { each: QUEUE_LIMITS.slow, total: QUEUE_LIMITS.maxSlow };
+
 export interface Queued {
+  /** Absent for the operator. */
+  readonly project?: string | undefined;
   /** Starts the request. It counts as in progress only if this returns a promise of its end. */
   start(): Promise<unknown> | undefined;
   /** Reports whether a started request is open by design, as a stream or a long poll is. */
@@ -37,11 +44,13 @@ export interface Queued {
 export class RequestQueue {
   readonly #clock: Clock;
   readonly #onCapacity: () => void;
-  /** Times of arrival, oldest first. */
-  readonly #waiting = new Map<Queued, number>();
+  readonly #waiting = new FairQueue<Queued>();
+  /** Times of arrival. */
+  readonly #arrivals = new FairShares<Queued, number>(WAITING_SHARES);
   readonly #started = { running: 0, slow: 0 };
+  readonly #slowByProject = new Map<Queued["project"], number>();
+  readonly #overloaded = new Set<Queued["project"]>();
   #meanCostMs = 0;
-  #isOverloaded = false;
   #isWatched = false;
 
   /** @param onCapacity is called when a waiting request may be able to start */
@@ -56,36 +65,43 @@ export class RequestQueue {
 
   get canStart(): boolean {
     const { running, slow } = this.#started;
-    return this.size > 0 && running < QUEUE_LIMITS.running && slow < QUEUE_LIMITS.slow;
+    const next = running < QUEUE_LIMITS.running ? this.#waiting.peek() : undefined;
+    if (next === undefined) return false;
+    return hasShareLeft(SLOW_SHARES, this.#slowByProject.get(next.project) ?? 0, slow);
   }
 
   add(request: Queued): void {
-    if (this.size >= QUEUE_LIMITS.waiting) {
-      this.#isOverloaded ||=
-        this.size >= QUEUE_LIMITS.maxWaiting ||
-        this.size * this.#meanCostMs >= QUEUE_LIMITS.waitMs ||
-        this.#late() !== undefined;
-      if (this.#isOverloaded) {
-        this.#watch();
-        return request.refuse();
-      }
+    const { project } = request;
+    if (
+      this.#waiting.countWaiting(project) >= QUEUE_LIMITS.waiting &&
+      this.#isOverloaded(project)
+    ) {
+      this.#overloaded.add(project);
+      this.#watch();
+      return request.refuse();
     }
-    this.#waiting.set(request, this.#clock.monotonic());
+    this.#waiting.add(project, request);
+    for (const { key } of this.#arrivals.set(project, request, this.#clock.monotonic())) {
+      this.#refuse(key);
+    }
     this.#onCapacity();
   }
 
-  /** Takes out a waiting request. An overload ends with the last one. */
+  /** Takes out a waiting request. A project's overload ends with its last request. */
   remove(request: Queued): void {
     this.#waiting.delete(request);
-    if (this.size === 0) this.#isOverloaded = false;
+    this.#arrivals.delete(request);
+    if (this.#waiting.countWaiting(request.project) === 0) this.#overloaded.delete(request.project);
   }
 
   startNext(): void {
-    const [request] = this.#waiting.keys();
+    const request = this.#waiting.peek()?.item;
     if (request === undefined) return;
     this.remove(request);
+    const endTurn = this.#waiting.begin(request.project);
     const ended = request.start();
-    if (ended !== undefined) this.#count(request, ended);
+    if (ended === undefined) endTurn();
+    else this.#count(request, ended, endTurn);
   }
 
   /** Notes how long the start of a request has held the event loop. */
@@ -93,11 +109,13 @@ export class RequestQueue {
     this.#meanCostMs += (Math.min(ms, COST.maxMs) - this.#meanCostMs) / COST.samples;
   }
 
-  #count(request: Queued, ended: Promise<unknown>): void {
+  #count(request: Queued, ended: Promise<unknown>, endTurn: () => void): void {
     let stage: "running" | "slow" | undefined;
     const enter = (next: typeof stage): void => {
       if (stage !== undefined) this.#started[stage]--;
       if (next !== undefined) this.#started[next]++;
+      this.#countSlow(request.project, Number(next === "slow") - Number(stage === "slow"));
+      if (stage !== undefined && next === undefined) endTurn();
       stage = next;
       if (this.canStart) this.#onCapacity();
     };
@@ -114,11 +132,32 @@ export class RequestQueue {
     ended.then(end, end);
   }
 
-  /** Returns the oldest request if it has waited too long. */
-  #late(): Queued | undefined {
-    const [oldest] = this.#waiting;
-    const isLate = oldest && this.#clock.monotonic() - oldest[1] >= QUEUE_LIMITS.waitMs;
-    return isLate === true ? oldest?.[0] : undefined;
+  #countSlow(project: Queued["project"], change: number): void {
+    const count = (this.#slowByProject.get(project) ?? 0) + change;
+    if (count === 0) this.#slowByProject.delete(project);
+    else this.#slowByProject.set(project, count);
+  }
+
+  #refuse(request: Queued): void {
+    this.remove(request);
+    request.refuse();
+  }
+
+  /** Decides about a project that has a long queue. */
+  #isOverloaded(project: Queued["project"]): boolean {
+    return (
+      this.#overloaded.has(project) ||
+      this.size >= QUEUE_LIMITS.maxWaiting ||
+      this.size * this.#meanCostMs >= QUEUE_LIMITS.waitMs ||
+      this.#late(project) !== undefined
+    );
+  }
+
+  /** Returns the project's oldest request if it has waited too long. */
+  #late(project: Queued["project"]): Queued | undefined {
+    const oldest = this.#waiting.oldest(project);
+    const since = (oldest && this.#arrivals.get(oldest)) ?? Infinity;
+    return this.#clock.monotonic() - since >= QUEUE_LIMITS.waitMs ? oldest : undefined;
   }
 
   /** Rejects late requests while the overload lasts, a part at a time to keep turns short. */
@@ -127,13 +166,13 @@ export class RequestQueue {
     this.#isWatched = true;
     this.#clock.after(QUEUE_LIMITS.waitMs / 100, () => {
       this.#isWatched = false;
-      for (let count = 0; this.#isOverloaded && count < QUEUE_LIMITS.running; count++) {
-        const late = this.#late();
-        if (late === undefined) break;
-        this.remove(late);
-        late.refuse();
+      let left: number = QUEUE_LIMITS.running;
+      for (const project of this.#overloaded) {
+        for (let late = this.#late(project); late && left > 0; late = this.#late(project), left--) {
+          this.#refuse(late);
+        }
       }
-      if (this.#isOverloaded) this.#watch();
+      if (this.#overloaded.size > 0) this.#watch();
     });
   }
 }

@@ -233,3 +233,17 @@ test("a job's log continues after the catalog could not be read for its first li
   jobLog.append(JOB.job_id, "info", "continued");
   expect(texts({ items: await jobLog.read(JOB.job_id) })).toEqual(["continued"]);
 });
+
+test("a job's line does not wait for the backlog of another job", async () => {
+  const catalog = await openMemoryCatalog();
+  opened.push(catalog);
+  const stored: string[] = [];
+  const publish = (_type: string, jobId: string) => stored.push(jobId);
+  const jobLog = createJobLog(catalog, { publish } as never, clock, quiet);
+  for (let line = 0; line < 100; line++) jobLog.append("job-1", "info", "y");
+  jobLog.append("job-2", "info", "phase PULLING");
+  expect(await jobLog.read("job-2")).toHaveLength(1);
+  expect(stored.length).toBeLessThan(10);
+  await jobLog.flush();
+  expect(stored).toHaveLength(101);
+});

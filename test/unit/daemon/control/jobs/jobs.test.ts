@@ -202,7 +202,7 @@ describe("events", () => {
     const first = hub.lastId();
     expect(hub.since("elsewhere.1")).toBeUndefined();
     expect(hub.since("nonsense")).toBeUndefined();
-    for (let i = 0; i <= LIMITS.eventRing; i++) hub.publish("job", "j", {});
+    for (let i = 0; i <= LIMITS.eventsKept.each; i++) hub.publish("job", "j", {});
     expect(hub.since(first)).toBeUndefined();
   });
 });

@@ -82,6 +82,7 @@ const bundles = () =>
     clock,
     random: { uuid: () => "e" },
     isUp: () => true,
+    findProject: () => undefined,
     open() {
       if (self === "b") return { manifest, body: [Buffer.from("piece")].values() };
       throw new AppError("artifact_source_missing", "not here", { meta: { holders: ["b"] } });

@@ -280,7 +280,7 @@ describe("labels and environment", () => {
       await sandboxes.remove(`big-${at}`);
     }
     const kept = sandboxes.ended();
-    expect(JSON.stringify(kept).length).toBeLessThan(LIMITS.endedRecordsBytes + 100);
+    expect(JSON.stringify(kept).length).toBeLessThan(LIMITS.endedRecordsBytes.total + 100);
     expect(kept.length).toBeGreaterThan(60);
     expect(kept.map(({ sandbox_id }) => sandbox_id)).toContain("sb-1");
   });

@@ -167,3 +167,12 @@ test("queues with the same period share one timer, which outlives a stopped queu
   await other.stop();
   expect([await fire(), runs]).toEqual([[5_000], ["a", "a"]]);
 });
+
+test("projects take turns, with added keys and with listed keys", async () => {
+  const keys = ["a1", "a2", "a3", "a4", "b1", "b2"];
+  const findProject = (key: string) => key[0];
+  const [added, listed] = [start({ findProject }), start({ findProject, list: () => keys })];
+  for (const key of keys) added.queue.add(key);
+  await nextTurn();
+  for (const { runs } of [added, listed]) expect(runs.join(" ")).toBe("a1 b1 a2 b2 a3 a4");
+});

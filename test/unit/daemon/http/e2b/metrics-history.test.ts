@@ -72,3 +72,25 @@ it("measures a busy node's sandboxes seldom, until a client asks for their metri
   await pass(5);
   expect(manual.timers).toEqual([]);
 });
+
+it("measures a project's only sandbox as often beside a project with many", async () => {
+  const manual = manualClock();
+  const sandboxes = Array.from({ length: 60 }, (_, at) => ({
+    sandbox_id: `sb-${at}`,
+    status: "RUNNING" as const,
+    project: at === 59 ? "globex" : "acme",
+  }));
+  const history = new MetricsHistory({
+    clock: { ...manual, monotonic: () => manual.time },
+    measure: async () => ({}) as SandboxStats,
+    listSandboxes: () => sandboxes,
+    closing: new AbortController().signal,
+  });
+  for (const { sandbox_id } of sandboxes) await history.points(sandbox_id);
+  for (let second = 0; second < 30; second++) {
+    manual.time += 1_000;
+    manual.fire();
+    await realClock.sleep(0);
+  }
+  expect(await history.points("sb-59")).toHaveLength(7);
+});

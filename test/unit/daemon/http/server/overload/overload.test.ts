@@ -112,6 +112,24 @@ describe("a node", () => {
     expect(before).toBe(1);
   });
 
+  it("serves a project's burst whole and in turns during another project's flood", async () => {
+    const { clock, seen, send, drain } = host(20);
+    const theirs = { served: 0, refused: 0 };
+    send(QUEUE_LIMITS.maxWaiting, { project: "acme" });
+    send(100, {
+      project: "globex",
+      start: () => void (theirs.served++, clock.advance(20)),
+      refuse: () => theirs.refused++,
+    });
+    // The other project's requests have made room.
+    expect(seen.refused).toBe(100);
+    for (; theirs.served + theirs.refused < 100; await nextTurn()) send(50, { project: "acme" });
+    expect(theirs).toEqual({ served: 100, refused: 0 });
+    expect(seen.served).toBeLessThanOrEqual(101);
+    await drain();
+    expect(seen.served + seen.refused + 100).toBe(seen.sent);
+  });
+
   it("accepts connections first, but not forever", async () => {
     const { clock, scheduler, seen, send } = host(0);
     send(1);
