@@ -1,4 +1,4 @@
-/** A project's sandbox with a real guest, used as CubeSandbox's SDKs do it, through another node. */
+/** A project's real sandbox, used through another node as CubeSandbox's SDKs do it. */
 import { once } from "node:events";
 import { request, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";

@@ -95,7 +95,7 @@ const changeTimeout = (
   },
 });
 
-/** Both routes resume a paused sandbox. `connect` also accepts a running one, and changes nothing. */
+/** Both routes resume a paused sandbox. Only `connect` also accepts a running one. */
 const resume = (name: "connect" | "resume"): E2bRoute => ({
   ...CHANGE,
   path: `/sandboxes/{id}/${name}`,

@@ -9,7 +9,8 @@ const HASH_LENGTH = 16;
 
 /**
  * Returns the cluster's name of a volume, which is also its id. A name such as `My_Data` always
- * gives the same one, `my-data-HASH`, so clients can use either. Any other text is returned as it is.
+ * gives the same one, `my-data-HASH`, so clients can use either.
+ * Any other text is returned as it is.
  */
 export function toVolumeName(name: string): string {
   if (volumeNameSchema.safeParse(name).success || !CUBE_VOLUME_NAME.test(name)) return name;
