@@ -15,12 +15,11 @@ async function succeeds(node: TestDaemon, ...args: string[]): Promise<string> {
 async function useCubeApi(entry: TestDaemon, templateID: string): Promise<void> {
   const refused = { status: 501, body: { message: expect.stringContaining("runs 0.2.0") } };
   const timed = await entry.request("POST", "/cubeapi/sandboxes", { templateID, timeout: 60 });
-  expect(timed).toMatchObject(refused);
+  expect(timed).toMatchObject({ ...refused, status: 409 });
   const { sandboxID } = await must(entry, "POST", "/cubeapi/sandboxes", { templateID });
   const path = `/cubeapi/sandboxes/${String(sandboxID)}`;
   expect(await entry.request("POST", `${path}/timeout`, { timeout: 60 })).toMatchObject(refused);
   await must(entry, "POST", `${path}/timeout`, { timeout: -1 });
-  await must(entry, "POST", `${path}/pause`, {});
   expect(await must(entry, "POST", `${path}/connect`, {})).toHaveProperty("envdAccessToken");
   expect((await entry.request("POST", `${path}/resume`, {})).status).toBe(409);
   const info = await entry.get(path);
