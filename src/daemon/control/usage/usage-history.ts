@@ -44,7 +44,8 @@ export async function* readHistory(
         // The halves read these rows again.
         found.length = 0;
         yield* readSpan(fromMs, middleMs);
-        return yield* readSpan(middleMs, toMs);
+        yield* readSpan(middleMs, toMs);
+        return;
       }
       warnings.push(`usage may be missing: the hour from ${since} has too many rows`);
     }

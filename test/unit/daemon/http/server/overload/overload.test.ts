@@ -118,7 +118,10 @@ describe("a node", () => {
     send(QUEUE_LIMITS.maxWaiting, { project: "acme" });
     send(100, {
       project: "globex",
-      start: () => void (theirs.served++, clock.advance(20)),
+      async start() {
+        theirs.served++;
+        clock.advance(20);
+      },
       refuse: () => theirs.refused++,
     });
     // The other project's requests have made room.
