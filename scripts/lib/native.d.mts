@@ -5,7 +5,8 @@ export interface Binary {
   readonly path: string;
   readonly flags: readonly string[];
 }
-type Name = "agent" | "grow-volume" | "launcher" | "netfilter" | "listen-shim" | "open-shim";
+type Name =
+  "agent" | "grow-volume" | "run-command" | "launcher" | "netfilter" | "listen-shim" | "open-shim";
 
 export const SOURCES: string;
 export const MANIFEST: string;

@@ -39,6 +39,7 @@ const binary = (folder, file, kind) => ({
 export const BINARIES = {
   agent: binary("guest/agent", "agent-x86-64", STATIC_PIE),
   "grow-volume": binary("guest/grow-volume", "grow-volume-x86-64", STATIC_PIE),
+  "run-command": binary("guest/run-command", "run-command-x86-64", STATIC_PIE),
   launcher: binary("host/launcher", "launcher-x86-64", STATIC_PIE),
   netfilter: binary("host/netfilter", "netfilter-x86-64", STATIC_PIE),
   "listen-shim": binary("host/listen-shim", "listen-shim-x86-64.so", PRELOADED),

@@ -11,6 +11,8 @@
 
 enum { MAX_QUESTIONS = 256, MAX_SAME = 6, QUESTION_SECONDS = 30, MAX_STRANGE = 32 };
 enum { MAX_KNOWN = 2048, KNOWN_SECONDS = 3600, HEAD_BYTES = 12, A = 1, AAAA = 28 };
+/* Where a message has its number and flags, and the flags that matter here. */
+enum { ID_AT = 0, FLAGS_AT = 2, IS_ANSWER = 0x8000, OPCODE = 0x7800, IS_TRUNCATED = 0x200, ERROR = 15 };
 
 struct question {
   int64_t until;
@@ -74,7 +76,12 @@ static void learn(const uint8_t *data, int is_v6, const char *name) {
   known[place].until = now() + KNOWN_SECONDS;
 }
 
-static void learn_all(const uint8_t *text, size_t bytes, size_t at, const char *name) {
+void learn_answer(const uint8_t *text, size_t bytes) {
+  char name[NAME_BYTES];
+  size_t at = read_question(text, bytes, name);
+  /* A server may repeat a question that it refuses, with records that the guest has put there. */
+  if (!at || (get16(text + FLAGS_AT) & (IS_ANSWER | OPCODE | ERROR)) != IS_ANSWER) return;
+  if (!is_wanted(name)) return;
   for (int left = get16(text + 6); left > 0; left--) {
     at = skip_name(text, bytes, at);
     if (at + 10 > bytes) return;
@@ -88,13 +95,13 @@ static void learn_all(const uint8_t *text, size_t bytes, size_t at, const char *
   }
 }
 
-/* Replaces the number of a question or an answer, and corrects the checksum. */
-static void renumber(struct packet *one, uint16_t id) {
-  uint8_t *sum = one->load + 6, *at = one->load + 8;
-  uint32_t fresh = (uint16_t)~get16(sum) + (uint16_t)~get16(at) + id;
+/* Replaces a field in the head of a question or an answer, and corrects the checksum. */
+static void set_field(struct packet *one, size_t offset, uint16_t value) {
+  uint8_t *sum = one->load + 6, *at = one->load + 8 + offset;
+  uint32_t fresh = (uint16_t)~get16(sum) + (uint16_t)~get16(at) + value;
   while (fresh >> 16) fresh = (fresh & 0xffff) + (fresh >> 16);
   if (get16(sum)) put16(sum, fresh == 0xffff ? 0xffff : ~fresh);
-  put16(at, id);
+  put16(at, value);
 }
 
 static int is_same(const struct question *asked, uint16_t port, int is_v6, const char *name) {
@@ -126,7 +133,7 @@ int ask_name(struct packet *one) {
   strcpy(asked->name, name);
   asked->port = port, asked->id = get16(text), asked->is_v6 = one->is_v6;
   asked->until = time + QUESTION_SECONDS;
-  renumber(one, asked->own_id);
+  set_field(one, ID_AT, asked->own_id);
   return 1;
 }
 
@@ -142,8 +149,10 @@ int hear_name(struct packet *one) {
     if (asked->until < time || asked->own_id != get16(text)) continue;
     if (!is_same(asked, port, one->is_v6, name)) continue;
     asked->until = 0;
-    if (strange < MAX_STRANGE && is_wanted(name)) learn_all(text, bytes, end, name);
-    renumber(one, asked->id);
+    if (strange < MAX_STRANGE) learn_answer(text, bytes);
+    set_field(one, ID_AT, asked->id);
+    /* The addresses in later parts are not read here, so the guest has to ask again by TCP. */
+    if (one->is_part) set_field(one, FLAGS_AT, get16(text + FLAGS_AT) | IS_TRUNCATED);
     return 1;
   }
   strange++;

@@ -24,6 +24,7 @@ struct packet {
   size_t ip_bytes, load_bytes;
   uint8_t from[16], to[16];
   int is_v6, protocol, is_part; /* a part lacks ports, or what comes after them */
+  int is_first_part;            /* of several, which has the ports and 8 bytes or more behind them */
 };
 
 /* rules.c. A verdict is 0 for a packet that passes, and otherwise the daemon's number for the rule
@@ -53,8 +54,14 @@ size_t refuse(const struct packet *, uint8_t *answer);
 /* Notes a question, and passes it on under another number, which the guest never learns. */
 int ask_name(struct packet *);
 int hear_name(struct packet *);
+/* Learns from a message that is known to come from the name server. */
+void learn_answer(const uint8_t *text, size_t bytes);
 /* Finds the names of an address among those that rules want, and returns their count. */
 int find_names(const uint8_t *address, const char *names[MAX_NAMES_OF_ADDRESS]);
+
+/* name-streams.c */
+/* For every TCP segment from the name server. */
+void follow_name_stream(const struct packet *);
 
 /* host-ports.c */
 void open_host_ports(void);
@@ -94,6 +101,7 @@ void report_refusal(int verdict, int protocol, const uint8_t *address, uint16_t 
 void confine(void);
 
 static inline uint16_t get16(const uint8_t *at) { return at[0] << 8 | at[1]; }
+static inline uint32_t get32(const uint8_t *at) { return (uint32_t)get16(at) << 16 | get16(at + 2); }
 static inline void put16(uint8_t *at, uint16_t value) { at[0] = value >> 8, at[1] = value; }
 
 static inline int64_t now_us(void) {

@@ -46,6 +46,7 @@ static int read_v4(struct packet *one, size_t bytes) {
   memcpy(one->to, prefix_v4, 12), memcpy(one->to + 12, ip + 16, 4);
   one->protocol = ip[9];
   one->is_part = (get16(ip + 6) & 0x3fff) != 0;
+  one->is_first_part = (get16(ip + 6) & 0x3fff) == 0x2000 && whole - head >= 16;
   one->load = ip + head, one->load_bytes = whole - head, one->ip_bytes = whole;
   return 1;
 }
@@ -175,7 +176,10 @@ static int quotes_question(const struct packet *one) {
 
 int to_guest(uint8_t *frame, size_t bytes) {
   struct packet one;
-  if (!read_packet(&one, frame, bytes) || one.is_part) return 1;
+  if (!read_packet(&one, frame, bytes)) return 1;
+  if (one.is_part && !(one.is_first_part && one.protocol == UDP)) return 1;
+  int is_answer = is_name_server(one.from) && get16(one.load) == DNS;
+  if (is_answer && one.protocol == TCP) follow_name_stream(&one);
   if (is_begin(&one) && !memcmp(one.from, gateway, 16)) {
     uint16_t peer = get16(one.load);
     uint8_t *peers = peers_of(get16(one.load + 2), 1);
@@ -185,6 +189,5 @@ int to_guest(uint8_t *frame, size_t bytes) {
   if (one.protocol == TCP && !memcmp(one.from, gateway, 16)) follow_handshake(HOST, &one);
   if (!has_domains()) return 1;
   if (quotes_question(&one)) return 0;
-  int is_answer = one.protocol == UDP && is_name_server(one.from) && get16(one.load) == DNS;
-  return is_answer ? hear_name(&one) : 1;
+  return is_answer && one.protocol == UDP ? hear_name(&one) : 1;
 }

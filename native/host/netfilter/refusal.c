@@ -15,7 +15,6 @@ static uint16_t folded(uint32_t sum) {
 }
 
 static void put32(uint8_t *at, uint32_t value) { put16(at, value >> 16), put16(at + 2, value); }
-static uint32_t get32(const uint8_t *at) { return (uint32_t)get16(at) << 16 | get16(at + 2); }
 
 /* Writes the reset that ends a connection, and returns its length. */
 static size_t reset(const struct packet *one, uint8_t *to) {

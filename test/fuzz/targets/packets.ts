@@ -28,10 +28,13 @@ const QUERY = v4(
   "11",
   `0a00020f 0a000203 9000 0035 0020 1234 0001 0100 0001 0000 00000000 ${NAME}`,
 );
-const RESPONSE = `0035 9000 004d 1234 0707 8180 0001 0002 00000000 ${NAME} ${RECORDS}`;
+const ANSWER = `0707 8180 0001 0002 00000000 ${NAME} ${RECORDS}`;
+const RESPONSE = `0035 9000 004d 1234 ${ANSWER}`;
 const FRAMES = [
   QUERY,
   v4("11", `0a000203 0a00020f ${RESPONSE}`),
+  // An answer by TCP. It shares the segment with the SYN, because each input is a single frame.
+  v4("06", `0a000203 0a00020f 0035 9000 00000001 00000000 5012 ffff 0000 0000 0045 ${ANSWER}`),
   v4("06", `0a00020f c0000201 ${SYN}`),
   v4("06", `0a000202 0a000202 ${SYN}`),
   v4("01", `0a000202 0a00020f 0303 0000 00000000 ${QUERY.toString("hex", 14, 42)}`),
@@ -46,6 +49,7 @@ function compile(): string {
     own,
     "packets.c",
     "names.c",
+    "name-streams.c",
     "refusal.c",
     "rules.c",
     "control.c",

@@ -66,6 +66,7 @@ interface Sent {
   readonly protocol?: number;
   readonly ports?: readonly [number, number];
   readonly flags?: number;
+  readonly sequence?: number;
   readonly load?: Buffer;
 }
 /** Builds a packet as a guest's network card sends it; the filter does not check checksums. */
@@ -79,6 +80,7 @@ function packet(to: string, sent: Sent = {}): Buffer {
   const head = Buffer.alloc(protocol === TCP ? 20 : 8);
   head.writeUInt16BE(ports[0], 0);
   head.writeUInt16BE(ports[1], 2);
+  if (protocol === TCP) head.writeUInt32BE((sent.sequence ?? 0) >>> 0, 4);
   if (protocol === TCP) head.writeUInt16BE((5 << 12) | flags, 12);
   const load = Buffer.concat([head, sent.load ?? Buffer.alloc(0)]);
   const ip = Buffer.alloc(isV6 ? 8 : 12);
@@ -224,6 +226,7 @@ describe("the filter", () => {
       const record = Buffer.from(`c00c000100010000003c0004${address}`, "hex");
       const load = Buffer.concat([question, record]);
       load.writeUInt16BE(number, 0);
+      load.writeUInt16BE(0x8180, 2);
       load.writeUInt16BE(1, 6);
       return packet("10.0.2.15", { from: "10.0.2.3", protocol: UDP, ports: [53, 4_000], load });
     };
@@ -255,6 +258,87 @@ describe("the filter", () => {
     const ended = once(other.filter, "exit");
     other.guest!.write(Buffer.alloc(8, 0xff));
     expect((await ended)[0]).toBe(4);
+  });
+});
+
+describe("a long answer of the name server", () => {
+  const RULES = { allowOut: ["api.example.com"], denyOut: [ALL] };
+  const ACK = 16;
+  /** Near the end of the range, so that the numbers wrap around within an answer. */
+  const FIRST_SEQUENCE = 0xffff_fff0;
+  const number = (value: number) => Buffer.of(value >> 8, value);
+  const withLength = (bytes: Buffer) => Buffer.concat([number(bytes.length), bytes]);
+  const record = (type: number, data: Buffer) =>
+    Buffer.concat([number(0xc00c), number(type), Buffer.of(0, 1, 0, 0, 0, 60), withLength(data)]);
+  const address = (last: number) => record(1, Buffer.of(198, 51, 100, last));
+  const message = (host: string, records: Buffer[], flags = 0x8180) =>
+    Buffer.concat([
+      ...[0x1234, flags, 1, records.length, 0, 0].map(number),
+      Buffer.from(`\x03${host}\x07example\x03com\0\0\x01\0\x01`, "latin1"),
+      ...records,
+    ]);
+  const fromServer = (sent: Sent) =>
+    packet("10.0.2.15", { from: "10.0.2.3", ports: [53, 4_000], ...sent });
+  const begin = (sent: Sent = {}) =>
+    fromServer({ flags: SYN | ACK, sequence: FIRST_SEQUENCE - 1, ...sent });
+  const segment = (stream: Buffer, from: number, to?: number, sent: Sent = {}) =>
+    fromServer({
+      flags: ACK,
+      sequence: FIRST_SEQUENCE + from,
+      load: stream.subarray(from, to),
+      ...sent,
+    });
+
+  /** Lists the addresses that are allowed after the segments, by their last byte. */
+  async function learned(segments: Buffer[], candidates: number[]) {
+    const { guest, host } = await startFilter(RULES);
+    expect(await passed(host!, guest!, segments)).toEqual(segments);
+    const connections = candidates.map((last) => packet(`198.51.100.${last}`));
+    return (await passed(guest!, host!, connections)).map((one) => one[33]);
+  }
+
+  test("is learned by TCP, however its segments are split, repeated and mixed with others", async () => {
+    const many = Array.from({ length: 200 }, (_, index) => address(index + 1));
+    const answers = [message("www", [address(201)]), message("api", many)];
+    const stream = Buffer.concat([...answers, message("api", [address(202)])].map(withLength));
+    const other = withLength(message("api", [address(203)]));
+    const otherPort = { ports: [53, 4_001] } as const;
+    const segments = [
+      ...[begin(), begin(otherPort), segment(stream, 0, 1), segment(other, 0, 20, otherPort)],
+      ...[segment(stream, 1, 1_400), segment(stream, 0, 700), segment(stream, 1_000, 2_400)],
+      ...[segment(other, 20, undefined, otherPort), segment(stream, 2_400)],
+    ];
+    expect(await learned(segments, [1, 200, 201, 202, 203, 204])).toEqual([1, 200, 202, 203]);
+  });
+
+  test("teaches nothing from a record's text, a refusal, or another sender", async () => {
+    const inner = withLength(message("api", [address(1)]));
+    const outer = withLength(message("www", [record(16, inner)]));
+    const at = outer.indexOf(inner);
+    const refusal = withLength(message("api", [address(2)], 0x8185));
+    const stream = Buffer.concat([outer, refusal, withLength(message("api", [address(3)]))]);
+    const stranger = { from: "198.51.100.9" };
+    const segments = [
+      ...[segment(inner, 0), begin(), segment(outer, at), segment(outer, 0, at)],
+      ...[segment(stream, at), segment(outer, at), begin(stranger)],
+      segment(inner, 0, undefined, stranger),
+    ];
+    expect(await learned(segments, [1, 2, 3])).toEqual([3]);
+  });
+
+  test("in fragments of UDP is marked as truncated, so that the guest asks by TCP", async () => {
+    const { guest, host } = await startFilter(RULES);
+    const question = {
+      protocol: UDP,
+      ports: [4_000, 53],
+      load: message("api", [], 0x100),
+    } as const;
+    const [sent] = await passed(guest!, host!, [packet("10.0.2.3", question)]);
+    const first = fromServer({ protocol: UDP, load: message("api", [address(1)]) });
+    first.writeUInt16BE(0x2000, 14 + 6);
+    sent!.copy(first, 42, 42, 44);
+    const [heard] = await passed(host!, guest!, [first]);
+    expect(heard!.toString("hex", 42, 46)).toBe("12348380");
   });
 });
 
