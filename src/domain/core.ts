@@ -22,6 +22,7 @@ export * from "./build/ignore-patterns.ts";
 export * from "./records/job.ts";
 export * from "./base/keyed-lock.ts";
 export * from "./base/limits.ts";
+export * from "./base/request-rules.ts";
 export * from "./base/missing-file.ts";
 export * from "./base/nearest.ts";
 export * from "./image/local-image.ts";

@@ -160,6 +160,32 @@ it("invalid tags are refused as a whole, and the tag routes page through the oth
   expect(rest).toMatchObject({ tags: [{ tag: "v1.0" }], nextCursor: null });
 });
 
+longTest("names may have 128 characters or begin like an id, and steps may be long", async () => {
+  const found = await sdk(`
+    const name = "tpl-" + "a".repeat(124);
+    const steps = begin().fromTemplate("built").setEnvs({ BIG: "b".repeat(100_000) })
+      .runCmd("cat > ~/long <<END\\n" + "c".repeat(100_000) + "\\nEND");
+    const { error } = await build(steps, name);
+    if (error !== undefined) return error;
+    await Template.assignTags(name, "stable");
+    return {
+      output: await run(name + ":stable", "echo \${#BIG} $(busybox wc -c < ~/long)"),
+      tags: (await Template.getTags(name)).map(({ tag }) => tag).sort(),
+      exists: await Template.exists(name),
+    };`);
+  expect(found).toEqual({ output: "100000 100001\n", tags: ["default", "stable"], exists: true });
+  const listed = (await daemon.request("GET", "/e2b/templates")).body as unknown as Row[];
+  expect(listed.flatMap((one) => one["names"])).toContain(`tpl-${"a".repeat(124)}`);
+});
+
+it("a name of 128 characters or with the prefix of an id is taken, but no template's id", async () => {
+  const reserve = async (name: unknown) =>
+    (await daemon.request("POST", "/e2b/v3/templates", { name })).status;
+  const { template_id } = await daemon.get("/v1/templates/built");
+  const names = ["a".repeat(128), "tpl-web", "snap-web:v1", "a".repeat(129), template_id];
+  expect(await Promise.all(names.map(reserve))).toEqual([202, 202, 202, 400, 409]);
+});
+
 longTest("a step of an unknown user fails with E2B's words", async () => {
   const found = await sdk(`
     return (await build(begin().fromTemplate("built").runCmd("whoami", { user: "none" }), "bad")).error;`);

@@ -55,6 +55,20 @@ describe("commands.run", () => {
     });
   });
 
+  it("writes a file with a here-document of 120 KB, beside a large variable", async () => {
+    const found = await request(`
+      const script = "cat > /tmp/long <<'END'\\n" + "a line $A\\n".repeat(12_000) + "END\\necho \${#A}";
+      const { stdout } = await sandbox.commands.run(script, { envs: { A: "a".repeat(100_000) } });
+      const error = await sandbox.commands.run(script + script).catch((error) => error);
+      return [stdout, (await sandbox.files.getInfo("/tmp/long")).size, error.name, error.message];`);
+    expect(found).toEqual([
+      "100000\n",
+      120_000,
+      "InvalidArgumentError",
+      expect.stringContaining("Linux allows 131071"),
+    ]);
+  });
+
   it("runs in the background, with input, until it is killed", async () => {
     const found = await request(`
       const { commands } = sandbox;
@@ -280,6 +294,42 @@ describe("files", () => {
       "the form has several files for /tmp/form; only the first was written",
       "Content-Encoding br is not supported: use gzip",
     ]);
+  });
+
+  it("follows the links that a user has made in /tmp", async () => {
+    const found = await request(`
+      const { commands, files } = sandbox;
+      const as = { user: "1234" };
+      await commands.run("busybox chmod 1777 /tmp");
+      await commands.run(
+        "cd /tmp; mkdir own; echo old > own/file; for p in 'own/file to-file' 'own to-folder' " +
+        "'own/later to-none'; do busybox ln -s $p; done", as);
+      await files.write("/tmp/to-file", "new", { ...as, metadata: { by: "link" } });
+      await files.write("/tmp/to-none", "created", as);
+      await files.write("/tmp/to-folder/deep/er", "below", as);
+      const watch = await files.watchDir("/tmp/to-folder", () => {}, as);
+      await watch.stop();
+      return {
+        texts: await Promise.all(["to-file", "own/file", "own/later"].map((name) => files.read("/tmp/" + name, as))),
+        list: (await files.list("/tmp/to-folder", { ...as, depth: 2 })).map((one) => one.name + " " + one.owner),
+        mode: (await files.getInfo("/tmp/to-folder", as)).mode,
+        metadata: (await files.getInfo("/tmp/own/file", as)).metadata,
+      };`);
+    expect(found).toEqual({
+      texts: ["new", "new", "created"],
+      list: ["deep 1234", "er 1234", "file 1234", "later 1234"],
+      mode: 0o755,
+      metadata: { by: "link" },
+    });
+  });
+
+  it("keeps the names of several files that are written at once", async () => {
+    const names = ['say "a"', "two\nlines\r", "100% b%20c", "back\\slash", "ä;語=1"];
+    const found = await request(`
+      const paths = ${JSON.stringify(names)}.map((name) => "/tmp/names/" + name);
+      await sandbox.files.write(paths.map((path) => ({ path, data: "x" })));
+      return (await sandbox.files.list("/tmp/names")).map((one) => one.name);`);
+    expect(found).toEqual(names.toSorted());
   });
 
   longTest("gives the absolute path at which a link ends", async () => {

@@ -2,13 +2,22 @@
 import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { spawn } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { request, type IncomingMessage } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { WebSocket } from "undici";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import type { ProcessEvent } from "../../src/domain/index.ts";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, startMember, startWebDaemon } from "../support/guest-daemon.ts";
@@ -49,6 +58,22 @@ function cli(node: TestDaemon, args: string[], input: Buffer | string = "") {
       }),
     ),
   );
+}
+
+/** Runs a command through the API. */
+async function run(node: TestDaemon, body: object, sandbox = "one") {
+  const response = await fetch(`${node.url}/v1/sandboxes/${sandbox}/processes`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(body),
+  });
+  if (!response.ok) return (await response.json()) as { detail: string; stdout?: undefined };
+  const events = (await response.text())
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line) as ProcessEvent);
+  const stdout = Buffer.concat(events.map((one) => Buffer.from(one.stdout ?? "", "base64")));
+  return { stdout: stdout.toString(), code: events.at(-1)?.exited?.code, detail: undefined };
 }
 
 /** Sends a request with a Host header, which fetch does not allow. */
@@ -142,6 +167,69 @@ busybox cmp - /www/large && printf 'content-type: text/plain\\r\\n\\r\\nequal'`;
     expect(gone.text).toContain("was not found");
   });
 
+  it("carries 64 KiB of headers in both directions, and names the reason above that", async () => {
+    const port = which === "another node" ? 9005 : 9004;
+    const headers = { "x-sandbox-id": "one", "x-sandbox-port": String(port) };
+    const put = (path: string, body: string) =>
+      fetch(`${node().url}/v1/sandboxes/one/files?path=${path}&mode=755`, { method: "PUT", body });
+    const respondWith = (response: string) => put("/tmp/response", response);
+    await put(
+      "/tmp/respond",
+      "#!/bin/sh\nbusybox grep -m1 -B9 ^.$ > /tmp/request; cat /tmp/response",
+    );
+    const shell = (script: string) => run(node(), { command: ["sh", "-c", script] });
+    await shell(`busybox nc -ll -p ${port} -e /tmp/respond >/dev/null 2>&1 &`);
+    await expect
+      .poll(() => shell(`busybox netstat -ltn | busybox grep ':${port} '`))
+      .toMatchObject({ code: 0 });
+    const cookies = (count: number) =>
+      `HTTP/1.1 204 No Content\r\n${`set-cookie: a=${"v".repeat(32)}\r\n`.repeat(count)}\r\n`;
+    await respondWith(cookies(1_490));
+    const large = { ...headers, cookie: "c".repeat(65_536) };
+    const requested = request(node().url, { headers: large, maxHeaderSize: 1_000_000 });
+    requested.maxHeadersCount = 0;
+    const [response] = (await once(requested.end(), "response")) as [IncomingMessage];
+    expect(response.resume().headers["set-cookie"]).toHaveLength(1_490);
+    const seen = await fetch(`${node().url}/v1/sandboxes/one/files?path=/tmp/request`);
+    expect((await seen.text()).includes(`Cookie: ${large.cookie}\r\n`)).toBe(true);
+
+    const failure = (status: number, reason: string) => ({
+      status,
+      text: expect.stringContaining(reason),
+    });
+    await respondWith(cookies(1_700));
+    expect(await fetchPort(node(), headers)).toEqual(
+      failure(502, "of the port's response are larger than 64 KiB"),
+    );
+    await respondWith("SSH-2.0-server\r\n");
+    expect(await fetchPort(node(), headers)).toEqual(failure(502, "is not valid HTTP"));
+    expect(await fetchPort(node(), { ...headers, cookie: "c".repeat(70_000) })).toEqual(
+      failure(431, "of the request are larger than 64 KiB"),
+    );
+  });
+
+  it("runs commands as long as Linux takes them, and names what is too long", async () => {
+    const longest = "ä".repeat(65_535) + "'";
+    const script = `read line; printf %s "$0$BIG" | busybox wc -c; echo $# $line $OWN $PWD; exit 3`;
+    const command = ["sh", "-c", script, ...Array<string>(12).fill(longest)];
+    const env = { BIG: "\n".repeat(131_067) };
+    expect(await run(node(), { command, env, user: "1234", working_dir: "/tmp" })).toEqual({
+      stdout: "262138\n11 of one /tmp\n",
+      code: 3,
+    });
+    const refusal = async (body: object) => (await run(node(), body)).detail;
+    expect(await refusal({ command: ["none", longest], main: true })).toBe(
+      "none: command not found",
+    );
+    expect(await refusal({ command: ["sh", `${longest}x`] })).toMatch(
+      /^argument 1 of the command has 131072 bytes, and Linux allows 131071/,
+    );
+    expect(await refusal({ command: ["sh"], env: { A: longest } })).toMatch(/^variable A of /);
+    expect(await refusal({ command: Array(16).fill(longest) })).toMatch(/Linux allows 2097152/);
+    const left = () => run(node(), { command: ["sh", "-c", "echo /dev/.command-*"] });
+    await expect.poll(left).toMatchObject({ stdout: "/dev/.command-*\n" });
+  });
+
   it("takes a WebSocket, with bytes in both directions", async () => {
     const port = which === "another node" ? 9002 : 9001;
     const script = "cat > /tmp/socket; busybox chmod +x /tmp/socket";
@@ -175,6 +263,58 @@ busybox cmp - /www/large && printf 'content-type: text/plain\\r\\n\\r\\nequal'`;
 });
 
 const inOne = (script: string) => cli(a, ["sandbox", "exec", "one", "sh", "-c", script]);
+
+it("cp keeps the mode of a single file in both directions, but not that of a link or device", async () => {
+  const local = join(dir, "with mode");
+  const modeOf = (path: string) => (statSync(path).mode & 0o7777).toString(8);
+  writeFileSync(local, "content");
+  await inOne("busybox chmod 1777 /tmp");
+  await run(a, {
+    command: ["sh", "-c", ": > /tmp/old; busybox ln -s old /tmp/to-old"],
+    user: "1234",
+  });
+  for (const [mode, target] of [
+    [0o775, "/tmp/new"],
+    [0o600, "/tmp/to-old"],
+    [0o600, "/dev/null"],
+  ] as const) {
+    chmodSync(local, mode);
+    expect(await cli(a, ["sandbox", "cp", local, `one:${target}`])).toMatchObject({ code: 0 });
+  }
+  const modes = await run(a, {
+    command: ["busybox", "stat", "-c", "%a %u", "/tmp/new", "/tmp/old", "/dev/null"],
+  });
+  expect(modes.stdout).toBe("775 0\n600 1234\n666 0\n");
+  for (const [source, mode] of [
+    ["/tmp/new", "775"],
+    ["/tmp/to-old", "600"],
+  ] as const) {
+    expect(await cli(a, ["sandbox", "cp", `one:${source}`, local])).toMatchObject({ code: 0 });
+    expect([modeOf(local), readFileSync(local, "utf8")]).toEqual([mode, "content"]);
+  }
+});
+
+longTest(
+  "long commands start at once, and a long main command runs again after a stop",
+  async () => {
+    const [one] = await a.items("/v1/sandboxes");
+    const env = { FIRST: "1".repeat(100_000), SECOND: "2".repeat(100_000) };
+    const started = { template_id: one!["template_id"], sandbox_id: "long", env };
+    expect((await a.request("POST", "/v1/sandboxes", started)).status).toBe(201);
+    const count = (n: number) => run(a, { command: ["sh", "-c", `echo ${n} \${#FIRST}`] }, "long");
+    const all = await Promise.all(Array.from({ length: 8 }, (_, n) => count(n)));
+    expect(all.map(({ stdout }) => stdout)).toEqual(all.map((_, n) => `${n} 100000\n`));
+    const command = ["sh", "-c", "echo main ${#0} ${#SECOND}", "x".repeat(100_000)];
+    expect(await run(a, { command, main: true }, "long")).toMatchObject({ code: 0 });
+    const status = async () => (await a.get("/v1/sandboxes/long"))["status"];
+    await expect.poll(status).toBe("STOPPED");
+    await a.request("POST", "/v1/sandboxes/long/start", {});
+    const runs = async () =>
+      (await cli(a, ["sandbox", "logs", "long"])).stdout.match(/main 100000 100000/g);
+    await expect.poll(runs).toHaveLength(2);
+    await a.request("DELETE", "/v1/sandboxes/long");
+  },
+);
 
 it("a sandbox has user namespaces, cgroups, and kernel modules on demand", async () => {
   const found = await inOne(`set -e; cd /dev/shm; busybox mkdir l u w m; echo below > l/file

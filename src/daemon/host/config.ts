@@ -16,6 +16,7 @@ import {
   isSafeId,
   nearest,
   parseDestination,
+  durationProblem,
   parseDurationMs,
   parseImagePattern,
   parseKeyRule,
@@ -78,13 +79,13 @@ const count = (min: number, max: number) =>
  * @param min milliseconds
  */
 export const duration = (examples: string, min = 0) =>
-  z.coerce
-    .string()
-    .refine(
-      (text) => (parseDurationMs(text) ?? -1) >= min,
-      `must be a duration such as ${examples}, with its unit` +
-        (min > 0 ? " and more than 0" : " and at most ten years"),
-    );
+  z.coerce.string().refine((text) => (parseDurationMs(text) ?? -1) >= min, {
+    error: ({ input }) =>
+      durationProblem(
+        String(input),
+        `must be a duration such as ${examples}, with its unit${min > 0 ? " and more than 0" : ""}`,
+      ),
+  });
 
 /** Converts a text that `duration` has accepted to milliseconds. */
 export const durationMs = (text: string): number => parseDurationMs(text) ?? 0;

@@ -34,14 +34,21 @@ export const LIMITS = {
   labelCharacters: 1024 * 1024,
   /** Bytes of one sandbox's labels. Every list and event of the sandbox carries them. */
   sandboxLabelBytes: 64 * 1024,
-  /** Bytes of a sandbox's environment. With a command's arguments it must fit into 64 KiB. */
-  environmentBytes: 56 * 1024,
+  /** Linux's limits: of one argument or `NAME=VALUE`, and of all that a command gets. */
+  argumentBytes: 128 * 1024 - 1,
+  commandBytes: 2 * 1024 * 1024,
+  /** Bytes of a sandbox's environment. It is stored, and leaves half of the limit to commands. */
+  environmentBytes: 1024 * 1024,
   /** How long usage is kept: a year and the month in which it is billed. */
   usageKeptMs: 400 * 24 * 60 * 60_000,
   /** Rows that one node adds to a usage report: they must fit into a frame between nodes. */
   usageRows: 15_000,
   /** Largest request body. */
   requestBodyBytes: 1024 * 1024,
+  /** Largest body that starts a command: JSON takes up to six bytes for one. */
+  commandBodyBytes: 16 * 1024 * 1024,
+  /** Headers of a request or response, also through the gateway. Sign-ins set large cookies. */
+  headerBytes: 64 * 1024,
   /** Longest time that a sign-in on the page lasts. */
   pageSessionMs: 12 * 60 * 60_000,
   /**

@@ -11,14 +11,32 @@ type Variable = Readonly<{ key: string; value: string }>;
 export const countBytes = (texts: readonly string[]): number =>
   new TextEncoder().encode(texts.join("")).length;
 
+/** Says why Linux would refuse an argument or a `NAME=VALUE`. */
+export function argumentSizeProblem(text: string): string | undefined {
+  // A unit of UTF-16 takes at most three bytes.
+  if (text.length * 3 <= LIMITS.argumentBytes) return undefined;
+  const bytes = countBytes([text]);
+  if (bytes <= LIMITS.argumentBytes) return undefined;
+  return `has ${bytes} bytes, and Linux allows ${LIMITS.argumentBytes}`;
+}
+
+/** Gives the name of a `NAME=VALUE` for messages, which must not show the value. */
+export const variableName = (variable: string): string => /^[^=]{0,64}/.exec(variable)?.[0] ?? "";
+
 /**
- * Reports an environment that would leave no space for a command's arguments.
+ * Reports an environment that Linux would refuse, or that leaves too little for arguments.
  * @param variables each is `NAME=VALUE`
  */
 export function environmentSizeProblems(
   variables: readonly string[],
   pointer: string,
 ): FieldProblem[] {
+  for (const variable of variables) {
+    const problem = argumentSizeProblem(variable);
+    if (problem === undefined) continue;
+    const detail = `sets ${variableName(variable)}, which with its name ${problem}: put large values into files`;
+    return [{ pointer, detail }];
+  }
   const bytes = countBytes(variables) + variables.length;
   if (bytes <= LIMITS.environmentBytes) return [];
   const detail = `makes an environment of ${bytes} bytes, and the limit is ${LIMITS.environmentBytes}: put large values into files`;

@@ -3,14 +3,16 @@
  * it. Dockerfiles and builders of clients are translated into this one form.
  */
 import { z } from "zod";
+import { LIMITS } from "../base/limits.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
 import { httpProbeSchema } from "../guest/container.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { nameSchema } from "../records/tag.ts";
 
-/** A script of a here-document may be long. */
-const scriptText = z.string().max(65_536);
+/** A script of a here-document may be long. Its bytes are counted when it runs. */
+const scriptText = z.string().max(LIMITS.argumentBytes);
+const commandText = z.string().max(65_536);
 const pathText = z.string().min(1).max(4_096);
 
 const common = {
@@ -38,7 +40,7 @@ export const buildStepSchema = z.discriminatedUnion("type", [
     type: z.literal("run"),
     words: z.array(scriptText).min(1).max(256).describe("program and arguments, not expanded"),
     user: shortTextSchema.optional().describe("instead of the stage's user"),
-    input: scriptText.optional().describe("standard input of the program"),
+    input: z.string().optional().describe("standard input of the program"),
   }),
   z.strictObject({
     ...common,
@@ -118,8 +120,8 @@ export type BuildStage = z.infer<typeof stageSchema>;
 
 /** Changes to the last stage's image configuration, as an image from its Dockerfile would have. */
 const imageChangesSchema = z.strictObject({
-  entrypoint: z.array(scriptText).optional(),
-  cmd: z.array(scriptText).optional(),
+  entrypoint: z.array(commandText).optional(),
+  cmd: z.array(commandText).optional(),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),
   labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
 });

@@ -202,7 +202,7 @@ export interface GuestAccess {
   accept(port: number): Promise<GuestConnection>;
   /**
    * @throws AppError command_not_found, command_not_executable; invalid_request for an unknown user
-   *   or folder
+   *   or folder, and for a command that is too long for Linux
    */
   start(command: GuestCommand): Promise<GuestProcess>;
   /** Sends a signal to the main command, which is the template's unless `start` has set one. */
@@ -245,10 +245,15 @@ export interface GuestAccess {
   /** Reads a file from a position on, and reports its whole size. @throws as `read` */
   open(path: string, options?: { offset?: number }): Promise<GuestContent>;
   /**
-   * Writes a file and creates its folders. Replaces an existing file.
+   * Writes a file and creates its folders. Replaces the content of an existing file.
+   * @param options.mode permission bits; by default 644 for a new file, and others keep theirs
    * @throws AppError file_failed
    */
-  write(path: string, content: AsyncIterable<Uint8Array>, options: { user: string }): Promise<void>;
+  write(
+    path: string,
+    content: AsyncIterable<Uint8Array>,
+    options: { user: string; mode?: number | undefined },
+  ): Promise<void>;
 }
 
 /** The part of `GuestAccess` that only reads files, which a stopped sandbox allows as well. */

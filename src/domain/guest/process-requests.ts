@@ -1,25 +1,20 @@
 /** Requests for processes in sandboxes. */
 import { z } from "zod";
 
-const TEXT = 65_536;
 const size = z.number().int().min(1).max(10_000);
 
 export const terminalSchema = z.strictObject({ columns: size, rows: size });
 
 export const environmentSchema = z.record(
   z.string().regex(/^[^=\0]+$/, "must be a name without ="),
-  z
-    .string()
-    .max(TEXT)
-    .refine((value) => !value.includes("\0"), "must not contain a NUL character"),
+  z.string().refine((value) => !value.includes("\0"), "must not contain a NUL character"),
 );
 
 export const startProcessSchema = z.strictObject({
   command: z
-    .array(z.string().max(TEXT))
+    .array(z.string())
     .min(1)
-    .max(10_000)
-    .describe("the program and its arguments"),
+    .describe("the program and its arguments: each below 128 KiB, and with all variables 2 MiB"),
   env: environmentSchema.optional().describe("added to the sandbox's environment"),
   user: z
     .string()
@@ -39,9 +34,6 @@ export const startProcessSchema = z.strictObject({
     ),
 });
 export type StartProcessRequest = z.infer<typeof startProcessSchema>;
-
-/** A sandbox's main command, as it is kept for later starts. */
-export const mainCommandSchema = startProcessSchema.omit({ env: true, main: true }).loose();
 
 export const changeProcessSchema = z.strictObject({
   signal: z.number().int().min(1).max(64).optional().describe("sent to the process and its group"),
@@ -74,6 +66,7 @@ export const sandboxFileSchema = z.object({
   gid: z.number(),
   modified_at: z.string(),
   target: z.string().optional().describe("of a symbolic link"),
+  target_mode: z.number().optional().describe("permission bits of a link's target, if that exists"),
 });
 
 export const processSchema = z.object({ pid: z.number(), command: z.array(z.string()) });

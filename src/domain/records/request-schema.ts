@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
 import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
-import { mainCommandSchema } from "../guest/process-requests.ts";
+import { mainCommandSchema } from "../guest/main-command.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";

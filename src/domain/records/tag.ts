@@ -23,9 +23,11 @@ export const nameSchema = z
 export const tagNameSchema = z
   .string()
   .regex(
-    /^[a-z0-9_][a-z0-9._-]{0,63}(:[a-z0-9_][a-z0-9._-]{0,95})?$/,
-    "must be lower-case letters, digits, dashes, dots and underscores, as in web or web:v1.0",
+    /^[a-z0-9_][a-z0-9._-]{0,127}(:[a-z0-9_][a-z0-9._-]{0,95})?$/,
+    "must be lower-case letters, digits, dashes, dots and underscores (up to 128), as in web or web:v1.0",
   )
+  // With a project's name and a slash, it has to fit into the 256 characters of its record.
+  .max(215, "must have at most 215 characters with its tag")
   .refine(...UNLIKE_ID);
 
 export const tagRecordSchema = z.looseObject({

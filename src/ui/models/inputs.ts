@@ -3,7 +3,7 @@
  * equal command line all follow from that description.
  */
 import type { ZodType } from "zod";
-import { AppError, parseDurationMs, parseSizeBytes } from "../../domain/index.ts";
+import { AppError, durationProblem, parseDurationMs, parseSizeBytes } from "../../domain/index.ts";
 import type { FieldProblem } from "../../domain/index.ts";
 import { shellWord } from "../frame/format.ts";
 
@@ -15,7 +15,8 @@ export type InputProblems = Readonly<Partial<Record<string, string>>>;
 interface Format {
   /** Undefined if the text is not in this format. */
   readonly read: (text: string) => unknown;
-  readonly expected: string;
+  /** Why a text was refused. */
+  readonly expected: string | ((text: string) => string);
 }
 
 export interface Input<Name extends string = string> {
@@ -68,7 +69,7 @@ export const FORMATS = {
       const ms = parseDurationMs(text, 1_000);
       return ms === undefined ? undefined : Math.ceil(ms / 1_000);
     },
-    expected: "must be a duration such as 90s, 15m or 7d",
+    expected: (text) => durationProblem(text, "must be a duration such as 90s, 15m or 7d", 1_000),
   },
   pairs: {
     read(text) {
@@ -127,7 +128,8 @@ export function toRequest<T>(inputs: readonly Input[], values: InputValues, sche
     if (value !== undefined) {
       draft[outer] = inner === undefined ? value : { ...(draft[outer] as object), [inner]: value };
     } else if (text !== "" || input.required === true) {
-      const detail = text === "" ? "must not be blank" : (input.format?.expected ?? "");
+      const expected = text === "" ? "must not be blank" : (input.format?.expected ?? "");
+      const detail = typeof expected === "string" ? expected : expected(text);
       errors.push({ pointer: pointerTo(input), detail });
     }
   }

@@ -1,5 +1,6 @@
 /** HTTPS: both versions of HTTP, renewed certificates, and files that cannot be used. */
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
 import { request } from "node:https";
@@ -9,6 +10,7 @@ import { text } from "node:stream/consumers";
 import { connect, type DetailedPeerCertificate } from "node:tls";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { readCertificate, watchCertificate } from "../../../src/daemon/host/tls-certificate.ts";
+import type { Gateway } from "../../../src/daemon/http/gateway/gateway.ts";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { waitFor } from "../../support/daemon.ts";
 import { httpFixture, realClock } from "../../support/http-app.ts";
@@ -70,6 +72,37 @@ describe("with a certificate", () => {
     expect(response).toHaveProperty("items");
     expect(await overHttp2()).toEqual(response);
     expect(await overHttp1({ connection: "Upgrade", upgrade: "h2c" })).toEqual(response);
+  });
+
+  it("HTTP/2 carries 64 KiB of headers in many fields, and names the reason above that", async () => {
+    const gateway: Gateway = {
+      takes: () => true,
+      upgrade: () => false,
+      serve: ({ headers }, response) =>
+        void response.writeHead(200, { "set-cookie": headers.cookie?.split("; ") }).end(),
+    };
+    const certificate = await readCertificate(files);
+    const options = { host: "127.0.0.1", port: 0, log, clock: realClock, certificate };
+    const echo = await listen({ ...options, app: httpFixture().app, gateway });
+    const session = connectHttp2(`https://localhost:${echo.port}`, {
+      ca: ca(),
+      maxHeaderListPairs: 10_000,
+      maxSendHeaderBlockLength: 1_000_000,
+      settings: { maxHeaderListSize: 1_000_000 },
+    });
+    const send = async (count: number) => {
+      const stream = session.request({ cookie: Array(count).fill(`a=${"v".repeat(120)}`) });
+      const [headers] = (await once(stream, "response")) as [Record<string, string[] | undefined>];
+      return [headers[":status"], headers["set-cookie"]?.length, await text(stream)];
+    };
+    try {
+      await once(session, "localSettings");
+      expect(await send(512)).toEqual([200, 512, ""]);
+      expect(await send(600)).toEqual([431, undefined, expect.stringContaining("than 64 KiB")]);
+    } finally {
+      session.destroy();
+      await echo.close(0);
+    }
   });
 
   it("HTTP/2 announces a limit of streams, without which Python's httpcore opens only one", async () => {

@@ -1,6 +1,11 @@
 /** `token`: access tokens for people and programs that reach the API over TCP. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { ROLES, ROLE_DESCRIPTIONS, parseDurationMs } from "../../../domain/core.ts";
+import {
+  ROLES,
+  ROLE_DESCRIPTIONS,
+  durationProblem,
+  parseDurationMs,
+} from "../../../domain/core.ts";
 import type {
   AccessTokenList,
   AccessTokenView,
@@ -14,7 +19,8 @@ function lifetime(text: string): number | "never" {
   if (text === "never") return text;
   const found = Math.floor((parseDurationMs(text) ?? 0) / 1_000);
   if (found > 0) return found;
-  throw new InvalidArgumentError("must be a duration such as 12h or 30d, or never.");
+  const problem = durationProblem(text, "must be a duration such as 12h or 30d");
+  throw new InvalidArgumentError(`${problem}, or never.`);
 }
 
 interface CreateFlags {

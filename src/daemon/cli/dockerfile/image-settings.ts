@@ -3,6 +3,7 @@ import {
   expandVariables,
   MAX_PROBE_TIMEOUT_MS,
   PROBE_DEFAULTS,
+  durationProblem,
   parseDurationMs,
 } from "../../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
@@ -95,8 +96,10 @@ export function healthCheck(
   const period = flags.find(({ name }) => name === "start-period");
   const startMs = period === undefined ? 0 : parseDurationMs(period.value ?? "");
   if (command === undefined) findings.refuse(line, "HEALTHCHECK needs CMD and a command, or NONE");
-  else if (startMs === undefined) findings.refuse(line, "--start-period needs a time, such as 90s");
-  else {
+  else if (startMs === undefined) {
+    const problem = durationProblem(period?.value ?? "", "needs a time, such as 90s");
+    findings.refuse(line, `--start-period ${problem}`);
+  } else {
     const text = (parseExecForm(command) ?? [command]).join(" ");
     scope.image.healthCheck = { line, command: text, startMs };
   }

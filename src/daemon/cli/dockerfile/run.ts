@@ -1,4 +1,5 @@
 /** RUN. */
+import { argumentSizeProblem } from "../../../domain/core.ts";
 import type { ResolveStage } from "./copy.ts";
 import { flagValues, parseFlags } from "./flags.ts";
 import type { InstructionContext } from "./image-settings.ts";
@@ -13,7 +14,6 @@ const FLAGS = {
   security: "steps run in a virtual machine of their own, where root may do everything",
   device: "the guest has no devices of the host",
 } as const;
-const LONGEST = 65_536;
 
 /** Runs a script that names its own interpreter. */
 const RUN_SCRIPT = `
@@ -58,9 +58,8 @@ export function runSteps(
   }
   if (rest === "") findings.refuse(line, "RUN needs a command");
   const program = runProgram(instruction, context);
-  if ([...program.words, program.input ?? ""].some((text) => text.length > LONGEST)) {
-    findings.refuse(line, `RUN is longer than ${LONGEST} characters: COPY a script and run that`);
-  }
+  const problem = program.words.map(argumentSizeProblem).find((one) => one !== undefined);
+  if (problem !== undefined) findings.refuse(line, `RUN ${problem}: COPY a script and run that`);
   const mounts = mountSteps(instruction, flagValues(instruction, "mount"), context, resolveStage);
   const step: PlannedStep = { type: "run", at: findings.location(line), ...program };
   const steps = [...mounts.before, step, ...mounts.after];

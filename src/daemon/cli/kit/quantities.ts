@@ -1,6 +1,6 @@
 /** Reads sizes and durations of options. A bare number has the unit that the help names. */
 import { InvalidArgumentError } from "commander";
-import { parseDurationMs, parseSizeBytes } from "../../../domain/core.ts";
+import { durationProblem, parseDurationMs, parseSizeBytes } from "../../../domain/core.ts";
 
 const MIB = 1024 ** 2;
 
@@ -8,7 +8,8 @@ const MIB = 1024 ** 2;
 export const seconds = (text: string): number => {
   const ms = parseDurationMs(text, 1_000);
   if (ms !== undefined) return ms / 1_000;
-  throw new InvalidArgumentError("must be seconds, or a duration such as 90s, 5m or 1h30m.");
+  const expected = "must be seconds, or a duration such as 90s, 5m or 1h30m";
+  throw new InvalidArgumentError(`${durationProblem(text, expected, 1_000)}.`);
 };
 
 /** Accepts what `seconds` accepts, and rounds up: a short time must not become 0. */

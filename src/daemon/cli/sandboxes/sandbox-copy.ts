@@ -1,7 +1,7 @@
 /** `sandbox cp`: files and folders between this machine and sandboxes, like docker cp. */
 import { spawn } from "node:child_process";
-import { createReadStream, createWriteStream } from "node:fs";
-import { chmod, stat } from "node:fs/promises";
+import { createReadStream, type Stats } from "node:fs";
+import { open as openFile, stat } from "node:fs/promises";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { Readable, type Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -54,14 +54,20 @@ async function parseSandboxPath(client: Client, text: string): Promise<SandboxPa
   throw new AppError("invalid_request", `${text}: the path in the sandbox must begin with /`);
 }
 
+interface FileInfo {
+  readonly type: string;
+  readonly mode: number;
+  readonly target?: string;
+  readonly target_mode?: number;
+}
+
 /** Undefined when there is no such file. */
-async function fetchFileType(
+async function fetchFileInfo(
   client: Client,
   { url, path }: SandboxPath,
-): Promise<string | undefined> {
+): Promise<FileInfo | undefined> {
   try {
-    const found = (await client.json(`${url}/info`, { query: { path } })) as { type: string };
-    return found.type;
+    return (await client.json(`${url}/info`, { query: { path } })) as FileInfo;
   } catch (error) {
     if (isAppError(error, "file_not_found")) return undefined;
     throw error;
@@ -82,6 +88,47 @@ const put = (
     silenceMs: 0,
   });
 
+async function sendFile(
+  io: CliIo,
+  client: Client,
+  { local, found }: { readonly local: string; readonly found: Stats },
+  to: SandboxPath,
+): Promise<unknown> {
+  // The mode of a pipe, such as /dev/stdin, says nothing about its content.
+  if (!found.isFile()) return put(client, to, createReadStream(local));
+  const mode = (found.mode & 0o7777).toString(8).padStart(4, "0");
+  try {
+    return await put(client, to, createReadStream(local), { mode });
+  } catch (error) {
+    if (!isUnknownField(error, "/mode")) throw error;
+    io.err("warning: the sandbox's node runs an earlier release, which does not keep the mode\n");
+    return put(client, to, createReadStream(local));
+  }
+}
+
+function isUnknownField(error: unknown, pointer: string): boolean {
+  if (!isAppError(error, "invalid_request")) return false;
+  const { errors = [] } = error.meta as { errors?: readonly { pointer: string }[] };
+  return errors.some((one) => one.pointer === pointer);
+}
+
+/** Sets the mode before the content arrives, which may be a secret. Devices keep their modes. */
+async function saveFile(content: Readable, path: string, mode: number | undefined): Promise<void> {
+  const file = await openFile(path, "w", mode);
+  try {
+    if (mode !== undefined && (await file.stat()).isFile()) {
+      await file.chmod(mode).catch((error: unknown) => {
+        const { code } = error as NodeJS.ErrnoException;
+        // The file is another user's, or its file system has no modes.
+        if (code !== "EPERM" && code !== "ENOTSUP") throw error;
+      });
+    }
+    await pipeline(content, file.createWriteStream());
+  } finally {
+    await file.close();
+  }
+}
+
 async function send(io: CliIo, client: Client, source: string, to: SandboxPath): Promise<void> {
   if (source === "-") {
     await put(client, to, Readable.from(io.stdin()), { archive: true });
@@ -91,11 +138,10 @@ async function send(io: CliIo, client: Client, source: string, to: SandboxPath):
   const found = await stat(local).catch((cause: unknown) => {
     throw new AppError("invalid_request", `${source} cannot be read`, { cause });
   });
-  const type = await fetchFileType(client, to);
-  const isInto = type === "folder" || to.path.endsWith("/");
+  const isInto = (await fetchFileInfo(client, to))?.type === "folder" || to.path.endsWith("/");
   if (!found.isDirectory()) {
     const path = isInto ? posix.join(to.path, basename(local)) : to.path;
-    await put(client, { ...to, path }, createReadStream(local));
+    await sendFile(io, client, { local, found }, { ...to, path });
     return;
   }
   const args = isInto ? ["-C", dirname(local), "--", basename(local)] : ["-C", local, "."];
@@ -122,13 +168,14 @@ async function receive(
     (found) => found.isDirectory(),
     () => target.endsWith("/"),
   );
-  if ((await fetchFileType(client, from)) !== "folder") {
+  const found = await fetchFileInfo(client, from);
+  if (found?.type !== "folder") {
     const to = isInto ? join(local, posix.basename(path)) : local;
-    const { mode } = (await client.json(`${url}/info`, { query: { path } })) as { mode: number };
-    await pipeline(await open(false), createWriteStream(to)).catch((error: unknown) => {
+    // A link itself always has the mode 777, and a guest must not create set-user-ID programs here.
+    const mode = found?.target === undefined ? found?.mode : found.target_mode;
+    await saveFile(await open(false), to, mode && mode & 0o777).catch((error: unknown) => {
       throw writeFailure(to, error);
     });
-    await chmod(to, mode & 0o777);
     return;
   }
   await makeFolders(local);

@@ -8,8 +8,6 @@ import {
 
 /** Lines of output that an error repeats. */
 const LAST_LINES = 10;
-/** A program, its arguments and its environment reach the guest in one piece. */
-const COMMAND_BYTES = 48_000;
 const LINE_CHARACTERS = 2_000;
 
 export interface StepLog {
@@ -59,11 +57,6 @@ export async function runCommand(
   log: StepLog,
 ): Promise<void> {
   const { input, ...rest } = command;
-  const size = [...rest.argv, ...rest.env].reduce((sum, text) => sum + text.length + 1, 0);
-  if (size > COMMAND_BYTES) {
-    const what = "the command is too long: copy a script into the image, and run that";
-    throw new AppError("build_step_failed", what);
-  }
   const process = await access.start({ ...rest, hasInput: input !== undefined });
   const output = process.output();
   if (input !== undefined) {

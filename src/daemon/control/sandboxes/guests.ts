@@ -2,7 +2,9 @@
 import {
   AppError,
   assertCapability,
+  fromMainCommand,
   toGuestSpec,
+  toMainCommand,
   unsupportedError,
   findSandbox,
   withEnvironment,
@@ -123,14 +125,14 @@ export function createGuests({
     async start(idOrName, request) {
       const sandboxId = sandboxes.resolveId(idOrName);
       const guest = await access(sandboxId);
-      const { main, env, ...main_command } = request;
-      if (main !== true) return launch(sandboxId, guest, request);
+      if (request.main !== true) return launch(sandboxId, guest, request);
+      const main_command = toMainCommand(request);
       const { working_dir: folder, user = defaults(sandboxId).user } = request;
       if (folder?.startsWith("/") === true) await guest.folders.make(folder, { user });
       const process = await launch(sandboxId, guest, request);
       // Not before: a command that cannot be started must not replace the sandbox's own.
       await sandboxes.changeSpec(sandboxId, (spec) => ({
-        ...withEnvironment(spec, env),
+        ...withEnvironment(spec, request.env),
         main_command,
       }));
       return process;
@@ -138,10 +140,11 @@ export function createGuests({
     async restartMain(sandboxId) {
       const { main_command } = sandboxes.running(sandboxId).spec;
       if (main_command === undefined) return;
-      const process = await launch(sandboxId, await access(sandboxId), {
-        ...main_command,
-        main: true,
-      });
+      const process = await launch(
+        sandboxId,
+        await access(sandboxId),
+        fromMainCommand(main_command),
+      );
       // Without a reader, its output goes only to the log.
       process.output().leave();
     },

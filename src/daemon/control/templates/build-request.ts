@@ -13,6 +13,7 @@ import {
   newTemplateId,
   normalizeFromImage,
   requiredCapability,
+  packLongTexts,
   parseReservedBuild,
   storedBuild,
   timestampNow,
@@ -155,7 +156,7 @@ export async function submitBuild(
     deps.builds.keepCredentials(jobId, { username, password });
   }
   await fill(deps, jobId, {
-    build,
+    build: packLongTexts(build),
     request: image,
     source_image_ref: image.source_image_ref,
     ...(requested.request_id === undefined ? {} : { request_id: requested.request_id }),

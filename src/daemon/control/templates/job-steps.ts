@@ -7,7 +7,7 @@ import {
   imageInfo,
   isLoginFor,
   splitLocalImage,
-  storedBuild,
+  packLongTexts,
   unsupportedError,
   type ArtifactRecord,
   type CreateFromImageRequest,
@@ -129,7 +129,7 @@ export async function makeFromSteps(
       const injection = await deps.planInjection(request);
       const spec = artifacts.resolveSpec(found, request, injection, job);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
-      await enter("PULLING", { ...named, build: storedBuild({ ...build, image_digests }) });
+      await enter("PULLING", { ...named, build: packLongTexts({ ...build, image_digests }) });
       progress.layers(found);
       const hooks = {
         signal,

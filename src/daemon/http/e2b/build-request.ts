@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { z } from "zod";
 import {
+  LIMITS,
   absolutePath,
   isPattern,
   type BuildStep,
@@ -10,7 +11,7 @@ import {
 import { notOffered } from "./body.ts";
 
 const DEFAULT_USER = "user";
-const text = z.string().max(65_536);
+const text = z.string().max(LIMITS.argumentBytes);
 
 const stepSchema = z.looseObject({
   type: z.string(),

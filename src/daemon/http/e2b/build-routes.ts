@@ -30,8 +30,10 @@ import type { E2bRoute } from "./route.ts";
 import {
   DEFAULT_TAG,
   NAME_LABEL,
+  assertNotAnId,
   findExisting,
   parseName,
+  toBareTagName,
   toTagName,
   toValidTagName,
 } from "./names.ts";
@@ -59,17 +61,19 @@ function readNames(services: Services, body: z.infer<typeof reserveSchema>) {
   const { name, tag } = parseName(given);
   if (given === "" && !body.tags?.length) return { stored: {}, names: [], tags: [DEFAULT_TAG] };
   toValidTagName({ name, tag }, "name");
+  assertNotAnId(services, name);
   const wanted = [...(given.includes(":") ? [tag] : []), ...(body.tags ?? [])];
   const tags = [...new Set(wanted.map((text) => parseTag(name, text)))];
   if (tags.length === 0) tags.push(DEFAULT_TAG);
   const bare = name.toLowerCase();
   // Something has to be found by the bare name.
-  const isDefault = tags.includes(DEFAULT_TAG) || findExisting(services, bare) === undefined;
+  const isDefault =
+    tags.includes(DEFAULT_TAG) || findExisting(services, toBareTagName(bare)) === undefined;
   const isDisplayed = isDefault && nameSchema.safeParse(bare).success;
   const others = tags
     .filter((one) => one !== DEFAULT_TAG)
     .map((one) => toTagName({ name, tag: one }));
-  if (isDefault && !isDisplayed) others.push(bare);
+  if (isDefault && !isDisplayed) others.push(toBareTagName(bare));
   const stored = {
     labels: { [NAME_LABEL]: bare },
     ...(isDisplayed ? { display_name: bare } : {}),

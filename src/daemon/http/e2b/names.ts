@@ -1,8 +1,9 @@
 /**
  * Names as E2B's clients write them: `name`, `name:tag` or `team/name:tag`. Each is a tag of the
- * cluster with that very name.
+ * cluster with that very name, unless it begins like an id.
  */
 import {
+  AppError,
   isAppError,
   tagNameSchema,
   type Services,
@@ -30,8 +31,17 @@ export function parseName(text: string): Name {
 export const formatName = ({ name, tag }: Name): string =>
   tag === DEFAULT_TAG ? name : `${name}:${tag}`;
 
-/** Like E2B, this ignores the case of templates' names. */
-export const toTagName = (name: Name): string => formatName(name).toLowerCase();
+/**
+ * Like E2B, this ignores the case of templates' names. No tag may begin like an id, so `tpl-web` is
+ * stored as `tpl.web`, which E2B would not accept as a name.
+ */
+export const toTagName = (name: Name): string =>
+  formatName(name)
+    .toLowerCase()
+    .replace(/^(tpl|snap)-/, "$1.");
+
+/** The stored form of a name without a tag. */
+export const toBareTagName = (name: string): string => toTagName({ name, tag: DEFAULT_TAG });
 
 /** @throws AppError invalid_request naming the field */
 export function toValidTagName(name: Name, field: string): string {
@@ -56,6 +66,13 @@ export function findExisting({ templates }: Names, idOrName: string): TemplateIn
     if (isAppError(error, "template_not_found")) return undefined;
     throw error;
   }
+}
+
+/** Ids are looked up first, so such a name would never be found. @throws AppError name_taken */
+export function assertNotAnId(services: Names, name: string): void {
+  const id = name.toLowerCase();
+  if (findExisting(services, id)?.template_id !== id) return;
+  throw new AppError("name_taken", `${id} is the id of a template: choose another name`);
 }
 
 export function findStoredTag({ tags }: Names, name: string): TagRecord | undefined {
@@ -94,5 +111,5 @@ export function currentName(services: Names, template: TemplateInfo): string {
   const { display_name, template_id, labels } = template;
   const built = labels?.[NAME_LABEL];
   if (display_name !== "" || built === undefined) return display_name;
-  return findStoredTag(services, built)?.template_id === template_id ? built : "";
+  return findStoredTag(services, toBareTagName(built))?.template_id === template_id ? built : "";
 }

@@ -12,6 +12,7 @@ import {
   findExisting,
   findStoredTag,
   parseName,
+  toBareTagName,
   toDashedName,
   toTagName,
   toValidTagName,
@@ -100,7 +101,7 @@ function findTags(services: Services, c: AppContext): Map<string, TagRecord> {
   const aliases: [string, TagRecord | undefined][] = [];
   for (const stored of base === "" ? [] : listStoredTags(services)) {
     const { name, tag } = parseName(stored.name);
-    if (name === base) exact.push([tag, stored]);
+    if (name === toBareTagName(base)) exact.push([tag, stored]);
     else if (tag === DEFAULT_TAG && `${name}-`.startsWith(`${dashed}-`)) {
       const short = name.slice(dashed.length + 1) || DEFAULT_TAG;
       aliases.push([short, withoutExactBuilds(services, stored)]);

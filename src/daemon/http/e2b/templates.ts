@@ -15,6 +15,7 @@ import {
   findExisting,
   formatName,
   parseName,
+  toBareTagName,
   toTagName,
 } from "./names.ts";
 
@@ -67,7 +68,9 @@ export function lookUpTemplate(services: Services, text: string): TemplateInfo |
     findExisting(services, toTagName(name)) ??
     findSnapshot(services, text) ??
     findByDashedName(services, name) ??
-    (name.tag === "latest" ? findExisting(services, name.name) : undefined)
+    (name.tag === "latest"
+      ? (findExisting(services, name.name) ?? findExisting(services, toBareTagName(name.name)))
+      : undefined)
   );
 }
 

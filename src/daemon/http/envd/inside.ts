@@ -15,6 +15,7 @@ import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { GuestDuplex } from "../gateway/duplex.ts";
 import { sendError } from "../gateway/error-response.ts";
 import type { Envd } from "../gateway/gateway.ts";
+import { MAX_HEADER_BYTES, limitHeadersBySize } from "../kit/header-limits.ts";
 
 /** With one request on each connection, these bound the daemon's work for a guest. */
 const MAX_CONNECTIONS = 16;
@@ -31,7 +32,7 @@ async function acceptAll(deps: InsideDeps, sandboxId: string, access: GuestAcces
   const { services, clock } = deps;
   // The image has its own server for that port.
   if (services.sandboxes.get(sandboxId).ports[ENVD_PORT] !== undefined) return;
-  const server = createServer((request, response) => {
+  const server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, (request, response) => {
     response.shouldKeepAlive = false;
     const serve = async () => {
       const about = { sandbox: services.sandboxes.get(sandboxId), from: `sandbox:${sandboxId}` };
@@ -39,7 +40,7 @@ async function acceptAll(deps: InsideDeps, sandboxId: string, access: GuestAcces
     };
     serve().catch((error: unknown) => sendError(response, error, { sandboxId, port: ENVD_PORT }));
   });
-  server.maxRequestsPerSocket = 1;
+  limitHeadersBySize(server).maxRequestsPerSocket = 1;
   const open = new Set<Promise<unknown>>();
   for (;;) {
     const connection = new GuestDuplex(await access.accept(ENVD_PORT));

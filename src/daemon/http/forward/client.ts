@@ -9,6 +9,7 @@ import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
+import { MAX_MEMBER_HEADER_BYTES } from "../kit/header-limits.ts";
 import { callerHeader, type ForwardedCaller } from "../kit/forwarded-caller.ts";
 
 export interface OutgoingRequest {
@@ -18,6 +19,8 @@ export interface OutgoingRequest {
   readonly headers?: OutgoingHttpHeaders;
   /** A stream is sent as it arrives. */
   readonly body?: string | Readable | undefined;
+  /** Limit for the headers of the response; by default that for members. */
+  readonly maxHeaderSize?: number | undefined;
 }
 
 /**
@@ -35,10 +38,24 @@ const capitalize = (headers: OutgoingHttpHeaders): OutgoingHttpHeaders =>
 /** Starts a request. The caller listens for its response, upgrade and errors. */
 export function startRequest(
   connection: Duplex,
-  { method, path, headers: given = {}, body }: OutgoingRequest,
+  {
+    method,
+    path,
+    headers: given = {},
+    body,
+    maxHeaderSize = MAX_MEMBER_HEADER_BYTES,
+  }: OutgoingRequest,
 ): ClientRequest {
   const headers = capitalize(given);
-  const outgoing = request({ createConnection: () => connection, method, path, headers });
+  const outgoing = request({
+    createConnection: () => connection,
+    method,
+    path,
+    headers,
+    maxHeaderSize,
+  });
+  // By default, the fields after the first thousand are dropped without an error.
+  outgoing.maxHeadersCount = 0;
   // The response may come before the end of the request's body.
   if (typeof body === "object") pipeline(body, outgoing).catch(() => undefined);
   else outgoing.end(body);

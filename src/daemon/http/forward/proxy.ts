@@ -38,15 +38,22 @@ interface ProxiedRequest {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
   readonly headers: OutgoingHttpHeaders;
+  readonly maxHeaderSize?: number | undefined;
   readonly onResponse?: () => void;
 }
 
 /** @throws Error when the other end does not respond */
 export async function proxyRequest(proxied: ProxiedRequest): Promise<void> {
-  const { connection, incoming, outgoing, headers } = proxied;
+  const { connection, incoming, outgoing, headers, maxHeaderSize } = proxied;
   outgoing.once("close", () => connection.destroy());
   const { method, url: path } = incoming;
-  const response = await sendRequest(connection, { method, path, headers, body: incoming });
+  const response = await sendRequest(connection, {
+    method,
+    path,
+    headers,
+    body: incoming,
+    maxHeaderSize,
+  });
   proxied.onResponse?.();
   await pipeResponse(response, outgoing);
 }

@@ -4,6 +4,7 @@
  */
 import type { ServerResponse } from "node:http";
 import { errorText, isAppError } from "../../../domain/index.ts";
+import { headersTooLargeText } from "../kit/header-limits.ts";
 import type { Target } from "./target.ts";
 
 interface GatewayError {
@@ -20,6 +21,16 @@ const CALLER_ERROR_STATUS: Readonly<Record<string, number>> = {
 
 const GONE = new Set(["sandbox_not_found", "wrong_status"]);
 
+/** Errors of Node.js's HTTP parser have codes that begin with `HPE_`, and a reason. */
+function describeBadResponse(error: unknown): string {
+  const { code, reason } = (error ?? {}) as { code?: unknown; reason?: unknown };
+  if (code === "HPE_HEADER_OVERFLOW") return headersTooLargeText("the port's response");
+  if (String(code).startsWith("HPE_")) {
+    return `The port's response is not valid HTTP: ${String(reason ?? code)}`;
+  }
+  return "The port closed the connection without a response";
+}
+
 function toGatewayError(error: unknown): GatewayError {
   const ofCaller = isAppError(error) ? CALLER_ERROR_STATUS[error.code] : undefined;
   if (ofCaller !== undefined) return { status: ofCaller, message: errorText(error) };
@@ -29,9 +40,7 @@ function toGatewayError(error: unknown): GatewayError {
   if (isAppError(error, "port_closed")) {
     return { status: 502, message: "The sandbox is running but port is not open" };
   }
-  if (!isAppError(error)) {
-    return { status: 502, message: "The port closed the connection without a response" };
-  }
+  if (!isAppError(error)) return { status: 502, message: describeBadResponse(error) };
   return { status: 503, message: `The sandbox cannot be reached: ${errorText(error)}` };
 }
 

@@ -17,6 +17,7 @@ import {
 } from "../../../domain/index.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import type { GuessLimit } from "../kit/callers.ts";
+import { MAX_HEADER_BYTES } from "../kit/header-limits.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import { hostName } from "../middleware/host.ts";
 import { startRequest } from "../forward/client.ts";
@@ -116,7 +117,11 @@ interface Destination {
 
 /** A connection towards the port, or the sandbox whose envd protocol this node serves. */
 type Reached =
-  | { readonly connection: Duplex; readonly headers: OutgoingHttpHeaders }
+  | {
+      readonly connection: Duplex;
+      readonly headers: OutgoingHttpHeaders;
+      readonly maxHeaderSize?: number;
+    }
   | { readonly sandbox: SandboxInfo; readonly from: string };
 
 /**
@@ -168,7 +173,11 @@ function createReach(deps: GatewayDeps) {
     const connection = await securePort(await ports.connect(sandbox, port), sandbox, port);
     if (holder !== undefined) deps.revocations.watch(holder, connection);
     const headers = headersFor(incoming, target, { isNode: false, door: listener, admitted });
-    return { connection, headers: withRequestHost(headers, sandbox, port) };
+    return {
+      connection,
+      headers: withRequestHost(headers, sandbox, port),
+      maxHeaderSize: MAX_HEADER_BYTES,
+    };
   };
 }
 
@@ -218,7 +227,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
     const onResponse = deps.awaitResponse?.(destination.target.sandboxId, destination.target.port);
     const reached = await reach(incoming, destination, client);
     if ("sandbox" in reached) throw new AppError("port_closed", "envd takes no other protocol");
-    const { connection } = reached;
+    const { connection, maxHeaderSize } = reached;
     client.once("close", () => connection.destroy());
     const { upgrade = "" } = incoming.headers;
     const headers = {
@@ -227,7 +236,13 @@ export function createGateway(deps: GatewayDeps): Gateway {
       upgrade,
     };
     const { method, url: path } = incoming;
-    const upgradeRequest = startRequest(connection, { method, path, headers, body: incoming });
+    const upgradeRequest = startRequest(connection, {
+      method,
+      path,
+      headers,
+      body: incoming,
+      maxHeaderSize,
+    });
     await new Promise<void>((resolve, reject) => {
       upgradeRequest.on("error", reject);
       upgradeRequest.once("upgrade", (response, guest, first) => {

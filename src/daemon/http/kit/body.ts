@@ -4,12 +4,10 @@ import { AppError, decodeText, isTooDeep, JSON_LEVELS, LIMITS } from "../../../d
 import { invalidFields } from "./response.ts";
 import type { AppContext } from "./ports.ts";
 
-const tooLarge = (): AppError =>
-  new AppError(
-    "payload_too_large",
-    `the request body is larger than ${LIMITS.requestBodyBytes} bytes`,
-    { meta: { limit_bytes: LIMITS.requestBodyBytes } },
-  );
+const tooLarge = (limit: number): AppError =>
+  new AppError("payload_too_large", `the request body is larger than ${limit} bytes`, {
+    meta: { limit_bytes: limit },
+  });
 
 const JSON_TYPE = /^application\/(?:[a-z0-9.-]+\+)?json\s*(?:;|$)/i;
 
@@ -17,20 +15,26 @@ const JSON_TYPE = /^application\/(?:[a-z0-9.-]+\+)?json\s*(?:;|$)/i;
  * Rejects a body whose declared length exceeds the limit, without reading it.
  * @throws AppError payload_too_large
  */
-export function checkDeclaredLength(length: string | undefined): void {
-  if (length !== undefined && Number(length) > LIMITS.requestBodyBytes) throw tooLarge();
+export function checkDeclaredLength(
+  length: string | undefined,
+  limit: number = LIMITS.requestBodyBytes,
+): void {
+  if (length !== undefined && Number(length) > limit) throw tooLarge(limit);
 }
 
 /**
  * Reads a body without a declared length into memory, up to the limit.
  * @throws AppError payload_too_large
  */
-export async function countedBody(request: Request): Promise<Buffer> {
+export async function countedBody(
+  request: Request,
+  limit: number = LIMITS.requestBodyBytes,
+): Promise<Buffer> {
   const parts: Uint8Array[] = [];
   let size = 0;
   for await (const part of (request.body ?? []) as AsyncIterable<Uint8Array>) {
     size += part.byteLength;
-    if (size > LIMITS.requestBodyBytes) throw tooLarge();
+    if (size > limit) throw tooLarge(limit);
     parts.push(part);
   }
   return Buffer.concat(parts);
@@ -40,11 +44,11 @@ export async function countedBody(request: Request): Promise<Buffer> {
  * Limits the body before any handler reads it, by its declared length or by counting it.
  * @throws AppError payload_too_large
  */
-export async function boundBody(c: AppContext): Promise<void> {
-  checkDeclaredLength(c.req.header("content-length"));
+export async function boundBody(c: AppContext, limit?: number): Promise<void> {
+  checkDeclaredLength(c.req.header("content-length"), limit);
   if (c.req.header("transfer-encoding") === undefined) return;
   const { url, method, headers, signal } = c.req.raw;
-  const body = await countedBody(c.req.raw);
+  const body = await countedBody(c.req.raw, limit);
   c.req.raw = new Request(url, { method, headers, signal, body });
 }
 

@@ -39,6 +39,10 @@ export interface FormOptions {
 export const MAX_FIELD_BYTES = 64 * 1024;
 const LIMITS = { parts: 100_000, fieldSize: MAX_FIELD_BYTES, headerPairs: 100 } as const;
 
+/** Browsers and `FormData` escape these characters in names, and no others. */
+const unescapeName = (name: string): string =>
+  name.replaceAll("%22", '"').replaceAll("%0D", "\r").replaceAll("%0A", "\n");
+
 function createParser({ contentType, invalid, fileField }: FormOptions) {
   const fail = () => invalid("content type", "its content type is not multipart with a boundary");
   // Busboy would also read URL-encoded forms.
@@ -83,7 +87,7 @@ export async function* readForm(
   });
   parser.on("file", (_name, stream, fileName: string | undefined) => {
     state.lastFile = stream.on("error", () => undefined);
-    pending.push({ fileName: fileName ?? "", stream });
+    pending.push({ fileName: unescapeName(fileName ?? ""), stream });
     notify();
   });
   parser.on("partsLimit", () => fail("too many parts", `it has more than ${LIMITS.parts} parts`));

@@ -47,6 +47,8 @@ interface Handling {
    * may be typing it.
    */
   readonly upload?: { readonly type: string; readonly interactive?: true };
+  /** Largest body, if it may exceed the usual limit. */
+  readonly maxBodyBytes?: number;
   /**
    * The route exposes the inside of a sandbox, so reads are audited too. `guest`: the response
    * comes from the running guest.

@@ -21,14 +21,10 @@ const REASONS: Readonly<Record<FormProblem, string>> = {
 const invalid = (problem: FormProblem): AppError =>
   new AppError("invalid_request", `the form cannot be read: ${REASONS[problem]}`);
 
-/** Browsers escape these characters in names, and no others. */
-const unescapeName = (name: string): string =>
-  name.replaceAll("%22", '"').replaceAll("%0D", "\r").replaceAll("%0A", "\n");
-
 /** A file input in which nothing was chosen sends a file without a name. */
 const toChosenFile = (part: FormPart): UploadedFile | undefined =>
   "fileName" in part && part.fileName !== ""
-    ? { name: unescapeName(part.fileName), content: part.content }
+    ? { name: part.fileName, content: part.content }
     : undefined;
 
 /**

@@ -11,6 +11,11 @@ import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { AppError, type Clock, type Log } from "../../../domain/index.ts";
+import {
+  MAX_HEADER_BYTES,
+  MAX_MEMBER_HEADER_BYTES,
+  limitHeadersBySize,
+} from "../kit/header-limits.ts";
 import { problem } from "../kit/response.ts";
 import type { HttpApp } from "./app.ts";
 import type { Gateway } from "../gateway/gateway.ts";
@@ -29,7 +34,6 @@ const HEADERS_MS = 10_000;
 const REQUEST_MS = 30_000;
 /** Clients keep connections for up to 5 minutes, and must not find one closed as they use it. */
 const KEEP_ALIVE_MS = 310_000;
-const MAX_HEADER_BYTES = 16 * 1024;
 /** Connections that the kernel holds until they are accepted. One more is delayed by a second. */
 const BACKLOG = 4_096;
 const SOCKET_MODE = 0o660;
@@ -145,12 +149,15 @@ const OPTIONS = {
 
 /** Creates a server that does not listen yet. */
 export function createListener(deps: ListenerDeps, listener: ListenerKind): Server {
-  return withUpgrades(createServer(OPTIONS, requestListener(deps, listener)), deps, listener);
+  const options =
+    listener === "member" ? { ...OPTIONS, maxHeaderSize: MAX_MEMBER_HEADER_BYTES } : OPTIONS;
+  const server = createServer(options, requestListener(deps, listener));
+  return withUpgrades(limitHeadersBySize(server), deps, listener);
 }
 
 function createSecureListener(deps: ListenerDeps, certificate: Certificate): TlsListener {
   const secure = createTlsListener(certificate, OPTIONS, requestListener(deps, "tcp"));
-  withUpgrades(secure.server, deps, "tcp");
+  withUpgrades(limitHeadersBySize(secure.server), deps, "tcp");
   return secure;
 }
 

@@ -11,10 +11,19 @@ import {
 import { createServer, type Server } from "node:https";
 import type { TLSSocket } from "node:tls";
 import type { Certificate } from "../../host/tls-certificate.ts";
+import { HEADERS_TOO_LARGE, MAX_HEADER_BYTES } from "../kit/header-limits.ts";
+
+/**
+ * HTTP/2 counts 32 further bytes for each field, makes a field of each cookie, and resets a stream
+ * above its limits without a reason. So these limits are wide, and `hasLargeHeaders` decides.
+ */
+const MAX_HEADER_LIST_BYTES = 16 * MAX_HEADER_BYTES;
 
 const HTTP2_OPTIONS = {
   // Python's httpcore opens only one stream on a connection whose server announces no limit.
-  settings: { maxConcurrentStreams: 1_000 },
+  settings: { maxConcurrentStreams: 1_000, maxHeaderListSize: MAX_HEADER_LIST_BYTES },
+  maxHeaderListPairs: MAX_HEADER_LIST_BYTES / 32,
+  maxSendHeaderBlockLength: MAX_HEADER_LIST_BYTES,
   // In MB. With the default of 10, slow readers of a few downloads make all new streams fail.
   maxSessionMemory: 128,
 } as const;
@@ -38,6 +47,9 @@ function withHost(request: Http2ServerRequest): IncomingMessage {
   return request as unknown as IncomingMessage;
 }
 
+const hasLargeHeaders = ({ rawHeaders }: Http2ServerRequest): boolean =>
+  rawHeaders.reduce((sum, text) => sum + text.length, 0) > MAX_HEADER_BYTES;
+
 export function createTlsListener(
   { cert, key }: Certificate,
   options: ServerOptions,
@@ -46,8 +58,13 @@ export function createTlsListener(
   const sessions = new Set<ServerHttp2Session>();
   const http2 = createHttp2Server(
     HTTP2_OPTIONS,
-    (request: Http2ServerRequest, response: Http2ServerResponse) =>
-      onRequest(withHost(request), response as unknown as ServerResponse),
+    (request: Http2ServerRequest, response: Http2ServerResponse) => {
+      if (!hasLargeHeaders(request)) {
+        return onRequest(withHost(request), response as unknown as ServerResponse);
+      }
+      response.writeHead(HEADERS_TOO_LARGE.status, { "content-type": "application/json" });
+      response.end(HEADERS_TOO_LARGE.body);
+    },
   );
   http2.on("session", (session) => {
     sessions.add(session);

@@ -5,6 +5,7 @@
 import { z } from "@hono/zod-openapi";
 import {
   AppError,
+  LIMITS,
   changeProcessSchema,
   errorText,
   isAppError,
@@ -117,6 +118,7 @@ const start = route(
     summary: "Run a command in a sandbox, and stream its output",
     tag,
     body: named("StartProcessRequest", startProcessSchema),
+    maxBodyBytes: LIMITS.commandBodyBytes,
     responses: streamed,
   },
   async (deps, c, { body }) => {
@@ -266,6 +268,7 @@ const read = route(
 
 const fileView = ({ sizeBytes, modifiedMs, targetMode, attributes, ...found }: GuestFile) => ({
   ...found,
+  ...(targetMode === undefined ? {} : { target_mode: targetMode }),
   size_bytes: sizeBytes,
   modified_at: new Date(modifiedMs).toISOString(),
 });
@@ -343,6 +346,13 @@ const write = route(
       archive: flag.optional().describe("the body is a tar archive, and the path a folder"),
       create: flag.optional().describe("creates the folder for the archive"),
       user: z.string().max(256).optional().describe("owner of a new file; root by default"),
+      mode: z
+        .string()
+        .regex(/^[0-7]{3,4}$/, "must be an octal mode such as 644")
+        .optional()
+        .describe(
+          "octal mode of a single file; by default a new file gets 644, and others keep theirs",
+        ),
     }),
     upload: { type: BYTES },
     responses: { 204: { description: "everything is written" } },
@@ -350,8 +360,9 @@ const write = route(
   async (deps, c, { query }) => {
     const guest = await requireGuests(deps, c).access(param(c));
     const { user = "", create = false } = query;
+    const mode = query.mode === undefined ? undefined : Number.parseInt(query.mode, 8);
     if (query.archive === true) await guest.unpack(query.path, borrowBody(c), { create });
-    else await guest.write(query.path, borrowBody(c), { user });
+    else await guest.write(query.path, borrowBody(c), { user, mode });
     return new Response(null, { status: 204 });
   },
 );

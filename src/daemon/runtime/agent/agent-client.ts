@@ -18,19 +18,19 @@ import {
 } from "../../../domain/index.ts";
 import { acceptPort, connectPort } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
-import { readEntries } from "./entries.ts";
-import { REQUEST } from "./frames.ts";
+import { REQUEST, type Part } from "./frames.ts";
 import { readAccounts } from "./guest-accounts.ts";
 import { AgentFolders } from "./guest-files.ts";
-import { makeFolder, startCommand, resolveUser, workOn } from "./guest-commands.ts";
+import { OPEN, readEntry, workOn } from "./file-work.ts";
+import { makeFolder, startCommand, resolveUser } from "./guest-commands.ts";
 import { IS_COMMAND, IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
 import { GuestError, type StreamEnd, type GuestStream } from "./guest-stream.ts";
-import { noteFor, readNote, type Note } from "./process-note.ts";
+import { readNote, type Note } from "./process-note.ts";
+import { resolvePath, throughLinks, withLinkTargets } from "./protected-links.ts";
 import { SharedOutput } from "./shared-output.ts";
 
-const { ENOENT, ENOTDIR } = constants.errno;
-const FOR_WRITING = 1;
+const { ENOTDIR, EPERM } = constants.errno;
 const FILE_MODE = 0o644;
 /** Kept for the message when an archive cannot be unpacked. */
 const ERROR_BYTES = 2_000;
@@ -137,8 +137,7 @@ export class AgentClient implements GuestAccess {
 
   async start(command: GuestCommand): Promise<GuestProcess> {
     if (command.argv.length === 0) throw new AppError("invalid_request", "there is no command");
-    const note = noteFor(command);
-    const { stream, pid } = await startCommand(this.#connection, command, { note });
+    const { stream, pid } = await startCommand(this.#connection, command);
     const process = new AgentProcess(stream, pid, {
       command: command.argv,
       note: command.notes?.[0],
@@ -200,11 +199,10 @@ export class AgentClient implements GuestAccess {
   }
 
   async pack(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
-    const { error } = await workOn(this.#connection, "e", path);
-    if (error !== 0) throw fileError(path, error);
+    await this.stat(path);
     const clean = posix.normalize(path).replace(/(.)\/$/, "$1");
     const name = posix.basename(clean) || ".";
-    const argv = ["tar", "-c", "-f", "-", "-C", posix.dirname(clean), "--", name];
+    const argv = ["tar", "-c", "-f", "-", "-C", inFolder(posix.dirname(clean)), "--", name];
     const stream = await this.#tool(argv);
     return outputOf(stream, path);
   }
@@ -216,10 +214,12 @@ export class AgentClient implements GuestAccess {
   }
 
   async stat(path: string): Promise<GuestFile> {
-    const { error, bytes } = await workOn(this.#connection, "e", path);
-    const [entry] = error === 0 ? readEntries(bytes, posix.dirname(path)) : [];
-    if (entry === undefined) throw fileError(path, error || ENOENT);
-    return { ...entry, name: posix.basename(path), path };
+    const connection = this.#connection;
+    const entry = await throughLinks(connection, path, (resolved) =>
+      readEntry(connection, resolved),
+    );
+    const [found = entry] = await withLinkTargets(connection, [entry]);
+    return { ...found, name: posix.basename(path), path };
   }
 
   async unpack(
@@ -230,7 +230,7 @@ export class AgentClient implements GuestAccess {
     if (create) await makeFolder(this.#connection, folder);
     else if ((await this.stat(folder)).type !== "folder") throw fileError(folder, ENOTDIR);
     const stream = await this.#tool(
-      ["tar", "-x", ...(keepOwners ? [] : ["-o"]), "-f", "-", "-C", folder],
+      ["tar", "-x", ...(keepOwners ? [] : ["-o"]), "-f", "-", "-C", inFolder(folder)],
       true,
     );
     const { end, said: output } = await stream.feed(archive, readResult(stream));
@@ -244,33 +244,53 @@ export class AgentClient implements GuestAccess {
   }
 
   async open(path: string, { offset = 0 } = {}): Promise<GuestContent> {
-    const stream = this.#connection.open(REQUEST.open, 0, 0, 0, 0, BigInt(offset), path);
-    try {
-      const facts = await stream.started;
-      const number = (at: number) =>
-        facts.length >= at + 8 ? Number(facts.readBigUInt64LE(at)) : 0;
-      return {
-        sizeBytes: number(0),
-        modifiedMs: number(8) * 1_000,
-        bytes: outputOf(stream, path),
-      };
-    } catch (error) {
-      throw error instanceof GuestError ? fileError(path, error.errno) : error;
-    }
+    const { stream, facts } = await this.#openFile(path, [0, 0, 0, 0, BigInt(offset)]);
+    const number = (at: number) => (facts.length >= at + 8 ? Number(facts.readBigUInt64LE(at)) : 0);
+    return { sizeBytes: number(0), modifiedMs: number(8) * 1_000, bytes: outputOf(stream, path) };
   }
 
   async write(
     path: string,
     content: AsyncIterable<Uint8Array>,
-    { user }: { user: string },
+    { user, mode }: { user: string; mode?: number | undefined },
   ): Promise<void> {
     const owner = await resolveUser(this.#connection, user);
-    await makeFolder(this.#connection, posix.dirname(path), owner);
-    const stream = this.#connection.open(
-      ...[REQUEST.open, FOR_WRITING, FILE_MODE, owner.uid, owner.gid, 0n, path],
-    );
+    const how = [OPEN.forWriting, mode ?? FILE_MODE, owner.uid, owner.gid, 0n];
+    const { stream } = await this.#openFile(path, how).catch(async (error: unknown) => {
+      if (!isAppError(error, "file_not_found")) throw error;
+      await makeFolder(this.#connection, posix.dirname(path), owner);
+      return this.#openFile(path, how);
+    });
+    try {
+      // Before the content, which may be a secret.
+      if (mode !== undefined) await this.#setMode(path, mode);
+    } catch (error) {
+      stream.drop();
+      throw error;
+    }
     const { error } = (await stream.feed(content, stream.collect())).end;
     if (error !== 0) throw fileError(path, error);
+  }
+
+  /** @param how flags, mode, uid, gid and offset */
+  #openFile(path: string, how: readonly Part[]): Promise<{ stream: GuestStream; facts: Buffer }> {
+    return throughLinks(this.#connection, path, async (resolved) => {
+      const stream = this.#connection.open(REQUEST.open, ...how, resolved);
+      try {
+        return { stream, facts: await stream.started };
+      } catch (error) {
+        throw error instanceof GuestError ? fileError(path, error.errno) : error;
+      }
+    });
+  }
+
+  /** Leaves devices alone, and the files of /proc, whose modes are fixed. */
+  async #setMode(path: string, mode: number): Promise<void> {
+    const found = await this.stat(path);
+    if (found.type !== "file" || (found.targetMode ?? found.mode) === mode) return;
+    const file = found.target === undefined ? path : await resolvePath(this.#connection, path);
+    const { error } = await workOn(this.#connection, "c", file, { number: mode });
+    if (error !== 0 && error !== EPERM) throw fileError(path, error);
   }
 
   /** Runs a part of busybox, which needs nothing of the image. */
@@ -279,6 +299,9 @@ export class AgentClient implements GuestAccess {
     return (await startCommand(this.#connection, command, { tool: true })).stream;
   }
 }
+
+/** The kernel protects a user's link in /tmp only where it is the last part of a path. */
+const inFolder = (folder: string): string => `${folder}/.`;
 
 /** Collects the end of what a tool reports. */
 async function readResult(stream: GuestStream): Promise<{ end: StreamEnd; said: string }> {

@@ -148,6 +148,10 @@ export class AgentConnection implements Sender {
     return this.#deps.clock;
   }
 
+  get random(): Random {
+    return this.#deps.random;
+  }
+
   get isOpen(): boolean {
     return this.#isOpen;
   }
@@ -300,7 +304,7 @@ export class AgentConnection implements Sender {
   send(type: number, stream: number, payload: Uint8Array): void {
     if (!this.#isOpen) return;
     if (payload.length > FRAME_BYTES) {
-      throw new AppError("invalid_request", "arguments and environment are over 64 KiB");
+      throw new AppError("invalid_request", "the names and values of the request are over 64 KiB");
     }
     if (type !== REQUEST.input && Buffer.from(payload).includes(MARK)) {
       throw new AppError("invalid_request", "a name or argument has forbidden bytes");

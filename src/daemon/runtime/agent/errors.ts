@@ -15,6 +15,7 @@ const MESSAGES: Readonly<Record<number, string>> = {
   [errno.ENOEXEC]: "not a program for this system",
   [errno.ECONNREFUSED]: "nothing listens there",
   [errno.EOPNOTSUPP]: "its file system has no extended attributes",
+  [errno.E2BIG]: "its arguments and variables are too long for Linux",
   [errno.EAGAIN]: "it can start no more processes",
 };
 
@@ -28,7 +29,7 @@ export function fileError(path: string, number: number): AppError {
 }
 
 /** Steps of a start that can fail, as the agent counts them. */
-const STEP = { folder: 1, program: 2 } as const;
+export const STEP = { folder: 1, program: 2 } as const;
 
 /** Explains why a process did not start. Other errors are returned as they are. */
 export function startError(error: unknown, program: string, folder: string): unknown {

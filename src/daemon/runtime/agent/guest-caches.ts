@@ -2,7 +2,7 @@
 import { fileError } from "./errors.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
-import { workOn } from "./guest-commands.ts";
+import { workOn } from "./file-work.ts";
 
 const DROP_CACHES = "/proc/sys/vm/drop_caches";
 const FOR_WRITING = 1;

@@ -1,15 +1,22 @@
 /** Starts processes in a guest as container engines do: user, home, path and folder. */
-import type { GuestCommand, GuestUser } from "../../../domain/index.ts";
+import { assertCommandSize, type GuestCommand, type GuestUser } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
-import { REQUEST, texts, type Part } from "./frames.ts";
+import { workOn } from "./file-work.ts";
+import { FRAME_BYTES, REQUEST, encode, texts } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { findUser } from "./guest-users.ts";
+import { startLongCommand } from "./long-command.ts";
+import { noteFor } from "./process-note.ts";
+import { resolvePath } from "./protected-links.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
+/** A frame keeps this much for the note, whose shortest form has a process's tag and timeout. */
+const MIN_NOTE_BYTES = 4_096;
+const MAX_DESCRIPTION_BYTES = FRAME_BYTES - MIN_NOTE_BYTES;
 
 /** Reads a small file of the guest. Blank when there is none. */
 export async function readText(connection: AgentConnection, path: string): Promise<string> {
@@ -25,18 +32,6 @@ export async function resolveUser(connection: AgentConnection, wanted: string): 
   return findUser(wanted, passwd ?? "", group ?? "");
 }
 
-/** Runs an operation on files. Returns the guest's error number, 0 for none, and its response. */
-export async function workOn(
-  connection: AgentConnection,
-  what: string,
-  path: string,
-  { number = 0, uid = 0, gid = 0, rest = [] as readonly Part[] } = {},
-): Promise<{ error: number; bytes: Buffer }> {
-  const payload = [what.charCodeAt(0), number, uid, gid, path, ...rest];
-  const { bytes, end } = await connection.open(REQUEST.fileWork, ...payload).collect();
-  return { error: end.error || end.code, bytes };
-}
-
 /**
  * Creates the folder with its parents unless it exists.
  * @returns false when it existed
@@ -48,9 +43,15 @@ export async function makeFolder(
   user?: GuestUser,
 ): Promise<boolean> {
   const ids = user === undefined ? {} : { uid: user.uid, gid: user.gid };
-  const { error } = await workOn(connection, "f", path, { number: FOLDER_MODE, ...ids });
-  if (error !== 0 && error !== EXISTS) throw fileError(path, error);
-  return error === 0;
+  const make = async (folder: string): Promise<boolean> => {
+    const { error } = await workOn(connection, "f", folder, { number: FOLDER_MODE, ...ids });
+    if (error !== 0 && error !== EXISTS) throw fileError(path, error);
+    return error === 0;
+  };
+  if (await make(path)) return true;
+  // The agent gives the same response when it stops at a protected link on the way.
+  if ((await workOn(connection, "e", path)).error === 0) return false;
+  return make(await resolvePath(connection, path));
 }
 
 /** Completes the environment; values of the command itself come last and win. */
@@ -79,7 +80,7 @@ export interface Started {
 export async function startCommand(
   connection: AgentConnection,
   command: GuestCommand,
-  options: { main?: boolean; tool?: boolean; service?: boolean; note?: string } = {},
+  options: { main?: boolean; tool?: boolean; service?: boolean } = {},
 ): Promise<Started> {
   const user = command.account ?? (await resolveUser(connection, command.user));
   const { argv, workingDir, terminal } = command;
@@ -90,14 +91,37 @@ export async function startCommand(
     (options.tool === true ? FLAG.tool : 0) |
     (command.isMain === true ? FLAG.command : 0) |
     (options.service === true ? FLAG.service : 0);
-  const stream = connection.open(
-    REQUEST.start,
-    ...[flags, user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
-    ...[user.groups.length, ...user.groups, workingDir || "/"],
-    ...[...texts(argv), ...texts(buildEnvironment(command, user))],
-    Buffer.from(options.note ?? JSON.stringify({ command: argv })),
-  );
+  const describe = (startFlags: number, words: readonly string[], variables: readonly string[]) =>
+    encode(
+      ...[startFlags, user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
+      ...[user.groups.length, ...user.groups, workingDir || "/"],
+      ...[...texts(words), ...texts(variables)],
+    );
+  const start = async (description: Buffer): Promise<GuestStream> => {
+    const note = noteFor(command, FRAME_BYTES - description.length);
+    const stream = connection.open(REQUEST.start, description, Buffer.from(note));
+    await stream.started;
+    return stream;
+  };
+  const env = buildEnvironment(command, user);
+  assertCommandSize(argv, env);
+  const startAnyLength = (): Promise<GuestStream> => {
+    const capacity = MAX_DESCRIPTION_BYTES - describe(flags, [], []).length;
+    const bytes = [...argv, ...env].reduce((sum, text) => sum + Buffer.byteLength(text) + 1, 0);
+    if (bytes <= capacity) return start(describe(flags, argv, env));
+    // Only the agent can start a tool, which needs none of the sandbox's variables.
+    if (options.tool === true) return start(describe(flags, argv, [PATH]));
+    return startLongCommand(
+      connection,
+      { argv, env, user },
+      {
+        asHelper: (words) => start(describe(0, words, [])),
+        asCommand: (words) => start(describe(flags, words, [])),
+      },
+    );
+  };
   try {
+    const stream = await startAnyLength();
     return { stream, pid: numberAt(await stream.started, 0) };
   } catch (error) {
     throw startError(error, argv[0] ?? "", workingDir);

@@ -3,9 +3,11 @@ import { posix } from "node:path";
 import type { FolderWatch, GuestFile, GuestFolders } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
-import { makeFolder, resolveUser, workOn } from "./guest-commands.ts";
+import { workOn } from "./file-work.ts";
+import { makeFolder, resolveUser } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { watchFolder } from "./guest-watch.ts";
+import { throughLinks, withLinkTargets } from "./protected-links.ts";
 
 const normalizePath = (path: string): string => posix.normalize(path).replace(/(.)\/$/, "$1");
 
@@ -17,9 +19,12 @@ export class AgentFolders implements GuestFolders {
   }
 
   async list(path: string, { depth = 1 } = {}): Promise<readonly GuestFile[]> {
-    const { error, bytes } = await workOn(this.#connection, "l", path, { number: depth });
-    if (error !== 0) throw fileError(path, error);
-    return readEntries(bytes, path).sort((a, b) => (a.path < b.path ? -1 : 1));
+    const entries = await throughLinks(this.#connection, path, async (folder) => {
+      const { error, bytes } = await workOn(this.#connection, "l", folder, { number: depth });
+      if (error !== 0) throw fileError(path, error);
+      return readEntries(bytes, path).sort((a, b) => (a.path < b.path ? -1 : 1));
+    });
+    return withLinkTargets(this.#connection, entries);
   }
 
   async make(path: string, { user }: { user: string }): Promise<boolean> {
@@ -46,7 +51,9 @@ export class AgentFolders implements GuestFolders {
   }
 
   watch(path: string, { recursive = false } = {}): Promise<FolderWatch> {
-    return watchFolder(this.#connection, normalizePath(path), recursive);
+    return throughLinks(this.#connection, normalizePath(path), (folder) =>
+      watchFolder(this.#connection, folder, recursive),
+    );
   }
 
   async setAttributes(
@@ -56,7 +63,9 @@ export class AgentFolders implements GuestFolders {
   ): Promise<void> {
     const pairs = Object.entries(attributes);
     const rest = [prefix, pairs.length, ...pairs.flat()];
-    const { error } = await workOn(this.#connection, "a", path, { rest });
-    if (error !== 0) throw fileError(path, error);
+    await throughLinks(this.#connection, path, async (file) => {
+      const { error } = await workOn(this.#connection, "a", file, { rest });
+      if (error !== 0) throw fileError(path, error);
+    });
   }
 }

@@ -3,7 +3,7 @@ import { constants } from "node:os";
 import { AppError } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { REQUEST } from "./frames.ts";
-import { workOn } from "./guest-commands.ts";
+import { workOn } from "./file-work.ts";
 
 const { EBUSY, ENODEV, ENOSYS } = constants.errno;
 

@@ -7,7 +7,8 @@ import {
   type Random,
 } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
-import { makeFolder, startCommand, workOn, type Started } from "./guest-commands.ts";
+import { workOn } from "./file-work.ts";
+import { makeFolder, startCommand, type Started } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { createIdentity } from "./identity.ts";
 

@@ -1,6 +1,7 @@
 /** Reads what a guest uses of its memory, disk and network. */
 import type { GuestUse } from "../../../domain/index.ts";
-import { readText, workOn } from "./guest-commands.ts";
+import { workOn } from "./file-work.ts";
+import { readText } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 
 const KIBIBYTE = 1_024;

@@ -3,26 +3,19 @@ import { readFile } from "node:fs/promises";
 import { AppError, type DriverVolume } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
-import { REQUEST } from "./frames.ts";
-import { makeFolder, readText, startCommand, resolveUser, workOn } from "./guest-commands.ts";
+import { workOn, writeBytes } from "./file-work.ts";
+import { makeFolder, readText, startCommand, resolveUser } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
 const DEVICES = "/sys/bus/virtio/devices";
-const FOR_WRITING = 1;
 
 const GROW_PROGRAM = new URL("../assets/grow-volume-x86-64", import.meta.url);
 /** Every guest has this folder, in its memory. */
 const GROW_PATH = "/dev/.grow-volume";
 
-/** @returns the guest's error number, 0 for none */
-async function writeBytes(connection: AgentConnection, path: string, mode: number, bytes: Buffer) {
-  const file = connection.open(REQUEST.open, FOR_WRITING, mode, 0, 0, 0n, path);
-  return (await file.feed([bytes], file.collect())).end.error;
-}
-
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
-  const error = await writeBytes(connection, path, 0o644, Buffer.from(text));
+  const error = await writeBytes(connection, path, Buffer.from(text));
   if (error !== 0) throw new Error(`${path} refuses ${text}: error ${error}`);
 }
 
@@ -105,7 +98,9 @@ export async function growFileSystem(
   { mountPath }: DriverVolume,
   blocks: number,
 ): Promise<void> {
-  const error = await writeBytes(connection, GROW_PATH, 0o700, await readFile(GROW_PROGRAM));
+  const error = await writeBytes(connection, GROW_PATH, await readFile(GROW_PROGRAM), {
+    mode: 0o700,
+  });
   if (error !== 0) throw fileError(GROW_PATH, error);
   const running = run(connection, [GROW_PATH, mountPath, String(blocks)], false);
   const output = await running.finally(() => workOn(connection, "r", GROW_PATH));

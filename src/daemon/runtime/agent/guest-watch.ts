@@ -13,7 +13,7 @@ import {
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { REQUEST, encode } from "./frames.ts";
-import { workOn } from "./guest-commands.ts";
+import { workOn } from "./file-work.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 

@@ -4,7 +4,7 @@
  */
 import { request } from "node:http";
 import { connect } from "node:net";
-import { AppError, type Clock, type GuestProbe } from "../../../domain/index.ts";
+import { AppError, LIMITS, type Clock, type GuestProbe } from "../../../domain/index.ts";
 
 /** Longer than a usual period, because under emulation the first response may take seconds. */
 const PROBE_TIMEOUT_MS = 5_000;
@@ -33,7 +33,8 @@ export const probeHttp =
       const limit = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
       // A guest's server may end its lines with LF only, which other clients accept.
       const lenient = { agent: false, insecureHTTPParser: true, signal: limit } as const;
-      const options = { host, port, path, ...lenient };
+      // The probe accepts every response that the gateway would pass on.
+      const options = { host, port, path, maxHeaderSize: 2 * LIMITS.headerBytes, ...lenient };
       const requested = request(options, (response) => {
         const status = response.statusCode ?? 0;
         resolve({ isReady: status >= 200 && status < 400, said: `status ${status}` });

@@ -131,7 +131,7 @@ describe("errors name key, value, source and expected format", () => {
     ["log_level", "loud", '"debug"|"info"|"warn"|"error"'],
     ["node_id", "../up", "letters, digits, dots and dashes"],
     ["data_dir", "", "1 character"],
-    ["job_deadline", "1 hour", "30s, 15m or 2h"],
+    ["job_deadline", "1 month", "30s, 15m or 2h"],
     ["job_deadline", "5", "30s, 15m or 2h"],
     ["concurrent_builds", "0", "1"],
     ["concurrent_builds", "2.5", "1 to 64"],

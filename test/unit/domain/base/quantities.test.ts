@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
+  durationProblem,
   nearest,
   normalizeFromImage,
   parseDurationMs,
@@ -65,6 +66,15 @@ describe("a duration", () => {
     ["1.5h", 5_400_000],
     ["500ms", 500],
     ["7d", 604_800_000],
+    ["1w", 604_800_000],
+    ["1H", 3_600_000],
+    ["2 hours", 7_200_000],
+    ["1 Day 12 hrs", 129_600_000],
+    ["30 seconds", 30_000],
+    ["10 MINS", 600_000],
+    ["1y", 31_536_000_000],
+    ["1 month", undefined],
+    ["1h 2 moments", undefined],
     ["0", 0],
     ["0s", 0],
     ["30", undefined],
@@ -74,6 +84,15 @@ describe("a duration", () => {
     ["100000d", undefined],
   ])("%s is %s ms", (text, ms) => {
     expect(parseDurationMs(text)).toBe(ms);
+  });
+
+  test("is refused with its own reason when it is too long", () => {
+    const reasons = ["36500d", "11 years", "9999999999", "soon"].map((text) =>
+      durationProblem(text, "is no duration", 1_000),
+    );
+    const tooLong = "must be at most ten years (3650d)";
+    expect(reasons).toEqual([tooLong, tooLong, tooLong, "is no duration"]);
+    expect(parseDurationMs("3650d")).toBe(315_360_000_000);
   });
 
   test("without a unit has that of its field", () => {

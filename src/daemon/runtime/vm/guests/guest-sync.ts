@@ -7,7 +7,7 @@ import { errorText, type Clock, type Random } from "../../../../domain/index.ts"
 import { SYNC_WORD_BYTES, syncMessage } from "../../agent/legacy-agent.ts";
 import { canSync } from "../../guest/guest-agent.ts";
 import { describeErrno } from "../../agent/errors.ts";
-import { workOn } from "../../agent/guest-commands.ts";
+import { workOn } from "../../agent/file-work.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import type { Vm } from "../hypervisor.ts";
 

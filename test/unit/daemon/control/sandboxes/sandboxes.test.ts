@@ -260,7 +260,12 @@ describe("labels and environment", () => {
   it.each([
     ["labels", { labels: pairs(20, "v".repeat(4_000)) }, "at most 65536 bytes"],
     ["labels of wide characters", { labels: pairs(8, "語".repeat(4_000)) }, "at most 65536 bytes"],
-    ["an environment", { env: pairs(100, "v".repeat(1_000)) }, "the limit is 57344"],
+    ["an environment", { env: pairs(11, "v".repeat(100_000)) }, "the limit is 1048576"],
+    [
+      "a variable",
+      { env: { A: "語".repeat(50_000) } },
+      "sets A, which with its name has 150002 bytes",
+    ],
   ])("refuses %s above the limit", async (_what, more, text) => {
     await expect(start("sb-2", more)).rejects.toThrow(text);
     expect(setup.node.sandboxes.list()).toHaveLength(1);

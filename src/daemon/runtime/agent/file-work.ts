@@ -1,0 +1,46 @@
+/** Single operations of a guest's agent on files and folders. */
+import { constants } from "node:os";
+import { posix } from "node:path";
+import type { GuestFile } from "../../../domain/index.ts";
+import type { AgentConnection } from "./agent-connection.ts";
+import { readEntries } from "./entries.ts";
+import { fileError } from "./errors.ts";
+import { REQUEST, type Part } from "./frames.ts";
+
+/** Flags with which a file is opened. */
+export const OPEN = { forWriting: 1, onlyNew: 4 } as const;
+
+/** Runs an operation on files. Returns the guest's error number, 0 for none, and its response. */
+export async function workOn(
+  connection: AgentConnection,
+  what: string,
+  path: string,
+  { number = 0, uid = 0, gid = 0, rest = [] as readonly Part[] } = {},
+): Promise<{ error: number; bytes: Buffer }> {
+  const payload = [what.charCodeAt(0), number, uid, gid, path, ...rest];
+  const { bytes, end } = await connection.open(REQUEST.fileWork, ...payload).collect();
+  return { error: end.error || end.code, bytes };
+}
+
+/** Describes a file, a folder, or a link itself. @throws AppError file_not_found, file_failed */
+export async function readEntry(connection: AgentConnection, path: string): Promise<GuestFile> {
+  const { error, bytes } = await workOn(connection, "e", path);
+  const [entry] = error === 0 ? readEntries(bytes, posix.dirname(path)) : [];
+  if (entry === undefined) throw fileError(path, error || constants.errno.ENOENT);
+  return { ...entry, name: posix.basename(path), path };
+}
+
+/**
+ * Writes a file of the daemon's own, whose folder exists.
+ * @returns the guest's error number, 0 for none
+ */
+export async function writeBytes(
+  connection: AgentConnection,
+  path: string,
+  bytes: Buffer,
+  { mode = 0o644, uid = 0, gid = 0, onlyNew = false } = {},
+): Promise<number> {
+  const flags = OPEN.forWriting | (onlyNew ? OPEN.onlyNew : 0);
+  const file = connection.open(REQUEST.open, flags, mode, uid, gid, 0n, path);
+  return (await file.feed([bytes], file.collect())).end.error;
+}
