@@ -258,6 +258,47 @@ longTest(
   },
 );
 
+test("an image runs within a small quota, and once converted also with the role use", async () => {
+  const settings = { max_memory_mib: 512, max_cpus: 1, image_paths: [dir] };
+  const { call, limit } = await customer("small", settings);
+  const made = await admin(0, "POST", "/v1/tokens", { project: "small", role: "use" });
+  const use = callsWith(nodes, String(made.body["token"]));
+  const ensure = (caller: Call, more: Row = {}) =>
+    caller(0, "POST", "/v1/images/template", { image: image().source_image_ref, ...more });
+  const forbidden = { status: 403, body: { role_needed: "write" } };
+  expect(await ensure(use)).toMatchObject(forbidden);
+  const { template_id, job_id } = (await ensure(call)).body;
+  const status = async () => (await call(0, "GET", `/v1/jobs/${String(job_id)}`)).body["status"];
+  await expect.poll(status, { timeout: 60_000 }).toBe("READY");
+  expect(await use(0, "POST", "/v1/sandboxes", { template_id })).toMatchObject({
+    status: 201,
+    body: { memory_mib: 512, cpu_count: 1 },
+  });
+  await limit({ max_memory_mib: 4_096 });
+  expect(await ensure(use)).toMatchObject({ status: 200, body: { template_id } });
+  expect(await ensure(use, { pull: "always" })).toMatchObject(forbidden);
+});
+
+test("a commit that the quota refuses is listed as FAILED, and can be deleted", async () => {
+  const { call, run, limit } = await customer("commits", {});
+  const { id: sandbox_id } = await run(0);
+  await limit({ max_disk_bytes: 1_000 });
+  const { body } = await call(0, "POST", "/v1/templates/commit", { sandbox_id });
+  await expect
+    .poll(async () => (await call(0, "GET", `/v1/jobs/${String(body["job_id"])}`)).body, {
+      timeout: 60_000,
+    })
+    .toMatchObject({ error_code: "quota_exceeded", template_status: "FAILED" });
+  const path = `/v1/templates/${String(body["template_id"])}`;
+  expect((await call(0, "GET", path)).body).toMatchObject({ status: "FAILED" });
+  const { token } = (await admin(0, "POST", "/v1/tokens", { role: "admin" })).body;
+  const headers = { authorization: `Bearer ${String(token)}` };
+  const overview = await nodes[0]!.fetch(nodes[0]!.url, "/ui/", { headers });
+  expect(await overview.text()).toContain(`tpl commit ${sandbox_id}`);
+  expect((await call(0, "DELETE", path)).status).toBeLessThan(300);
+  expect((await call(0, "GET", path)).status).toBe(404);
+});
+
 longTest("the sandboxes and the usage of a node that is down still count", async () => {
   const { run, start } = await customer("down", { max_sandboxes: 2 });
   const began = performance.now();

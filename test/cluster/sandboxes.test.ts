@@ -89,6 +89,31 @@ describe("a snapshot", () => {
     await own.stop(2, "sb-far");
   });
 
+  it("is found by its name in every command, unless several have that name", async () => {
+    const cli = (line: string) => cluster.node(0).cli(line.split(" "));
+    // The name also looks like the beginning of an id.
+    const first = toId(await create(0, { display_name: "snap-2024" }));
+    await cluster.inSync();
+    expect((await cli("snapshot info snap-2024")).stdout).toContain(`snapshot_id: ${first}`);
+    expect((await cli("snapshot tree snap-2024")).stdout).toContain(first);
+    const copy = (await cli("sandbox run snap-2024 -q")).stdout.trim();
+    const path = `/v1/sandboxes/${copy}`;
+    expect(await cluster.node(0).get(path)).toMatchObject({ snapshot_id: first });
+    const body = { display_name: "snap-2024" };
+    const second = toId(await cluster.node(0).request("POST", `${path}/snapshots`, body));
+    await cluster.inSync();
+    const refused = await cli("snapshot delete snap-2024");
+    expect(refused.stderr).toMatch(new RegExp(`2 snapshots have the name.*${second}.*${first}`));
+    expect((await cli(`snapshot rollback ${copy} snap-2024`)).stdout).toContain(second);
+    await cli(`sandbox delete ${copy}`);
+    expect(await cli(`snapshot delete ${second}`)).toMatchObject({ code: 0 });
+    await cluster.inSync();
+    for (const verb of ["protect", "unprotect", "delete"]) {
+      expect(await cli(`snapshot ${verb} snap-2024`)).toMatchObject({ code: 0 });
+    }
+    expect((await cluster.node(0).request("GET", `/v1/snapshots/${first}`)).status).toBe(404);
+  });
+
   it("prevents the removal of the only member that has it", async () => {
     const template_id = toId(await create(1));
     await cluster.inSync();
@@ -421,5 +446,37 @@ describe("a move", () => {
       code: 0,
       stdout: "node-2 is drained\nnode-2 is empty\n",
     });
+  });
+});
+
+describe("a durable sandbox of a template that is limited to its node", () => {
+  const cli = (line: string) => own.node(0).cli(line.split(" "));
+  async function start(name: string) {
+    const { template_id } = await own.build(0, "small", { distribution_scope: ["node-1"] });
+    await cluster.inSync();
+    const { stdout } = await cli(`sandbox run ${template_id} --name ${name} --durable`);
+    return { template_id, stdout };
+  }
+
+  it("has a warning, until a redo adds a node that can then take it", async () => {
+    const { template_id, stdout } = await start("limited");
+    const warning = "cannot continue on another node: its template is limited to node-1";
+    expect(stdout).toMatch(new RegExp(`warning: .*${warning}.*tpl redo ${template_id} --node`));
+    expect((await cli("sandbox info limited")).stdout).toContain(warning);
+    expect((await cli(`tpl durable ${template_id} on`)).stderr).toMatch(/^warning: only node-1/);
+    await own.redone(0, template_id, { distribution_scope: ["node-0"] });
+    await cluster.inSync();
+    expect(await own.node(0).get("/v1/sandboxes/limited")).not.toHaveProperty("warning");
+    expect((await cli("sandbox move limited")).stdout).toContain("from node-1 to node-0");
+  });
+
+  longTest("is not listed as one that continues elsewhere when its node is lost", async () => {
+    await start("stranded");
+    expect(await cli("sandbox pause stranded")).toMatchObject({ code: 0 });
+    await cluster.inSync();
+    await own.node(1).kill();
+    const listed = await own.node(0).items("/v1/sandboxes?cluster=true");
+    const note = listed.find(({ name }) => name === "stranded")?.["note"];
+    expect(note).toContain("it was PAUSED; it cannot continue on another node: its template");
   });
 });

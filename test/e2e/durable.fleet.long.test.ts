@@ -97,7 +97,9 @@ it("continues a running sandbox from its checkpoint when told, and keeps the sta
   const refused = await a.request("GET", "/v1/sandboxes/worker");
   expect(refused.body).toMatchObject({ code: "peer_unreachable" });
   expect(refused.body["detail"]).toMatch(/may still be in use on c.*last checkpoint is \d+s old/);
-  expect((await listCluster(a))[0]?.["note"]).toContain("`sandbox recover` continues it");
+  expect((await listCluster(a))[0]?.["note"]).toMatch(
+    /sandbox recover sb-\w+ --accept-data-loss` continues it/,
+  );
   expect((await a.cli(["sandbox", "recover", "worker"])).stderr).toContain("--accept-data-loss");
   expect(await cli(a, "sandbox", "recover", "worker", "--accept-data-loss")).toMatch(/of \d+s ago/);
   expect(await cli(b, "sandbox", "resume", "worker")).toMatch(

@@ -6,7 +6,8 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { createUi } from "../../src/ui/index.ts";
-import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
+import { buildExecutable } from "../support/build.ts";
+import { waitFor, runCli, type Row, type TestDaemon } from "../support/daemon.ts";
 import { createFakeService } from "../support/fake-http-service.ts";
 import { FOREIGN_ROUTES, fillPath, type Placeholder } from "../support/foreign-routes.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
@@ -72,7 +73,7 @@ async function createObjects(): Promise<void> {
     volume: both(ids.volume),
     tag: both(ids.tag),
     webhook: both(ids.webhook),
-    snapshot: [ids.snapshot],
+    snapshot: [ids.snapshot, ...both(`${MARK}-snapshot`)],
     operation: [ids.operation],
     job: [ids.job],
     artifact: [ids.artifact],
@@ -293,6 +294,58 @@ describe("a project", () => {
       expect([path, status, text.includes(expected)]).toEqual([path, 200, true]);
       expect(text).not.toContain('href="/ui/cluster"');
     }
+  });
+
+  it("has its name before the names of its objects, in the operator's commands", async () => {
+    await owner.json("POST", `/v1/volumes/${ids.volume}/snapshots`, { name: "shown" });
+    const paths = new Set(["sandboxes", "templates", "snapshots", "volumes", "tags", "webhooks"]);
+    const commands: string[] = [];
+    const isOfProject = (path: string) =>
+      [PROJECT, ids.sandbox, ids.template, ids.snapshot].some((one) => path.includes(one));
+    for (const path of paths) {
+      const { text } = await operator.send("GET", `/ui/${path}`);
+      const found = text.matchAll(/data-copy="(templatecenter [^"]*)"/g);
+      commands.push(...[...found].map(([, command = ""]) => command));
+      for (const [, link = ""] of text.matchAll(/<a\s[^>]*href="\/ui\/([^"?]*)"/g)) {
+        if (isOfProject(link) && !/\/(files|log|use)\b/.test(link)) paths.add(link);
+      }
+    }
+    expect(commands).toEqual(
+      expect.arrayContaining([
+        `templatecenter sandbox delete ${ids.sandbox}`,
+        `templatecenter volume create --from ${PROJECT}/${ids.volume}:shown NAME`,
+        `templatecenter webhook delete ${PROJECT}/${ids.webhook}`,
+        `templatecenter tag delete ${PROJECT}/${ids.tag}`,
+      ]),
+    );
+    // The last word of a rename is the new name.
+    const bareName = new RegExp(`^(?!.* rename ).* ${MARK}-(?!project)`);
+    expect(commands.filter((command) => bareName.test(command))).toEqual([]);
+    const move = await operator.send("GET", `/ui/promote?tag=${PROJECT}/${ids.tag}&template=web`);
+    expect(move.text).toContain(`templatecenter tag promote ${PROJECT}/${ids.tag} tpl-`);
+    const words = ["--data-dir", daemon.dataDir, "sandbox", "delete", MARK];
+    const offered = await runCli(await buildExecutable(), ["__complete", ...words]);
+    expect(offered.stdout).toMatch(new RegExp(`^${PROJECT}/${MARK}-box\\t.*\\n$`));
+  });
+
+  it("is told on the page which templates and tags it cannot change", async () => {
+    const isMarked = async (caller: Customer, path: string) =>
+      (await caller.send("GET", `/ui/${path}`)).text.includes("not-owned");
+    for (const list of ["templates", "tags"]) {
+      expect(await isMarked(owner, `${list}/web`)).toBe(true);
+      expect(await isMarked(owner, `${list}/${MARK}-app`)).toBe(false);
+      expect(await isMarked(operator, `${list}/${PROJECT}%2F${MARK}-app`)).toBe(false);
+    }
+  });
+
+  it("finds its snapshot by name, and the operator by PROJECT/NAME", async () => {
+    const name = `${MARK}-snapshot`;
+    const found = { snapshot_id: ids.snapshot };
+    expect(await owner.json("GET", `/v1/snapshots/${name}`)).toMatchObject(found);
+    expect(await operator.json("GET", `/v1/snapshots/${PROJECT}%2F${name}`)).toMatchObject(found);
+    expect(await operator.code("DELETE", `/v1/snapshots/${name}`)).toBe("snapshot_not_found");
+    const rollback = `/v1/sandboxes/${ids.sandbox}/rollback`;
+    expect(await owner.json("POST", rollback, { snapshot_id: name })).toMatchObject(found);
   });
 
   it("gets only its own history", async () => {

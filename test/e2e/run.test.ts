@@ -1,6 +1,6 @@
 /** `run` and the other commands that docker has, as processes against a daemon with real guests. */
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -217,5 +217,22 @@ longSuite("an image", () => {
       `hint: see its log: templatecenter job log ${job_id}`,
     ]);
     expect((await daemon.log(job_id)).join("\n")).not.toContain("PCI");
+  });
+
+  test("runs under a project's quota, in the size that the limits allow now", async () => {
+    await cli(`project create acme --max-memory 256m --max-cpus 1 --allow-image-path ${dir}`);
+    const run = async (role: string, flags: string) => {
+      const file = join(dir, `${role}.token`);
+      writeFileSync(file, await stdout(`token create --project acme --role ${role}`));
+      const line = `--server ${daemon.url} --token-file ${file} run -q -d --json ${flags} ${image}`;
+      const { stdout: text, stderr } = await startCli(main, line.split(/ +/)).ended;
+      expect(stderr).toBe("");
+      const sandbox = JSON.parse(text) as { sandbox_id: string };
+      await cli(`rm -f ${sandbox.sandbox_id}`);
+      return sandbox;
+    };
+    expect(await run("write", "-m 128m")).toMatchObject({ memory_mib: 128, cpu_count: 1 });
+    await cli("project update acme --max-memory 128m");
+    expect(await run("use", "")).toMatchObject({ memory_mib: 128, cpu_count: 1 });
   });
 });

@@ -122,7 +122,8 @@ export class InventoryNet {
       members,
       inventory,
       clock,
-      nodes: { get: () => undefined },
+      nodes: { get: () => undefined, all: () => [] },
+      records: { get: () => undefined },
       sandboxes: {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
         startingIds: () => [...rows.keys()].filter((id) => rows.get(id)?.status === "STARTING"),

@@ -34,6 +34,7 @@ export function memoryRecords(
 
 /** The quota of a node without projects. */
 export const noTemplateQuota: TemplateQuota = {
+  defaultSize: () => ({ cpus: 2, memoryMib: 2_000 }),
   assertFits: () => Promise.resolve(),
   within: (_template, work) => work(),
 };

@@ -18,7 +18,14 @@ import type {
   SwarmView,
   TagRecord,
 } from "../../src/domain/index.ts";
-import { clusterAttention, compatAttention, isActiveJob } from "../../src/domain/index.ts";
+import {
+  clusterAttention,
+  compatAttention,
+  isActiveJob,
+  DRIVER_CAPABILITIES,
+  formatCapabilities,
+  toCapabilities,
+} from "../../src/domain/index.ts";
 import {
   aCluster,
   aJob,
@@ -87,6 +94,7 @@ export const READY_JOB = "c3d0f6a2-7e45-43b8-a3f4-6f2f9a1bb003";
 export const uiNode = (over: Partial<NodeFact> = {}): NodeFact =>
   aNode({
     driver: "qemu",
+    driver_capabilities: formatCapabilities(toCapabilities(DRIVER_CAPABILITIES)),
     driver_detail: "QEMU 7.2.19, microvm, TCG",
     guest_image_version: "12.9-20260101",
     agent_version: "0.1.0",

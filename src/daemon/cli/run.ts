@@ -1,6 +1,6 @@
 /** The command line: command groups, global options, and how errors are reported. */
 import { Command, CommanderError, InvalidArgumentError, type Option } from "commander";
-import { ERRORS, isAppError } from "../../domain/core.ts";
+import { ERRORS, isAppError, shellWord, type AppError } from "../../domain/core.ts";
 import { chooseServer } from "./cubemastercli/server.ts";
 import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./cubemastercli/arguments.ts";
 import { findCommandName, registerCommands } from "./program/commands.ts";
@@ -172,12 +172,27 @@ function report(error: unknown, io: CliIo): number {
   for (const { pointer, detail } of meta.errors ?? []) {
     io.err(`  ${plain(pointer)}: ${plain(detail)}\n`);
   }
-  const hint = typeof meta["hint"] === "string" ? meta["hint"] : HINTS[error.code];
+  const hint = typeof meta["hint"] === "string" ? meta["hint"] : findHint(error);
   if (hint !== undefined) io.err(`hint: ${plain(hint)}\n`);
   if (error.code === "internal" && typeof meta["request_id"] === "string") {
     io.err(`request id: ${plain(meta["request_id"])}\n`);
   }
   return ERRORS[error.code].exit;
+}
+
+/** The fields of an error that replace the placeholders of its hint. */
+const HINT_FIELDS: Partial<Record<string, readonly [placeholder: string, field: string]>> = {
+  sandbox_unavailable: ["SANDBOX", "sandbox_id"],
+  template_protected: ["TEMPLATE", "template_id"],
+  template_has_no_ready_replica: ["TEMPLATE", "template_id"],
+  tag_moved: ["TAG", "tag"],
+};
+
+function findHint({ code, meta }: AppError): string | undefined {
+  const [placeholder = "", field = ""] = HINT_FIELDS[code] ?? [];
+  const value = meta[field];
+  if (typeof value !== "string") return HINTS[code];
+  return HINTS[code]?.replace(placeholder, () => shellWord(value));
 }
 
 /** The next step, for errors whose message alone does not give it. */
@@ -186,6 +201,7 @@ const HINTS: Partial<Record<string, string>> = {
   job_not_found: "list them: templatecenter job list",
   sandbox_not_found: "list them: templatecenter sandbox list --cluster",
   sandbox_unavailable: "see the reason: templatecenter sandbox info SANDBOX",
+  snapshot_not_found: "list them: templatecenter snapshot list",
   artifact_not_found: "list them: templatecenter artifact list",
   registry_unauthorized:
     "log in with docker login or podman login, or pass --registry-username and " +

@@ -19,6 +19,7 @@ import { createReadContents, type ReadContents } from "../control/scheduler/node
 import { placeVolume } from "../control/scheduler/place-volume.ts";
 import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
+import { idOfTemplateOrSnapshot } from "../control/snapshots/snapshot-names.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
@@ -77,7 +78,7 @@ export function createScheduling(
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn: rpc.start,
     findTemplate(idOrName, { caller }) {
-      const { template_id } = templates.get(idOrName);
+      const template_id = idOfTemplateOrSnapshot(state.records, templates, idOrName);
       assertMayRun(caller, () => templateNames(catalog, template_id));
       return template_id;
     },

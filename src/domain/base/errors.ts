@@ -71,7 +71,7 @@ export const ERRORS = {
   size_unavailable: row(409, 4, "the sandbox cannot have this many processors or this memory"),
   volume_not_found: row(404, 3, "volume not found"),
   volume_already_exists: row(409, 4, "volume already exists"),
-  name_ambiguous: row(409, 4, "several nodes have a sandbox or volume of that name"),
+  name_ambiguous: row(409, 4, "several sandboxes, volumes or snapshots have that name"),
   volume_in_use: row(409, 4, "a sandbox has the volume"),
   volume_busy: row(409, 4, "another operation on the volume is under way", "info", true),
   volume_damaged: row(409, 4, "a file of the volume is damaged", "error"),

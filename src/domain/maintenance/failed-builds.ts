@@ -85,7 +85,8 @@ const wasGivenUp = (one: TemplateInfo, job: ReturnType<FindJob>): boolean =>
   job?.error_code === "job_cancelled" && one.replicas.length + one.desired_nodes.length === 0;
 
 function describe(build: Build, one: TemplateInfo): Omit<Attention, "next"> {
-  const { template_id: subject, kind, display_name: name } = build;
+  const { template_id: subject, kind, project, display_name } = build;
+  const name = display_name && qualifiedName(project, display_name);
   const ready = one.replicas.filter(({ status }) => status === "READY").length;
   const why =
     one.status === "PARTIALLY_READY" && one.on_demand !== true
@@ -130,5 +131,10 @@ function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
   const drop = `if nobody needs it: \`templatecenter tpl delete ${id}\``;
   if (change !== undefined) return `${change}, then create the template again; ${drop}`;
   const log = job === undefined ? "" : ` (\`templatecenter job log ${job_id}\`)`;
+  // A failed commit has left nothing that a redo could use.
+  if (one.origin_sandbox_id !== "" && one.desired_nodes.length === 0) {
+    const commit = `templatecenter tpl commit ${one.origin_sandbox_id}`;
+    return `fix the cause${log}, then: \`${commit}\`; ${drop}`;
+  }
   return `fix the cause${log}, then: \`templatecenter tpl redo ${id}\`; ${drop}`;
 }

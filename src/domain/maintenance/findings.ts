@@ -1,5 +1,6 @@
 /** The checks of `doctor` that concern a running daemon and its cluster. */
 import type { AppError } from "../base/errors.ts";
+import { shellWord } from "../base/text.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -230,7 +231,7 @@ export function jobFinding(items: readonly JobInfo[], now: number): Finding {
     check: "jobs",
     result: "warn",
     detail: `no progress for a long time: ${stuck.map((job) => job.job_id).join(", ")}`,
-    fix: `see why: \`templatecenter job log ${first.job_id}\`, or end it: \`job cancel\``,
+    fix: `see why: \`templatecenter job log ${first.job_id}\`, or end it: \`templatecenter job cancel ${first.job_id}\``,
   };
 }
 
@@ -291,6 +292,6 @@ export function orphansFinding({ orphans }: Pick<GcReport, "orphans">): Finding 
     detail: `files without a record that are kept: ${names.join(", ")}`,
     fix:
       "restore the catalog that lists them, or remove one for good: " +
-      `\`templatecenter gc --remove ${first.folder}/${first.name}\``,
+      `\`templatecenter gc --remove ${shellWord(`${first.folder}/${first.name}`)}\``,
   };
 }

@@ -98,7 +98,7 @@ function assertExpected(tag: TagRecord | undefined, { name, expected }: TagChang
   if (expected === undefined || expected === current) return;
   const where = current === null ? "there is no such tag" : `it points to ${current}`;
   throw new AppError("tag_moved", `tag ${name} was not moved: ${where}`, {
-    meta: { expected_template_id: expected, template_id: current },
+    meta: { tag: name, expected_template_id: expected, template_id: current },
   });
 }
 

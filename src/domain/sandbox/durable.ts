@@ -1,7 +1,10 @@
 /** Decides whether a new sandbox is durable, and what a durable one may not do. */
 import { z } from "zod";
+import { qualifiedName } from "../access/ownership.ts";
 import { durableFields, type DurableSetting } from "../base/durable-setting.ts";
 import { AppError } from "../base/errors.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import { inScope } from "../template/resolve.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 type Start = DurableSetting & Pick<SandboxInfo, "volumes" | "delete_when">;
@@ -52,9 +55,33 @@ export function assertNoDurableSharing(info: SandboxInfo, others: readonly Sandb
       continue;
     const shared = volumes.find(({ name }) => info.volumes?.some((own) => own.name === name));
     if (shared === undefined || (durable !== true && info.durable !== true)) continue;
-    const what = `sandbox ${sandbox_id} has the volume ${shared.name}, and durable sandboxes share none`;
+    const what = `sandbox ${sandbox_id} has the volume ${qualifiedName(project, shared.name)}, and durable sandboxes share none`;
     throw new AppError("volume_in_use", what, { meta: { sandbox_id } });
   }
+}
+
+/**
+ * Explains why the sandbox could not continue on another node, if its template's nodes or its node
+ * labels exclude all others. A node that is down or drained counts, because that passes.
+ * @param scope see `templateScope`
+ */
+export function whyBoundToNode(
+  sandbox: Pick<SandboxInfo, "node_id" | "template_id" | "node_labels">,
+  scope: readonly string[],
+  listNodes: () => readonly Pick<NodeFact, "node_id" | "node_ip" | "labels">[],
+): string | undefined {
+  const { node_id, template_id } = sandbox;
+  const labels = Object.entries(sandbox.node_labels ?? {});
+  if (scope.length === 0 && labels.length === 0) return undefined;
+  const others = listNodes().filter((node) => node.node_id !== node_id && inScope(node, scope));
+  if (others.length === 0 && scope.length > 0) {
+    const redo = `templatecenter tpl redo ${template_id} --node NODE`;
+    return `its template is limited to ${node_id} (\`${redo}\` adds a node)`;
+  }
+  const fits = others.some((node) => labels.every(([key, value]) => node.labels?.[key] === value));
+  if (fits) return undefined;
+  const wanted = labels.map(([key, value]) => `${key}=${value}`).join(", ");
+  return `no other node${scope.length === 0 ? "" : " of its template"} has the labels ${wanted}`;
 }
 
 export const recoverRequestSchema = z.strictObject({

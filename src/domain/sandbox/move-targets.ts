@@ -5,6 +5,7 @@ import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
 import type { NodeFact } from "../node/node-fact.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
 import { inScope } from "../template/resolve.ts";
 
 export interface MoveNeeds {
@@ -18,6 +19,14 @@ export interface MoveNeeds {
   readonly labels: Readonly<Record<string, string>>;
   /** The nodes that its template is limited to; empty for all. */
   readonly scope: readonly string[];
+}
+
+/** Lists the nodes that a template is limited to, with those that a redo has added; empty for all. */
+export function templateScope(
+  template: Pick<TemplateRecord, "distribution_scope" | "desired_nodes"> | undefined,
+): readonly string[] {
+  const { distribution_scope: scope = [], desired_nodes = [] } = template ?? {};
+  return scope.length === 0 ? scope : [...scope, ...desired_nodes];
 }
 
 /** Returns undefined if the node's fact shows no obstacle. Lasting obstacles come first. */

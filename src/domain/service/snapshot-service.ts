@@ -14,6 +14,10 @@ import type {
 } from "../sandbox/snapshot.ts";
 import type { CopiesPlan, SnapshotCopiesRequest } from "../sandbox/snapshot-copies.ts";
 
+/**
+ * A snapshot is given by its id or its name, which is `PROJECT/NAME` for that of a project. A name
+ * that several snapshots have fails with name_ambiguous.
+ */
 export interface SnapshotService {
   /**
    * Snapshots of sandboxes, newest first. Those in deletion are only listed when the filter names

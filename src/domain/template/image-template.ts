@@ -11,7 +11,7 @@ export const imageTemplateRequestSchema = inspectImageSchema.extend({
     .optional()
     .describe(
       "when to look the image up at its source. Default: missing for images of a registry, " +
-        "always for local ones. An unchanged image keeps its template",
+        "always for local ones, except with the role use. An unchanged image keeps its template",
     ),
   writable_layer_size: z.string().trim().min(1).max(32).optional().describe("default: 10Gi"),
   cpus: z.string().max(32).optional().describe("of the sandbox that is to start, such as 2"),
@@ -26,6 +26,8 @@ export const imageTemplateSchema = z.object({
     .boolean()
     .optional()
     .describe("no node can choose a size at the start, so the template has cpus and memory"),
+  cpus: z.string().optional().describe("the project's default, if the template has another"),
+  memory: z.string().optional().describe("the project's default, if the template has another"),
   entrypoint: z.array(z.string()).describe("of the image"),
   cmd: z.array(z.string()).describe("of the image"),
   exposed_ports: z.array(z.number()).describe("TCP ports that the image declares"),

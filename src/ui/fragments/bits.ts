@@ -102,6 +102,12 @@ export const tile = (
 export const warningText = ({ warning = "" }: { readonly warning?: string | undefined }): Html =>
   warning === "" ? nothing : html`<p class="attention">Warning: ${warning}</p>`;
 
+/** Tells a project that it cannot change the page's object. `roleSheet` then hides those links. */
+export const sharedNote = (noun: string): Html =>
+  html`<p class="lead not-owned">
+    This ${noun} is shared with your project, which may use it but not change it.
+  </p>`;
+
 /** Names the project in a row of a list, where names of several projects may be equal. */
 export const projectNote = ({ project }: { readonly project?: string | undefined }): Html =>
   project === undefined ? nothing : html`<span class="sub">project ${project}</span>`;

@@ -1,5 +1,6 @@
 /** The table of the cluster's sandboxes. */
-import type { SandboxInfo, SandboxPage, SandboxStats } from "../../domain/index.ts";
+import type { NodeFact, SandboxInfo, SandboxPage, SandboxStats } from "../../domain/index.ts";
+import { findObstacle } from "../models/sandbox-obstacles.ts";
 import { endText } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
@@ -52,6 +53,7 @@ export interface SandboxRows {
   /** Measurements by id; empty at first. */
   readonly use: ReadonlyMap<string, SandboxStats>;
   readonly visit: Visit;
+  readonly nodes: readonly NodeFact[];
   readonly now: number;
 }
 
@@ -87,14 +89,16 @@ const sandboxNote = ({ end, note, warning }: SandboxInfo): Html => {
 
 /** The action that ends or continues the sandbox without a loss, by its status. */
 const SWITCHES: Readonly<Partial<Record<SandboxInfo["status"], readonly [string, string]>>> = {
-  RUNNING: ["/pause", "Pause"],
-  PAUSED: ["/resume", "Resume"],
-  STOPPED: ["/start", "Start"],
+  RUNNING: ["pause", "Pause"],
+  PAUSED: ["resume", "Resume"],
+  STOPPED: ["start", "Start"],
 };
 
-function rowActions({ sandbox_id: id, status }: SandboxInfo): Html {
-  const found = SWITCHES[status];
-  return html`${found && confirmLink(sandboxPath(id, found[0]), found[1], "small")}
+function rowActions(box: SandboxInfo, nodes: readonly NodeFact[]): Html {
+  const { sandbox_id: id, status } = box;
+  const [action, text = ""] = SWITCHES[status] ?? [];
+  const isOffered = action !== undefined && findObstacle(action, box, nodes) === undefined;
+  return html`${isOffered ? confirmLink(sandboxPath(id, `/${action}`), text, "small") : nothing}
   ${confirmLink(sandboxPath(id, "/delete"), "Delete", "danger small")}`;
 }
 
@@ -104,7 +108,7 @@ const recoverLink = ({ sandbox_id, unreachable, checkpoint }: SandboxInfo): Html
     : nothing;
 
 /** Id: `sandbox-SANDBOX`. */
-function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html {
+function row(box: SandboxInfo, { getName, use, visit, nodes, now }: SandboxRows): Html {
   const id = box.sandbox_id;
   const used = use.get(id);
   const template = getName(box.template_id) || box.template_id;
@@ -138,7 +142,7 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
       ${timeAgo(box.created_at, now)}
       <div class="sub">${timeLeft(box, now)}</div>
     </td>
-    <td class="act">${isPresent ? rowActions(box) : recoverLink(box)}</td>
+    <td class="act">${isPresent ? rowActions(box, nodes) : recoverLink(box)}</td>
   </tr>`;
 }
 

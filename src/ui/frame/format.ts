@@ -80,7 +80,3 @@ export function shortDigest(digest: string, keep = 12): string {
 
 /** Shortens a job's id, which begins with `op-` or is a UUID, to its distinguishing prefix. */
 export const shortJob = (id: string): string => id.slice(0, id.startsWith("op-") ? 11 : 8);
-
-/** Quotes one word of a POSIX shell command if necessary. */
-export const shellWord = (text: string): string =>
-  /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;

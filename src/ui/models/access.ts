@@ -1,10 +1,11 @@
 /** Commands and texts about access tokens and the audit trail. */
+import { shellWord } from "../../domain/index.ts";
 import type {
   AccessTokenView,
   AuditRequest,
   CreateAccessTokenRequest,
 } from "../../domain/index.ts";
-import { formatDuration, parseTime, shellWord } from "../frame/format.ts";
+import { formatDuration, parseTime } from "../frame/format.ts";
 import { status, type Status } from "../frame/status.ts";
 
 const line = (...argv: readonly string[]): string =>

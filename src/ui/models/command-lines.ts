@@ -1,6 +1,6 @@
 /** Creates the CLI commands that pages show beside their actions. */
+import { shellWord } from "../../domain/index.ts";
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
-import { shellWord } from "../frame/format.ts";
 import type { RetentionForm } from "./retention.ts";
 import type { RedoForm } from "./redo.ts";
 

@@ -3,9 +3,14 @@
  * equal command line all follow from that description.
  */
 import type { ZodType } from "zod";
-import { AppError, durationProblem, parseDurationMs, parseSizeBytes } from "../../domain/index.ts";
+import {
+  AppError,
+  durationProblem,
+  parseDurationMs,
+  parseSizeBytes,
+  shellWord,
+} from "../../domain/index.ts";
 import type { FieldProblem } from "../../domain/index.ts";
-import { shellWord } from "../frame/format.ts";
 
 /** Texts by the names of their inputs. */
 export type InputValues = Readonly<Partial<Record<string, string>>>;

@@ -3,6 +3,8 @@ import {
   durationText,
   formatLimits,
   formatNetworkRules,
+  qualifiedName,
+  type NodeFact,
   type SandboxInfo,
   type SandboxStats,
 } from "../../domain/index.ts";
@@ -33,12 +35,14 @@ import {
   sandboxSentence,
   type Visit,
 } from "../models/sandboxes.ts";
+import { findObstacle } from "../models/sandbox-obstacles.ts";
 import { SANDBOX_ACTIONS } from "./sandbox-actions.ts";
 import { timingsText } from "../models/templates.ts";
 
 export interface SandboxModel {
   readonly box: SandboxInfo;
   readonly templateName: string;
+  readonly nodes: readonly NodeFact[];
   readonly visit: Visit;
   /** Absent if the visitor may work in it; otherwise the reason. */
   readonly denial: Html | undefined;
@@ -61,9 +65,11 @@ const live = (id: string, { box, visit }: SandboxModel, content: Html): Html =>
     ${content}
   </div>`;
 
-function actions(box: SandboxInfo): Html {
+function actions({ box, nodes }: SandboxModel): Html {
   const link = (action: string, text: string, kind = ""): Html =>
-    confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind);
+    findObstacle(action, box, nodes) === undefined
+      ? confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind)
+      : nothing;
   if (box.status === "DELETED") return nothing;
   const links = SANDBOX_ACTIONS.map((action) => {
     const offer = action.link(box);
@@ -84,7 +90,7 @@ const head = (model: SandboxModel): Html => {
           <h1>${sandboxName(box)} ${statusMark(mark)}</h1>
           <p class="lead">${sandboxSentence(box)}</p>
         </div>
-        <div class="acts">${actions(box)}</div>
+        <div class="acts">${actions(model)}</div>
       </div>
       ${box.note === undefined ? nothing : html`<p class="attention">${box.note}</p>`}
       ${warningText(box)}`,
@@ -129,7 +135,7 @@ const terminal = ({ box, denial }: SandboxModel): Html => {
         <div id="terminal" data-connect="${sandboxPath(box.sandbox_id, "/connect")}" hidden></div>
         ${keyBar}`
     }
-    ${commandBox(commandLines.shell(sandboxName(box)), "Same as")}
+    ${commandBox(commandLines.shell(box.sandbox_id), "Same as")}
   </section>`;
 };
 
@@ -162,7 +168,7 @@ const log = ({ box, denial }: SandboxModel): Html => {
         ></div>
         <p class="sub" id="console-said" role="status"></p>`
     }
-    ${commandBox(commandLines.sandboxLog(sandboxName(box)), "Same as")}
+    ${commandBox(commandLines.sandboxLog(box.sandbox_id), "Same as")}
   </section>`;
 };
 
@@ -222,7 +228,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
           box.volumes
             ?.map(
               ({ name, path, read_only }) =>
-                `${name} at ${path}${read_only === true ? ", to read" : ""}`,
+                `${qualifiedName(box.project, name)} at ${path}${read_only === true ? ", to read" : ""}`,
             )
             .join("; "),
         ],
@@ -296,7 +302,8 @@ export const sandboxUse = (id: string, use: SandboxStats | undefined): Html =>
 
 export const sandboxPage = (model: SandboxModel): Html => {
   const { box } = model;
-  const name = sandboxName(box);
+  // A name means another sandbox in each project, and passes on when its sandbox is deleted.
+  const id = box.sandbox_id;
   const request = portCommand(box, model.visit);
   return html`${head(model)}${terminal(model)}${graphsPlaceholder({ sandbox: box.sandbox_id })}${log(model)}${files(model)}
     <section class="split">
@@ -309,9 +316,9 @@ export const sandboxPage = (model: SandboxModel): Html => {
             : nothing
         }
         <h2>From the command line</h2>
-        ${commandBox(commandLines.sandbox(name), "Show")}
+        ${commandBox(commandLines.sandbox(id), "Show")}
         ${request === undefined || hasEnded(box) ? nothing : commandBox(request, "Port")}
-        ${box.status === "DELETED" ? nothing : commandBox(commandLines.deleteSandbox(name), "Delete")}
+        ${box.status === "DELETED" ? nothing : commandBox(commandLines.deleteSandbox(id), "Delete")}
       </div>
     </section>`;
 };

@@ -5,7 +5,14 @@ import { TEMPLATE_STATUSES } from "../../domain/index.ts";
 import type { LineageEntry, Page, SnapshotInfo } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
-import { commandBox, confirmLink, copyable, emptyState, facts } from "../fragments/bits.ts";
+import {
+  commandBox,
+  confirmLink,
+  copyable,
+  emptyState,
+  facts,
+  projectNote,
+} from "../fragments/bits.ts";
 import { protectedMark, selectBox, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
@@ -35,6 +42,7 @@ const snapshotRow = (one: SnapshotInfo, now: number): Html =>
         >${snapshotName(one)}</a
       >
       ${one.display_name === "" ? nothing : html`<span class="sub">${one.snapshot_id}</span>`}
+      ${projectNote(one)}
     </th>
     <td><code>${one.origin_sandbox_id || "–"}</code></td>
     <td class="num">${one.origin_node_id || "–"}</td>
@@ -134,7 +142,9 @@ const actions = (snapshot: SnapshotInfo): Html => {
     isReady
       ? confirmLink(`/ui/templates/${snapshot.snapshot_id}/run`, "Run sandbox", "primary")
       : nothing,
-    isReady ? confirmLink(`${base}/rollback`, "Roll back") : nothing,
+    isReady && snapshot.origin_sandbox_id !== ""
+      ? confirmLink(`${base}/rollback`, "Roll back")
+      : nothing,
     isReady ? confirmLink(`${base}/deliver`, "Deliver") : nothing,
     isReady ? html`<a class="btn" href="${base}/copies">Copies</a>` : nothing,
     isReady ? confirmLink(`${base}/export`, "Export") : nothing,
@@ -205,6 +215,7 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
         ${facts([
           ["Snapshot", copyable(id)],
           ...editFacts(id, snapshot),
+          ["Project", snapshot.project],
           ["Of sandbox", snapshot.origin_sandbox_id && copyable(snapshot.origin_sandbox_id)],
           [
             "On node",

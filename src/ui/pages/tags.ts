@@ -1,7 +1,7 @@
 /** Pages about tags: the list, a single tag with its history, and the form that moves a tag. */
 import type { Page, TagRecord } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, confirmLink, emptyState } from "../fragments/bits.ts";
+import { commandBox, confirmLink, emptyState, sharedNote } from "../fragments/bits.ts";
 import { tagHistory, tagPath, tagTable } from "../fragments/tag-parts.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { previousTemplateId, pointsAt, type FindTemplate } from "../models/tags.ts";
@@ -61,12 +61,13 @@ export const tagBody = (tag: TagRecord, find: FindTemplate, now: number): Html =
   </div>`;
 };
 
-export const tagPage = (tag: TagRecord, find: FindTemplate, now: number): Html =>
-  html`${tagBody(tag, find, now)}
+/** @param isOwn false for the tag of a template that is only shared with the visitor's project */
+export const tagPage = (tag: TagRecord, find: FindTemplate, now: number, isOwn: boolean): Html =>
+  html`${tagBody(tag, find, now)}${isOwn ? nothing : sharedNote("tag")}
     <section class="card">
       <h2>From the command line</h2>
-      ${commandBox(commandLines.promote(tag.name, "TEMPLATE", tag.template_id), "Move")}
-      ${commandBox(commandLines.rollbackTag(tag.name, tag.template_id), "Back")}
+      ${isOwn ? commandBox(commandLines.promote(tag.name, "TEMPLATE", tag.template_id), "Move") : nothing}
+      ${previousTemplateId(tag) === undefined ? nothing : commandBox(commandLines.rollbackTag(tag.name, tag.template_id), "Back")}
       ${commandBox(commandLines.runSandbox(tag.name), "Run")}
     </section>`;
 
@@ -101,7 +102,7 @@ export const promotePage = (
           value="${tag}"
           list="known-tags"
           required
-          maxlength="64"
+          maxlength="256"
           spellcheck="false"
           autocapitalize="off"
           autocomplete="off"

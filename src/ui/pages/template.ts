@@ -9,7 +9,7 @@ import type {
 import { html, nothing, type Html } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { LeaderView } from "../models/cluster.ts";
-import { commandBox } from "../fragments/bits.ts";
+import { commandBox, sharedNote } from "../fragments/bits.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
 import { logView } from "../fragments/log-view.ts";
 import { lazy, onDemand } from "../fragments/why.ts";
@@ -35,6 +35,8 @@ export interface TemplateModel {
   readonly lineage: readonly LineageEntry[];
   /** The node is not in a cluster, so there are no other nodes to report on. */
   readonly isStandalone: boolean;
+  /** False if the template is only shared with the visitor's project. */
+  readonly isOwn: boolean;
   readonly now: number;
 }
 
@@ -49,7 +51,7 @@ function whyBlock({ template_id: id, status }: TemplateInfo, isStandalone: boole
 export const templatePage = (model: TemplateModel): Html => {
   const { template, job, log, request, leader, swarms, lineage, now } = model;
   const base = `/ui/templates/${template.template_id}`;
-  return html`${templateHead(template, job, now)}
+  return html`${templateHead(template, job, now)}${model.isOwn ? nothing : sharedNote("template")}
     ${job === undefined ? nothing : jobProgress(job, now)} ${templateSwarm(template, job, swarms)}
     <section>
       <h2>Replicas</h2>
@@ -73,7 +75,7 @@ export const templatePage = (model: TemplateModel): Html => {
         <h2>From the command line</h2>
         ${commandBox(commandLines.runSandbox(template.template_id), "Run")}
         ${commandBox(commandLines.template(template.template_id), "Show")}
-        ${commandBox(commandLines.deleteTemplate(template.template_id), "Delete")}
+        ${model.isOwn ? commandBox(commandLines.deleteTemplate(template.template_id), "Delete") : nothing}
         ${
           request === ""
             ? nothing

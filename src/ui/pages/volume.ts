@@ -37,14 +37,15 @@ function snapshotRow(volume: VolumeInfo, snapshot: VolumeSnapshot, now: number):
   </tr>`;
 }
 
-export function volumePage(volume: VolumeInfo, now: number): Html {
+/** @param hasOthers whether the cluster has a node to which the volume could move */
+export function volumePage(volume: VolumeInfo, now: number, hasOthers: boolean): Html {
   const { name, node_id, project, snapshots = [], used_by, unreachable } = volume;
   const actions = html`<a class="btn primary" href="${volumePath(volume, "/snapshot")}"
       >Take snapshot</a
     >
     <a class="btn" href="${volumePath(volume, "/resize")}">Resize</a>
     <a class="btn" href="${volumePath(volume, "/copies")}">Copies</a>
-    ${confirmLink(volumePath(volume, "/move"), "Move")}
+    ${hasOthers ? confirmLink(volumePath(volume, "/move"), "Move") : nothing}
     ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger")}`;
   return html`${pageHead({
       title: name,

@@ -61,7 +61,7 @@ export const recoverLink = (volume: VolumeInfo, kind = ""): Html =>
     ? nothing
     : confirmLink(volumePath(volume, "/recover"), "Recover", kind);
 
-const row = (volume: VolumeInfo, now: number): Html =>
+const row = (volume: VolumeInfo, now: number, hasOthers: boolean): Html =>
   html`<tr>
     <td>${statusMark(volumeStatus(volume))}</td>
     <th scope="row">
@@ -78,7 +78,7 @@ const row = (volume: VolumeInfo, now: number): Html =>
     <td class="num">${volume.snapshots?.length ?? 0}</td>
     <td class="num">${timeAgo(volume.created_at, now)}</td>
     <td class="act">
-      ${volume.unreachable === true ? recoverLink(volume, "small") : html`${confirmLink(volumePath(volume, "/move"), "Move", "small")} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
+      ${volume.unreachable === true ? recoverLink(volume, "small") : html`${hasOthers ? confirmLink(volumePath(volume, "/move"), "Move", "small") : nothing} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
     </td>
   </tr>`;
 
@@ -93,7 +93,12 @@ const HEADS = [
   actionsHead,
 ];
 
-export const volumesPage = ({ items, unanswered }: VolumeList, now: number): Html =>
+/** @param hasOthers whether the cluster has a node to which a volume could move */
+export const volumesPage = (
+  { items, unanswered }: VolumeList,
+  now: number,
+  hasOthers: boolean,
+): Html =>
   html`${pageHead({
     title: "Volumes",
     lead: "Disks that outlive their sandboxes. One sandbox can write to a volume, or many can read.",
@@ -112,7 +117,7 @@ export const volumesPage = ({ items, unanswered }: VolumeList, now: number): Htm
           table(
             "Volumes",
             HEADS,
-            items.map((volume) => row(volume, now)),
+            items.map((volume) => row(volume, now, hasOthers)),
           ),
         ])
   }`;

@@ -133,7 +133,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui): void {
       action: `/ui/tokens/${encodeURIComponent(id)}/revoke`,
       verb: "Revoke token",
       kind: "danger",
-      command: accessLines.revoke(token?.name ?? id),
+      command: accessLines.revoke(id),
       back: "/ui/tokens",
       ...(token === undefined ? { blocked: "The token does not exist." } : {}),
     });

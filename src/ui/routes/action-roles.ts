@@ -123,6 +123,17 @@ function linkSelector(path: string): string {
   return `[href^="/ui${start}"]${rest.length === 0 ? "" : `[href$="${rest.join("")}"]`}`;
 }
 
+/** Hides the links that change a template or tag, on a page that has `sharedNote`. */
+function sharedRule(): string {
+  const changes = Object.entries(ACTION_ROLES).flatMap(([path, role]) =>
+    role === "write" && (path.startsWith("/templates/:id/") || path === "/tags/:name/delete")
+      ? [linkSelector(path)]
+      : [],
+  );
+  const links = [...changes, linkSelector("/promote?tag=")];
+  return `main:has(.not-owned) a:is(${links.join()}){display:none!important}\n`;
+}
+
 /** Hides from each role the links to what it may not do. */
 export function roleSheet(): string {
   const rules = ROLES.slice(1).map((need) => {
@@ -133,5 +144,5 @@ export function roleSheet(): string {
     const bodies = roles.map((role) => `[data-role="${role}"]`).join();
     return `body:is(${bodies}) a:is(${[...new Set(links)].join()}){display:none!important}\n`;
   });
-  return rules.join("");
+  return [...rules, sharedRule()].join("");
 }

@@ -12,6 +12,7 @@ import {
   errorText,
   isAppError,
   isActiveJob,
+  maySee,
   type Caller,
 } from "../../domain/index.ts";
 import type { JobLogPage, Services } from "../../domain/index.ts";
@@ -397,6 +398,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         tags: allTags(services),
         find: (id) => findTemplate(services, id),
         swarms: services.artifacts.swarms(),
+        isOwn: maySee(c.get("access").caller, template),
         isStandalone: services.nodes.list().length < 2,
         now: clock.now(),
       }),
@@ -434,6 +436,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
       getName: nameOfTemplate(services),
       use: await measure(ui, c, isMeasured ? page.items : []),
       visit: readVisit(ui, c),
+      nodes: [node],
       now: clock.now(),
     };
     return ui.show(c, {

@@ -1,5 +1,6 @@
 /** Serves the form of each action on a sandbox, and runs the action. */
 import type { Hono } from "hono";
+import { findObstacle } from "../models/sandbox-obstacles.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { sentence } from "../models/templates.ts";
 import { SANDBOX_ACTIONS, type SandboxAction } from "../pages/sandbox-actions.ts";
@@ -23,7 +24,9 @@ function register(
     const box = await fetchSandbox(ui, c);
     const path = sandboxPath(box.sandbox_id);
     const what = { kind: "primary", action: `${path}/${name}`, back: path, problem } as const;
-    const words = text(box, ui.services.nodes.list());
+    const nodes = ui.services.nodes.list();
+    const described = text(box, nodes);
+    const words = { ...described, blocked: findObstacle(name, box, nodes) ?? described.blocked };
     return showConfirmation(ui, c, "sandboxes", { ...what, ...words }, problem ? 422 : 200);
   };
   app.get(`/sandboxes/:id/${name}`, (c: UiContext) => show(c));

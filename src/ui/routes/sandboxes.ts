@@ -79,6 +79,7 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
           getName: nameOfTemplate(services),
           use: isMeasured ? await measure(ui, c, page.items) : new Map(),
           visit: readVisit(ui, c),
+          nodes: services.nodes.list(),
           now: clock.now(),
         },
         hasOthers: services.nodes.list().length > 1,
@@ -115,6 +116,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
         body: sandboxPage({
           box,
           denial,
+          nodes: services.nodes.list(),
           templateName: nameOfTemplate(services)(box.template_id) || box.template_id,
           visit: readVisit(ui, c),
           now: clock.now(),

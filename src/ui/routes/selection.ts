@@ -1,7 +1,7 @@
 /** Confirms and runs an action for several rows of a list. One failure does not stop the others. */
 import type { Hono } from "hono";
-import { AppError, LIMITS, isAppError } from "../../domain/index.ts";
-import { count, shellWord } from "../frame/format.ts";
+import { AppError, LIMITS, isAppError, shellWord } from "../../domain/index.ts";
+import { count } from "../frame/format.ts";
 import { html, join } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { SELECTABLE, SELECTION_ACTIONS, type ListName } from "../models/selection.ts";

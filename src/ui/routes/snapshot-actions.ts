@@ -23,6 +23,7 @@ import {
   snapshotName,
 } from "../models/snapshots.ts";
 import { copiesInput, toRequest } from "../models/inputs.ts";
+import { findObstacle } from "../models/sandbox-obstacles.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { registerForm } from "./forms.ts";
 import { fetchSandbox } from "./sandbox-calls.ts";
@@ -92,7 +93,9 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
           ><input id="snapshot-name" name="display_name" maxlength="256" autocomplete="off" />
         </div>
         ${inputFields([COPIES])}`,
-      ...(box.status === "RUNNING" ? {} : { blocked: "The sandbox is not running." }),
+      blocked:
+        findObstacle("snapshot", box, services.nodes.list()) ??
+        (box.status === "RUNNING" ? undefined : "The sandbox is not running."),
     });
   });
   app.post("/sandboxes/:id/snapshot", (c) =>

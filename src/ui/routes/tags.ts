@@ -1,6 +1,6 @@
 /** Pages and forms about tags. */
 import type { Hono } from "hono";
-import { tagNameSchema } from "../../domain/index.ts";
+import { tagNameSchema, ownReference, splitName } from "../../domain/index.ts";
 import type { TagRecord } from "../../domain/index.ts";
 import { actOrAgain, act, showConfirmation, withNotice, type FormBody } from "./actions.ts";
 import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
@@ -50,7 +50,9 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.get("/tags/:name", (c) => {
     const tag = services.tags.get(c.req.param("name"));
-    const jsonUrl = `/v1/tags/${tag.name}`;
+    const jsonUrl = `/v1/tags/${encodeURIComponent(tag.name)}`;
+    const project = c.get("access").caller?.project;
+    const isOwn = findTag(services, ownReference(project, tag.name)) !== undefined;
     return (
       redirectToJson(c, jsonUrl) ??
       ui.show(c, {
@@ -61,7 +63,7 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl,
         command: commandLines.tag(tag.name),
         streamUrl: streamUrl(ui, `tag:${tag.name}`),
-        body: tagPage(tag, find, clock.now()),
+        body: tagPage(tag, find, clock.now(), isOwn),
       })
     );
   });
@@ -95,7 +97,7 @@ function registerPromote(
     );
   /** Returns the error in the choice; blank if there is none. */
   const describeProblem = ({ tag, template }: PromoteForm): string => {
-    const { error } = tagNameSchema.safeParse(tag);
+    const { error } = tagNameSchema.safeParse(splitName(tag).name);
     if (error !== undefined) return `A tag's name ${error.issues[0]?.message ?? "is refused"}.`;
     return find(template) === undefined ? `There is no template ${template}.` : "";
   };

@@ -61,7 +61,7 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
         path: volumePath(volume, ""),
         jsonUrl,
         command: commandLines.of("volume", "info", volumeKey(volume)),
-        body: volumePage(volume, ui.clock.now()),
+        body: volumePage(volume, ui.clock.now(), ui.services.nodes.list().length > 1),
       })
     );
   });
@@ -73,7 +73,7 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
       const volume = await findVolume(c);
       const hint = `At least its ${formatSize(volume.size_bytes)}: a volume cannot shrink`;
       return {
-        title: `Resize volume ${volume.name}`,
+        title: `Resize volume ${volumeKey(volume)}`,
         lead: "A sandbox that has the volume gets the new space at once.",
         back: back(volume),
         verb: "Resize",
@@ -101,7 +101,7 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
     async describe(c) {
       const volume = await findVolume(c);
       return {
-        title: `Take a snapshot of ${volume.name}`,
+        title: `Take a snapshot of ${volumeKey(volume)}`,
         lead: `It takes ${formatSize(volume.used_bytes)} on ${volume.node_id}. Sandboxes run on meanwhile.`,
         back: back(volume),
         verb: "Take snapshot",
@@ -119,7 +119,7 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
     async describe(c) {
       const volume = await findVolume(c);
       return {
-        title: `Copies of volume ${volume.name}`,
+        title: `Copies of volume ${volumeKey(volume)}`,
         lead: "The page waits until another node has the volume as it is now.",
         back: back(volume),
         verb: "Save",
@@ -152,11 +152,11 @@ function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
       const { volume, name, snapshot } = await find(c);
       const hint = `Default and minimum: ${formatSize(snapshot.size_bytes)}`;
       return {
-        title: `New volume from ${volume.name}:${name}`,
+        title: `New volume from ${volumeKey(volume)}:${name}`,
         lead: `It begins with the snapshot's files, on ${volume.node_id}.`,
         back: back(volume),
         verb: "Create volume",
-        command: `volume create --from ${volume.name}:${name}`,
+        command: `volume create --from ${volumeKey(volume)}:${name}`,
         inputs: [
           { ...NAME, required: true },
           { name: "size_bytes", label: "Size", hint, format: FORMATS.bytes, flag: "--size" },
@@ -174,7 +174,7 @@ function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/volume-snapshots/:id/rollback", async (c) => {
     const { volume, name } = await find(c);
     return showConfirmation(ui, c, "volumes", {
-      title: `Roll volume ${volume.name} back to ${name}?`,
+      title: `Roll volume ${volumeKey(volume)} back to ${name}?`,
       effects: ["Changes since that snapshot are lost. The size and all snapshots stay."],
       action: volumeSnapshotPath(volume, name, "rollback"),
       verb: "Roll back",
@@ -193,7 +193,7 @@ function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/volume-snapshots/:id/delete", async (c) => {
     const { volume, name, snapshot } = await find(c);
     return showConfirmation(ui, c, "volumes", {
-      title: `Delete snapshot ${name} of volume ${volume.name}?`,
+      title: `Delete snapshot ${name} of volume ${volumeKey(volume)}?`,
       effects: [`${formatSize(snapshot.used_bytes)} become free. The volume stays as it is.`],
       action: volumeSnapshotPath(volume, name, "delete"),
       verb: "Delete snapshot",

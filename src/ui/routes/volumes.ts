@@ -32,7 +32,11 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
         path: LIST,
         jsonUrl: "/v1/volumes",
         command: commandLines.of("volume", "list"),
-        body: volumesPage(await services.volumes.list(), clock.now()),
+        body: volumesPage(
+          await services.volumes.list(),
+          clock.now(),
+          services.nodes.list().length > 1,
+        ),
       }),
   );
   registerForm(app, ui, {
@@ -84,7 +88,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/volumes/:name/move", async (c) => {
     const volume = await services.volumes.get(c.req.param("name"));
     return showConfirmation(ui, c, "volumes", {
-      title: `Move volume ${volume.name} to another node?`,
+      title: `Move volume ${volumeKey(volume)} to another node?`,
       effects: [
         `${formatSize(volume.used_bytes)} leave ${volume.node_id}. After a failure the volume stays there.`,
         "A volume that a sandbox has moves only with that sandbox.",
@@ -108,7 +112,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/volumes/:name/delete", async (c) => {
     const volume = await services.volumes.get(c.req.param("name"));
     return showConfirmation(ui, c, "volumes", {
-      title: `Delete volume ${volume.name}?`,
+      title: `Delete volume ${volumeKey(volume)}?`,
       effects: [
         `Everything in it is lost: ${formatSize(volume.used_bytes)} on ${volume.node_id}.`,
         ...(volume.snapshots

@@ -5,9 +5,9 @@ import {
   changeWebhookSchema,
   createWebhookSchema,
   reaches,
+  shellWord,
   type WebhookService,
 } from "../../domain/index.ts";
-import { shellWord } from "../frame/format.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { FORMATS, type Input } from "../models/inputs.ts";
 import { sentence, type NoticeCode } from "../models/templates.ts";

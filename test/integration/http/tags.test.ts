@@ -44,7 +44,7 @@ it("exits 4 if the tag was moved by others, and 3 if it does not exist", async (
   expect([moved.code, moved.err]).toEqual([
     4,
     "error: tag prod was not moved: it points to tpl-2\n" +
-      "hint: see where it points: templatecenter tag info TAG\n",
+      "hint: see where it points: templatecenter tag info prod\n",
   ]);
   expect((await shell.run("tag info none")).code).toBe(3);
   expect((await shell.run("tag rollback prod")).code).toBe(4);

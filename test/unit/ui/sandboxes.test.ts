@@ -9,8 +9,9 @@ import {
   sandboxSentence,
   decodeText,
 } from "../../../src/ui/models/sandboxes.ts";
+import { findObstacle } from "../../../src/ui/models/sandbox-obstacles.ts";
 import { sandboxesPage } from "../../../src/ui/pages/sandboxes.ts";
-import { aSandbox } from "../../support/fake-http-service.ts";
+import { aSandbox, aNode } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
 import { createUiApp } from "../../support/ui-site.ts";
 
@@ -122,6 +123,7 @@ describe("pages about a sandbox", () => {
       rows: {
         getName: () => "",
         use: new Map(),
+        nodes: [],
         visit: { url: "http://localhost/", needsToken: false, nodeId: "node-a" },
         now: NOW,
       },
@@ -168,6 +170,30 @@ describe("the actions on a sandbox", () => {
       /href="[^"]*sb-4c1f\/(stop|delete|pause|resume|start|timeout|fork|snapshot)"/g,
     );
     expect([...links].map(([, name]) => name)).toEqual(names);
+  });
+
+  test.each([
+    ["fork", "A sandbox with volumes allows no forks", { volumes: [{ name: "d", path: "/d" }] }],
+    ["snapshot", "allows no snapshots", { volumes: [{ name: "d", path: "/d" }] }],
+    ["move", "It ends with its client", { delete_when: "detached" }],
+  ])("are not offered where they are impossible: %s", async (name, reason, fields) => {
+    const { app, service } = createUiApp();
+    const path = `/ui/sandboxes/sb-4c1f/${name}`;
+    const read = async (address: string) => (await app.request(address)).text();
+    expect(await read("/ui/sandboxes/sb-4c1f")).toContain(`href="${path}"`);
+    Object.assign(service.sandboxes[0]!, fields);
+    expect(await read("/ui/sandboxes/sb-4c1f")).not.toContain(`href="${path}"`);
+    expect(await read(path)).toContain(reason);
+    expect(await read(path)).not.toContain(`action="${path}"`);
+  });
+
+  test("depend on the driver of its node, and a move on other nodes", () => {
+    const node = aNode({ driver: "exec", driver_capabilities: ["fork", "move"] });
+    const find = (action: string) =>
+      findObstacle(action, aSandbox({ node_id: node.node_id }), [node]);
+    expect(find("pause")).toBe(`The driver exec of ${node.node_id} cannot pause sandboxes.`);
+    expect(find("move")).toBe("There is no other node.");
+    expect([find("fork"), find("delete")]).toEqual([undefined, undefined]);
   });
 
   test("show their notice on the page that they lead to", async () => {

@@ -25,7 +25,7 @@ import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./display.ts";
 import { BuildProgress } from "./progress.ts";
 import { translateDockerfile } from "./translate.ts";
 import type { CliIo } from "../kit/io.ts";
-import { printJobResult } from "../kit/job-result.ts";
+import { printJobResult, verifyName } from "../kit/job-result.ts";
 import { followLog } from "../kit/job-lines.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { json, plain } from "../kit/table.ts";
@@ -261,13 +261,14 @@ interface RunningBuild {
 async function showBuild(io: CliIo, client: Client, running: RunningBuild): Promise<void> {
   const { job, files, flags } = running;
   const isSilent = flags.quiet === true || flags.json === true;
-  const print = (one: JobInfo): void => {
+  const given = flags.name ?? flags.tag?.[0];
+  const print = (one: JobInfo, name: string | undefined): void => {
     if (flags.quiet === true) io.out(`${one.template_id}\n`);
     else if (flags.json === true) io.out(json(one));
-    else printJobResult(io, one, flags.name ?? flags.tag?.[0]);
+    else printJobResult(io, one, name);
   };
   if (flags.detach === true) {
-    print(job);
+    print(job, given);
     if (!isSilent) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
     return;
   }
@@ -295,7 +296,8 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
       if (!io.interrupted.aborted) throw error;
       throw new Interrupted(await cancel(client, job.job_id));
     });
-  if (ended.status !== "FAILED" || flags.json === true) print(ended);
+  const name = io.isOutputTty === true ? await verifyName(client, ended, given) : undefined;
+  if (ended.status !== "FAILED" || flags.json === true) print(ended, name);
   if (ended.status === "FAILED") throw failure(io, ended, !display.keepsOutput);
 }
 

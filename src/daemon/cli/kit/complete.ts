@@ -3,7 +3,7 @@
  * of commands itself; ids and names come from the daemon, which must respond quickly.
  */
 import type { Argument, Command, Option } from "commander";
-import { JOB_STATUSES, TEMPLATE_STATUSES } from "../../../domain/core.ts";
+import { JOB_STATUSES, TEMPLATE_STATUSES, qualifiedName } from "../../../domain/core.ts";
 import { createClient, findTarget, type ConnectionOptions } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { plain } from "./table.ts";
@@ -190,6 +190,19 @@ const RESOURCES: readonly Resource[] = [
   { pattern: /\btag\b/, path: () => "/v1/tags", candidates: byId("name", "template_id") },
 ];
 
+/**
+ * Gives an item of a project the name `PROJECT/NAME`, because to the operator the bare name means
+ * another object. A token may be that project's own, so over TCP the bare name is offered as well.
+ */
+function withProjectNames(item: Item, isOperator: boolean): Item[] {
+  const project = stringField(item, "project");
+  const field = "display_name" in item ? "display_name" : "name";
+  const name = stringField(item, field);
+  if (project === "" || name === "" || name.includes("/")) return [item];
+  const qualified = { ...item, [field]: qualifiedName(project, name) };
+  return isOperator ? [qualified] : [item, qualified];
+}
+
 /** Returns nothing when the daemon is down, slow, or returns an error. */
 async function fetchItems(
   io: CliIo,
@@ -199,10 +212,12 @@ async function fetchItems(
   const late = new AbortController();
   const timer = io.clock.after(DAEMON_MS, () => late.abort());
   try {
-    const client = createClient(await findTarget(io, from));
+    const target = await findTarget(io, from);
+    const client = createClient(target);
     try {
       const response = (await client.json(path, { signal: late.signal })) as { items?: Item[] };
-      return response.items ?? [];
+      const isOperator = target.socketPath !== undefined;
+      return (response.items ?? []).flatMap((item) => withProjectNames(item, isOperator));
     } finally {
       client.close();
     }

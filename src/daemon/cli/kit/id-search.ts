@@ -36,8 +36,8 @@ export async function findByPrefix(client: Client, kind: IdKind, text: string): 
   const exact = client.json(`${path}/${text}`, { query: { all: kind === "sandbox" || undefined } });
   if (!(await exact.then(() => false, isUnknown))) return text;
   const items = await allPages<Record<string, unknown>>(client, path, query?.(text));
-  // The name of a sandbox on a node that does not respond.
-  if (items.some((one) => one["name"] === text)) return text;
+  // The name of a snapshot, or of a sandbox on a node that does not respond.
+  if (items.some((one) => (one["name"] ?? one["display_name"]) === text)) return text;
   const found = items.filter((one) => {
     const id = String(one[field]);
     return id.startsWith(text) || id.replace(/^(sb|tpl|snap|rfs)-/, "").startsWith(text);

@@ -1,6 +1,7 @@
 /** Prints a job that a command has started, waited for or read. */
 import { reachedPercent } from "../../../domain/core.ts";
-import type { JobInfo } from "../../../domain/index.ts";
+import type { JobInfo, TemplateInfo } from "../../../domain/index.ts";
+import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { distribution } from "./job-watch.ts";
 import { lines, plain } from "./table.ts";
@@ -33,9 +34,20 @@ export const jobLines = (job: JobInfo): string =>
   ]);
 
 /**
+ * Returns the name only if it means the job's template to this caller. A later build may have taken
+ * the name, and a commit belongs to the project of its sandbox, which has its own names.
+ */
+export async function verifyName(client: Client, job: JobInfo, name: string | undefined) {
+  if (name === undefined) return undefined;
+  const path = `/v1/templates/${encodeURIComponent(name)}`;
+  const found = (await client.json(path).catch(() => undefined)) as TemplateInfo | undefined;
+  return found?.template_id === job.template_id ? name : undefined;
+}
+
+/**
  * Prints the job that a command has started or waited for: all fields for scripts, and one line on
  * a terminal. The caller reports a failure.
- * @param name the name that was given to the template
+ * @param name the name that was given to the template; after the job's end, see `verifyName`
  */
 export function printJobResult(io: CliIo, job: JobInfo, name?: string): void {
   if (io.isOutputTty !== true) {

@@ -6,7 +6,7 @@ import { readTextFile } from "../../host/text-file.ts";
 import type { Client } from "./client.ts";
 import { followJob, requireReady, withJson, type CliContext } from "./context.ts";
 import type { CliIo } from "./io.ts";
-import { printJobResult } from "./job-result.ts";
+import { printJobResult, verifyName } from "./job-result.ts";
 import { json } from "./table.ts";
 
 export const templatePath = (id: string, rest = ""): string =>
@@ -63,10 +63,10 @@ export async function showJob(
   flags: WaitFlags & { readonly name?: string | undefined },
 ): Promise<void> {
   const { io } = context;
-  const print = (one: JobInfo) =>
-    flags.json === true ? io.out(json(one)) : printJobResult(io, one, flags.name);
+  const print = (one: JobInfo, name: string | undefined) =>
+    flags.json === true ? io.out(json(one)) : printJobResult(io, one, name);
   if (flags.detach === true || flags.wait === false || (flags.wait !== true && !io.isTty)) {
-    print(job);
+    print(job, flags.name);
     if (flags.json !== true) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
     return;
   }
@@ -74,7 +74,7 @@ export async function showJob(
     ...(flags.json === undefined ? {} : { quiet: flags.json }),
     ...(flags.interval === undefined ? {} : { intervalMs: Math.max(0.1, flags.interval) * 1_000 }),
   });
-  print(ended);
+  print(ended, io.isOutputTty === true ? await verifyName(client, ended, flags.name) : undefined);
   requireReady(ended);
 }
 

@@ -85,7 +85,9 @@ function toRequest({ templateId, image }: RunTarget, { request, flags }: Run): S
     template_id: templateId,
     ...(image === undefined ? {} : { idle: true }),
     ...(others.length === 0 ? {} : { ports: [...chosen, ...others] }),
-    ...(image?.has_size === true ? { cpus: undefined, memory: undefined } : {}),
+    ...(image?.has_size === true
+      ? { cpus: undefined, memory: undefined }
+      : { cpus: request["cpus"] ?? image?.cpus, memory: request["memory"] ?? image?.memory }),
   };
 }
 

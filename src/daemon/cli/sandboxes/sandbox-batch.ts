@@ -4,6 +4,7 @@ import type { BatchEvent } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { readJsonLines } from "../kit/json-lines.ts";
+import { plain } from "../kit/table.ts";
 
 /** @throws AppError with the code of the first failure, unless all sandboxes have started */
 export async function runBatch(
@@ -17,12 +18,15 @@ export async function runBatch(
   }
   const response = await client.open("/v1/sandbox-batches", { method: "POST", body, silenceMs: 0 });
   let failure: BatchEvent["error"];
+  const warnings = new Set<string>();
   for await (const event of readJsonLines<BatchEvent>(response)) {
     const { index, sandbox, error, done } = event;
     failure ??= error;
     if (isJson && (index ?? done) !== undefined) io.out(`${JSON.stringify(event)}\n`);
     if (!isJson && sandbox !== undefined) io.out(`${sandbox.sandbox_id}\n`);
+    if (sandbox?.warning !== undefined) warnings.add(sandbox.warning);
     if (done === undefined) continue;
+    for (const warning of warnings) io.err(`warning: ${plain(warning)}\n`);
     if (failure === undefined) return;
     const text = `${done.failed} of ${body.count} sandboxes did not start: ${failure.detail}`;
     throw new AppError(isErrorCode(failure.code) ? failure.code : "internal", text);

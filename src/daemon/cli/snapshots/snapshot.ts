@@ -14,7 +14,7 @@ const EXAMPLES = `
 Examples:
   templatecenter snapshot create sb-0123456789abcdef01234567 --name before-upgrade
   templatecenter snapshot list --sandbox sb-0123456789abcdef01234567
-  templatecenter snapshot rollback sb-0123456789abcdef01234567 snap-0123456789abcdef01234567
+  templatecenter snapshot rollback sb-0123456789abcdef01234567 before-upgrade
   templatecenter snapshot deliver snap-0123456789abcdef01234567 --node cp2 --node cp3
 `;
 
@@ -31,7 +31,7 @@ export function registerSnapshot(program: Command, context: CliContext): void {
   registerList(group, context);
   withJson(group.command("info"))
     .description("show one snapshot, its replicas and the sandboxes that run on it")
-    .argument("[snapshot]", "snapshot id")
+    .argument("[snapshot]", "id or name")
     .addOption(new Option("--snapshot-id <id>", "the snapshot, as an option").hideHelp())
     .option("--include-request", "also print the create request for its sandboxes")
     .action(async (given: string | undefined, flags: InfoFlags, command: Command) =>
@@ -61,7 +61,7 @@ export function registerSnapshot(program: Command, context: CliContext): void {
     .command("delete")
     .alias("rm")
     .description("delete snapshots; one that a sandbox runs on is refused")
-    .argument("[snapshots...]", "snapshot ids")
+    .argument("[snapshots...]", "ids or names")
     .addOption(new Option("--snapshot-id <id>", "a snapshot, as an option").hideHelp())
     .addOption(new Option("--instance-type <type>", "accepted without effect").hideHelp())
     .action(async (ids: string[], flags: { snapshotId?: string }, command: Command) =>
@@ -98,9 +98,9 @@ interface CreateFlags extends RequestFlags {
 function registerCreate(group: Command, context: CliContext): void {
   withJson(group.command("create"))
     .description("save the memory and disk of a running sandbox, which continues to run")
-    .argument("[sandbox]", "sandbox id")
+    .argument("[sandbox]", "id or name")
     .addOption(new Option("--sandbox-id <id>", "the sandbox, as an option").hideHelp())
-    .option("--name <name>", "display name")
+    .option("--name <name>", "stands for its id, unless several snapshots have it")
     .addOption(new Option("--display-name <name>", "the same as --name").hideHelp())
     .option("--no-memory", "takes only the disk: its sandboxes have none of the processes")
     .option("--copies <n>", "keep it on this many nodes, and replace lost copies", positive)
@@ -171,8 +171,8 @@ function registerList(group: Command, context: CliContext): void {
 function registerRollback(group: Command, context: CliContext): void {
   withJson(group.command("rollback"))
     .description("restore a running sandbox to one of its snapshots")
-    .argument("<sandbox>", "sandbox id")
-    .argument("<snapshot>", "snapshot id")
+    .argument("<sandbox>", "id or name")
+    .argument("<snapshot>", "id or name")
     .option("--request-id <id>", "repeat a request with the same id without a second rollback")
     .action(async (sandbox: string, snapshot: string, flags: RequestFlags, command: Command) =>
       context.withClient(command, async (client) => {
@@ -188,7 +188,7 @@ function registerRollback(group: Command, context: CliContext): void {
 function registerDeliver(group: Command, context: CliContext): void {
   withJson(group.command("deliver"))
     .description("copy a snapshot to other nodes, so that sandboxes can start from it there")
-    .argument("<snapshot>", "snapshot id")
+    .argument("<snapshot>", "id or name")
     .option("--node <node>", "copy to this node, by id or address (repeat for more)", collect)
     .option("--all", "copy to every node that can run it")
     .option("--request-id <id>", "repeat a request with the same id without a second delivery")
@@ -218,7 +218,7 @@ function registerDeliver(group: Command, context: CliContext): void {
 function registerCopies(group: Command, context: CliContext): void {
   withJson(group.command("copies"))
     .description("keep a snapshot on a number of nodes, and replace lost copies")
-    .argument("<snapshot>", "snapshot id")
+    .argument("<snapshot>", "id or name")
     .argument("<n>", "number of nodes; those that have it beyond that keep it", positive)
     .action(async (id: string, copies: number, flags: RequestFlags, command: Command) =>
       context.withClient(command, async (client) => {

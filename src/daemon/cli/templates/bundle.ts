@@ -31,7 +31,7 @@ export function registerExport(
   group
     .command("export")
     .description(`write a ${what.name} to one signed file that \`import\` reads elsewhere`)
-    .argument(`<${what.name}>`, what.resource === "templates" ? "template id or name" : "id")
+    .argument(`<${what.name}>`, "id or name")
     .requiredOption("-o, --output <file>", "the file, or - for standard output")
     .action(async (id: string, flags: { output: string }, command: Command) =>
       context.withClient(command, async (client) => {

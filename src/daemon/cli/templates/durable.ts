@@ -1,5 +1,6 @@
 /** `template durable`: whether a template's sandboxes outlive their node. */
 import type { Command } from "commander";
+import type { TemplateInfo } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import {
   defaultDurable,
@@ -32,8 +33,13 @@ export function registerDurable(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const body = durableDefaults({ ...flags, durable });
         const path = `/v1/templates/${encodeURIComponent(id)}/durable`;
-        const one = await client.json(path, { method: "PUT", body });
+        const one = (await client.json(path, { method: "PUT", body })) as TemplateInfo;
         context.io.out(flags.json ? json(one) : `new sandboxes of ${id} ${describe(durable)}\n`);
+        const [only, second] = one.desired_nodes;
+        if (durable === true && only !== undefined && second === undefined && !one.on_demand) {
+          const why = "its sandboxes cannot continue on another node";
+          context.io.err(`warning: only ${only} has the template, so ${why}\n`);
+        }
       }),
     );
 }

@@ -173,7 +173,7 @@ export function registerProtect(
     ["protect", true, `protect a ${what} from deletion, even with --force`],
     ["unprotect", false, `allow a ${what} to be deleted again`],
   ] as const) {
-    withJson(group.command(name).argument(`<${what}>`, what === "template" ? "id or name" : "id"))
+    withJson(group.command(name).argument(`<${what}>`, "id or name"))
       .description(description)
       .action(async (id: string, flags: { json?: boolean }, command: Command) =>
         context.withClient(command, async (client) => {

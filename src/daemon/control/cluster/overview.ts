@@ -9,6 +9,7 @@ import {
   resnapshotAttention,
   storageAttention,
   warningAttention,
+  qualifiedName,
   type Attention,
   type Build,
   type JobInfo,
@@ -74,7 +75,8 @@ function clusterProblems(services: Services, builds: readonly Build[]): Attentio
   const cluster = services.cluster.view();
   const resnapshot = services.compat.resnapshot();
   const id = resnapshot.failure?.template_id;
-  const name = builds.find(({ template_id }) => template_id === id)?.display_name;
+  const { project, display_name = "" } = builds.find(({ template_id }) => template_id === id) ?? {};
+  const name = display_name && qualifiedName(project, display_name);
   return [
     ...clusterAttention(cluster),
     ...warningAttention(cluster),

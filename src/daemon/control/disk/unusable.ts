@@ -1,6 +1,7 @@
 /** Lists data that this node keeps although it can't use it now, and lets an operator drop it. */
 import {
   AppError,
+  shellWord,
   type ArtifactStore,
   type Catalog,
   type Orphan,
@@ -57,7 +58,7 @@ export function findUnusable(deps: {
       reason: `${reason}, since ${since}`,
       advice:
         "what it describes is kept: restore the catalog from a copy, or drop both for good: " +
-        `\`templatecenter gc --remove catalog/${kind}/${id}\``,
+        `\`templatecenter gc --remove ${shellWord(`catalog/${kind}/${id}`)}\``,
     })),
     ...deps.volumes.listDamage().map(({ volume, reason }) => ({
       node_id,

@@ -14,6 +14,8 @@ import {
   withoutUndefined,
   writesVolumes,
   hasProcess,
+  templateScope,
+  whyBoundToNode,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { saveBytes } from "../disk/space.ts";
@@ -75,7 +77,13 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     return withoutUndefined({ taken_at, is_current, holders, size_bytes });
   }
 
-  findRefusal = (info: SandboxInfo) => this.#refusals.get(sandboxRecordId(info));
+  listWarnings(info: SandboxInfo): string[] {
+    const { records, nodes } = this.#deps;
+    const scope = templateScope(records.get("template", info.template_id));
+    const why = whyBoundToNode(info, scope, () => nodes.all());
+    const bound = why && `it is durable, but cannot continue on another node: ${why}`;
+    return [this.#refusals.get(sandboxRecordId(info)), bound].filter((one) => one !== undefined);
+  }
 
   isSaved(info: SandboxInfo): boolean {
     const mark = this.#copies.find(sandboxRecordId(info));

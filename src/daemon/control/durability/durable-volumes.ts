@@ -125,7 +125,9 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
       await this.#save(key, snapshot);
     } catch (error) {
       const what = `the present state of volume ${key} is only on ${this.#deps.nodes.self} so far`;
-      const hint = "the node keeps trying; `templatecenter volume copies` waits for the copy";
+      const copies = this.#deps.volumes.get(key)?.copies ?? 2;
+      const command = `templatecenter volume copies ${key} ${copies}`;
+      const hint = `the node keeps trying; \`${command}\` waits for the copy`;
       throw new AppError("not_durable", `${what}: ${errorText(error)}`, { meta: { hint } });
     }
   }

@@ -10,6 +10,8 @@ import {
   itemKeys,
   mayTakeOver,
   toErrorCode,
+  qualifiedName,
+  volumeKey,
   type InventoryItem,
 } from "../../../domain/index.ts";
 import { itemRecordId, type SavedRecord, type SubjectKind } from "../inventory/saved-index.ts";
@@ -34,7 +36,9 @@ export interface TakeoverOptions {
 }
 
 const toLabel = (item: InventoryItem): string =>
-  isSandboxSummary(item) ? `sandbox ${item.name ?? item.sandbox_id}` : `volume ${item.name}`;
+  isSandboxSummary(item)
+    ? `sandbox ${item.name === undefined ? item.sandbox_id : qualifiedName(item.project, item.name)}`
+    : `volume ${volumeKey(item)}`;
 
 export class Takeovers implements WorkKind {
   readonly name = "takeovers";

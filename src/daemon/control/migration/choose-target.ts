@@ -6,6 +6,7 @@ import {
   findMoveObstacle,
   leastLoaded,
   reaches,
+  templateScope,
   type CallContext,
   type Checkpoint,
   type MoveNeeds,
@@ -40,7 +41,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     hasVolumes: volumes.length > 0,
     hasIdleTimeout: info?.idle_timeout_s !== undefined,
     labels: (isForced ? undefined : info?.node_labels) ?? {},
-    scope: template?.distribution_scope ?? [],
+    scope: templateScope(template),
   };
 }
 

@@ -54,7 +54,7 @@ export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: strin
     const [user] = volumeUsers(others, key);
     if (user === undefined) return volumes.get(key) ?? [];
     if (status === "STOPPED") return [];
-    const what = `cannot move sandbox ${id}: sandbox ${user.sandbox_id} has its volume ${name}, too`;
+    const what = `cannot move sandbox ${id}: sandbox ${user.sandbox_id} has its volume ${key}, too`;
     throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
   });
   return { sandbox, volumes: taken };

@@ -5,6 +5,9 @@ import {
   portableTemplateSchema,
   sumAmounts,
   toGuestSpec,
+  MIN_GUEST_MEMORY_MIB,
+  toGuestSize,
+  type GuestSize,
   type JobRecord,
 } from "../../../domain/index.ts";
 import type { Demand } from "./claims.ts";
@@ -25,11 +28,15 @@ export interface NewTemplate {
   readonly usesBase?: boolean;
 }
 
-/** All methods throw AppError quota_exceeded. */
 export interface TemplateQuota {
-  /** Refuses a request that cannot succeed, before any work is spent on it. Reserves nothing. */
+  /** Returns the default size of a guest, lowered to the project's limits. */
+  defaultSize(project: string | undefined): GuestSize;
+  /**
+   * Refuses a request that cannot succeed, before any work is spent on it. Reserves nothing.
+   * @throws AppError quota_exceeded
+   */
   assertFits(template: NewTemplate): Promise<void>;
-  /** Runs the work that writes the record. */
+  /** Runs the work that writes the record. @throws AppError quota_exceeded */
   within<T>(template: NewTemplate, work: () => Promise<T>): Promise<T>;
 }
 
@@ -71,6 +78,14 @@ export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): Templ
     };
   };
   return {
+    defaultSize(project) {
+      const { max_cpus, max_memory_mib } = quotas.limits(project);
+      const { cpus, memoryMib } = toGuestSize(toGuestSpec({}));
+      return {
+        cpus: Math.max(1, Math.min(cpus, max_cpus ?? cpus)),
+        memoryMib: Math.max(MIN_GUEST_MEMORY_MIB, Math.min(memoryMib, max_memory_mib ?? memoryMib)),
+      };
+    },
     within: (template, work) => quotas.within(template.project, toDemand(template), work),
     async assertFits(template) {
       const { project = "", memoryMib: memory_mib } = template;

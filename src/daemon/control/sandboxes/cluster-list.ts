@@ -29,6 +29,8 @@ import { itemRecordId } from "../inventory/saved-index.ts";
 export interface ClusterListDeps {
   readonly members: Pick<Members, "self" | "nodes">;
   readonly inventory: Pick<Inventory, "inOrder" | "sandboxes" | "findSandboxes" | "saved">;
+  /** Explains why no other node may take the sandbox, if that is so. */
+  readonly whyBound: (sandbox: SandboxSummary) => string | undefined;
   /** Returns one page of a node, this one included. */
   readonly pageOf: (nodeId: string, filter: SandboxFilter) => Promise<SandboxPage>;
 }
@@ -83,14 +85,17 @@ async function readNode(
 }
 
 /** Describes a sandbox of a lost node, and says what its checkpoint allows. */
-function toLost({ inventory }: ClusterListDeps, one: SandboxSummary, why: string): SandboxInfo {
+function toLost(deps: ClusterListDeps, one: SandboxSummary, why: string): SandboxInfo {
   const info = { ...toSandboxInfo(one), unreachable: true, note: `${why}; it was ${one.status}` };
-  const record = inventory.saved.get(itemRecordId(one));
+  const record = deps.inventory.saved.get(itemRecordId(one));
   if (record?.saved === undefined) return info;
   const { taken_at, is_current, holders } = record.saved;
-  const advice = mayTakeOver(record)
-    ? "its next use continues it on another node"
-    : `\`sandbox recover\` continues it from its checkpoint of ${taken_at}`;
+  const recover = `templatecenter sandbox recover ${one.sandbox_id} --accept-data-loss`;
+  const next = mayTakeOver(record)
+    ? "its next use continues it on another node that fits"
+    : `\`${recover}\` continues it from its checkpoint of ${taken_at}`;
+  const bound = deps.whyBound(one);
+  const advice = bound === undefined ? next : `it cannot continue on another node: ${bound}`;
   return {
     ...info,
     note: `${info.note}; ${advice}`,

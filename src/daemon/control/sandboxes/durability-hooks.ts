@@ -13,8 +13,8 @@ export interface DurabilityHooks {
   /** Copies a paused sandbox, whose lock the caller holds. @throws AppError not_durable, fenced */
   save(info: SandboxInfo, signal: AbortSignal): Promise<void>;
   describe(info: SandboxInfo): SandboxInfo["checkpoint"];
-  /** Says why the sandbox gets no new checkpoint, if its project's quota is the reason. */
-  findRefusal(info: SandboxInfo): string | undefined;
+  /** Warns if the quota refuses new checkpoints, or if no other node could continue the sandbox. */
+  listWarnings(info: SandboxInfo): string[];
 }
 
 /** Calls the hooks for durable sandboxes only. */
@@ -32,10 +32,11 @@ export class SandboxDurability {
     throw new AppError("driver_unsupported", "this node has no durable sandboxes");
   }
 
-  /** Adds the latest checkpoint, or why there is no new one. No row has either. */
-  withCheckpoint(info: SandboxInfo): SandboxInfo {
+  /** Adds the latest checkpoint and the warnings about durability. No row has either. */
+  describe(info: SandboxInfo): SandboxInfo {
     if (info.durable !== true) return info;
-    const [checkpoint, warning] = [this.#hooks?.describe(info), this.#hooks?.findRefusal(info)];
+    const checkpoint = this.#hooks?.describe(info);
+    const warning = [info.warning ?? [], this.#hooks?.listWarnings(info) ?? []].flat().join("; ");
     return { ...info, ...(checkpoint && { checkpoint }), ...(warning && { warning }) };
   }
 }

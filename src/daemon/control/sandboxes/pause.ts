@@ -76,5 +76,5 @@ export async function pauseSandbox(
   const isRepeated = sandbox.state.kind === "paused" && hooks?.isSaved(sandbox.info) === false;
   if (!isRepeated) await pauseLocally(context, sandbox, mode, signal);
   await hooks?.save(sandbox.info, signal);
-  return context.durability.withCheckpoint(sandbox.info);
+  return context.durability.describe(sandbox.info);
 }

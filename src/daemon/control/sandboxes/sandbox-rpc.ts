@@ -12,6 +12,9 @@ import {
   AppError,
   findSandbox,
   firstOfPage,
+  templateScope,
+  whyBoundToNode,
+  type SandboxSummary,
   type SandboxFilter,
   type VolumeInfo,
   type SandboxPage,
@@ -20,6 +23,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
+import type { Records } from "../records/records.ts";
 import { Claims, holderSchema, type Holder } from "../inventory/claims.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { findInCluster, type FoundSandbox, type SandboxLocation } from "./cluster-find.ts";
@@ -109,7 +113,8 @@ export interface SandboxRpc {
 }
 
 export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "members"> {
-  readonly nodes: Pick<Nodes, "get">;
+  readonly nodes: Pick<Nodes, "get" | "all">;
+  readonly records: Pick<Records, "get">;
   readonly sandboxes: Pick<Sandboxes, "list" | "startingIds" | "ended" | "findSigner" | "gate">;
   readonly inventory: Inventory;
   readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
@@ -127,6 +132,10 @@ function fitIntoFrame(page: SandboxPage): SandboxPage {
 export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
   const claims = new Claims(deps);
+  const whyBound = (one: SandboxSummary): string | undefined => {
+    const scope = templateScope(deps.records.get("template", one.template_id));
+    return whyBoundToNode(one, scope, () => nodes.all());
+  };
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {
     const ended = filter.all === true ? sandboxes.ended() : [];
@@ -205,7 +214,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
 
   return {
     find: (reference) => findInCluster({ members, inventory, findOn }, reference),
-    list: (filter) => listCluster({ members, inventory, pageOf }, filter),
+    list: (filter) => listCluster({ members, inventory, whyBound, pageOf }, filter),
     claimSandbox: (keys, start) =>
       claims.hold({ kind: "sandbox", keys, send: (to) => claimSandboxOn(to, keys) }, start),
     claimVolume: (key, create) =>

@@ -188,7 +188,7 @@ export class Sandboxes {
       const { id, info } = sandbox;
       const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
       const shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
-      return withStopNote(durability.withCheckpoint(withIdleEnd(this.#context, sandbox, shown)));
+      return withStopNote(durability.describe(withIdleEnd(this.#context, sandbox, shown)));
     });
     return infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   }
@@ -223,7 +223,7 @@ export class Sandboxes {
   /** Lists what the sandboxes and their checkpoints take of quotas, as of `measureDisks`. */
   holdings(project?: string): OwnedHolding[] {
     return this.#listOf(project).flatMap(({ id, row: { info }, diskBytes }) => {
-      const { size_bytes } = this.#context.durability.withCheckpoint(info).checkpoint ?? {};
+      const { size_bytes } = this.#context.durability.describe(info).checkpoint ?? {};
       const copies = size_bytes === undefined ? [] : [checkpointHolding(id, size_bytes)];
       const all = [sandboxHolding(info, diskBytes), ...copies];
       return all.map(({ key, amounts }) => ({ key, amounts, project: info.project }));

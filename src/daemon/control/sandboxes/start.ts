@@ -134,7 +134,7 @@ function runStart(
       const info = await sandbox.commit({ type: "run", found });
       // The scheduler of another node asks by the template alone.
       learnUse([baseSnapshotId(info), sizedBase(info)], sandbox.id, context);
-      return info;
+      return context.durability.describe(info);
     } catch (error) {
       // A deletion that waits for the lock removes the sandbox, and records who has requested that.
       if (!isAppError(signal.reason, "sandbox_not_found")) await undoStart(context, sandbox);

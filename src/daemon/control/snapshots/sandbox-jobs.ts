@@ -18,6 +18,12 @@ export interface SandboxJobDeps extends NodeDeps<"clock" | "catalog" | "records"
   readonly release: (artifactId: string, except: { readonly jobId: string }) => Promise<void>;
 }
 
+/** What a failed job reports about the objects that it was to create. */
+const FAILED_RESULTS: Partial<Record<JobRecord["operation"], Partial<JobRecord>>> = {
+  COMMIT: { template_status: "FAILED", artifact_status: "FAILED" },
+  SNAPSHOT_CREATE: { template_status: "FAILED" },
+};
+
 /**
  * Marks the operation's snapshot as FAILED, cleans up after a commit or delivery, and ends the job
  * with the error. The files on the disk are left to their node.
@@ -40,10 +46,11 @@ export async function failSandboxJob(
   const at = timestampNow(deps.clock);
   const code = toErrorCode(error);
   const event = code === "job_cancelled" ? "cancel" : "fail";
+  const statuses = FAILED_RESULTS[job.operation];
   await deps.records.update("job", job.job_id, (current) =>
     current === undefined || !isActiveJob(current)
       ? undefined
-      : failJob(current, event, { message, code }, at),
+      : { ...failJob(current, event, { message, code }, at), ...statuses },
   );
 }
 

@@ -11,6 +11,7 @@ import type { JobLog } from "../jobs/job-log.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
 import { ensureCopies, setCopies } from "./snapshot-copies.ts";
+import { idOfSnapshot } from "./snapshot-names.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
 import { idOfSandbox } from "../sandboxes/locate.ts";
 import { createSnapshots } from "./snapshots.ts";
@@ -32,9 +33,13 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
   const reads = createSnapshotReads(deps);
   const operations = createSnapshots(deps);
   const copy = (id: string, { signal }: CallContext) => ensureCopies(deps, id, { signal });
+  const toId = (reference: string): string => idOfSnapshot(deps.records, reference);
   return {
     ...reads,
-    lineage: (id, project) => reads.lineage(id === undefined ? undefined : filterId(id), project),
+    get: (reference, options) => reads.get(toId(reference), options),
+    readyNodes: (reference) => reads.readyNodes(toId(reference)),
+    lineage: (reference, project) =>
+      reads.lineage(reference === undefined ? undefined : toId(filterId(reference)), project),
     async create(sandboxId, request, context) {
       refuseWhenDraining();
       const made = await operations.create(await idOfSandbox(deps, sandboxId), request, context);
@@ -49,20 +54,24 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
       });
       return { ...made, nodes: [...holders], skipped: [...skipped] };
     },
-    async rollback(sandboxId, request, context) {
+    async rollback(sandbox, request, context) {
       refuseWhenDraining();
-      return operations.rollback(await idOfSandbox(deps, sandboxId), request, context);
+      const sandboxId = await idOfSandbox(deps, sandbox);
+      const snapshot_id = idOfSnapshot(deps.records, request.snapshot_id, sandboxId);
+      return operations.rollback(sandboxId, { ...request, snapshot_id }, context);
     },
-    async deliver(id, request, context) {
+    async deliver(reference, request, context) {
       refuseWhenDraining();
-      return deliverSnapshot(deps, id, request, context);
+      return deliverSnapshot(deps, toId(reference), request, context);
     },
-    async setCopies(id, { copies }, context) {
+    async setCopies(reference, { copies }, context) {
       refuseWhenDraining();
+      const id = toId(reference);
       await setCopies(deps, id, copies);
       return copy(id, context);
     },
-    delete: (id, request, context) => operations.remove(id, request, context),
+    delete: async (reference, request, context) =>
+      operations.remove(toId(reference), request, context),
     async commit(request, context) {
       refuseWhenDraining();
       const sandbox_id = await idOfSandbox(deps, request.sandbox_id);

@@ -7,6 +7,9 @@ import {
   nodeCapabilities,
   splitLocalImage,
   tcpPorts,
+  toGuestSize,
+  toGuestSpec,
+  type GuestSize,
   type CallContext,
   type ImageConfig,
   type ImageTemplate,
@@ -14,6 +17,7 @@ import {
   type TemplateInfo,
   type TemplateService,
 } from "../../../domain/index.ts";
+import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
@@ -26,6 +30,7 @@ const EXPIRE_AFTER_S = 7 * 86_400;
 export interface ImageTemplateDeps {
   readonly records: Pick<Records, "get">;
   readonly nodes: Pick<Nodes, "all">;
+  readonly templateQuota: Pick<TemplateQuota, "defaultSize">;
   /** @throws AppError for a reference that is not valid, or that the node's policy refuses */
   readonly checkReference: (reference: string) => void;
   readonly normalizeReference: (reference: string) => string;
@@ -66,6 +71,29 @@ function toSettings(request: ImageTemplateRequest, hasSize: boolean) {
   return { writable_layer_size, container_overrides: { command: [], args: [], ...resources } };
 }
 
+/** Returns the fields of a request that give a guest the wanted size instead of its present size. */
+const sizeChanges = (present: GuestSize, wanted: GuestSize) => ({
+  ...(wanted.cpus === present.cpus ? {} : { cpus: String(wanted.cpus) }),
+  ...(wanted.memoryMib === present.memoryMib ? {} : { memory: `${wanted.memoryMib}Mi` }),
+});
+
+/** Adds the project's default size where the settings choose none. */
+function withDefaultSize(settings: ReturnType<typeof toSettings>, size: GuestSize) {
+  const { cpus, memory } = sizeChanges(toGuestSize(toGuestSpec({})), size);
+  if ((cpus ?? memory) === undefined) return settings;
+  const { container_overrides: overrides } = settings;
+  const { cpu = cpus, mem = memory } = overrides.resources ?? {};
+  return { ...settings, container_overrides: { ...overrides, resources: { cpu, mem } } };
+}
+
+/** Refuses a caller with the role `use`, who may run a converted image but not contact its source. */
+function assertMayConvert({ actor, caller }: CallContext, why: string): void {
+  if (caller?.role !== "use") return;
+  const text = `${why}, which needs the role write, and ${actor} has the role use`;
+  const hint = "run the image once with a token that has the role write";
+  throw new AppError("forbidden", text, { meta: { role_needed: "write", hint } });
+}
+
 /** Without a driver for disks on demand, every node gets the whole image. */
 function toStorageOptions(nodes: ReturnType<Nodes["all"]>) {
   const running = nodes.map(nodeCapabilities).filter(({ runsGuests }) => runsGuests);
@@ -85,22 +113,26 @@ export async function ensureImageTemplate(
   deps.checkReference(image);
   const reference = deps.normalizeReference(image);
   const nodes = deps.nodes.all();
-  const hasSize =
-    (request.cpus ?? request.memory) !== undefined &&
-    !nodes.some((node) => nodeCapabilities(node).resize);
+  const canResize = nodes.some((node) => nodeCapabilities(node).resize);
+  const hasSize = (request.cpus ?? request.memory) !== undefined && !canResize;
   const size = hasSize ? { has_size: true } : {};
   const settings = toSettings(request, hasSize);
   const hash = createHash("sha256").update(JSON.stringify([reference, settings]));
   const key = hash.digest("hex").slice(0, 24);
+  // The key leaves this size out, so that the template stays in use when the limits change.
+  const defaultSize = deps.templateQuota.defaultSize(context.caller?.project);
   const find = () => listUsable(templates, key, context.caller?.project);
   const describe = ({ template_id, job_id, status }: TemplateInfo) => {
     const job = records.get("job", job_id);
     // During a redo, the replicas from before still serve.
     const isPending = status === "PENDING" || (job?.operation === "CREATE" && isActiveJob(job));
-    return { template_id, ...size, ...(isPending ? { job_id } : {}) };
+    const stored = canResize ? records.get("template", template_id)?.request : undefined;
+    const changes = stored && sizeChanges(toGuestSize(toGuestSpec(stored)), defaultSize);
+    return { template_id, ...size, ...changes, ...(isPending ? { job_id } : {}) };
   };
   // A local image is usually one that its user is working on.
-  const { pull = splitLocalImage(reference) === undefined ? "missing" : "always" } = request;
+  const isChecked = splitLocalImage(reference) !== undefined && context.caller?.role !== "use";
+  const { pull = isChecked ? "always" : "missing" } = request;
   for (const known of pull === "always" ? [] : find()) {
     const config = records.get("artifact", known.artifact_id)?.image_config;
     if (config !== undefined) return { ...describe(known), ...describeImage(config) };
@@ -111,6 +143,8 @@ export async function ensureImageTemplate(
       `no template was made for ${reference}, and pull is never`,
     );
   }
+  const step = pull === "always" ? "looked up at its source" : "converted first";
+  assertMayConvert(context, `${reference} must be ${step}`);
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
   const found = await templates.inspectImage({ image, ...login }, context, signal);
@@ -122,7 +156,7 @@ export async function ensureImageTemplate(
       source_image_ref: reference,
       labels: { [KEY_LABEL]: key, [DIGEST_LABEL]: found.digest },
       ...login,
-      ...settings,
+      ...withDefaultSize(settings, defaultSize),
       ...toStorageOptions(nodes),
     },
     { ...context, joins: true },

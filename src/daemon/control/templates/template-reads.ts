@@ -209,7 +209,8 @@ function pseudoTemplate(job: JobRecord): TemplateInfo {
     template_id: job.template_id,
     instance_type: job.instance_type,
     version: "v2",
-    status: job.template_status || job.status || "PENDING",
+    // Failed commits of release 0.2.0 have kept the template status PENDING.
+    status: job.status === "FAILED" ? job.status : job.template_status || job.status,
     kind: "template",
     display_name: job.request?.display_name ?? job.display_name ?? "",
     ...projectField(job),

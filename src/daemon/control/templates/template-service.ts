@@ -15,7 +15,7 @@ import type { Collection } from "../artifacts/collection.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { deriveJobId } from "../jobs/repeated.ts";
-import { toNewTemplate } from "../quotas/template-quota.ts";
+import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
@@ -29,6 +29,7 @@ import type { TemplateReads } from "./template-reads.ts";
 
 export interface TemplateServiceDeps extends ResolveDeps, CreateDeps, BuildRequestDeps {
   readonly nodes: Nodes;
+  readonly templateQuota: Pick<TemplateQuota, "assertFits" | "defaultSize">;
   readonly normalizeReference: ImageTemplateDeps["normalizeReference"];
   readonly templates: TemplateReads;
   readonly jobs: Pick<JobService, "get">;

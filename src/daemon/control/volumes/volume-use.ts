@@ -75,9 +75,12 @@ export async function beforeMounting(
  * a volume that has changed.
  * @throws AppError sandbox_has_volumes
  */
-export function assertNoVolumes({ sandbox_id, volumes = [] }: SandboxInfo, what: string): void {
+export function assertNoVolumes(
+  { sandbox_id, project, volumes = [] }: SandboxInfo,
+  what: string,
+): void {
   if (volumes.length === 0) return;
-  const names = volumes.map(({ name }) => name).join(", ");
+  const names = volumes.map(({ name }) => qualifiedName(project, name)).join(", ");
   const why = `sandbox ${sandbox_id} has volumes (${names}), so it allows no ${what}`;
   throw new AppError("sandbox_has_volumes", why);
 }

@@ -32,8 +32,9 @@ function findId(services: Services, { noun, text }: NamedInPath): string | undef
     case "sandboxes":
       return isSandboxId(text) ? text : services.sandboxes.get(text, { all: true }).sandbox_id;
     case "templates":
-    case "snapshots":
       return services.templates.get(text).template_id;
+    case "snapshots":
+      return services.snapshots.get(text).snapshot_id;
     case "tokens":
       return services.accessTokens.list().items.find(({ name }) => name === text)?.token_id;
     case "nodes":

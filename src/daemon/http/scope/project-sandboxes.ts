@@ -14,7 +14,7 @@ function scopeRun<T extends RunSandboxRequest>(scope: ProjectScope, request: T):
   if (request.sandbox_id !== undefined) {
     throw invalidField("/sandbox_id", "must be left out: a project chooses only names");
   }
-  return { ...request, template_id: scope.templateId(request.template_id) };
+  return { ...request, template_id: scope.templateOrSnapshotId(request.template_id) };
 }
 
 export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {

@@ -93,10 +93,23 @@ export class ProjectScope {
     throw new AppError("forbidden", `template ${template.template_id} is shared: ${why}`);
   }
 
-  /** @throws AppError snapshot_not_found */
-  snapshot(id: string, options?: { includeRequest?: boolean }): SnapshotInfo {
-    const find = () => this.services.snapshots.get(id, options);
-    return findVisible("snapshot_not_found", id, find, (found) => maySee(this, found));
+  /** @throws AppError snapshot_not_found, name_ambiguous */
+  snapshot(idOrName: string, options?: { includeRequest?: boolean }): SnapshotInfo {
+    const find = () => this.services.snapshots.get(this.reference(idOrName), options);
+    return findVisible("snapshot_not_found", idOrName, find, (found) => maySee(this, found));
+  }
+
+  /**
+   * Like `templateId`, and then also by the name of an own snapshot.
+   * @throws AppError template_not_found, name_ambiguous
+   */
+  templateOrSnapshotId(idOrName: string): string {
+    const findSnapshot = () => unlessMissing("snapshot_not_found", () => this.snapshot(idOrName));
+    return (
+      this.findTemplate(idOrName)?.template_id ??
+      findSnapshot()?.snapshot_id ??
+      this.templateId(idOrName)
+    );
   }
 
   /** Finds a sandbox of this node. @throws AppError sandbox_not_found */
@@ -112,7 +125,7 @@ export class ProjectScope {
     return new Set(items.map(({ sandbox_id }) => sandbox_id));
   }
 
-  /** Returns the form in which the services find only the project's sandbox, volume or tag. */
+  /** Returns the form in which the services find only the project's sandbox, snapshot, volume or tag. */
   reference = (name: string): string => ownReference(this.project, name);
 
   /** Rethrows the error of a deletion without the sandboxes of other projects. */

@@ -13,7 +13,8 @@ export function projectSnapshots(scope: ProjectScope): Partial<SnapshotService> 
     },
     get: (id, options) => scope.snapshot(id, options),
     readyNodes: (id) => snapshots.readyNodes(own(id)),
-    lineage: (id) => snapshots.lineage(id === undefined ? id : scope.templateId(id), project),
+    lineage: (id) =>
+      snapshots.lineage(id === undefined ? id : scope.templateOrSnapshotId(id), project),
     operation: (id) =>
       findVisible(
         "snapshot_operation_not_found",
@@ -24,7 +25,8 @@ export function projectSnapshots(scope: ProjectScope): Partial<SnapshotService> 
     create: async (sandbox, request, context) =>
       snapshots.create(scope.reference(sandbox), request, context),
     async rollback(sandbox, request, context) {
-      const snapshot_id = own(request.snapshot_id);
+      // Only the service can tell which of several snapshots with one name is the sandbox's.
+      const snapshot_id = scope.reference(request.snapshot_id);
       return snapshots.rollback(scope.reference(sandbox), { ...request, snapshot_id }, context);
     },
     deliver: async (id, request, context) => snapshots.deliver(own(id), request, context),

@@ -1,8 +1,8 @@
 /** Webhooks as a project sees them: its own, by their bare names. */
-import { qualifiedName, splitName, type WebhookService } from "../../../domain/index.ts";
+import { ownReference, splitName, type WebhookService } from "../../../domain/index.ts";
 
 export function projectWebhooks(webhooks: WebhookService, project: string): WebhookService {
-  const own = (name: string): string => qualifiedName(project, name);
+  const own = (name: string): string => ownReference(project, name);
   const bare = <T extends { name: string }>(one: T): T => ({
     ...one,
     name: splitName(one.name).name,

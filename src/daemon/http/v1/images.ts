@@ -26,11 +26,12 @@ const template = route(
   {
     method: "post",
     path: "/v1/images/template",
-    role: "write",
+    // The service refuses to contact the image's source for this role.
+    role: "use",
     target: "local",
     ownership: "none",
     summary:
-      "Find or create the template in which commands of an image run. It expires when unused",
+      "Find the template in which commands of an image run, or create it with the role write. It expires when unused",
     tag: "templates",
     body: named("ImageTemplateRequest", imageTemplateRequestSchema),
     responses: {

@@ -10,7 +10,13 @@ import { release } from "node:os";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import { AppError, errorText, type ComponentVersions, type Log } from "../../../domain/index.ts";
+import {
+  AppError,
+  errorText,
+  shellWord,
+  type ComponentVersions,
+  type Log,
+} from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
@@ -80,7 +86,7 @@ async function hashFile(path: string): Promise<string> {
 const missing = (dir: string, cause?: unknown): AppError =>
   new AppError(
     "guest_assets_missing",
-    `no guest kernel and initramfs in ${dir}; run: templatecenter guest install --dir ${dir}`,
+    `no guest kernel and initramfs in ${dir}; run: templatecenter guest install --dir ${shellWord(dir)}`,
     { meta: { guest_dir: dir }, cause },
   );
 

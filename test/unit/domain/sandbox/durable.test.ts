@@ -11,6 +11,8 @@ import {
   needsCheckpoint,
   ownerRecordId,
   parseOwnerRecordId,
+  whyBoundToNode,
+  type NodeFact,
   type OwnerRecord,
   type SandboxInfo,
   type SavedMark,
@@ -112,5 +114,25 @@ describe("the record of a checkpoint", () => {
 
   it.each(["sb-12", "acme/data-7"])("has an id from which %s can be read", (key) => {
     expect(parseOwnerRecordId(ownerRecordId("volume", key, AT))).toBe(key);
+  });
+});
+
+describe("a durable sandbox is bound to its node", () => {
+  const nodes: Pick<NodeFact, "node_id" | "node_ip" | "labels">[] = [
+    { node_id: "a", node_ip: "10.0.0.1", labels: { gpu: "yes", zone: "x" } },
+    { node_id: "b", node_ip: "10.0.0.2", labels: { zone: "x" } },
+    { node_id: "c", node_ip: "10.0.0.3", labels: {} },
+  ];
+  const why = (scope: string[], node_labels: Record<string, string> = {}) =>
+    whyBoundToNode({ node_id: "a", template_id: "tpl-1", node_labels }, scope, () => nodes);
+
+  it("if its template's nodes and its labels leave no other node", () => {
+    expect(why(["10.0.0.1"])).toContain("`templatecenter tpl redo tpl-1 --node NODE`");
+    expect(why([], { gpu: "yes" })).toBe("no other node has the labels gpu=yes");
+    expect(why(["a", "c"], { zone: "x" })).toContain("no other node of its template has");
+  });
+
+  it("in no other case", () => {
+    expect([why([]), why(["a", "10.0.0.3"]), why([], { zone: "x" })].filter(Boolean)).toEqual([]);
   });
 });

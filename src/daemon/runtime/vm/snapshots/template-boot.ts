@@ -7,6 +7,7 @@ import {
   errorText,
   explainFailure,
   isAppError,
+  shellWord,
   type DriverSnapshot,
   type GuestLog,
   type GuestSpec,
@@ -47,7 +48,7 @@ export interface TemplateBoot
 /** Refuses the agents before 1.2, which would never respond to the request to start the command. */
 function assertBootable({ kernel, versions }: GuestAssets): void {
   if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
-  const command = `templatecenter guest install --dir ${dirname(kernel)}`;
+  const command = `templatecenter guest install --dir ${shellWord(dirname(kernel))}`;
   const text = `the guest files are those of an earlier release; run: ${command}`;
   throw new AppError("guest_assets_missing", text);
 }

@@ -15,6 +15,7 @@ import {
   MIN_GUEST_MEMORY_MIB,
   toGuestSize,
   untilAborted,
+  shellWord,
   type ComponentVersions,
   type DriverSnapshot,
   type GuestSize,
@@ -183,7 +184,7 @@ export class BaseSnapshots {
     const launcher = await hypervisor.launcher();
     const assets = await hypervisor.assets();
     if (!canBootBase(assets.versions.agent_version)) {
-      const hint = `on that node, run: templatecenter guest install --dir ${dirname(assets.kernel)}`;
+      const hint = `on that node, run: templatecenter guest install --dir ${shellWord(dirname(assets.kernel))}`;
       const what = "the node's guest files are from another release";
       throw new AppError("size_unavailable", what, { meta: { hint } });
     }

@@ -1,0 +1,82 @@
+/**
+ * Finds the snapshot that an id or a name means. Unlike those of templates, names of snapshots are
+ * not unique, and a name that several snapshots have means none of them.
+ */
+import { AppError, isAppError, splitName, type TemplateRecord } from "../../../domain/index.ts";
+import type { Records } from "../records/records.ts";
+
+type Reader = Pick<Records, "get" | "list">;
+
+/** Snapshots that an error names. */
+const MAX_NAMED = 5;
+
+function ambiguousError(reference: string, found: readonly TemplateRecord[]): AppError {
+  const candidates = found
+    .toSorted((a, b) => (a.created_at < b.created_at ? 1 : -1))
+    .slice(0, MAX_NAMED)
+    .map(({ template_id, created_at }) => ({ snapshot_id: template_id, created_at }));
+  const texts = candidates.map((one) => `${one.snapshot_id} (created ${one.created_at})`);
+  if (found.length > MAX_NAMED) texts.push(`and ${found.length - MAX_NAMED} more`);
+  const what = `${found.length} snapshots have the name ${JSON.stringify(reference)}`;
+  return new AppError("name_ambiguous", `${what}: ${texts.join(", ")}`, {
+    meta: { candidates, hint: "give the snapshot's id" },
+  });
+}
+
+/** Keeps the snapshots that pass the test, or all snapshots if none passes. */
+function prefer(found: readonly TemplateRecord[], test: (one: TemplateRecord) => boolean) {
+  const preferred = found.filter(test);
+  return preferred.length > 0 ? preferred : found;
+}
+
+/** The name of a snapshot may have a slash, so only a project's name counts as a prefix. */
+function parseReference(records: Reader, reference: string): ReturnType<typeof splitName> {
+  const parts = splitName(reference);
+  const isProject = (name: string) => records.get("project", name) !== undefined;
+  return parts.project !== undefined && isProject(parts.project) ? parts : { name: reference };
+}
+
+/**
+ * Returns the id of the snapshot, or the reference itself if it means none.
+ * @param reference an id or a name. With `PROJECT/` before it, only that project's snapshots count
+ * @param sandboxId of a rollback: a name first means that sandbox's own ready snapshot
+ * @throws AppError name_ambiguous
+ */
+export function idOfSnapshot(records: Reader, reference: string, sandboxId?: string): string {
+  const { project: owner, name: id } = splitName(reference);
+  const known = records.get("template", id);
+  if (known !== undefined && (owner === undefined || owner === known.project)) return id;
+  const { project, name } = parseReference(records, reference);
+  if (name === "") return reference;
+  const isOfSandbox = (one: TemplateRecord) =>
+    sandboxId !== undefined && one.origin_sandbox_id === sandboxId;
+  const named = [...records.list("template")].filter(
+    (one) =>
+      one.kind === "snapshot" &&
+      one.display_name === name &&
+      (one.project === project || (project === undefined && isOfSandbox(one))),
+  );
+  const present = prefer(named, (one) => one.status !== "DELETING");
+  const found = prefer(present, (one) => isOfSandbox(one) && one.status === "READY");
+  if (found.length > 1) throw ambiguousError(reference, found);
+  return found[0]?.template_id ?? reference;
+}
+
+/**
+ * Returns the id of what a sandbox can start from. A template's name precedes a snapshot's.
+ * @throws AppError template_not_found, name_ambiguous
+ */
+export function idOfTemplateOrSnapshot(
+  records: Reader,
+  templates: { get(idOrName: string): { readonly template_id: string } },
+  reference: string,
+): string {
+  try {
+    return templates.get(reference).template_id;
+  } catch (error) {
+    if (!isAppError(error, "template_not_found")) throw error;
+    const id = idOfSnapshot(records, reference);
+    if (id === reference) throw error;
+    return id;
+  }
+}
