@@ -21,7 +21,7 @@ export interface MoveNeeds {
   readonly scope: readonly string[];
 }
 
-/** Lists the nodes that a template is limited to, with those that a redo has added; empty for all. */
+/** Lists the nodes to which a template is limited, also after a redo; empty for all nodes. */
 export function templateScope(
   template: Pick<TemplateRecord, "distribution_scope" | "desired_nodes"> | undefined,
 ): readonly string[] {

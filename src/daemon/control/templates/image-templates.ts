@@ -71,7 +71,7 @@ function toSettings(request: ImageTemplateRequest, hasSize: boolean) {
   return { writable_layer_size, container_overrides: { command: [], args: [], ...resources } };
 }
 
-/** Returns the fields of a request that give a guest the wanted size instead of its present size. */
+/** Returns the fields of a request that change a guest from the present to the wanted size. */
 const sizeChanges = (present: GuestSize, wanted: GuestSize) => ({
   ...(wanted.cpus === present.cpus ? {} : { cpus: String(wanted.cpus) }),
   ...(wanted.memoryMib === present.memoryMib ? {} : { memory: `${wanted.memoryMib}Mi` }),
@@ -86,7 +86,7 @@ function withDefaultSize(settings: ReturnType<typeof toSettings>, size: GuestSiz
   return { ...settings, container_overrides: { ...overrides, resources: { cpu, mem } } };
 }
 
-/** Refuses a caller with the role `use`, who may run a converted image but not contact its source. */
+/** Refuses the role `use`, which may run a converted image but not contact its source. */
 function assertMayConvert({ actor, caller }: CallContext, why: string): void {
   if (caller?.role !== "use") return;
   const text = `${why}, which needs the role write, and ${actor} has the role use`;

@@ -125,7 +125,7 @@ export class ProjectScope {
     return new Set(items.map(({ sandbox_id }) => sandbox_id));
   }
 
-  /** Returns the form in which the services find only the project's sandbox, snapshot, volume or tag. */
+  /** Returns the form of a name by which the services find only the project's own object. */
   reference = (name: string): string => ownReference(this.project, name);
 
   /** Rethrows the error of a deletion without the sandboxes of other projects. */

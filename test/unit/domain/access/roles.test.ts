@@ -73,7 +73,7 @@ test("times of searches are ages or dates", () => {
   expect(auditTime("7305d", now, "since")).toBe("2006-03-02T10:00:00.000Z");
   expect(auditTime("2026", now, "since")).toBe("2026-01-01T00:00:00.000Z");
   expect(auditTime("2026-03-01T00:00:00+02:00", now, "since")).toBe("2026-02-28T22:00:00.000Z");
-  for (const wrong of ["", "soon", "2w", "-1h", "999999999d"]) {
+  for (const wrong of ["", "soon", "2x", "-1h", "999999999d"]) {
     expect(() => auditTime(wrong, now, "since")).toThrow("must be an age");
   }
 });

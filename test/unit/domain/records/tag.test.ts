@@ -41,7 +41,7 @@ describe("a tag", () => {
       expect(() => promoteTag(tag, "tpl-2", change({ expected }))).toThrow(
         expect.objectContaining({
           code: "tag_moved",
-          meta: { expected_template_id: expected, template_id: "tpl-1" },
+          meta: { tag: "web", expected_template_id: expected, template_id: "tpl-1" },
         }),
       );
     }

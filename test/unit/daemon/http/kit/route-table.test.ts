@@ -106,6 +106,7 @@ test("the role use reaches only its own sandboxes, and starts new ones", () => {
   expect(select(({ role, ownership }) => role === "use" && ownership === "none")).toEqual([
     "POST /cubeapi/sandboxes",
     "POST /e2b/sandboxes",
+    "POST /v1/images/template",
     "POST /v1/sandbox-batches",
     "POST /v1/sandboxes",
   ]);
