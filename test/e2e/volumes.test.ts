@@ -55,6 +55,7 @@ describe("a volume", () => {
       const { status, body } = await a.request("POST", `/v1/sandboxes/one/${way}`, {});
       expect([status, body["code"]]).toEqual([409, "sandbox_has_volumes"]);
     }
+    expect(await a.items("/v1/snapshots")).toEqual([]);
     const commit = { sandbox_id: "one", display_name: "copy" };
     const { body: job } = await a.request("POST", "/v1/templates/commit", commit);
     expect(await a.ended(String(job["job_id"]))).toMatchObject({

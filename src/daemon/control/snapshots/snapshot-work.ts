@@ -36,6 +36,7 @@ import { activeJobIds, templateIds } from "../records/records.ts";
 import { commitSandbox, type CommitSteps, type CommitWorkDeps } from "./commit-work.ts";
 import { deliver, type DeliveryWorkDeps } from "./delivery-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
+import { assertNoVolumes } from "../volumes/volume-use.ts";
 import { changeStatus, failSandboxJob, type SandboxJobDeps } from "./sandbox-jobs.ts";
 
 export interface SnapshotWorkDeps
@@ -193,6 +194,8 @@ export class SnapshotsWorker {
     signal.throwIfAborted();
     await this.#enter(job, "SNAPSHOTTING", 10);
     const { info, spec } = sandboxes.running(sandboxId);
+    // Checked before the record exists, which a refusal would leave as a FAILED snapshot.
+    assertNoVolumes(info, "snapshots and commits");
     await space.assertWritable();
     const parentId = info.snapshot_id ?? info.template_id;
     const parent = records.get("template", parentId);
