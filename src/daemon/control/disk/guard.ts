@@ -11,7 +11,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import { Overdrafts, type OverdraftDeps } from "./overdrafts.ts";
+import { QuotaExcess, type QuotaExcessDeps } from "./quota-excess.ts";
 import { guestReserveBytes } from "./space.ts";
 
 const MIB = 1024 ** 2;
@@ -20,7 +20,7 @@ const PERIOD_MS = 1_000;
 const SHORT_PERIOD_MS = 100;
 const NEAR_BYTES = 2_048 * MIB;
 /** Guests write in bursts, so the short period lasts this long after a write. */
-const HURRY_MS = 3_000;
+const SHORT_PERIOD_DURATION_MS = 3_000;
 /** Guests are measured when the free space has changed by this much. */
 const CHANGE_BYTES = MIB;
 /** Guests are also measured after this time, because a deletion can hide their writes. */
@@ -39,7 +39,8 @@ export interface GuestFileSystem {
   readonly totalBytes: number;
 }
 
-export interface GuardDeps extends NodeDeps<"nodeId" | "clock" | "log" | "queues">, OverdraftDeps {
+export interface GuardDeps
+  extends NodeDeps<"nodeId" | "clock" | "log" | "queues">, QuotaExcessDeps {
   readonly disks: Pick<DriverDisks, "findGuests" | "listGuests" | "stop">;
   /** Reads the file systems, always in the same order. */
   readonly readFileSystems: () => Promise<readonly GuestFileSystem[]>;
@@ -64,15 +65,15 @@ const aboveReserve = ({ freeBytes, totalBytes }: GuestFileSystem): number =>
 export class DiskGuard {
   readonly queue: WorkQueue;
   readonly #deps: GuardDeps;
-  readonly #overdrafts: Overdrafts;
+  readonly #quotaExcess: QuotaExcess;
   #followed = new Map<string, Followed>();
   #last = { at: -Infinity, fileSystems: [] as readonly GuestFileSystem[] };
-  #hurryUntil = -Infinity;
+  #shortPeriodUntil = -Infinity;
   #relievedAt = -Infinity;
 
   constructor(deps: GuardDeps) {
     this.#deps = deps;
-    this.#overdrafts = new Overdrafts(deps, (key, reason) => this.#stop(key, reason));
+    this.#quotaExcess = new QuotaExcess(deps, (key, reason) => this.#stop(key, reason));
     this.queue = deps.queues.create({
       name: "guest-disks",
       resyncMs: PERIOD_MS,
@@ -81,7 +82,7 @@ export class DiskGuard {
       isDue: () => deps.disks.findGuests(),
       run: async () => {
         await this.#check();
-        if (deps.clock.monotonic() < this.#hurryUntil) this.queue.addAfter(SHORT_PERIOD_MS);
+        if (deps.clock.monotonic() < this.#shortPeriodUntil) this.queue.addAfter(SHORT_PERIOD_MS);
       },
     });
   }
@@ -100,10 +101,11 @@ export class DiskGuard {
     this.#followed = new Map();
     let writtenBytes = 0;
     for (const guest of guests) writtenBytes += this.#follow(guest, before.get(guest.key));
-    const quotaLeft = this.#overdrafts.check(guests);
+    const quotaLeft = this.#quotaExcess.check(guests);
     if (writtenBytes < CHANGE_BYTES) return;
     const spaceLeft = Math.min(...fileSystems.map(aboveReserve));
-    if (Math.min(quotaLeft, spaceLeft) < NEAR_BYTES) this.#hurryUntil = at + HURRY_MS;
+    if (Math.min(quotaLeft, spaceLeft) < NEAR_BYTES)
+      this.#shortPeriodUntil = at + SHORT_PERIOD_DURATION_MS;
     if (spaceLeft < NEAR_BYTES) this.#relieve();
   }
 

@@ -165,7 +165,7 @@ export class Quotas {
    * @throws AppError sandbox_unavailable until this node knows its sandboxes
    */
   async measureDisk(project: string): Promise<number> {
-    const { byNode } = await this.#makeRoom(project, 0, []);
+    const { byNode } = await this.#dropCacheAndMeasure(project, 0, []);
     return this.#total(project, [...byNode.values(), this.#ownReport(project)]).disk_bytes;
   }
 
@@ -195,7 +195,11 @@ export class Quotas {
    * Like `#measure`, after removing the cached build steps that keep the added holdings from
    * fitting: a cache must never be the reason for a refusal.
    */
-  async #makeRoom(project: string, ticket: number, added: readonly Holding[]): Promise<Reports> {
+  async #dropCacheAndMeasure(
+    project: string,
+    ticket: number,
+    added: readonly Holding[],
+  ): Promise<Reports> {
     const others = await this.#measure(project, ticket);
     const limit = findLimit(this.limits(project), "disk_bytes");
     if (limit === undefined || this.#ownHoldings === undefined) return others;
@@ -227,7 +231,7 @@ export class Quotas {
       const round = [...claims.waiting];
       const wantsDisk = round.some((claim) => namedResources(claim).includes("disk_bytes"));
       const others = await (wantsDisk && this.#limitsDisk(project)
-        ? this.#makeRoom(
+        ? this.#dropCacheAndMeasure(
             project,
             this.#ticket,
             round.flatMap(({ holdings }) => holdings),

@@ -18,7 +18,8 @@ export class Channel {
     this.outboxes = deps.outboxes;
     this.recorder = new Recorder({
       ...deps,
-      hasRoom: (webhookId, project) => this.dispatchers.get(webhookId)?.hasRoom(project) ?? true,
+      hasCapacity: (webhookId, project) =>
+        this.dispatchers.get(webhookId)?.hasCapacity(project) ?? true,
     });
   }
 

@@ -69,7 +69,7 @@ export class Dispatcher {
   }
 
   /** Reports whether one more event of the project may wait. */
-  hasRoom(project: string | undefined): boolean {
+  hasCapacity(project: string | undefined): boolean {
     const own = this.#pendingByProject.get(project) ?? 0;
     return hasShareLeft(WEBHOOK_LIMITS.pending, own, this.#pending);
   }

@@ -27,7 +27,7 @@ export interface RecorderDeps extends WebhookDeps {
   readonly outboxes: Outboxes;
   readonly history: History;
   /** Reports whether one more event of the project may wait for the webhook. */
-  readonly hasRoom: (webhookId: string, project: string | undefined) => boolean;
+  readonly hasCapacity: (webhookId: string, project: string | undefined) => boolean;
 }
 
 interface PendingObservation {
@@ -102,14 +102,14 @@ export class Recorder {
     { seen, timestamp }: PendingObservation,
     drops: Drop[],
   ): Outbox {
-    const { webhooks, hasRoom, random } = this.#deps;
+    const { webhooks, hasCapacity, random } = this.#deps;
     const next = withObserved(outbox, seen, (type, data) => {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
       for (const webhook of webhooks().filter((one) => receivesEvent(one, type, data))) {
         if (webhook.e2b !== undefined && !toLifecycleType(type, outbox.state)) continue;
         const error = "too many events wait for this webhook already";
-        if (hasRoom(webhook.webhook_id, eventProject(data))) to.push(webhook.webhook_id);
+        if (hasCapacity(webhook.webhook_id, eventProject(data))) to.push(webhook.webhook_id);
         else drops.push({ webhook, subject, event, attempts: 0, error });
       }
       return { id: event.id, timestamp, to };

@@ -11,18 +11,18 @@ import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import type { SandboxHistory } from "../../control/webhooks/sandbox-history.ts";
 import type { Uploads } from "../../control/builds/uploads.ts";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
-import {
-  type AccessToken,
-  type Backups,
-  type BucketService,
-  type Caller,
-  type Clock,
-  type Log,
-  type Services,
-  type Random,
-  type Tracer,
-  type WebhookService,
-  type Owned,
+import type {
+  AccessToken,
+  Backups,
+  BucketService,
+  Caller,
+  Clock,
+  Log,
+  Services,
+  Random,
+  Tracer,
+  WebhookService,
+  Owned,
 } from "../../../domain/index.ts";
 
 /** A response as stored for its Idempotency-Key. */

@@ -13,7 +13,7 @@ import {
   measureOpenFiles,
   type DiskSize,
 } from "../folders/disk-size.ts";
-import { readVmRecord } from "../folders/vm-folder.ts";
+import { readVmRecord, requireVmRecord } from "../folders/vm-folder.ts";
 import type { AgentConnections } from "../guests/agent-connections.ts";
 import type { VmDeps, WatchBoot } from "../hypervisor.ts";
 import { endProcess, isAlive, type ProcessId } from "../process-id.ts";
@@ -138,8 +138,9 @@ export class GuestDisks implements DriverDisks {
     this.#boots.get(key)?.abort(reason);
     const [sandboxId, disk] = [...this.#running].find(([, one]) => one.key === key) ?? [];
     if (sandboxId === undefined) return;
-    const record = await readVmRecord(this.#deps.running.folder(sandboxId));
-    if (record === undefined || record.process.pid !== disk?.pid) return;
+    // An unreadable record must fail the stop, because the caller repeats only a failed stop.
+    const record = await requireVmRecord(sandboxId, this.#deps.running.folder(sandboxId));
+    if (record.process.pid !== disk?.pid) return;
     if (await isAlive(record.process))
       await this.#stopVm(sandboxId, record.process, reason, signal);
   }

@@ -13,7 +13,7 @@ const STEP = { share: 1 / 8, minBytes: 4 * MIB } as const;
 /** After this time any write is a reason to ask, because other nodes use the quota too. */
 const MAX_AGE_MS = 5_000;
 
-export interface OverdraftDeps extends NodeDeps<"clock" | "log"> {
+export interface QuotaExcessDeps extends NodeDeps<"clock" | "log"> {
   readonly findProject: (guest: WritingGuest) => string | undefined;
   readonly quotas: {
     limits(project: string): Quota;
@@ -25,7 +25,7 @@ export interface OverdraftDeps extends NodeDeps<"clock" | "log"> {
 interface Account {
   /** The guest's `diskBytes` at the last question. */
   countedBytes: number;
-  overdraftBytes: number;
+  aboveQuotaBytes: number;
 }
 
 interface ProjectUse {
@@ -35,14 +35,14 @@ interface ProjectUse {
   isAsking: boolean;
 }
 
-export class Overdrafts {
-  readonly #deps: OverdraftDeps;
+export class QuotaExcess {
+  readonly #deps: QuotaExcessDeps;
   readonly #stop: (key: string, reason: AppError) => void;
   /** By the guest's key. */
   #accounts = new Map<string, Account>();
   #projects = new Map<string, ProjectUse>();
 
-  constructor(deps: OverdraftDeps, stop: (key: string, reason: AppError) => void) {
+  constructor(deps: QuotaExcessDeps, stop: (key: string, reason: AppError) => void) {
     this.#deps = deps;
     this.#stop = stop;
   }
@@ -59,7 +59,7 @@ export class Overdrafts {
     for (const guest of guests) {
       const project = findProject(guest);
       if (project === undefined) continue;
-      const account = accounts.get(guest.key) ?? { countedBytes: 0, overdraftBytes: 0 };
+      const account = accounts.get(guest.key) ?? { countedBytes: 0, aboveQuotaBytes: 0 };
       this.#accounts.set(guest.key, account);
       const own = byProject.get(project) ?? [];
       own.push(guest);
@@ -111,24 +111,24 @@ export class Overdrafts {
     if (this.#projects.get(project) !== use) return;
     use.freeBytes = use.limitBytes - usedBytes;
     for (const { key } of this.#count(guests, Math.max(0, -use.freeBytes))) {
-      this.#stop(key, overdraftError(project, use.limitBytes, usedBytes));
+      this.#stop(key, quotaError(project, use.limitBytes, usedBytes));
     }
   }
 
-  /** Adds the guests' writes to their overdrafts. @returns those beyond their allowance */
+  /** Counts what the guests wrote above the quota. @returns those beyond their allowance */
   #count(guests: readonly WritingGuest[], excessBytes: number): WritingGuest[] {
     return guests.filter(({ key, diskBytes }) => {
       const account = this.#accounts.get(key);
       if (account === undefined) return false;
-      const bytes = account.overdraftBytes + diskBytes - account.countedBytes;
-      account.overdraftBytes = Math.max(0, Math.min(bytes, excessBytes));
+      const bytes = account.aboveQuotaBytes + diskBytes - account.countedBytes;
+      account.aboveQuotaBytes = Math.max(0, Math.min(bytes, excessBytes));
       account.countedBytes = diskBytes;
-      return account.overdraftBytes > ALLOWANCE_BYTES;
+      return account.aboveQuotaBytes > ALLOWANCE_BYTES;
     });
   }
 }
 
-function overdraftError(project: string, limit: number, used: number): AppError {
+function quotaError(project: string, limit: number, used: number): AppError {
   const message =
     `the guest was stopped because it wrote beyond the disk quota: project ${project} may have ` +
     `${formatBytes(limit)} (max_disk_bytes), and had ${formatBytes(used)}`;
