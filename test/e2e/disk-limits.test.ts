@@ -1,10 +1,12 @@
 /** Real guests that write beyond their project's disk quota, or into their node's reserve. */
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { QuotaStatus, SandboxInfo, StorageList } from "../../src/domain/index.ts";
 import { addCustomer, callsWith, operate, refusedBy, type Call } from "../support/customers.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, startWebDaemon } from "../support/guest-daemon.ts";
 import { longTest } from "../support/long.ts";
+import { sharedFolder } from "../support/shared.ts";
 import { SmallDisk } from "../support/small-disk.ts";
 
 const MIB = 1024 ** 2;
@@ -104,21 +106,28 @@ longTest("a volume without a size fits into a small quota, beside its sandbox", 
 });
 
 longTest("a build fails beyond the quota, and its cache gives way", async () => {
-  const { call, quota, limit } = await customer("builder", 400);
+  const { call, quota, limit } = await customer("builder", 220);
+  // A stage from the template `web` would keep its disk, which is too small to exceed the quota.
+  const dir = await sharedFolder("demo-image", async (at) => {
+    await assembleDemoImage(at);
+  });
+  await limit({ image_paths: [dir] });
   const build = async (script: string) => {
     const steps = [{ type: "run", words: ["sh", "-c", script] }];
-    const request = { stages: [{ template: "web", steps }], cpu: "1", memory: "128Mi" };
+    const size = { cpu: "1", memory: "128Mi", writable_layer_size: "512Mi" };
+    const request = { stages: [{ image: `oci:${dir}:demo`, steps }], ...size };
     const { body } = await call(0, "POST", "/v1/templates/build", request);
     return String(body["job_id"]);
   };
-  const jobId = await build(`${write("/first", 8)}; busybox sleep 4; ${writeAndWait("/big", 44)}`);
+  const waiting = await build(writeAndWait("/first", 8));
   const { disk: before } = await waitFor("the build's guest", async () => {
     const { items } = (await admin(0, "GET", "/v1/storage")).body as StorageList;
-    const guest = items[0]?.largest?.objects.find(({ id }) => id === jobId);
+    const guest = items[0]?.largest?.objects.find(({ id }) => id === waiting);
     return (guest?.bytes ?? 0) > 8 * MIB && quota();
   });
   expect(before.builds).toBeGreaterThan(8 * MIB);
-  await limit({ max_disk_bytes: MIB });
+  await call(0, "POST", `/v1/jobs/${waiting}/cancel`, {});
+  const jobId = await build(writeAndWait("/big", 400));
   await expect
     .poll(async () => (await call(0, "GET", `/v1/jobs/${jobId}`)).body, SLOW)
     .toMatchObject({
@@ -126,7 +135,9 @@ longTest("a build fails beyond the quota, and its cache gives way", async () => 
       error_code: "quota_exceeded",
       error_message: expect.stringContaining("wrote beyond the disk quota"),
     });
-  expect((await quota()).used.disk_bytes).toBe(0);
+  expect((await quota()).used.disk_bytes).toBeLessThanOrEqual(220 * MIB);
+  const volume = await call(0, "POST", "/v1/volumes", { name: "all", size_bytes: 220 * MIB });
+  expect([volume.status, (await quota()).disk.builds]).toEqual([201, 0]);
 });
 
 longTest("a guest without a project is stopped in the reserve, and the others run on", async () => {

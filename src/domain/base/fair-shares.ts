@@ -118,7 +118,7 @@ export function findSurplus<T>(
 
 /**
  * Decides whether a project may take one more of something that cannot be taken away again, such
- * as an open transfer. A project never takes more than it leaves free, so later projects get a share.
+ * as an open transfer. A project never takes more than it leaves free for later projects.
  * @param own what the project has
  * @param used what all projects have together
  */
