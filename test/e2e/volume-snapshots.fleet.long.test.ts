@@ -68,7 +68,7 @@ it("takes snapshots of one moment while a sandbox writes, also over a kill of th
     "head -c 1000000 /dev/urandom > /tmp/x; for n in $(seq 100); do cat /tmp/x; done > /data/large",
   );
   await shell("writer", `(${COUNT}) >/dev/null 2>&1 & echo $! > /pid`);
-  await waitFor("a round", async () => (await shell("writer", "ls /data")).includes("count-49"));
+  await shell("writer", "until [ -e /data/count-49 ]; do sleep 0.1; done");
 
   const interrupted = a.request("POST", "/v1/volumes/data/snapshots", { name: "cut" });
   interrupted.catch(() => undefined);

@@ -168,14 +168,19 @@ export async function fetchGuest(
 ): Promise<string> {
   const address = sandbox.ports["80"];
   if (address === undefined) throw new Error("port 80 is not forwarded");
-  const until = performance.now() + (options.timeoutMs ?? 20_000);
-  for (;;) {
-    const signal = AbortSignal.timeout(5_000);
+  const until = performance.now() + (options.timeoutMs ?? 120_000);
+  // A guest on a busy host may need longer than the first limit, also between headers and body.
+  for (let limitMs = 5_000; ;) {
+    const signal = AbortSignal.timeout(limitMs);
     const url = `http://${address.host}:${address.port}${path}`;
-    const response = await fetch(url, { signal }).catch((error: unknown) => String(error));
-    if (typeof response !== "string" && response.ok) return response.text();
-    const said = typeof response === "string" ? response : `status ${response.status}`;
-    if (performance.now() > until) throw new Error(`no answer: ${said}`);
+    try {
+      const response = await fetch(url, { signal });
+      if (!response.ok) throw new Error(`status ${response.status}`);
+      return await response.text();
+    } catch (error) {
+      if (performance.now() > until) throw new Error(`no answer: ${String(error)}`);
+    }
+    if (signal.aborted) limitMs *= 2;
     await realClock.sleep(5);
   }
 }

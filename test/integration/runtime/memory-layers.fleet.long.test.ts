@@ -90,6 +90,8 @@ test("a disk that fills within a pause, resume or snapshot loses no sandbox", SL
       () => "failed",
     );
     await disk.free();
+    // A guest that has tried to write meanwhile is suspended until the driver finds space again.
+    await expect.poll(async () => (await on.driver.list()).filter(({ note }) => note)).toEqual([]);
     outcomes.add(`${name} ${outcome}`);
     return outcome === "done";
   };
