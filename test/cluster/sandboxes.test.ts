@@ -419,6 +419,17 @@ describe("a move", () => {
     });
   });
 
+  it("leaves a snapshot behind, which a rollback then delivers to the new node", async () => {
+    await own.start(1, template_id, "back");
+    const { snapshot_id } = await post(1, "/back/snapshots", {});
+    await post(1, "/back/move", { node: "node-0" });
+    await cluster.inSync();
+    expect(await post(2, "/back/rollback", { snapshot_id })).toMatchObject({ status: "READY" });
+    const found = await own.node(0).get("/v1/sandboxes/back");
+    expect(found).toMatchObject({ node_id: "node-0", snapshot_id });
+    await own.node(0).request("DELETE", "/v1/sandboxes/back");
+  });
+
   it("empties a drained node, and names what fits nowhere", async () => {
     const scoped = await own.build(0, "small", { distribution_scope: ["node-2"] });
     await cluster.inSync();

@@ -450,23 +450,26 @@ export async function startNode(
       request,
       CONTEXT,
     );
-  const snapshots = createSnapshots({
-    catalog,
-    records,
-    nodes,
-    sandboxes,
-    deletions: {
-      remove: async (id) => {
-        await records.update("template", id, (current) => {
-          if (current === undefined) throw new AppError("template_not_found");
-          return null;
-        });
-        return { template_id: id };
+  const snapshots = createSnapshots(
+    {
+      catalog,
+      records,
+      nodes,
+      sandboxes,
+      deletions: {
+        remove: async (id) => {
+          await records.update("template", id, (current) => {
+            if (current === undefined) throw new AppError("template_not_found");
+            return null;
+          });
+          return { template_id: id };
+        },
       },
+      clock,
+      random,
     },
-    clock,
-    random,
-  });
+    () => Promise.reject(new Error("there is no other node to deliver from")),
+  );
   const reads = createSnapshotReads({ catalog, records, nodes });
   await sandboxes.recover();
   await replicas.start();

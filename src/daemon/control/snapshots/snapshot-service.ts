@@ -31,7 +31,9 @@ export interface SnapshotServiceDeps extends CommitDeps {
 export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotService {
   const { jobs, filterId, refuseWhenDraining } = deps;
   const reads = createSnapshotReads(deps);
-  const operations = createSnapshots(deps);
+  const operations = createSnapshots(deps, (id, nodeId, context) =>
+    deliverSnapshot(deps, id, { nodes: [nodeId], request_id: deps.random.uuid() }, context),
+  );
   const copy = (id: string, { signal }: CallContext) => ensureCopies(deps, id, { signal });
   const toId = (reference: string): string => idOfSnapshot(deps.records, reference);
   return {

@@ -382,8 +382,19 @@ export class SnapshotsWorker {
     throw new AppError("job_interrupted", "the operation was interrupted: try again");
   }
 
-  async #fail(job: JobRecord, error: unknown): Promise<void> {
+  /** A job stays with the node that had its sandbox, and must not report that sandbox as gone. */
+  async #explainMove({ sandbox_id: id = "" }: JobRecord, error: unknown): Promise<unknown> {
+    if (!isAppError(error, "sandbox_not_found")) return error;
+    const { gate } = this.#deps.sandboxes;
+    (await gate.enter(id))();
+    const nodeId = gate.movedTo(id);
+    if (nodeId === undefined) return error;
+    return new AppError("move_in_progress", `sandbox ${id} has just moved to ${nodeId}: try again`);
+  }
+
+  async #fail(job: JobRecord, cause: unknown): Promise<void> {
     const { records, replicas, folders, templatesDir } = this.#deps;
+    const error = await this.#explainMove(job, cause);
     const id = job.resource_id;
     this.#say(job, "error", errorText(error));
     if (job.operation === "SNAPSHOT_CREATE") {

@@ -66,7 +66,7 @@ export interface Snapshots {
    * Resolves when the sandbox runs on the snapshot. After a failure the sandbox continues as
    * before.
    * @throws AppError like `create`; snapshot_not_found, snapshot_deleting, snapshot_foreign,
-   * wrong_status, template_has_no_ready_replica, restore_failed
+   * wrong_status, template_has_no_ready_replica, restore_failed, snapshot_not_delivered
    */
   rollback(
     sandboxId: string,
@@ -92,7 +92,11 @@ const sha256Hex = (text: string): string => createHash("sha256").update(text).di
 export const operationId = (requestId: string, caller?: Owned): string =>
   `op-${sha256Hex(qualifiedName(caller?.project, requestId)).slice(0, 24)}`;
 
-export function createSnapshots(deps: SnapshotDeps): Snapshots {
+/** @param deliver resolves when the node has the snapshot */
+export function createSnapshots(
+  deps: SnapshotDeps,
+  deliver: (id: string, nodeId: string, context: CallContext) => Promise<unknown>,
+): Snapshots {
   const { catalog, records, nodes, clock } = deps;
   const now = () => timestampNow(clock);
 
@@ -132,7 +136,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
   const submit = async (
     wanted: JobRecord,
     context: CallContext,
-    guard: (nodeId: string) => void,
+    guard: (nodeId: string) => void | Promise<void>,
   ): Promise<SnapshotOperation> => {
     const earlier = await records.read("job", wanted.job_id);
     if (earlier !== undefined) {
@@ -140,7 +144,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
       return operationEnd(deps, earlier, context);
     }
     const node_id = await nodeOfSandbox(deps, wanted.sandbox_id ?? "");
-    guard(node_id);
+    await guard(node_id);
     assertNoOther(records.list("job"), wanted);
     const job = { ...wanted, node_id };
     const written = await records.update("job", job.job_id, (current) => {
@@ -205,10 +209,18 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
         phase: "ROLLBACK_PREPARING",
         sandbox_id: sandboxId,
       });
-      return submit(job, context, (nodeId) => {
+      return submit(job, context, async (nodeId) => {
         assertNodeCapability(nodes.get(nodeId), "rollback");
         const sandbox = { sandbox_id: sandboxId, node_id: nodeId };
-        assertMayRollback(findSnapshot(records, id), sandbox, listReplicas(catalog, id));
+        const replicas = listReplicas(catalog, id);
+        try {
+          assertMayRollback(findSnapshot(records, id), sandbox, replicas);
+        } catch (error) {
+          // A sandbox that has moved, or was taken over, has left its snapshots behind.
+          const isElsewhere = replicas.some(({ status }) => status === "READY");
+          if (!isElsewhere || !isAppError(error, "template_has_no_ready_replica")) throw error;
+          await deliver(id, nodeId, context);
+        }
         assertWritable(nodeId, nodes.get(nodeId)?.storage);
       });
     },

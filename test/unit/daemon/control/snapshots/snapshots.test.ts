@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { AppError, CLUSTER } from "../../../../../src/domain/index.ts";
 import { CONTEXT, NODE, startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { waitFor } from "../../../../support/storage.ts";
@@ -155,6 +155,17 @@ describe("a snapshot of a running sandbox", () => {
         expect.objectContaining({ code: "snapshot_operation_not_found" }) as Error,
       );
     }
+  });
+
+  it("names the new node of a sandbox that has left before the snapshot began", async () => {
+    vi.spyOn(node.sandboxes, "running").mockImplementation((id) => {
+      node.sandboxes.gate.close([id]).open("b");
+      throw new AppError("sandbox_not_found");
+    });
+    await expect(create()).rejects.toMatchObject({
+      code: "move_in_progress",
+      message: "sandbox sb-1 has just moved to b: try again",
+    });
   });
 
   it("is refused for an unknown sandbox", async () => {
