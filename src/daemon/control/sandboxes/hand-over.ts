@@ -69,7 +69,9 @@ export class SandboxHandOver {
 
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
   read(idOrName: string): MovableRow {
-    const { id, info, row } = this.#context.registry.require(idOrName);
+    const sandbox = this.#context.registry.require(idOrName);
+    const { id, info, row } = sandbox;
+    sandbox.assertNotStopping();
     if (info.status === "STARTING") {
       throw new AppError("wrong_status", `sandbox ${id} is STARTING: move it when it runs`);
     }

@@ -129,7 +129,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     },
     async stop(id, request) {
       const before = get(id);
-      await stopSandbox(deps, before, request);
+      await sandboxes.whileStopping(before.sandbox_id, (info) => stopSandbox(deps, info, request));
       // With `delete_when`, it may be between the two lists.
       const after = [...sandboxes.list([before.sandbox_id]), ...sandboxes.ended()];
       const found = after.find(({ sandbox_id }) => sandbox_id === before.sandbox_id);

@@ -79,7 +79,7 @@ export class SandboxSleep implements Reclaimer {
     const { sleep } = driver;
     if (sleep === undefined || sandbox.operation !== undefined) return;
     await sandbox.run("sleep", async (signal) => {
-      if ((await this.#idle.readIdleMs(sandbox)) < idleMs) return;
+      if (sandbox.stops > 0 || (await this.#idle.readIdleMs(sandbox)) < idleMs) return;
       const save = async () => {
         signal.throwIfAborted();
         await sandbox.commit({ type: "fall_asleep" });

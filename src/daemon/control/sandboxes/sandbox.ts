@@ -76,6 +76,15 @@ const INTERRUPTED_BY = {
 
 export type Operation = keyof typeof INTERRUPTED_BY;
 
+/** These would save or replace a guest whose processes a stop is ending. */
+const REFUSED_DURING_STOP: readonly Operation[] = [
+  "pause",
+  "fork",
+  "snapshot",
+  "rollback",
+  "resize",
+];
+
 /** Measurements that hold only for one state and one process. */
 interface Readings {
   /** `diskBytes` was measured in this state. */
@@ -108,6 +117,8 @@ export class Sandbox implements SandboxModel {
   /** When the sandbox's time is over: as its row says, and by the monotonic clock. */
   deadline: { readonly at?: string; readonly monotonic: number } | undefined;
   readonly idleTimer: IdleTimer;
+  /** Counts the requests that are stopping the guest. They leave the lock free for its exit. */
+  stops = 0;
   /** The sandbox was started by a driver that this daemon does not use now. */
   isForeign = false;
   /** A process that has exited while the sandbox was arriving. */
@@ -179,6 +190,12 @@ export class Sandbox implements SandboxModel {
     throw new AppError("wrong_status", what + why);
   }
 
+  /** @throws AppError wrong_status */
+  assertNotStopping(): void {
+    if (this.stops === 0 || this.info.status !== "RUNNING") return;
+    throw new AppError("wrong_status", `sandbox ${this.id} is being stopped`);
+  }
+
   /**
    * Runs an operation after the earlier operations have ended; at once if there are none.
    * @throws AppError sandbox_not_found if the sandbox is gone by then, daemon_draining
@@ -188,6 +205,7 @@ export class Sandbox implements SandboxModel {
       if (this.info.status === "DELETED") throw notFoundError(this.id);
       // A move gives up the lock without a decision only when the daemon stops.
       if (this.state.kind === "leaving") throw movingError(this.id);
+      if (REFUSED_DURING_STOP.includes(operation)) this.assertNotStopping();
       if (INTERRUPTED_BY[operation].length > 0) this.#parent.closing.throwIfAborted();
       return work(signal);
     });

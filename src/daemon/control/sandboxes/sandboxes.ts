@@ -153,6 +153,14 @@ export class Sandboxes {
     });
   }
 
+  /** Waits for earlier operations, and keeps later operations from saving or moving the guest. */
+  async whileStopping(id: string, stop: (info: SandboxInfo) => Promise<void>): Promise<void> {
+    const sandbox = this.#registry.require(id);
+    void sandbox.interrupt("use");
+    await sandbox.run("update", async () => sandbox.stops++);
+    await stop(sandbox.info).finally(() => sandbox.stops--);
+  }
+
   /**
    * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused
    * sandbox with `auto_resume`.

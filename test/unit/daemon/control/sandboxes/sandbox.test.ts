@@ -66,6 +66,27 @@ async function expectGone(id: string): Promise<void> {
   expect(setup.node.refs.active({ sandboxId: id })).toEqual([]);
 }
 
+describe("a stop", () => {
+  it("waits for a pause that is under way", async () => {
+    const pausing = sandboxes.lifecycle.pause("sb-1", {});
+    const stop = vi.fn(() => Promise.resolve());
+    await Promise.all([pausing, sandboxes.whileStopping("sb-1", stop)]);
+    expect(stop).toHaveBeenCalledWith(expect.objectContaining({ status: "PAUSED" }));
+  });
+
+  it("keeps its guest from being saved or moved, until the stop has ended", async () => {
+    const { open, reached, wait } = barrier();
+    const stopping = sandboxes.whileStopping("sb-1", wait);
+    await reached;
+    await expect(sandboxes.lifecycle.pause("sb-1", {})).rejects.toThrow("is being stopped");
+    await expect(sandboxes.fork("sb-1", {})).rejects.toThrow("is being stopped");
+    expect(() => sandboxes.handOver.read("sb-1")).toThrow("is being stopped");
+    open();
+    await stopping;
+    expect(await sandboxes.lifecycle.pause("sb-1", {})).toMatchObject({ status: "PAUSED" });
+  });
+});
+
 describe("a deletion during a start", () => {
   it("aborts the start with an error that no scheduler repeats, and is recorded", async () => {
     const { reached, wait } = barrier();
