@@ -145,3 +145,16 @@ describe("a sandbox whose other side stays down", () => {
     await expectOneOwner();
   });
 });
+
+it("a move says that its sandbox is gone when that is deleted during the first round", async () => {
+  const { source, target } = findSides();
+  // The target cannot fetch anything before the deletion.
+  target.signal("SIGSTOP");
+  const moving = move();
+  await waitFor("the preview", () => hasPrefix(source, `.move-${ID}`));
+  expect((await source.request("DELETE", `/v1/sandboxes/${ID}`)).status).toBe(204);
+  expect((await source.request("DELETE", "/v1/volumes/data")).status).toBe(204);
+  target.signal("SIGCONT");
+  expect((await moving).body).toMatchObject({ code: "sandbox_not_found" });
+  await expect.poll(() => inspect(target), { timeout: SETTLE_MS }).toEqual(EMPTY);
+});

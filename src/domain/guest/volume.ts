@@ -1,5 +1,6 @@
 /** Volumes: named folders of a node that outlive its sandboxes. */
 import { z } from "zod";
+import { qualifiedName } from "../access/ownership.ts";
 import { AppError } from "../base/errors.ts";
 
 const GIB = 1024 ** 3;
@@ -175,13 +176,18 @@ export function assertVolumeFree(
 
 /** @throws AppError snapshot_not_found */
 export function findVolumeSnapshot<T extends { readonly name: string }>(
-  volume: { readonly name: string; readonly snapshots?: readonly T[] | undefined },
+  volume: {
+    readonly name: string;
+    readonly project?: string | undefined;
+    readonly snapshots?: readonly T[] | undefined;
+  },
   name: string,
 ): T {
   const found = volume.snapshots?.find((one) => one.name === name);
   if (found !== undefined) return found;
   const what = `volume ${volume.name} has no snapshot ${JSON.stringify(name)}`;
-  throw new AppError("snapshot_not_found", what);
+  const hint = `list them: templatecenter volume snapshot list ${qualifiedName(volume.project, volume.name)}`;
+  throw new AppError("snapshot_not_found", what, { meta: { hint } });
 }
 
 export interface VolumeSizes {

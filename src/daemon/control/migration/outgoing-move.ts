@@ -70,7 +70,8 @@ export class OutgoingMove {
     const known = filterNodes(this.#deps, this.#first, order);
     if (known.fitting.length === 0) throw noTargetError(label, known.obstacles);
     try {
-      return await this.#switch(await this.#findTarget(order));
+      const move = await this.#findTarget(order).catch((error: unknown) => this.#explain(error));
+      return await this.#switch(move);
     } catch (error) {
       const { to, move_id } = this.move ?? {};
       // The target also gives up by itself when it hears nothing.
@@ -79,6 +80,14 @@ export class OutgoingMove {
     } finally {
       await this.#exported?.release();
     }
+  }
+
+  /** Previews are read without a lock, so another request may have taken their files away. */
+  #explain(error: unknown): Promise<never> {
+    return this.#locked(async (subject) => {
+      const isResumed = !this.#isRunning(this.#first) && this.#isRunning(subject);
+      throw isResumed ? resumedError(identify(subject).label) : error;
+    });
   }
 
   /** Sends the previews to the first node that takes them. */
@@ -102,7 +111,7 @@ export class OutgoingMove {
           client.call(to, "cancel", { move_id: move.move_id }).catch(() => undefined);
           // The files that were offered are the guest's again, so no node can fetch them.
           if (!this.#isRunning(preview.subject) && this.#isRunning(this.#read())) {
-            throw new AppError("move_failed", `${label} was resumed during its move: try again`);
+            throw resumedError(label);
           }
           obstacles.unshift(toObstacle(to, error));
           break;
@@ -247,6 +256,9 @@ function toObstacle(nodeId: string, error: unknown): AppError {
   const code = isAppError(error) && error.code !== "internal" ? toErrorCode(error) : "move_failed";
   return new AppError(code, text.includes(nodeId) ? text : `node ${nodeId}: ${text}`);
 }
+
+const resumedError = (label: string): AppError =>
+  new AppError("move_failed", `${label} was resumed during its move: try again`);
 
 const undecidedError = ({ from, to }: MoveTicket, subject: MoveSubject): AppError =>
   new AppError(

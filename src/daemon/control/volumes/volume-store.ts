@@ -271,11 +271,19 @@ export class Volumes {
 
   async #fill(volume: StoredVolume, from: string): Promise<void> {
     const path = this.imagePath(volumeKey(volume));
-    await this.assertIntact(from);
-    await this.#images.replace(path, async (to) => {
-      await this.copyImage(from, to);
-      await this.#images.grow(to, volume.size_bytes);
-    });
+    try {
+      await this.assertIntact(from);
+      await this.#images.replace(path, async (to) => {
+        await this.copyImage(from, to);
+        await this.#images.grow(to, volume.size_bytes);
+      });
+    } catch (error) {
+      if (this.list().some((one) => imageNames(one).includes(from))) throw error;
+      // A new volume does not hold its source, so that several can be made at once.
+      this.#damage.delete(this.imagePath(from));
+      const what = `the snapshot ${from} was deleted or moved while it was being copied`;
+      throw new AppError("volume_busy", what);
+    }
     this.#damage.delete(path);
   }
 

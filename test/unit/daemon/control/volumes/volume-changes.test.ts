@@ -119,7 +119,10 @@ test("a refused request changes nothing, and says why", async () => {
     service.create({ name: "copy", from, size_bytes }, context);
   await expect(resize(32 * MIB)).rejects.toThrow("has 64.0 MiB, and cannot shrink");
   await expect(snapshot("one")).rejects.toThrow("volume data has a snapshot one");
-  await expect(rollback("two")).rejects.toThrow('volume data has no snapshot "two"');
+  await expect(rollback("two")).rejects.toMatchObject({
+    message: 'volume data has no snapshot "two"',
+    meta: { hint: "list them: templatecenter volume snapshot list data" },
+  });
   await expect(copy("data:one", 32 * MIB)).rejects.toThrow("needs at least 64.0 MiB");
   await expect(copy("none:one")).rejects.toMatchObject({ code: "volume_not_found" });
   limits = { quota: 64 * MIB + used_bytes, free: Infinity };
@@ -136,6 +139,19 @@ test("a refused request changes nothing, and says why", async () => {
   await expect(resize(128 * MIB)).rejects.toThrow("sandbox box is starting with the volume");
   sandboxes = [];
   expect(await service.list()).toEqual({ items: [before] });
+});
+
+test("a snapshot that is deleted while a volume is made from it does not count as damaged", async () => {
+  const { volumes, service } = await start({
+    async check(path) {
+      if (path.includes("data:one")) await service.deleteSnapshot("data", "one", context);
+      await realImages.check(path);
+    },
+  });
+  await service.createSnapshot("data", { name: "one" }, context);
+  const creating = service.create({ name: "copy", from: "data:one" }, context);
+  await expect(creating).rejects.toThrow("the snapshot data:one was deleted or moved");
+  expect([volumes.listDamage(), volumes.has("copy")]).toEqual([[], false]);
 });
 
 test("a volume is kept from sandboxes and requests while it is copied", async () => {
