@@ -7,6 +7,7 @@ import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
 import { startCopyRepair } from "../control/snapshots/copy-repair.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
+import { dropForgottenProgress } from "../control/templates/progress.ts";
 import { RESYNC_MS, RETRY, type WorkQueue } from "../control/work/work-queue.ts";
 import { startRemovedNodes } from "../control/cluster/removed-nodes.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
@@ -88,7 +89,10 @@ export async function startWorkers(
     queues.every("move-cleanup", RESYNC_MS, () => moves.sweep()),
     queues.every("retention", 60_000, () => control.retention.pass()),
     queues.every("old-jobs", 60_000, () => trimJobs(records)),
-    queues.every("old-job-logs", 60_000, () => state.jobLog.dropForgotten()),
+    queues.every("old-job-logs", 60_000, async () => {
+      await state.jobLog.dropForgotten();
+      await dropForgottenProgress(state);
+    }),
     queues.every("old-audit-rows", 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
   );
 }

@@ -9,6 +9,7 @@ import {
   type ResolvedImage,
   type RootfsBuildProgress,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Facts } from "../records/records.ts";
 
 export interface ProgressReporter {
@@ -100,4 +101,16 @@ export function createProgress(deps: {
       ended = true;
     },
   };
+}
+
+/** A job may be deleted while this node is starting, or before its last progress is written. */
+export async function dropForgottenProgress({
+  catalog,
+  records,
+  facts,
+}: NodeDeps<"catalog" | "records" | "facts">): Promise<void> {
+  for (const { id } of [...catalog.list("job-progress", { owner: facts.nodeId })]) {
+    if (records.get("job", id) !== undefined) continue;
+    await facts.put("job-progress", id, undefined, { sync: false });
+  }
 }

@@ -114,20 +114,21 @@ export function createTemplateEdits(
   return {
     async rename(idOrName, name, context) {
       const { template_id: id } = templates.get(idOrName);
-      const {
-        kind,
-        project,
-        display_name: before = "",
-      } = records.get("template", id) ?? absent(records, id);
+      const { kind, project } = records.get("template", id) ?? absent(records, id);
       // Several snapshots may have the same name.
       if (kind === "snapshot") return edit(deps, id, () => ({ display_name: name }));
       if (name !== "") {
         assertName(name, "/alias");
         await takeName(records, id, newChange(deps, qualifiedName(project, name), context));
       }
-      const edited = await edit(deps, id, () => ({ display_name: name }));
+      let before = "";
+      // A simultaneous rename may have changed the name since it was read.
+      const edited = await edit(deps, id, ({ display_name: current = "" }) => {
+        if (current !== name) before = current;
+        return { display_name: name };
+      });
       const oldTag = qualifiedName(project, before);
-      if (before !== "" && before !== name && ownsName(records.get("tag", oldTag), id)) {
+      if (before !== "" && ownsName(await records.read("tag", oldTag), id)) {
         await releaseName(records, oldTag, now(deps));
       }
       return edited;

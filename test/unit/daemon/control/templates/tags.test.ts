@@ -240,6 +240,11 @@ describe("a display name", () => {
     expect([named("tpl-1"), named("tpl-2")].sort()).toEqual(["", "web"]);
   });
 
+  it("is the template's only name after two concurrent renames of that template", async () => {
+    await Promise.all(["one", "two"].map((name) => edits.rename("tpl-1", name, me)));
+    expect(tags.list().items.map(({ name }) => name)).toEqual([named("tpl-1")]);
+  });
+
   it("can be changed and removed, and does not return to an older build", async () => {
     await built("tpl-1", "2026-01-01T00:01:00Z");
     await built("tpl-2", "2026-01-01T00:02:00Z");
