@@ -8,41 +8,44 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import type { Row } from "../support/daemon.ts";
+import type { Row, TestDaemon } from "../support/daemon.ts";
 import { e2bCli, installCli } from "../support/e2b-cli.ts";
 import { makeDomain, type TestDomain } from "../support/e2b-domain.ts";
 import { getTokens } from "../support/e2b-node.ts";
 import { evaluateSdk, installSdk } from "../support/e2b-sdk.ts";
-import { GuestPair } from "../support/guest-pair.ts";
+import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
 import { runWithHttpx } from "../support/httpx.ts";
 import { longCases, longTest } from "../support/long.ts";
 
 let domain: TestDomain;
-let pair: GuestPair;
+let nodes: Record<Mode, TestDaemon>;
 let template: string;
 
 beforeAll(async () => {
   domain = makeDomain();
   const secure = { env: domain.daemonEnv, ca: domain.ca };
-  [pair] = await Promise.all([
-    GuestPair.make((index) => (index === 1 ? secure : {})),
-    installCli(),
-  ]);
+  const [{ daemon, templateId }] = await Promise.all([startWebDaemon([], secure), installCli()]);
+  template = templateId;
+  nodes = { domain: daemon, address: await startMember(daemon, NODE_IDS.address) };
   // The short run only needs sandboxes on the node that the address does not lead to.
-  template = await pair.template("web", [...longCases([0]), 1]);
+  for (const node of longCases([NODE_IDS.address])) {
+    const request = { distribution_scope: [node] };
+    const { body } = await daemon.request("POST", "/v1/templates/web/redo", request);
+    expect(await nodes.address.ended(String(body["job_id"]))).toMatchObject({ status: "READY" });
+  }
 });
 afterAll(async () => {
-  await pair.remove();
+  await Promise.all(Object.values(nodes).map((node) => node.remove()));
   domain.remove();
 });
 
 const KEY = { E2B_API_KEY: `e2b_${"0".repeat(40)}` };
-const MODES = { address: 0, domain: 1 } as const;
-type Mode = keyof typeof MODES;
+const NODE_IDS = { address: "b", domain: "a" } as const;
+type Mode = keyof typeof NODE_IDS;
 
-const getPort = (mode: Mode) => new URL(pair.node(MODES[mode]).url).port;
+const getPort = (mode: Mode) => new URL(nodes[mode].url).port;
 function sdkEnvironment(mode: Mode): Record<string, string> {
-  const { url } = pair.node(0);
+  const { url } = nodes.address;
   return mode === "domain"
     ? { ...KEY, ...domain.env(getPort(mode)) }
     : { ...KEY, E2B_API_URL: `${url}/e2b`, E2B_SANDBOX_URL: url };
@@ -53,11 +56,11 @@ const sdk = (mode: Mode, body: string): Promise<unknown> =>
 /** Starts sandboxes until the scheduler puts one on the mode's node. */
 async function create(mode: Mode): Promise<string> {
   const code = `return (await Sandbox.create("web", { timeoutMs: 600_000 })).sandboxId`;
-  const node = pair.node(MODES[mode]);
+  const node = nodes[mode];
   const elsewhere: string[] = [];
   for (;;) {
     const id = String(await sdk(mode, code));
-    if ((await node.get(`/v1/sandboxes/${id}`))["node_id"] === `pair-${MODES[mode]}`) {
+    if ((await node.get(`/v1/sandboxes/${id}`))["node_id"] === NODE_IDS[mode]) {
       for (const other of elsewhere) await node.request("DELETE", `/v1/sandboxes/${other}`);
       return id;
     }
@@ -242,7 +245,7 @@ describe.each<Mode>(["address", ...longCases(["domain"])])("by %s", (mode) => {
 longTest(
   "Python's httpx sends a request over HTTP/2 while a command's stream is open",
   async () => {
-    const { id, envdToken } = await getTokens(pair.node(1), await create("domain"));
+    const { id, envdToken } = await getTokens(nodes.domain, await create("domain"));
     const script = `
 import json, ssl, struct, sys, httpx
 url, ca, sandbox, token = sys.argv[1:]
@@ -257,7 +260,7 @@ with client.stream("POST", "/process.Process/Start", content=frame, headers={"co
     listed = client.post("/process.Process/List", json={})
     print(listed.http_version, len(listed.json()["processes"]))
 `;
-    expect(await runWithHttpx(script, [pair.node(1).url, domain.ca, id, envdToken])).toBe(
+    expect(await runWithHttpx(script, [nodes.domain.url, domain.ca, id, envdToken])).toBe(
       "HTTP/2 1\n",
     );
   },
@@ -268,7 +271,7 @@ it("the README's lines work as they are", async () => {
   const [, part = ""] = /## With E2B's SDK[^]*?```sh\n([^]*?)```/.exec(readme) ?? [];
   const lines = part
     .replace("npm install e2b\n", "")
-    .replaceAll("http://127.0.0.1:7330", pair.node(0).url);
+    .replaceAll("http://127.0.0.1:7330", nodes.address.url);
   const cwd = await installSdk();
   const path = `${join(cwd, "node_modules", `node-linux-${process.arch}`, "bin")}:${process.env["PATH"]}`;
   const { stdout } = await promisify(execFile)("sh", ["-ec", lines], {

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { installSdk } from "./e2b-sdk.ts";
+import { compileCache, installSdk } from "./e2b-sdk.ts";
 import { npmEnvironment } from "./npm.ts";
 
 const run = promisify(execFile);
@@ -33,7 +33,14 @@ export async function e2bCli(
   const node = join(sdk, "node_modules", `node-linux-${process.arch}`, "bin/node");
   const main = join(dir, "node_modules/@e2b/cli/dist/index.js");
   // Its home has no login of whoever runs the tests.
-  const own = { ...process.env, HOME: dir, NO_UPDATE_NOTIFIER: "1", NO_COLOR: "1", ...env };
+  const own = {
+    ...process.env,
+    HOME: dir,
+    NO_UPDATE_NOTIFIER: "1",
+    NO_COLOR: "1",
+    ...compileCache(dir),
+    ...env,
+  };
   return new Promise((resolve) => {
     const child = execFile(
       node,

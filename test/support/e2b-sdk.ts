@@ -47,6 +47,9 @@ async function install(): Promise<string> {
   return dir;
 }
 
+/** Tests start the clients dozens of times, and compiling them takes much of each start. */
+export const compileCache = (dir: string) => ({ NODE_COMPILE_CACHE: join(dir, "compiled") });
+
 export interface SdkRun {
   readonly code: number | string;
   readonly stdout: string;
@@ -68,7 +71,7 @@ export async function runSdk(
   return new Promise((resolve) => {
     const options = {
       cwd: dir,
-      env: { ...process.env, ...env },
+      env: { ...process.env, ...compileCache(dir), ...env },
       timeout: timeoutMs,
       maxBuffer: 64 * 1_048_576,
     };
