@@ -2,8 +2,8 @@
 // npm run test:release -- [GROUP…]
 import { spawnSync } from "node:child_process";
 
-/** Each group is the script `test:GROUP`. `all` includes the tests of packages and the fleet. */
-const GROUPS = ["all", "bucket", "upgrade", "kvm", "hosts"];
+/** Each group is the script `test:GROUP`. `all` includes the groups packages, fleet and mutants. */
+const GROUPS = ["all", "model", "bucket", "upgrade", "kvm", "hosts"];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : GROUPS;
 const unknown = wanted.filter((name) => !GROUPS.includes(name));

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { waitFor } from "../support/daemon.ts";
 import { sandboxBase, growth, type Use } from "./checks.ts";
-import { Dice } from "./dice.ts";
+import { Dice } from "../support/dice.ts";
 import { FAULTS, type FaultName } from "./faults.ts";
 import { weigh, type Fleet, type Host } from "./fleet.ts";
 import { ABSENT, Ledger, PRESENT } from "./ledger.ts";

@@ -9,7 +9,7 @@ import { TestDaemon, waitFor, type Job } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 import { assembleOciLayout } from "../support/oci-image.ts";
 import { ALLOWED, growth, violations } from "./checks.ts";
-import { Dice } from "./dice.ts";
+import { Dice } from "../support/dice.ts";
 import { FAULT_NAMES, flipBit, isFatal } from "./faults.ts";
 import { HOSTS, WatchedDaemon, weigh, weighedExecutable } from "./fleet.ts";
 import { ABSENT, Ledger, PRESENT } from "./ledger.ts";

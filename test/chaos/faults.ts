@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { processesBelow, waitFor } from "../support/daemon.ts";
 import { dataRanges } from "../support/sparse.ts";
-import type { Dice } from "./dice.ts";
+import type { Dice } from "../support/dice.ts";
 import type { Fleet, Host } from "./fleet.ts";
 import { babble } from "./garbage.ts";
 import type { Ledger } from "./ledger.ts";
@@ -179,9 +179,12 @@ const lostSandboxes: Fault = async (scene) => {
 
 export const FAULTS = { ...SURVIVED, ...FATAL, "lost-sandboxes": lostSandboxes };
 export type FaultName = keyof typeof FAULTS;
-const allExcept = (left: FaultName) =>
-  (Object.keys(FAULTS) as FaultName[]).filter((name) => name !== left);
+const allExcept = (...left: FaultName[]) =>
+  (Object.keys(FAULTS) as FaultName[]).filter((name) => !left.includes(name));
 export const FAULT_NAMES = allExcept("lost-sandboxes");
-/** A guest that has the damaged file as its image would rightly read wrong bytes. */
-export const GUEST_FAULT_NAMES = allExcept("flipped-chunk");
+/**
+ * A guest that has a flipped chunk in its image would rightly read wrong bytes. The model-based
+ * test kills daemons beside real guests, with exact checks.
+ */
+export const GUEST_FAULT_NAMES = allExcept("flipped-chunk", "kill");
 export const isFatal = (name: FaultName): boolean => !(name in SURVIVED);

@@ -9,7 +9,7 @@ import { MESSAGES, PIPES, PROTOCOLS } from "../../src/gossip/libp2p/protocols.ts
 import { TestCluster } from "../support/cluster.ts";
 import type { Row } from "../support/daemon.ts";
 import { frame, rawPeer } from "../support/raw-peer.ts";
-import type { Dice } from "./dice.ts";
+import type { Dice } from "../support/dice.ts";
 import type { Host } from "./fleet.ts";
 
 const REQUEST = 1;

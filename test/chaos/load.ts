@@ -1,5 +1,5 @@
 /** What users do during a campaign, and the checks that follow from it. */
-import type { Dice } from "./dice.ts";
+import type { Dice } from "../support/dice.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Requests } from "./requests.ts";

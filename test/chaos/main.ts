@@ -16,7 +16,7 @@ const USAGE = `npm run chaos -- [options]: five real daemons under load and faul
   --seed S       a whole number that decides the faults (default: a random one)
   --faults A,B   only these of ${FAULT_NAMES.join(", ")}
   --guests       real guests, which move, pause durably and read their images on demand;
-                 with the fault lost-sandboxes instead of flipped-chunk`;
+                 with the fault lost-sandboxes instead of flipped-chunk and kill`;
 
 function readOptions() {
   const text = { type: "string" } as const;

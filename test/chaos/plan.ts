@@ -1,5 +1,5 @@
 /** Derives the faults of each round from the seed alone. */
-import type { Dice } from "./dice.ts";
+import type { Dice } from "../support/dice.ts";
 import { isFatal, type FaultName } from "./faults.ts";
 import { HOSTS } from "./fleet.ts";
 

@@ -1,7 +1,7 @@
 /** Sends the users' requests, counts the responses, and says what each one promises. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Row } from "../support/daemon.ts";
-import type { Dice } from "./dice.ts";
+import type { Dice } from "../support/dice.ts";
 import type { Fleet, Host } from "./fleet.ts";
 import type { Outcome } from "./ledger.ts";
 

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { assembleOciLayout } from "../support/oci-image.ts";
 import { violations } from "./checks.ts";
-import type { Dice } from "./dice.ts";
+import type { Dice } from "../support/dice.ts";
 import type { Fleet, Host } from "./fleet.ts";
 import { ABSENT, PRESENT, type Ledger, type Outcome } from "./ledger.ts";
 import type { Load, LoadDeps } from "./load.ts";

@@ -1,11 +1,8 @@
 import { expect, it } from "vitest";
-import { CUBE_API_ROUTES } from "../../../../../src/daemon/http/cube-api/cube-api.ts";
-import { CUBE_ROUTES } from "../../../../../src/daemon/http/cube/cube.ts";
-import { E2B_ROUTES } from "../../../../../src/daemon/http/e2b/e2b.ts";
 import { createProjectServices } from "../../../../../src/daemon/http/scope/project-services.ts";
-import { ROUTES } from "../../../../../src/daemon/http/v1/all.ts";
 import { createFakeService } from "../../../../support/fake-http-service.ts";
 import { FOREIGN_ROUTES } from "../../../../support/foreign-routes.ts";
+import { SERVED_ROUTES } from "../../../../support/served-routes.ts";
 
 const HOW_TO_ADD = `Each route needs a row in test/support/foreign-routes.ts, which says what a token of one project
 gets when it asks for another project's objects:
@@ -15,20 +12,13 @@ gets when it asks for another project's objects:
 A project's token gets 403 from every service method that src/daemon/http/scope/ does not offer: add
 yours there if projects need it. test/e2e/projects.test.ts sends the rows. Routes without a row`;
 
-const served = [
-  ...ROUTES.map(({ spec }) => spec),
-  ...E2B_ROUTES.map((route) => ({ ...route, path: `/e2b${route.path}` })),
-  ...CUBE_API_ROUTES.map((route) => ({ ...route, path: `/cubeapi${route.path}` })),
-  ...CUBE_ROUTES,
-].map(({ method, path }) => `${method.toUpperCase()} ${path}`);
-
 it("has a row for every route of every dialect", () => {
-  const missing = served.filter((route) => !Object.hasOwn(FOREIGN_ROUTES, route));
+  const missing = SERVED_ROUTES.filter((route) => !Object.hasOwn(FOREIGN_ROUTES, route));
   expect(missing, HOW_TO_ADD).toEqual([]);
 });
 
 it("has no row for a route that is gone", () => {
-  expect(Object.keys(FOREIGN_ROUTES).filter((route) => !served.includes(route))).toEqual([]);
+  expect(Object.keys(FOREIGN_ROUTES).filter((route) => !SERVED_ROUTES.includes(route))).toEqual([]);
 });
 
 it("refuses a project every service and method that nobody has scoped", () => {

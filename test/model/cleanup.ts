@@ -1,0 +1,102 @@
+/** The end of a sequence: everything is deleted, and files, processes and rows must be gone. */
+import { cp, readdir, readFile, rm } from "node:fs/promises";
+import { join, relative } from "node:path";
+import { FACT_KINDS, RECORD_KINDS, type LocalTableName } from "../../src/domain/index.ts";
+import { openCatalog } from "../../src/storage/index.ts";
+import { processesBelow } from "../support/daemon.ts";
+import { realClock, recordedLog } from "../support/storage.ts";
+import type { Cluster } from "./cluster.ts";
+import { awaitAgreement } from "./finding.ts";
+import { fallsAsleep, NODES } from "./model.ts";
+import type { Operation, Runner } from "./operation.ts";
+import { readFile as readGuestFile } from "./operations/files.ts";
+import { deleteSandbox, resumeSandbox } from "./operations/sandboxes.ts";
+import { deleteSnapshot } from "./operations/snapshots.ts";
+import { deleteTemplate, toggleProtection } from "./operations/templates.ts";
+import { deleteUpload } from "./operations/uploads.ts";
+import { deleteVolume } from "./operations/volumes.ts";
+import { deleteWebhook } from "./operations/webhooks.ts";
+
+export async function deleteEverything(runner: Runner): Promise<void> {
+  const { sandboxes, sources, volumes, uploads, webhooks } = runner.model;
+  for (const sandbox of Object.values(sandboxes)) {
+    // This is the last opportunity to compare what was saved.
+    if (sandbox.status === "PAUSED") await runner.perform(resumeSandbox, sandbox.key);
+    if (fallsAsleep(sandbox)) await runner.perform(readGuestFile, sandbox.key);
+    await runner.perform(deleteSandbox, sandbox.key);
+  }
+  for (const { key, kind, isProtected } of Object.values(sources)) {
+    if (isProtected) await runner.perform(toggleProtection, key);
+    await runner.perform(kind === "snapshot" ? deleteSnapshot : deleteTemplate, key);
+  }
+  const deleteAll = async (table: object, operation: Operation) => {
+    for (const key of Object.keys(table)) await runner.perform(operation, key);
+  };
+  await deleteAll(volumes, deleteVolume);
+  await deleteAll(uploads, deleteUpload);
+  await deleteAll(webhooks, deleteWebhook);
+}
+
+/** What a node keeps on purpose after all objects are gone. */
+const KEPT: Readonly<Record<string, RegExp>> = {
+  "the catalog, whose rows are compared": /^file catalog\//,
+  "base snapshots and fetched bases, for an hour": /^file (sandboxes\/\.)?bases\//,
+  "results of build steps, for later builds": /^file builds\//,
+  "failed operations, among the latest jobs": /^entry job op-.* FAILED$/,
+  "deleted sandboxes, for a day": /^(row setting ended-sandbox|file ended)\//,
+  "events, usage and graphs": /^(row setting (sandbox-event\/|usage[/-])|file history\/)/,
+  "one row for each member": /^(entry session |row setting audit-noted\/)/,
+  "revoked tokens, and the names of deleted projects": /^entry cluster (token|project)-/,
+  "outboxes of deleted templates, until the next sweep": /^entry cluster outbox-/,
+  "single values of the node": /^row setting [^/]+$/,
+  "the cache of on-demand images": /^file artifacts\/chunks\//,
+};
+
+/** The other tables are histories, or belong to the protocols between members. */
+const TABLES: readonly LocalTableName[] = ["sandbox", "driver-snapshot", "setting"];
+
+/** Reads a copy of the catalog, because the daemon has the lock of the original. */
+async function readRows(dataDir: string): Promise<string[]> {
+  const dir = `${dataDir}-catalog`;
+  await rm(dir, { recursive: true, force: true });
+  await cp(join(dataDir, "catalog"), dir, { recursive: true });
+  const catalog = await openCatalog({ dir, log: recordedLog(), clock: realClock });
+  try {
+    const entries = [...RECORD_KINDS, ...FACT_KINDS].flatMap((kind) => [...catalog.list(kind)]);
+    const rows = entries.map(({ kind, id, owner, value = {} }) =>
+      ["entry", kind, id, "of", owner, "status" in value ? String(value.status) : ""].join(" "),
+    );
+    for (const table of TABLES) {
+      for await (const [key] of catalog.table(table).range()) rows.push(`row ${table} ${key}`);
+    }
+    return rows;
+  } finally {
+    await catalog.close();
+  }
+}
+
+/** Lists the files, processes and rows of all nodes, without those that are kept on purpose. */
+export async function readRemains({ daemons, buildBases }: Cluster): Promise<string[]> {
+  const remains: string[] = [];
+  for (const [node, { dataDir }] of daemons) {
+    const found = await readRows(dataDir);
+    for (const entry of await readdir(dataDir, { recursive: true, withFileTypes: true })) {
+      const path = relative(dataDir, join(entry.parentPath, entry.name));
+      if (!entry.isDirectory()) found.push(`file ${path}`);
+    }
+    for (const pid of await processesBelow(dataDir)) {
+      found.push(`process ${(await readFile(`/proc/${pid}/cmdline`, "utf8")).replace(/\0/g, " ")}`);
+    }
+    const isKept = (text: string) =>
+      Object.values(KEPT).some((pattern) => pattern.test(text)) ||
+      buildBases.some((base) => text.includes(base));
+    remains.push(...found.filter((text) => !isKept(text)).map((text) => `${node}: ${text}`));
+  }
+  return remains;
+}
+
+export const awaitNoRemains = (cluster: Cluster, atStart: readonly string[]): Promise<void> =>
+  awaitAgreement("left over", async () => {
+    await cluster.api(NODES[0]).send("POST /v1/gc");
+    return (await readRemains(cluster)).filter((text) => !atStart.includes(text));
+  });

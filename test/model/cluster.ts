@@ -1,0 +1,123 @@
+/** Three real daemons on loopback, and what can happen to their hosts. */
+import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { TestDaemon } from "../support/daemon.ts";
+import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
+import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
+import { Client, type Api } from "./client.ts";
+import { awaitAgreement } from "./finding.ts";
+import { NODES, OPERATOR, PROJECTS } from "./model.ts";
+
+const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+/** No sequence reaches this limit, but with a limit every write of a project is accounted for. */
+const MAX_DISK_BYTES = 2 ** 40;
+
+interface ClusterView {
+  readonly quorum: { available: boolean; changing: boolean; alive: string[] };
+  readonly members: { liveness: string; connected: boolean; self: boolean }[];
+}
+
+export class Cluster {
+  readonly client = new Client();
+  readonly daemons = new Map<string, TestDaemon>();
+  /** Has the data folders, the images and the latest backup. */
+  readonly dir: string;
+  readonly receiver: Receiver;
+  /** Ids and digests of the base images of builds, which the nodes keep for later builds. */
+  readonly buildBases: string[] = [];
+
+  private constructor(dir: string, receiver: Receiver) {
+    this.dir = dir;
+    this.receiver = receiver;
+  }
+
+  static async create(): Promise<Cluster> {
+    const cluster = new Cluster(await mkdtemp(join(tmpdir(), "tc-model-")), await startReceiver());
+    await mkdir(cluster.imagesDir);
+    for (const node of NODES) {
+      const dataDir = join(cluster.dir, node);
+      cluster.daemons.set(node, await guestDaemon([...FLAGS, "--node-id", node], { dataDir }));
+    }
+    return cluster;
+  }
+
+  get imagesDir(): string {
+    return join(this.dir, "images");
+  }
+
+  daemon(node: string): TestDaemon {
+    const daemon = this.daemons.get(node);
+    if (daemon === undefined) throw new Error(`there is no node ${node}`);
+    return daemon;
+  }
+
+  api(node: string, caller: string = OPERATOR): Api {
+    return this.client.connect(this.daemon(node), caller);
+  }
+
+  /** Starts the three empty nodes, and joins them. */
+  async form(): Promise<void> {
+    await Promise.all(NODES.map((node) => this.daemon(node).start()));
+    for (const node of NODES.slice(1)) await this.join(node, NODES[0]);
+    await this.awaitMembers();
+  }
+
+  async addProjects(): Promise<void> {
+    for (const name of PROJECTS) {
+      const allowed = { image_paths: [this.imagesDir], private_addresses: ["127.0.0.1"] };
+      const body = { name, max_disk_bytes: MAX_DISK_BYTES, ...allowed };
+      await this.api(NODES[0]).send("POST /v1/projects", { body });
+      await this.issueToken(name, NODES[0]);
+    }
+  }
+
+  async issueToken(project: string, node: string): Promise<void> {
+    const body = { project, role: "write" };
+    const { token_id, token } = await this.api(node).send("POST /v1/tokens", { body });
+    this.client.tokens.set(project, { id: String(token_id), secret: String(token) });
+  }
+
+  async join(node: string, member: string, options = {}): Promise<void> {
+    const { token } = await this.api(member).send("POST /v1/cluster/join-tokens", { body: {} });
+    await this.api(node).send("POST /v1/cluster/join", { body: { token, ...options } });
+  }
+
+  /** Waits until exactly these nodes are up, in the view of each of them. */
+  awaitMembers(nodes: readonly string[] = NODES): Promise<void> {
+    const compare = async (node: string): Promise<string[]> => {
+      const { quorum, members } = await this.api(node).get<ClusterView>("/v1/cluster");
+      const up = members.filter((one) => one.liveness === "alive" && (one.connected || one.self));
+      const healthy = (await this.api(node).list("/v1/nodes")).filter(
+        (one) => one["healthy"] && !one["drained"],
+      );
+      const isComplete = [up, healthy, quorum.alive].every(({ length }) => length === nodes.length);
+      if (isComplete && quorum.available && !quorum.changing) return [];
+      return [`${node} sees ${JSON.stringify({ quorum, members })}`];
+    };
+    return awaitAgreement("members", async () => (await Promise.all(nodes.map(compare))).flat());
+  }
+
+  /** Kills the daemon and its guests. The data folder stays, because the daemon did not make it. */
+  powerOff(node: string): Promise<void> {
+    return this.daemon(node).remove();
+  }
+
+  async loseDisk(node: string): Promise<void> {
+    await this.powerOff(node);
+    await rm(this.daemon(node).dataDir, { recursive: true });
+    await skipTrial(this.daemon(node).dataDir);
+  }
+
+  async restart(node: string): Promise<void> {
+    await this.daemon(node).start();
+    await this.awaitMembers();
+  }
+
+  async remove(): Promise<void> {
+    await Promise.all(NODES.map((node) => this.powerOff(node)));
+    await this.client.close();
+    this.receiver.close();
+    await rm(this.dir, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,119 @@
+/** Commands in guests: the files whose checksums the model knows, and a load during operations. */
+import { createHash } from "node:crypto";
+import { createInterface } from "node:readline";
+import { RequestError, type Api } from "./client.ts";
+import { Finding } from "./finding.ts";
+import type { Model, Sandbox } from "./model.ts";
+
+export const RUN_PROCESS = "POST /v1/sandboxes/{id}/processes";
+export const VOLUME_PATH = "/data";
+/** Each image has its own text in the file on the disk. */
+export const FILES = {
+  memory: "/dev/shm/file",
+  disk: "/www/index.html",
+  volume: `${VOLUME_PATH}/file`,
+} as const;
+export type Place = keyof typeof FILES;
+
+export const toChecksum = (bytes: Buffer | string): string =>
+  createHash("md5").update(bytes).digest("hex");
+
+interface ProcessEvent {
+  readonly started?: { readonly pid: number };
+  readonly stdout?: string;
+  readonly stderr?: string;
+  readonly exited?: { readonly code: number; readonly signal: number };
+  readonly error?: { readonly code: string };
+}
+
+export async function* startProcess(
+  api: Api,
+  id: string,
+  script: string,
+  { stdin, signal }: { stdin?: boolean; signal?: AbortSignal } = {},
+): AsyncGenerator<ProcessEvent, void> {
+  const body = { command: ["/bin/sh", "-c", script], stdin };
+  const input = await api.open(RUN_PROCESS, { params: [id], body, signal });
+  for await (const line of createInterface({ input })) yield JSON.parse(line) as ProcessEvent;
+}
+
+const decode = ({ stdout, stderr }: ProcessEvent): string =>
+  Buffer.from(stdout ?? stderr ?? "", "base64").toString();
+
+/** @returns the output @throws Finding unless the process ends by `signal`, or else with 0 */
+export async function finishProcess(events: AsyncIterable<ProcessEvent>, signal = 0) {
+  let output = "";
+  let last: ProcessEvent = {};
+  for await (last of events) output += decode(last);
+  if (last.error) throw new RequestError(RUN_PROCESS, last.error.code, JSON.stringify(last));
+  if (signal === 0 ? last.exited?.code === 0 : last.exited?.signal === signal) return output;
+  throw new Finding("command", `it ended with ${JSON.stringify(last)}, after: ${output}`);
+}
+
+export const runScript = (api: Api, id: string, script: string): Promise<string> =>
+  finishProcess(startProcess(api, id, script));
+
+const LOAD_FLAG = "/dev/shm/load";
+const MISMATCH_FLAG = "/dev/shm/mismatch";
+/**
+ * Counts on its output as fast as it can, and copies random bytes from memory to the disk and back.
+ * Forks and snapshots have the load too, so it runs until `checkContents` ends it.
+ */
+const LOAD = `echo $$ > ${LOAD_FLAG}
+(while read owner < ${LOAD_FLAG} && [ "$owner" = $$ ]; do
+  busybox dd if=/dev/urandom of=/dev/shm/$$ bs=64k count=2 &&
+  busybox dd if=/dev/shm/$$ of=/root/load-$$ bs=64k oflag=direct conv=notrunc &&
+  busybox dd if=/root/load-$$ of=/dev/shm/$$.read bs=64k iflag=direct &&
+  { busybox cmp /dev/shm/$$ /dev/shm/$$.read; [ $? != 1 ] || : > ${MISMATCH_FLAG}; }
+done; busybox rm /dev/shm/$$ /dev/shm/$$.read /root/load-$$; kill -9 $$) > /dev/null 2>&1 &
+exec busybox seq 1 999999999`;
+
+/**
+ * Starts the load, and waits for its first output.
+ * @returns a function that closes the stream, and throws if its numbers had a gap
+ */
+export async function startLoad(api: Api, { id, key }: Sandbox): Promise<() => Promise<void>> {
+  const closing = new AbortController();
+  const events = startProcess(api, id, LOAD, { signal: closing.signal });
+  let [count, partial] = [0, ""];
+  const readNext = async (): Promise<boolean> => {
+    const { done, value } = await events.next();
+    const lines = (partial + (done ? "" : decode(value))).split("\n");
+    partial = lines.pop() ?? "";
+    const wrong = lines.find((line) => line !== String(++count));
+    if (wrong !== undefined) throw new Finding("output", `${key} sent ${wrong} for ${count}`);
+    return done !== true;
+  };
+  while (count === 0) if (!(await readNext())) throw new Finding("output", `${key} sent nothing`);
+  const reading = (async () => {
+    while (await readNext());
+  })().catch((error: unknown) => error);
+  return async () => {
+    closing.abort();
+    // Moves, deletions and killed daemons may cut the stream.
+    const error = await reading;
+    if (error instanceof Finding) throw error;
+  };
+}
+
+/** Without the cache, the files on the disk and the volume come from the host. */
+const READ = `: > ${LOAD_FLAG}; echo 1 > /proc/sys/vm/drop_caches
+[ ! -e ${MISMATCH_FLAG} ] || { echo "the load read other bytes than it had written"; exit 1; }
+for file in ${Object.values(FILES).join(" ")}; do
+  [ -e $file ] || file=/dev/null; files="$files $file"
+done
+exec busybox md5sum $files`;
+
+/** Compares a running sandbox's files with the model, which then knows their exact checksums. */
+export async function checkContents(api: Api, sandbox: Sandbox, model: Model): Promise<void> {
+  const [memory, disk, content] = (await runScript(api, sandbox.id, READ)).match(/^\w+/gm) ?? [];
+  const confirm = (place: Place, allowed: readonly string[], found = "no checksum") => {
+    if (allowed.includes(found)) return [found];
+    const detail = `${sandbox.key} (${sandbox.id}) has ${found}, expected ${allowed.join(" or ")}`;
+    throw new Finding(`content of the ${place}`, detail);
+  };
+  sandbox.memory = confirm("memory", sandbox.memory, memory);
+  sandbox.disk = confirm("disk", sandbox.disk, disk);
+  const volume = model.volumes[sandbox.volume ?? ""];
+  if (volume !== undefined) volume.content = confirm("volume", volume.content, content);
+}

@@ -1,0 +1,184 @@
+/** What must exist in the cluster, and what it must contain. The model is plain data. */
+
+export const NODES = ["a", "b", "c"] as const;
+export const PROJECTS = ["acme", "zeta"] as const;
+/** The caller without a project, and the owner of objects without a project. */
+export const OPERATOR = "";
+export const OWNERS = [OPERATOR, ...PROJECTS] as const;
+
+/** The checksums that a file may have. There are several only until the file is read again. */
+export type Checksums = string[];
+/** The MD5 sum of no bytes, which also stands for a missing file. */
+export const EMPTY = "d41d8cd98f00b204e9800998ecf8427e";
+
+/** A sandbox with this `sleepAfterS` falls asleep during a sequence. */
+export const SHORT_SLEEP_S = 2;
+
+export interface Owned {
+  /** Names the object in every run of a sequence, whereas ids differ between runs. */
+  key: string;
+  id: string;
+  project: string;
+}
+
+export interface GuestState {
+  memory: Checksums;
+  disk: Checksums;
+  memoryMib: number;
+}
+
+/** A start takes each of these from its request, else from its template, else from its project. */
+export interface StartDefaults {
+  isDurable?: boolean;
+  sleepAfterS?: number;
+}
+
+export interface Sandbox extends Owned, GuestState, StartDefaults {
+  name?: string;
+  node: string;
+  status: "RUNNING" | "PAUSED" | "STOPPED";
+  /** The key of the template or snapshot of the sandbox's start, or of its latest rollback. */
+  source: string;
+  volume?: string;
+  timeout: "none" | "fixed" | "idle";
+  pausesAtTimeout: boolean;
+  maxMemoryMib: number;
+  deniedNetwork?: string;
+}
+
+/** A template or a snapshot. */
+export interface Source extends Owned, GuestState, StartDefaults {
+  kind: "template" | "snapshot";
+  /** The template's own tag. */
+  name?: string;
+  label?: string;
+  isShared: boolean;
+  isProtected: boolean;
+  isOnDemand: boolean;
+  /** The key of the sandbox from which the snapshot or the commit was made. */
+  origin?: string;
+  /** These nodes must have a replica, and at least `copies` nodes in all. */
+  nodes: string[];
+  copies: number;
+  hasExternalRef?: boolean;
+}
+
+/** The key and the id are the name with its project. */
+export interface Volume extends Owned {
+  name: string;
+  node: string;
+  bytes: number;
+  copies: number;
+  content: Checksums;
+  snapshots: Record<string, { content: Checksums; bytes: number }>;
+}
+
+export interface Tag extends Owned {
+  name: string;
+  /** Ids of templates; the last is the current target. */
+  history: string[];
+}
+
+export interface Upload extends Owned {
+  content: string;
+}
+
+export interface Webhook extends Owned {
+  isE2b: boolean;
+}
+
+export interface Project extends StartDefaults {
+  maxSandboxes?: number;
+  maxMemoryMib?: number;
+}
+
+export interface Objects {
+  sandboxes: Sandbox;
+  sources: Source;
+  volumes: Volume;
+  tags: Tag;
+  uploads: Upload;
+  webhooks: Webhook;
+}
+
+export type Tables = { [Table in keyof Objects]: Record<string, Objects[Table]> };
+
+export interface Model extends Tables {
+  projects: Record<string, Project>;
+  /** What the latest backup has. */
+  backup?: Pick<Tables, "sources" | "tags" | "webhooks">;
+}
+
+export const createModel = (): Model => ({
+  sandboxes: {},
+  sources: {},
+  volumes: {},
+  tags: {},
+  uploads: {},
+  webhooks: {},
+  projects: Object.fromEntries(PROJECTS.map((name) => [name, {}])),
+});
+
+export const qualify = (project: string, name: string): string =>
+  project === OPERATOR ? name : `${project}/${name}`;
+
+export function remove(table: Record<string, unknown>, key: string): void {
+  Reflect.deleteProperty(table, key);
+}
+
+export const copyGuestState = ({ memory, disk, memoryMib }: GuestState): GuestState => ({
+  memory: [...memory],
+  disk: [...disk],
+  memoryMib,
+});
+
+export const isVisible = (caller: string, object: Owned & { isShared?: boolean }): boolean =>
+  caller === OPERATOR || caller === object.project || object.isShared === true;
+
+export const isRunning = ({ status }: Sandbox): boolean => status === "RUNNING";
+
+export const fallsAsleep = (sandbox: Sandbox): boolean =>
+  isRunning(sandbox) && sandbox.sleepAfterS === SHORT_SLEEP_S;
+
+export const listRunning = (model: Model, project: string): Sandbox[] =>
+  Object.values(model.sandboxes).filter((one) => one.project === project && isRunning(one));
+
+export const sumMemoryMib = (sandboxes: readonly Sandbox[]): number =>
+  sandboxes.reduce((sum, { memoryMib }) => sum + memoryMib, 0);
+
+/** Reports whether the project's quota refuses that much more memory and that many sandboxes. */
+export function exceedsQuota(model: Model, project: string, memoryMib: number, count = 1): boolean {
+  const { maxSandboxes = Infinity, maxMemoryMib = Infinity } = model.projects[project] ?? {};
+  const running = listRunning(model, project);
+  if (count > 0 && running.length + count > maxSandboxes) return true;
+  return memoryMib > 0 && sumMemoryMib(running) + memoryMib > maxMemoryMib;
+}
+
+/** A stopped sandbox does not hold its volume. */
+export const findVolumeUser = (model: Model, volume: string): Sandbox | undefined =>
+  Object.values(model.sandboxes).find((one) => one.volume === volume && one.status !== "STOPPED");
+
+export const isSourceInUse = (model: Model, { key, hasExternalRef }: Source): boolean =>
+  hasExternalRef === true || Object.values(model.sandboxes).some((one) => one.source === key);
+
+export const findSourceById = (model: Model, id: string | undefined): Source | undefined =>
+  Object.values(model.sources).find((source) => source.id === id);
+
+export function pointTag(model: Model, project: string, name: string, templateId: string): void {
+  const key = qualify(project, name);
+  const { history } = (model.tags[key] ??= { key, id: key, project, name, history: [] });
+  if (history.at(-1) !== templateId) history.push(templateId);
+}
+
+/** A tag stays for as long as any template of its history exists. */
+export function removeSource(model: Model, key: string): void {
+  remove(model.sources, key);
+  for (const tag of Object.values(model.tags)) {
+    if (!tag.history.some((id) => findSourceById(model, id))) remove(model.tags, tag.key);
+  }
+}
+
+export function stopGuest(sandbox: Sandbox): void {
+  sandbox.status = "STOPPED";
+  sandbox.memory = [EMPTY];
+}

@@ -1,0 +1,69 @@
+/** Backups, and their restore into the same cluster or into a new one. */
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { awaitAgreement, Finding } from "../finding.ts";
+import { NODES } from "../model.ts";
+import type { Operation, Runner } from "../operation.ts";
+
+const BACKUP = "POST /v1/backup";
+const RESTORE = "POST /v1/restore";
+
+export async function backUp({ cluster, model }: Runner, node: string): Promise<void> {
+  const bytes = await cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" } });
+  await writeFile(join(cluster.dir, "backup"), bytes);
+  const { sources, tags, webhooks } = model;
+  model.backup = structuredClone({ sources, tags, webhooks });
+}
+
+/** Adds what the latest backup has and the cluster lacks. Snapshots go to the restoring node. */
+export async function restore({ cluster, model }: Runner, node: string): Promise<void> {
+  const api = cluster.api(node);
+  const body = await readFile(join(cluster.dir, "backup"));
+  await api.send(RESTORE, { query: { merge: "true" }, body, type: "application/x-tar" });
+  const readProgress = () => api.get<{ waiting: number; failed: unknown[] }>("/v1/restore");
+  // Each template may take the time of a boot.
+  for (let { waiting } = await readProgress(); waiting > 0; waiting--) {
+    await awaitAgreement("restore", async () =>
+      (await readProgress()).waiting < waiting ? [] : [`${waiting} templates are waiting`],
+    );
+  }
+  const { failed } = await readProgress();
+  if (failed.length > 0) throw new Finding("restore", JSON.stringify(failed));
+  const { sources, tags, webhooks } = structuredClone(model.backup!);
+  for (const source of Object.values(sources)) {
+    if (source.kind === "snapshot") source.nodes = [node];
+  }
+  model.sources = { ...sources, ...model.sources };
+  model.tags = { ...tags, ...model.tags };
+  model.webhooks = { ...webhooks, ...model.webhooks };
+}
+
+export const BACKUP_OPERATIONS: Operation[] = [
+  {
+    name: "back up",
+    weight: 3,
+    routes: [BACKUP],
+    plan: ({ node }) => ({ run: (runner) => backUp(runner, node) }),
+  },
+  {
+    name: "restore",
+    weight: 3,
+    routes: [RESTORE],
+    plan: ({ model, node }) => model.backup && { run: (runner) => restore(runner, node) },
+  },
+  {
+    name: "lose all disks",
+    weight: 1,
+    routes: [RESTORE],
+    plan: ({ node }) => ({
+      async run(runner) {
+        const { cluster, model } = runner;
+        await backUp(runner, node);
+        await Promise.all(NODES.map((lost) => cluster.loseDisk(lost)));
+        Object.assign(model, { sandboxes: {}, volumes: {}, uploads: {}, sources: {} });
+        await cluster.form();
+        await restore(runner, node);
+      },
+    }),
+  },
+];

@@ -1,0 +1,129 @@
+/** Operations inside a sandbox: its files in memory, on the disk and on the volume, and signals. */
+import { randomBytes } from "node:crypto";
+import { isRequestError, type Api } from "../client.ts";
+import { Finding } from "../finding.ts";
+import {
+  FILES,
+  finishProcess,
+  RUN_PROCESS,
+  runScript,
+  startProcess,
+  toChecksum,
+  type Place,
+} from "../guests.ts";
+import { EMPTY, isRunning } from "../model.ts";
+import { changeNothing, onSandbox } from "../operation.ts";
+import { refuseUnlessRunning } from "./sandboxes.ts";
+
+const BYTES = 200_000;
+const BINARY = "application/octet-stream";
+const SIGKILL = 9;
+
+async function startWaiting(api: Api, id: string, script: string) {
+  const events = startProcess(api, id, script, { stdin: true });
+  const { value } = await events.next();
+  return { events, params: [id, String(value?.started?.pid)] };
+}
+
+type Writer = (api: Api, route: string, id: string, path: string) => Promise<string>;
+
+/** Each writer changes the file, and returns its new checksum. */
+const WRITERS: Readonly<Record<string, Writer>> = {
+  async [RUN_PROCESS](api, _route, id, path) {
+    const script = `head -c ${BYTES} /dev/urandom | busybox tee ${path} | busybox md5sum`;
+    return (await runScript(api, id, script)).split(" ")[0] ?? "";
+  },
+  async "POST /v1/sandboxes/{id}/processes/{pid}/input"(api, route, id, path) {
+    const body = randomBytes(BYTES);
+    const { events, params } = await startWaiting(api, id, `cat > ${path}`);
+    await api.send(route, { params, query: { end: "true" }, body, type: BINARY });
+    await finishProcess(events);
+    return toChecksum(body);
+  },
+  async "PUT /v1/sandboxes/{id}/files"(api, route, id, path) {
+    const body = randomBytes(BYTES);
+    await api.send(route, { params: [id], query: { path }, body, type: BINARY });
+    return toChecksum(body);
+  },
+  async "DELETE /v1/sandboxes/{id}/files"(api, route, id, path) {
+    await runScript(api, id, `echo >> ${path}`);
+    await api.send(route, { params: [id], query: { path } });
+    return EMPTY;
+  },
+};
+
+const defineWrite = (name: string, weight: number, routes: string[]) =>
+  onSandbox<(readonly [Place, string])[]>({
+    name,
+    weight,
+    routes,
+    // A simultaneous save could have half of a file. The load of `guests.ts` writes during saves.
+    isExclusive: true,
+    prefers: isRunning,
+    plan: ({ id, volume }, { route }) => ({
+      async send(api) {
+        const places: Place[] = volume ? ["memory", "disk", "volume"] : ["memory", "disk"];
+        const write = async (place: Place) =>
+          [place, await WRITERS[route]!(api, route, id, FILES[place])] as const;
+        const written = await Promise.all(places.map(write));
+        await runScript(api, id, "busybox sync");
+        return written;
+      },
+      refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
+      apply(sandbox, model, written) {
+        for (const [place, checksum] of written) {
+          if (place === "volume") model.volumes[volume!]!.content = [checksum];
+          else sandbox[place] = [checksum];
+        }
+      },
+    }),
+  });
+
+export const readFile = onSandbox({
+  name: "read the disk",
+  weight: 6,
+  routes: [],
+  isExclusive: true,
+  prefers: ({ status }) => status !== "PAUSED",
+  plan: ({ id, key, disk }) => ({
+    async send(api) {
+      const request = { params: [id], query: { path: FILES.disk } };
+      const found = await api
+        .download("GET /v1/sandboxes/{id}/files", request)
+        .then(toChecksum, (error: unknown) => {
+          if (isRequestError(error, "file_not_found")) return EMPTY;
+          throw error;
+        });
+      if (disk.includes(found)) return;
+      throw new Finding("content of the disk", `${key} has ${found}, expected ${disk.join()}`);
+    },
+    refusals: ({ status }) => [status === "PAUSED" && "wrong_status"],
+    apply: changeNothing,
+  }),
+});
+
+const killProcess = onSandbox({
+  name: "kill a process",
+  weight: 2,
+  routes: ["PUT /v1/sandboxes/{id}/processes/{pid}"],
+  isExclusive: true,
+  prefers: isRunning,
+  plan: ({ id }, { route }) => ({
+    async send(api) {
+      const { events, params } = await startWaiting(api, id, "exec cat");
+      await api.send(route, { params, body: { signal: SIGKILL } });
+      await finishProcess(events, SIGKILL);
+    },
+    refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
+    apply: changeNothing,
+  }),
+});
+
+const routes = Object.keys(WRITERS);
+
+export const FILE_OPERATIONS = [
+  defineWrite("write files", 50, routes.slice(0, -1)),
+  defineWrite("remove files", 2, routes.slice(-1)),
+  readFile,
+  killProcess,
+];

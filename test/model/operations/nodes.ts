@@ -1,0 +1,212 @@
+/** What happens to one node: a killed daemon, a reboot, maintenance, and the loss of its disk. */
+import type { NodeContents, SandboxInfo, VolumeInfo } from "../../../src/domain/index.ts";
+import { expectRefusal } from "../client.ts";
+import { awaitAgreement, Finding } from "../finding.ts";
+import {
+  fallsAsleep,
+  findVolumeUser,
+  isRunning,
+  NODES,
+  remove,
+  stopGuest,
+  type Sandbox,
+  type Volume,
+} from "../model.ts";
+import type { Operation, Runner } from "../operation.ts";
+import { backUp, restore } from "./backups.ts";
+import {
+  awaitSandbox,
+  awaitSleep,
+  deleteSandbox,
+  pauseSandbox,
+  resumeSandbox,
+} from "./sandboxes.ts";
+import { toHash } from "./uploads.ts";
+import { copyVolume } from "./volumes.ts";
+
+const DRAIN = "POST /v1/nodes/{id}/drain";
+const REMOVE = "DELETE /v1/nodes/{id}";
+const LEAVE = "POST /v1/cluster/leave";
+const CONNECT = "POST /v1/cluster/connect";
+const JOIN = "POST /v1/cluster/join";
+const CREATE_TOKEN = "POST /v1/cluster/join-tokens";
+const REVOKE_TOKEN = "DELETE /v1/cluster/join-tokens/{id}";
+const RECOVER_SANDBOX = "POST /v1/sandboxes/{id}/recover";
+const RECOVER_VOLUME = "POST /v1/volumes/{name}/recover";
+
+/** @param member another node, which gets the requests about `node` */
+type Work = (runner: Runner, node: string, member: string) => Promise<void>;
+
+const define = (name: string, weight: number, alsoSends: string[], work: Work): Operation => ({
+  name,
+  weight,
+  routes: [],
+  alsoSends,
+  plan({ dice, node }) {
+    const member = dice.pick(NODES.filter((other) => other !== node))!;
+    return { run: (runner) => work(runner, node, member) };
+  },
+});
+
+const listOn = <Item extends Sandbox | Volume>(table: Record<string, Item>, node: string) =>
+  Object.values(table).filter((object) => object.node === node);
+
+/** A sleeping sandbox survives its host, so the model has to know whether it sleeps. */
+async function awaitSleepers({ cluster, model }: Runner, node: string): Promise<void> {
+  for (const sandbox of listOn(model.sandboxes, node).filter(fallsAsleep)) {
+    await awaitSleep(cluster.api(node), sandbox);
+  }
+}
+
+const reboot: Work = async (runner, node) => {
+  await awaitSleepers(runner, node);
+  await runner.cluster.powerOff(node);
+  for (const sandbox of listOn(runner.model.sandboxes, node)) {
+    if (isRunning(sandbox) && !fallsAsleep(sandbox)) stopGuest(sandbox);
+  }
+  await runner.cluster.restart(node);
+};
+
+/** Waits until the node's sandboxes and volumes are on other nodes, which the cluster chooses. */
+const followObjects: Work = ({ cluster, model }, node, member) =>
+  awaitAgreement("objects stay on their node", async () => {
+    const api = cluster.api(member);
+    for (const sandbox of listOn(model.sandboxes, node)) {
+      sandbox.node = (await api.get<SandboxInfo>("/v1/sandboxes/{id}", sandbox.id)).node_id;
+    }
+    for (const volume of listOn(model.volumes, node)) {
+      volume.node = (await api.get<VolumeInfo>("/v1/volumes/{name}", volume.id)).node_id;
+    }
+    return [...listOn(model.sandboxes, node), ...listOn(model.volumes, node)].map(({ id }) => id);
+  });
+
+/**
+ * Others may use the volume of a stopped sandbox. The model does not say in which order the two
+ * then leave a node, or which version of the volume a recovery brings back.
+ */
+async function deleteStoppedWithVolumes(runner: Runner, node: string): Promise<void> {
+  for (const { key, status, volume } of listOn(runner.model.sandboxes, node)) {
+    if (status === "STOPPED" && volume !== undefined) await runner.perform(deleteSandbox, key);
+  }
+}
+
+const emptyNode: Work = async (runner, node, member) => {
+  await deleteStoppedWithVolumes(runner, node);
+  const api = runner.cluster.api(member);
+  await api.send(DRAIN, { params: [node], body: { move: true } });
+  await followObjects(runner, node, member);
+  await awaitAgreement("drain", async () => {
+    const { evacuation } = await api.get<NodeContents>("/v1/nodes/{id}/contents", node);
+    const isDone = evacuation?.is_active === false && evacuation.failed.length === 0;
+    return isDone ? [] : [JSON.stringify({ evacuation })];
+  });
+};
+
+function forgetReplicas({ model }: Runner, node: string): void {
+  for (const source of Object.values(model.sources)) {
+    if (source.kind === "snapshot") source.nodes = source.nodes.filter((one) => one !== node);
+  }
+}
+
+/** Builds copy uploads between nodes, so only the list says which uploads a node takes along. */
+async function forgetUploads({ cluster, model }: Runner, node: string): Promise<void> {
+  const listed = await cluster.api(node).list<{ sha256: string; nodes: string[] }>("/v1/uploads");
+  for (const upload of Object.values(model.uploads)) {
+    const { nodes } = listed.find(({ sha256 }) => sha256 === toHash(upload)) ?? {};
+    if (nodes?.join() === node) remove(model.uploads, upload.key);
+  }
+}
+
+const drain: Work = async (runner, node, member) => {
+  await emptyNode(runner, node, member);
+  await runner.cluster.api(member).send(DRAIN, { params: [node], body: { drained: false } });
+  await runner.cluster.awaitMembers();
+};
+
+const leaveAndJoin: Work = async (runner, node, member) => {
+  const { cluster } = runner;
+  await emptyNode(runner, node, member);
+  await cluster.api(node).send(LEAVE);
+  forgetReplicas(runner, node);
+  await awaitAgreement("leave", async () =>
+    (await cluster.api(node).get("/v1/cluster"))["clustered"] ? [`${node} is a member`] : [],
+  );
+  await cluster.join(node, member, { discard: true, accept_data_loss: true });
+  await cluster.awaitMembers();
+};
+
+/** Gives everything that is to survive the node a copy whose content the model knows. */
+async function prepareLoss(runner: Runner, node: string): Promise<void> {
+  await deleteStoppedWithVolumes(runner, node);
+  for (const { key, copies } of listOn(runner.model.volumes, node)) {
+    if (copies > 1) await runner.perform(copyVolume, key);
+  }
+  await awaitSleepers(runner, node);
+  for (const sandbox of listOn(runner.model.sandboxes, node).filter((one) => one.isDurable)) {
+    if (isRunning(sandbox) && !fallsAsleep(sandbox)) {
+      await runner.perform(pauseSandbox, sandbox.key);
+      await runner.perform(resumeSandbox, sandbox.key);
+    } else {
+      const isCopied = ({ checkpoint }: SandboxInfo) =>
+        checkpoint?.is_current === true && checkpoint.holders.some((holder) => holder !== node);
+      await awaitSandbox(runner.cluster.api(node), sandbox, "checkpoint", isCopied);
+    }
+  }
+}
+
+/** Follows docs/operate/recovery.md and docs/operate/durable.md. */
+const loseDisk: Work = async (runner, node, member) => {
+  await prepareLoss(runner, node);
+  await forgetUploads(runner, node);
+  await backUp(runner, member);
+  const { cluster, model } = runner;
+  const api = cluster.api(member);
+  await cluster.loseDisk(node);
+  await cluster.awaitMembers(NODES.filter((other) => other !== node));
+  const body = { accept_data_loss: true };
+  for (const sandbox of listOn(model.sandboxes, node)) {
+    if (!sandbox.isDurable) remove(model.sandboxes, sandbox.key);
+    else {
+      await api.send(RECOVER_SANDBOX, { params: [sandbox.id], body });
+      if (isRunning(sandbox) && !fallsAsleep(sandbox)) sandbox.status = "PAUSED";
+    }
+  }
+  for (const { key, id, copies } of listOn(model.volumes, node)) {
+    if (findVolumeUser(model, key)) continue;
+    if (copies > 1) await api.send(RECOVER_VOLUME, { params: [id], body });
+    else remove(model.volumes, key);
+  }
+  await followObjects(runner, node, member);
+  await api.send(REMOVE, { params: [node], query: { accept_data_loss: "true" } });
+  forgetReplicas(runner, node);
+  await cluster.daemon(node).start();
+  const { token_id, token } = await api.send(CREATE_TOKEN, { body: {} });
+  await api.send(REVOKE_TOKEN, { params: [String(token_id)] });
+  await expectRefusal(cluster.api(node).send(JOIN, { body: { token } }), "join_token_revoked");
+  await cluster.join(node, member);
+  await cluster.awaitMembers();
+  await restore(runner, member);
+};
+
+export const NODE_OPERATIONS = [
+  define("kill the daemon", 4, [], async ({ cluster }, node) => {
+    await cluster.daemon(node).kill();
+    await cluster.restart(node);
+  }),
+  define("restart the daemon", 2, [CONNECT], async ({ cluster }, node, member) => {
+    const { code } = await cluster.daemon(node).stop();
+    if (code !== 0) throw new Finding("shutdown", `the daemon of ${node} ended with ${code}`);
+    await cluster.restart(node);
+    const { addresses } = await cluster.api(node).get<{ addresses: string[] }>("/v1/cluster");
+    await cluster.api(member).send(CONNECT, { body: { address: addresses[0] } });
+  }),
+  define("reboot", 4, [], reboot),
+  define("drain", 2, [DRAIN], drain),
+  define("leave and join", 1, [LEAVE], leaveAndJoin),
+  define(
+    "lose the disk",
+    3,
+    [RECOVER_SANDBOX, RECOVER_VOLUME, REMOVE, CREATE_TOKEN, REVOKE_TOKEN, JOIN],
+    loseDisk,
+  ),
+];

@@ -1,0 +1,89 @@
+/** Operations on projects and their tokens. They run alone, because nodes learn them by gossip. */
+import { expectRefusal } from "../client.ts";
+import { awaitAgreement } from "../finding.ts";
+import { NODES, PROJECTS, remove, SHORT_SLEEP_S, type Project } from "../model.ts";
+import type { Operation, Runner } from "../operation.ts";
+
+const DELETE_PROJECT = "DELETE /v1/projects/{name}";
+
+const changeProject: Operation = {
+  name: "change project",
+  weight: 8,
+  routes: ["PUT /v1/projects/{name}"],
+  plan({ dice, route, node }) {
+    const name = dice.pick(PROJECTS);
+    const project: Project = {
+      maxSandboxes: dice.pick([undefined, 1, 2, 3]),
+      maxMemoryMib: dice.pick([undefined, undefined, 256, 512]),
+      isDurable: dice.pick([undefined, true]),
+      sleepAfterS: dice.pick([undefined, undefined, undefined, SHORT_SLEEP_S]),
+    };
+    const body = {
+      max_sandboxes: project.maxSandboxes ?? null,
+      max_memory_mib: project.maxMemoryMib ?? null,
+      durable: project.isDurable ?? null,
+      sleep_after_s: project.sleepAfterS ?? null,
+    };
+    return {
+      detail: `${name} ${JSON.stringify(body)}`,
+      async run({ cluster, model }) {
+        await cluster.api(node).send(route, { params: [name], body });
+        model.projects[name] = project;
+      },
+    };
+  },
+};
+
+const addAndDeleteProject: Operation = {
+  name: "add and delete a project",
+  weight: 2,
+  routes: ["POST /v1/projects"],
+  alsoSends: [DELETE_PROJECT],
+  plan: ({ route, node, newKey: name }) => ({
+    async run(runner) {
+      const api = runner.cluster.api(node);
+      await api.send(route, { body: { name } });
+      runner.model.projects[name] = {};
+      await runner.check();
+      await api.send(DELETE_PROJECT, { params: [name] });
+      remove(runner.model.projects, name);
+      await expectRefusal(api.send(route, { body: { name } }), "project_name_taken");
+      const { sandboxes, sources, volumes } = runner.model;
+      const objects = Object.values({ ...sandboxes, ...sources, ...volumes });
+      for (const owner of PROJECTS.filter((one) =>
+        objects.some(({ project }) => project === one),
+      )) {
+        await expectRefusal(api.send(DELETE_PROJECT, { params: [owner] }), "project_in_use");
+      }
+    },
+  }),
+};
+
+const awaitActiveTokens = ({ cluster }: Runner, count: number): Promise<void> =>
+  awaitAgreement("tokens", async () => {
+    const lists = await Promise.all(NODES.map((node) => cluster.api(node).list("/v1/tokens")));
+    const active = lists.map((tokens) => tokens.filter(({ state }) => state === "active"));
+    return active.flatMap((tokens) => (tokens.length === count ? [] : JSON.stringify(tokens)));
+  });
+
+const replaceTokens: Operation = {
+  name: "replace the tokens",
+  weight: 3,
+  routes: ["DELETE /v1/tokens/{id}", "DELETE /v1/tokens"],
+  alsoSends: ["POST /v1/tokens"],
+  plan: ({ route, node }) => ({
+    async run(runner) {
+      const { cluster } = runner;
+      for (const { id } of cluster.client.tokens.values()) {
+        await cluster.api(node).send(route, { params: [id] });
+      }
+      await awaitActiveTokens(runner, 0);
+      await cluster.issueToken(PROJECTS[0], node);
+      await expectRefusal(cluster.api(node, PROJECTS[1]).get("/v1/sandboxes"), "unauthorized");
+      await cluster.issueToken(PROJECTS[1], node);
+      await awaitActiveTokens(runner, PROJECTS.length);
+    },
+  }),
+};
+
+export const PROJECT_OPERATIONS = [changeProject, addAndDeleteProject, replaceTokens];

@@ -1,0 +1,281 @@
+/** Operations that change the status, the settings or the node of a sandbox. */
+import type { SandboxInfo } from "../../../src/domain/index.ts";
+import type { Api } from "../client.ts";
+import { awaitAgreement } from "../finding.ts";
+import {
+  EMPTY,
+  exceedsQuota,
+  fallsAsleep,
+  findVolumeUser,
+  isRunning,
+  NODES,
+  remove,
+  stopGuest,
+  type Model,
+  type Sandbox,
+} from "../model.ts";
+import {
+  chooseObject,
+  isSdkRoute,
+  onSandbox,
+  sdkRoutes,
+  toDialect,
+  type Operation,
+  type Refusals,
+} from "../operation.ts";
+
+/** Longer than any sequence. */
+export const LONG_TIMEOUT_S = 80_000;
+const SET_TIMEOUT = "PUT /v1/sandboxes/{id}/timeout";
+
+/** For the SDKs a stopped sandbox is gone. */
+const refuseStopped = ({ status }: Sandbox, route: string): Refusals =>
+  status === "STOPPED" ? ["wrong_status", isSdkRoute(route) && "sandbox_not_found"] : [];
+
+export const refuseUnlessRunning = (sandbox: Sandbox, route: string): Refusals =>
+  sandbox.status === "PAUSED" ? ["wrong_status"] : refuseStopped(sandbox, route);
+
+/** For forks, snapshots, commits and rollbacks. */
+export const refuseUnlessCopyable = (sandbox: Sandbox, route: string): Refusals => [
+  ...refuseUnlessRunning(sandbox, route),
+  sandbox.volume !== undefined && "sandbox_has_volumes",
+];
+
+const refuseOverQuota = (sandbox: Sandbox, model: Model) =>
+  !isRunning(sandbox) &&
+  exceedsQuota(model, sandbox.project, sandbox.memoryMib) &&
+  "quota_exceeded";
+
+/** The volume of a stopped sandbox may have been deleted or moved. */
+function findLocalVolume({ volume: key = "", node }: Sandbox, model: Model) {
+  const volume = model.volumes[key];
+  return volume?.node === node ? volume : undefined;
+}
+
+export const deleteSandbox = onSandbox({
+  name: "delete sandbox",
+  weight: 20,
+  routes: ["DELETE /v1/sandboxes/{id}", ...sdkRoutes("DELETE", "/sandboxes/{id}")],
+  isRepeatable: true,
+  plan: () => ({ apply: ({ key }, model) => remove(model.sandboxes, key) }),
+});
+
+const definePause = (name: string, weight: number, memory: boolean) =>
+  onSandbox({
+    name,
+    weight,
+    routes: ["POST /v1/sandboxes/{id}/pause", ...sdkRoutes("POST", "/sandboxes/{id}/pause")],
+    isRepeatable: true,
+    prefers: isRunning,
+    plan: (_sandbox, { route }) => ({
+      body: isSdkRoute(route) ? { memory } : { mode: memory ? "full" : "filesystem" },
+      refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
+      apply(sandbox) {
+        sandbox.status = "PAUSED";
+        if (!memory) sandbox.memory = [EMPTY];
+      },
+    }),
+  });
+export const pauseSandbox = definePause("pause", 22, true);
+
+const RESUME = "POST /v1/sandboxes/{id}/resume";
+
+const defineResume = (name: string, weight: number, boot: boolean, routes: string[]) =>
+  onSandbox({
+    name,
+    weight,
+    routes,
+    isRepeatable: true,
+    prefers: ({ status }) => status === "PAUSED",
+    plan: (_sandbox, { route }) => ({
+      body: isSdkRoute(route) ? { timeout: LONG_TIMEOUT_S } : { boot },
+      refusals: (sandbox, model) => [
+        ...refuseStopped(sandbox, route),
+        refuseOverQuota(sandbox, model),
+        isRunning(sandbox) && route === "POST /cubeapi/sandboxes/{id}/resume" && "wrong_status",
+      ],
+      apply(sandbox) {
+        if (isRunning(sandbox)) return;
+        sandbox.status = "RUNNING";
+        if (boot) sandbox.memory = [EMPTY];
+        if (isSdkRoute(route)) sandbox.timeout = toDialect(route) === "e2b" ? "fixed" : "idle";
+      },
+    }),
+  });
+export const resumeSandbox = defineResume("resume", 40, false, [
+  RESUME,
+  ...sdkRoutes("POST", "/sandboxes/{id}/resume"),
+  ...sdkRoutes("POST", "/sandboxes/{id}/connect"),
+]);
+
+const stopSandbox = onSandbox({
+  name: "stop",
+  weight: 5,
+  routes: ["POST /v1/sandboxes/{id}/stop"],
+  isRepeatable: true,
+  prefers: isRunning,
+  plan: (_sandbox, { dice }) => ({
+    body: { grace_s: dice.below(2) },
+    refusals: ({ status }) => [status === "PAUSED" && "wrong_status"],
+    apply: stopGuest,
+  }),
+});
+
+const startSandbox = onSandbox({
+  name: "start",
+  weight: 15,
+  routes: ["POST /v1/sandboxes/{id}/start"],
+  isRepeatable: true,
+  prefers: ({ status }) => status === "STOPPED",
+  plan: () => ({
+    body: { timeout_s: LONG_TIMEOUT_S },
+    refusals: (sandbox, model) => [
+      sandbox.status !== "STOPPED" && "wrong_status",
+      refuseOverQuota(sandbox, model),
+      !!sandbox.volume && !findLocalVolume(sandbox, model) && "volume_not_found",
+      !!sandbox.volume && !!findVolumeUser(model, sandbox.volume) && "volume_in_use",
+    ],
+    apply(sandbox) {
+      sandbox.status = "RUNNING";
+      sandbox.timeout = "fixed";
+    },
+  }),
+});
+
+const moveSandbox = onSandbox({
+  name: "move sandbox",
+  weight: 25,
+  routes: ["POST /v1/sandboxes/{id}/move"],
+  isRepeatable: true,
+  caller: "operator",
+  plan({ node: from }, { dice }) {
+    const node = dice.pick(NODES.filter((other) => other !== from))!;
+    return {
+      body: { node },
+      apply(sandbox, model) {
+        const volume = findLocalVolume(sandbox, model);
+        if (volume && (findVolumeUser(model, volume.key) ?? sandbox) === sandbox)
+          volume.node = node;
+        sandbox.node = node;
+      },
+    };
+  },
+});
+
+const resizeSandbox = onSandbox({
+  name: "resize sandbox",
+  weight: 8,
+  routes: ["POST /v1/sandboxes/{id}/resize"],
+  isRepeatable: true,
+  // No list shows which size a simultaneous snapshot has got.
+  isExclusive: true,
+  accepts: ({ memoryMib }) => memoryMib < 384,
+  prefers: (sandbox) => isRunning(sandbox) && sandbox.memoryMib < sandbox.maxMemoryMib,
+  plan({ memoryMib }, { route }) {
+    const wanted = memoryMib + 128;
+    return {
+      body: { memory: `${wanted}Mi` },
+      refusals: (sandbox, model) => [
+        ...refuseUnlessRunning(sandbox, route),
+        wanted > sandbox.maxMemoryMib && "size_unavailable",
+        exceedsQuota(model, sandbox.project, wanted - sandbox.memoryMib, 0) && "quota_exceeded",
+      ],
+      apply: (sandbox) => (sandbox.memoryMib = wanted),
+    };
+  },
+});
+
+const setNetwork = onSandbox({
+  name: "set network rules",
+  weight: 4,
+  routes: ["PUT /v1/sandboxes/{id}/network", "PUT /e2b/sandboxes/{id}/network"],
+  isRepeatable: true,
+  prefers: isRunning,
+  plan(_sandbox, { route, dice }) {
+    const denied = `192.0.2.${4 * dice.below(64)}/30`;
+    return {
+      body: { [isSdkRoute(route) ? "denyOut" : "deny_out"]: [denied] },
+      refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
+      apply: (sandbox) => (sandbox.deniedNetwork = denied),
+    };
+  },
+});
+
+const setTimeout = onSandbox({
+  name: "set timeout",
+  weight: 8,
+  routes: [
+    SET_TIMEOUT,
+    ...sdkRoutes("POST", "/sandboxes/{id}/timeout"),
+    ...sdkRoutes("POST", "/sandboxes/{id}/refreshes"),
+  ],
+  isRepeatable: true,
+  prefers: isRunning,
+  plan(_sandbox, { route }) {
+    const isRefresh = route.endsWith("/refreshes");
+    const field = isRefresh ? "duration" : isSdkRoute(route) ? "timeout" : "timeout_s";
+    return {
+      body: { [field]: LONG_TIMEOUT_S },
+      refusals: (sandbox) => refuseStopped(sandbox, route),
+      apply(sandbox) {
+        if (toDialect(route) === "cubeapi") sandbox.timeout = "idle";
+        else if (!isRefresh || !isRunning(sandbox)) sandbox.timeout = "fixed";
+      },
+    };
+  },
+});
+
+const timeOut: Operation = {
+  name: "time out",
+  weight: 3,
+  routes: [SET_TIMEOUT],
+  plan(context) {
+    const sandbox = chooseObject(context, Object.values(context.model.sandboxes).filter(isRunning));
+    if (sandbox === undefined) return undefined;
+    const { key, id, project, pausesAtTimeout } = sandbox;
+    return {
+      subject: key,
+      async run({ cluster, model }) {
+        const api = cluster.api(context.node, project);
+        // A sandbox's first timeout applies again after each resume.
+        for (const timeout_s of [LONG_TIMEOUT_S, 1]) {
+          await api.send(SET_TIMEOUT, { params: [id], body: { timeout_s } });
+        }
+        if (pausesAtTimeout) Object.assign(sandbox, { status: "PAUSED", timeout: "fixed" });
+        else remove(model.sandboxes, key);
+      },
+    };
+  },
+};
+
+export const awaitSandbox = (
+  api: Api,
+  { id }: Sandbox,
+  what: string,
+  isReached: (listed: SandboxInfo) => boolean,
+): Promise<void> =>
+  awaitAgreement(what, async () => {
+    const listed = await api.get<SandboxInfo>("/v1/sandboxes/{id}", id);
+    return isReached(listed) ? [] : [JSON.stringify(listed)];
+  });
+
+export const awaitSleep = (api: Api, sandbox: Sandbox): Promise<void> =>
+  awaitSandbox(api, sandbox, "sleep", ({ asleep_since }) => asleep_since !== undefined);
+
+const fallAsleep: Operation = {
+  name: "fall asleep",
+  weight: 8,
+  routes: [],
+  plan(context) {
+    const idle = chooseObject(context, Object.values(context.model.sandboxes).filter(fallsAsleep));
+    if (idle === undefined) return undefined;
+    return { subject: idle.key, run: ({ cluster }) => awaitSleep(cluster.api(context.node), idle) };
+  },
+};
+
+export const SANDBOX_OPERATIONS = [
+  ...[deleteSandbox, pauseSandbox, resumeSandbox, stopSandbox, startSandbox, moveSandbox],
+  ...[resizeSandbox, setNetwork, setTimeout, timeOut, fallAsleep],
+  definePause("pause without memory", 2, false),
+  defineResume("resume with a boot", 2, true, [RESUME]),
+];

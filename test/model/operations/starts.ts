@@ -1,0 +1,175 @@
+/** Operations that create sandboxes. */
+import type { SandboxInfo } from "../../../src/domain/index.ts";
+import type { Row } from "../../support/daemon.ts";
+import { RequestError, type Api } from "../client.ts";
+import { VOLUME_PATH } from "../guests.ts";
+import {
+  copyGuestState,
+  exceedsQuota,
+  findVolumeUser,
+  isRunning,
+  isVisible,
+  NODES,
+  OPERATOR,
+  OWNERS,
+  qualify,
+  SHORT_SLEEP_S,
+  type Model,
+  type Source,
+} from "../model.ts";
+import {
+  isSdkRoute,
+  onSandbox,
+  sdkRoutes,
+  toDialect,
+  type Action,
+  type Context,
+  type Operation,
+} from "../operation.ts";
+import { LONG_TIMEOUT_S, refuseUnlessCopyable } from "./sandboxes.ts";
+
+const MAX_SANDBOXES = 6;
+const BATCH = "POST /v1/sandbox-batches";
+
+const hasRoom = ({ sandboxes }: Model) => Object.keys(sandboxes).length < MAX_SANDBOXES;
+
+/** Under a quota, a request for several sandboxes could succeed in part. */
+function chooseCount({ model, dice }: Context, project: string): number {
+  const { maxSandboxes, maxMemoryMib } = model.projects[project] ?? {};
+  return dice.below(3) === 0 && (maxSandboxes ?? maxMemoryMib) === undefined ? 2 : 1;
+}
+
+interface Started {
+  readonly sandbox?: Row;
+  readonly error?: { code: string; error_code?: string };
+}
+
+/** Reads the new sandboxes from /v1, because the responses of other APIs name no node. */
+function readStarted(api: Api, route: string, results: readonly Started[]) {
+  const { error } = results.find((result) => result.error) ?? {};
+  if (error) throw new RequestError(route, error.error_code ?? error.code, JSON.stringify(results));
+  const ids = results.flatMap(({ sandbox }) => sandbox?.sandbox_id ?? sandbox?.sandboxID ?? []);
+  return Promise.all(ids.map((id) => api.get<SandboxInfo>("/v1/sandboxes/{id}", id as string)));
+}
+
+/** The options that only /v1 has. All projects use the same few names. */
+function chooseOptions({ dice, route }: Context, source: Source, hasVolume: boolean) {
+  const sometimes = <Value>(value: Value, oneIn: number) =>
+    dice.below(oneIn) === 0 && !isSdkRoute(route) ? value : undefined;
+  const isAnywhere = source.kind === "template" && !hasVolume;
+  return {
+    name: sometimes(route === BATCH ? undefined : dice.pick(["one", "two", "three"]), 2),
+    node: sometimes(isAnywhere ? dice.pick(NODES) : undefined, 2),
+    durable: sometimes(true, 2),
+    sleep_after_s: sometimes(SHORT_SLEEP_S, 4),
+    on_timeout: sometimes("pause", 2),
+    max_memory: sometimes(source.isOnDemand ? "512Mi" : undefined, 2),
+  };
+}
+
+function planStart(context: Context): Action<SandboxInfo[]> | undefined {
+  const { model, dice, route, newKey } = context;
+  const source = dice.pick(Object.values(model.sources));
+  if (source === undefined || !hasRoom(model)) return undefined;
+  const caller = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
+  const own = Object.values(model.volumes).filter(({ project }) => project === caller);
+  const volume = source.kind === "template" && dice.below(2) === 0 ? dice.pick(own) : undefined;
+  const mounts = volume && [{ name: volume.name, path: VOLUME_PATH }];
+  const options = chooseOptions(context, source, volume !== undefined);
+  const count = route === BATCH && !volume ? chooseCount(context, caller) : 1;
+  const keys = [newKey, `${newKey}-2`].slice(0, count);
+  const body = isSdkRoute(route)
+    ? { templateID: source.id, timeout: LONG_TIMEOUT_S, volumeMounts: mounts }
+    : { template_id: source.id, volumes: mounts, ...options, ...(route === BATCH && { count }) };
+  return {
+    caller,
+    detail: `${keys.join()} from ${source.key} ${JSON.stringify({ ...options, volume: volume?.key })}`,
+    changes: [...keys, volume?.key, options.name && `name ${qualify(caller, options.name)}`],
+    uses: [source.key],
+    async send(api) {
+      const text = String(await api.download(route, { body })).trim();
+      const results =
+        route === BATCH
+          ? text.split("\n").map((line) => JSON.parse(line) as Started)
+          : [{ sandbox: JSON.parse(text) as Row }];
+      return readStarted(api, route, results);
+    },
+    refusals(now) {
+      const current = now.sources[source.key];
+      const isTaken = Object.values(now.sandboxes).some(
+        ({ project, name }) => project === caller && name !== undefined && name === options.name,
+      );
+      return [
+        (current === undefined || !isVisible(caller, current)) && "template_not_found",
+        current === undefined && source.kind === "snapshot" && "snapshot_not_found",
+        isTaken && "sandbox_already_exists",
+        exceedsQuota(now, caller, source.memoryMib) && "quota_exceeded",
+        !!volume && !now.volumes[volume.key] && "volume_not_found",
+        !!volume && !!findVolumeUser(now, volume.key) && "volume_in_use",
+      ];
+    },
+    apply(now, started) {
+      const current = now.sources[source.key]!;
+      const project = caller === OPERATOR ? {} : now.projects[caller]!;
+      const timeouts = { v1: "none", cube: "none", e2b: "fixed", cubeapi: "idle" } as const;
+      for (const [index, key] of keys.entries()) {
+        const { sandbox_id: id, node_id, max_memory_mib } = started[index]!;
+        now.sandboxes[key] = {
+          ...copyGuestState(current),
+          key,
+          id,
+          project: caller,
+          name: options.name,
+          node: options.node ?? now.volumes[volume?.key ?? ""]?.node ?? node_id,
+          status: "RUNNING",
+          source: source.key,
+          volume: volume?.key,
+          isDurable: options.durable ?? current.isDurable ?? project.isDurable,
+          sleepAfterS: options.sleep_after_s ?? current.sleepAfterS ?? project.sleepAfterS,
+          timeout: timeouts[toDialect(route)],
+          pausesAtTimeout: options.on_timeout === "pause",
+          maxMemoryMib: max_memory_mib ?? current.memoryMib,
+        };
+      }
+    },
+  };
+}
+
+const runSandbox: Operation = {
+  name: "run",
+  weight: 90,
+  routes: ["POST /v1/sandboxes", BATCH, ...sdkRoutes("POST", "/sandboxes")],
+  plan: planStart,
+};
+
+const forkSandbox = onSandbox<SandboxInfo[]>({
+  name: "fork",
+  weight: 20,
+  routes: ["POST /v1/sandboxes/{id}/fork", "POST /e2b/sandboxes/{id}/fork"],
+  accepts: (_sandbox, { model }) => hasRoom(model),
+  prefers: (sandbox) => isRunning(sandbox) && sandbox.volume === undefined,
+  plan({ id }, { route, newKey }) {
+    const body = { [isSdkRoute(route) ? "timeout" : "timeout_s"]: LONG_TIMEOUT_S };
+    return {
+      detail: `to ${newKey}`,
+      changes: [newKey],
+      async send(api) {
+        const forks = await api.send<Started[] | { items: Started[] }>(route, {
+          params: [id],
+          body,
+        });
+        return readStarted(api, route, "items" in forks ? forks.items : forks);
+      },
+      refusals: (sandbox, model) => [
+        ...refuseUnlessCopyable(sandbox, route),
+        exceedsQuota(model, sandbox.project, sandbox.memoryMib) && "quota_exceeded",
+      ],
+      apply(sandbox, model, [fork]) {
+        const own = { key: newKey, id: fork!.sandbox_id, name: undefined };
+        model.sandboxes[newKey] = { ...structuredClone(sandbox), ...own, timeout: "fixed" };
+      },
+    };
+  },
+});
+
+export const START_OPERATIONS = [runSandbox, forkSandbox];

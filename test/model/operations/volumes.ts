@@ -1,0 +1,181 @@
+/** Operations on volumes and their snapshots. All projects use the same few names. */
+import {
+  EMPTY,
+  findVolumeUser,
+  NODES,
+  OWNERS,
+  qualify,
+  remove,
+  type Model,
+  type Volume,
+} from "../model.ts";
+import { isSdkRoute, onVolume, sdkRoutes, type Action, type Operation } from "../operation.ts";
+
+const MAX_VOLUMES = 4;
+const NAMES = ["data", "cache"] as const;
+const SNAPSHOT_NAMES = ["monday", "tuesday"] as const;
+const BYTES = 32 * 2 ** 20;
+const DEFAULT_BYTES = 10 * 2 ** 30;
+const CREATE = "POST /v1/volumes";
+
+const hasRoom = ({ volumes }: Model): boolean => Object.keys(volumes).length < MAX_VOLUMES;
+const isFree = ({ key }: Volume, model: Model): boolean => !findVolumeUser(model, key);
+const hasSnapshots = ({ snapshots }: Volume): boolean => Object.keys(snapshots).length > 0;
+const refuseInUse = (volume: Volume, model: Model) => !isFree(volume, model) && "volume_in_use";
+const refuseWithout = ({ snapshots }: Volume, name: string) =>
+  snapshots[name] === undefined && "snapshot_not_found";
+
+function addVolume(
+  model: Model,
+  volume: Pick<Volume, "project" | "name" | "node" | "bytes" | "content">,
+): void {
+  const key = qualify(volume.project, volume.name);
+  model.volumes[key] = { ...volume, key, id: key, copies: 1, snapshots: {} };
+}
+
+const createVolume: Operation = {
+  name: "create volume",
+  weight: 15,
+  routes: [CREATE, ...sdkRoutes("POST", "/volumes")],
+  isRepeatable: true,
+  plan({ model, dice, route, node }): Action | undefined {
+    if (!hasRoom(model)) return undefined;
+    const [project, name] = [dice.pick(OWNERS), dice.pick(NAMES)];
+    const key = qualify(project, name);
+    const size_bytes = isSdkRoute(route) ? undefined : BYTES;
+    const bytes = size_bytes ?? DEFAULT_BYTES;
+    return {
+      caller: project,
+      subject: key,
+      send: (api) => api.send(route, { body: { name, size_bytes } }),
+      refusals: ({ volumes }) => [key in volumes && "volume_already_exists"],
+      apply: (now) => addVolume(now, { project, name, node, bytes, content: [EMPTY] }),
+    };
+  },
+};
+
+const cloneVolume = onVolume({
+  name: "create a volume from a snapshot of",
+  weight: 6,
+  routes: [CREATE],
+  caller: "owner",
+  isRepeatable: true,
+  accepts: (volume, { model }) => hasSnapshots(volume) && hasRoom(model),
+  plan({ project, name: parent, snapshots }, { dice }) {
+    const snapshot = dice.pick(Object.keys(snapshots))!;
+    const name = NAMES.find((other) => other !== parent)!;
+    return {
+      body: { name, from: `${parent}:${snapshot}` },
+      changes: [qualify(project, name)],
+      refusals: (volume, { volumes }) => [
+        refuseWithout(volume, snapshot),
+        qualify(project, name) in volumes && "volume_already_exists",
+      ],
+      apply: (volume, model) =>
+        addVolume(model, { project, name, node: volume.node, ...volume.snapshots[snapshot]! }),
+    };
+  },
+});
+
+export const deleteVolume = onVolume({
+  name: "delete volume",
+  weight: 6,
+  routes: ["DELETE /v1/volumes/{name}", ...sdkRoutes("DELETE", "/volumes/{name}")],
+  isRepeatable: true,
+  plan: () => ({
+    refusals: (volume, model) => [refuseInUse(volume, model)],
+    apply: ({ key }, model) => remove(model.volumes, key),
+  }),
+});
+
+const growVolume = onVolume({
+  name: "grow volume",
+  weight: 4,
+  routes: ["POST /v1/volumes/{name}/resize"],
+  isRepeatable: true,
+  plan: ({ bytes }) => ({
+    body: { size_bytes: bytes + BYTES },
+    apply: (volume) => (volume.bytes = bytes + BYTES),
+  }),
+});
+
+const moveVolume = onVolume({
+  name: "move volume",
+  weight: 6,
+  routes: ["POST /v1/volumes/{name}/move"],
+  caller: "operator",
+  isRepeatable: true,
+  prefers: isFree,
+  plan({ node: from }, { dice }) {
+    const node = dice.pick(NODES.filter((other) => other !== from))!;
+    return {
+      body: { node },
+      refusals: (volume, model) => [refuseInUse(volume, model)],
+      apply: (volume) => (volume.node = node),
+    };
+  },
+});
+
+const defineCopies = (name: string, weight: number, copies: number) =>
+  onVolume({
+    name,
+    weight,
+    routes: ["PUT /v1/volumes/{name}/copies"],
+    isRepeatable: true,
+    plan: () => ({ body: { copies }, apply: (volume) => (volume.copies = copies) }),
+  });
+export const copyVolume = defineCopies("keep volume copies", 6, 2);
+
+const snapshotVolume = onVolume({
+  name: "snapshot volume",
+  weight: 10,
+  routes: ["POST /v1/volumes/{name}/snapshots"],
+  isRepeatable: true,
+  plan(_volume, { dice }) {
+    const name = dice.pick(SNAPSHOT_NAMES);
+    return {
+      body: { name },
+      refusals: ({ snapshots }) => [name in snapshots && "volume_already_exists"],
+      apply: ({ snapshots, content, bytes }) => (snapshots[name] = { content, bytes }),
+    };
+  },
+});
+
+const deleteVolumeSnapshot = onVolume({
+  name: "delete volume snapshot",
+  weight: 4,
+  routes: ["DELETE /v1/volumes/{name}/snapshots/{snapshot}"],
+  isRepeatable: true,
+  prefers: hasSnapshots,
+  plan({ id, snapshots }, { dice }) {
+    const name = dice.pick(Object.keys(snapshots)) ?? SNAPSHOT_NAMES[0];
+    return {
+      detail: name,
+      params: [id, name],
+      refusals: (volume) => [refuseWithout(volume, name)],
+      apply: (volume) => remove(volume.snapshots, name),
+    };
+  },
+});
+
+const rollBackVolume = onVolume({
+  name: "roll back volume",
+  weight: 6,
+  routes: ["POST /v1/volumes/{name}/rollback"],
+  isRepeatable: true,
+  prefers: (volume, model) => hasSnapshots(volume) && isFree(volume, model),
+  plan({ snapshots }, { dice }) {
+    const snapshot = dice.pick(Object.keys(snapshots)) ?? SNAPSHOT_NAMES[0];
+    return {
+      body: { snapshot },
+      refusals: (volume, model) => [refuseWithout(volume, snapshot), refuseInUse(volume, model)],
+      apply: (volume) => (volume.content = volume.snapshots[snapshot]!.content),
+    };
+  },
+});
+
+export const VOLUME_OPERATIONS = [
+  ...[createVolume, cloneVolume, deleteVolume, growVolume, moveVolume, copyVolume],
+  ...[snapshotVolume, deleteVolumeSnapshot, rollBackVolume],
+  defineCopies("drop volume copies", 1, 1),
+];

@@ -1,0 +1,139 @@
+/** Runs steps on the cluster and on the model, and compares the two after each step. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { Dice } from "../support/dice.ts";
+import { isRequestError } from "./client.ts";
+import type { Cluster } from "./cluster.ts";
+import { awaitAgreement, Finding } from "./finding.ts";
+import { checkContents, startLoad } from "./guests.ts";
+import { compareLists, readLists } from "./lists.ts";
+import { createModel, fallsAsleep, isRunning, NODES, OPERATOR, PROJECTS } from "./model.ts";
+import type { Action, Operation, Runner } from "./operation.ts";
+import {
+  acceptContents,
+  BUSY_CODES,
+  explainOutcomes,
+  listChanged,
+  listRefusals,
+  type Outcome,
+} from "./outcomes.ts";
+import { describeCall, isAction, planCall, type Planned, type Step } from "./steps.ts";
+
+const PROGRAMMING_ERROR = /^.*a programming error.*$/m;
+
+export class StepRunner implements Runner {
+  readonly cluster: Cluster;
+  model = createModel();
+  readonly #log: (line: string) => void;
+  readonly #dice = new Dice(0);
+  /** How much of each daemon's log has been searched. */
+  readonly #searched = new Map<string, number>();
+
+  constructor(cluster: Cluster, log: (line: string) => void) {
+    this.cluster = cluster;
+    this.#log = log;
+  }
+
+  async run(calls: readonly Planned[], step: Omit<Step, "calls">): Promise<void> {
+    for (const { plan } of calls) if ("run" in plan) await plan.run(this);
+    const actions = calls.filter(isAction);
+    const changed = [...new Set(actions.flatMap(({ plan }) => listChanged(plan)))];
+    const loads = await Promise.all(step.hasLoad ? this.#startLoads(changed) : []);
+    const outcomes = await Promise.all(
+      actions.map(async (action, index) => {
+        if (step.kill !== undefined) return this.#sendAcrossKill(action, step.kill, step.delayMs);
+        await sleep(index * step.delayMs);
+        return this.#send(action);
+      }),
+    );
+    for (const close of loads) await close();
+    await this.check(explainOutcomes(this.model, outcomes), changed);
+  }
+
+  async perform({ name, routes: [route = ""] }: Operation, subject?: string): Promise<void> {
+    const call = { operation: name, route, subject, seed: this.#dice.below(2 ** 32) };
+    const planned = planCall(this.model, call, true);
+    if (planned === undefined) throw new Error(`"${name}" does not apply to ${subject}`);
+    this.#log(`  ${describeCall(planned)}`);
+    await this.run([planned], { hasLoad: false, delayMs: 0 });
+  }
+
+  /**
+   * Waits until all nodes agree with one of the models, and reads the guests' files.
+   * @param changed keys of sandboxes that are read even though the read keeps them awake
+   */
+  async check(models = [this.model], changed: readonly string[] = []): Promise<void> {
+    const views = [
+      ...NODES.map((node) => ({ node, caller: OPERATOR })),
+      ...PROJECTS.map((caller) => ({ node: this.#dice.pick(NODES), caller })),
+    ];
+    await awaitAgreement("lists", async () => {
+      const lists = await Promise.all(
+        views.map(({ node, caller }) => readLists(this.cluster.api(node, caller), caller)),
+      );
+      const differences = models.map((model) =>
+        views.flatMap(({ node, caller }, index) =>
+          compareLists(lists[index]!, model).map((text) => `${caller}@${node}: ${text}`),
+        ),
+      );
+      const matching = models.filter((_, index) => differences[index]?.length === 0);
+      if (matching.length > 0) this.model = matching.reduce(acceptContents);
+      return differences.sort((one, other) => one.length - other.length)[0] ?? [];
+    });
+    const reads = Object.values(this.model.sandboxes)
+      .filter((one) => isRunning(one) && (!fallsAsleep(one) || changed.includes(one.key)))
+      .map((one) => checkContents(this.#anyApi(one.project), one, this.model));
+    await Promise.all(reads);
+    this.#checkLogs();
+  }
+
+  #anyApi(caller: string) {
+    return this.cluster.api(this.#dice.pick(NODES), caller);
+  }
+
+  #startLoads(keys: readonly string[]) {
+    return Object.values(this.model.sandboxes)
+      .filter((sandbox) => isRunning(sandbox) && keys.includes(sandbox.key))
+      .map((sandbox) => startLoad(this.#anyApi(sandbox.project), sandbox));
+  }
+
+  async #send({ operation: { name }, node, plan: action }: Planned<Action>): Promise<Outcome> {
+    try {
+      const result = await action.send(this.cluster.api(node, action.caller), this.cluster);
+      this.#log(`  ${name}: done`);
+      return { name, action, result };
+    } catch (error) {
+      if (!isRequestError(error)) throw error;
+      this.#log(`  ${name}: ${error.message}`);
+      return { name, action, error };
+    }
+  }
+
+  /** A success must outlast the kill. After an error the request is repeated, as a client would. */
+  async #sendAcrossKill(planned: Planned<Action>, node: string, delayMs: number) {
+    const { plan: action } = planned;
+    const restarting = sleep(delayMs)
+      .then(() => this.cluster.daemon(node).kill())
+      .then(() => this.cluster.restart(node));
+    let [outcome] = await Promise.all([this.#send(planned), restarting]);
+    if (outcome.error === undefined) return outcome;
+    if (listRefusals(action, this.model).length > 0) return this.#send(planned);
+    const after = structuredClone(this.model);
+    action.apply(after, undefined);
+    await awaitAgreement("repeated request", async () => {
+      outcome = await this.#send(planned);
+      const { code = "", message = "" } = outcome.error ?? {};
+      // The first request has taken effect.
+      if (listRefusals(action, after).includes(code)) outcome = { ...outcome, error: undefined };
+      return outcome.error && BUSY_CODES.includes(code) ? [message] : [];
+    });
+    return outcome;
+  }
+
+  #checkLogs(): void {
+    for (const [node, { output }] of this.cluster.daemons) {
+      const [line] = PROGRAMMING_ERROR.exec(output.slice(this.#searched.get(node))) ?? [];
+      if (line !== undefined) throw new Finding("programming error", `${node} has logged ${line}`);
+      this.#searched.set(node, output.lastIndexOf("\n") + 1);
+    }
+  }
+}
