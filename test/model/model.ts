@@ -60,6 +60,8 @@ export interface Source extends Owned, GuestState, StartDefaults {
   /** These nodes must have a replica, and at least `copies` nodes in all. */
   nodes: string[];
   copies: number;
+  /** The template of `run IMAGE` has the default size, and each start asks for `memoryMib`. */
+  needsSize?: boolean;
   hasExternalRef?: boolean;
 }
 

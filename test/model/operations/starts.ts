@@ -64,6 +64,7 @@ function chooseOptions({ dice, route }: Context, source: Source, hasVolume: bool
     sleep_after_s: sometimes(SHORT_SLEEP_S, 4),
     on_timeout: sometimes("pause", 2),
     max_memory: sometimes(source.isOnDemand ? "512Mi" : undefined, 2),
+    ...(source.needsSize && { cpus: 1, memory: `${source.memoryMib}Mi` }),
   };
 }
 
@@ -71,6 +72,7 @@ function planStart(context: Context): Action<SandboxInfo[]> | undefined {
   const { model, dice, route, newKey } = context;
   const source = dice.pick(Object.values(model.sources));
   if (source === undefined || !hasRoom(model)) return undefined;
+  if (source.needsSize && isSdkRoute(route)) return undefined;
   const caller = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
   const own = Object.values(model.volumes).filter(({ project }) => project === caller);
   const volume = source.kind === "template" && dice.below(2) === 0 ? dice.pick(own) : undefined;

@@ -158,7 +158,8 @@ const convertImage: Operation = {
         return finishJob(api, await api.send(route, { body }));
       },
       refusals: () => [],
-      apply: (now, id) => addTemplate(now, { key, id, project, disk, isOnDemand: true }),
+      apply: (now, id) =>
+        addTemplate(now, { key, id, project, disk, isOnDemand: true, needsSize: true }),
     };
   },
 };
@@ -260,7 +261,7 @@ const exportAndImport = onSource<string>({
   routes: ["POST /v1/import"],
   caller: "operator",
   isExclusive: true,
-  accepts: (_source, { model }) => hasRoom(model),
+  accepts: ({ needsSize }, { model }) => !needsSize && hasRoom(model),
   plan: ({ id, kind }, { route, node, newKey: key }) => ({
     detail: `to ${key}`,
     changes: [key],
