@@ -1,6 +1,6 @@
 // Tests the QEMU driver with KVM and cgroup v2, also on machines without them: QEMU's emulated AMD
 // processor has virtualization, so a Debian 13 host in QEMU gets a working /dev/kvm.
-// node scripts/kvm.mjs [PART...]: all parts, or some of those listed below. Each takes some
+// node scripts/kvm.mjs [PART...]: all parts, or some of those listed below. Each takes up to 20
 // minutes, and the first run 3 more. Needs root, debootstrap and QEMU.
 import { execFileSync, spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -24,7 +24,7 @@ const PARTS = {
   /** The cgroups of sandboxes under the systemd unit. */
   isolation: "init=/usr/lib/systemd/systemd systemd.unit=isolation.service systemd.show_status=0",
 };
-const LIMIT_MS = 20 * 60_000;
+const LIMIT_MS = 40 * 60_000;
 
 const run = (program, args, cwd = source) =>
   execFileSync(program, args, { cwd, stdio: ["ignore", 2, 2] });

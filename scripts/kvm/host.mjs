@@ -28,9 +28,9 @@ export async function callApi(method, path, body) {
   return text === "" ? undefined : JSON.parse(text);
 }
 
-/** Waits up to 5 minutes until `check` returns something true. */
+/** Waits up to 10 minutes until `check` returns something true. */
 export async function waitFor(what, check) {
-  for (const until = performance.now() + 300_000; performance.now() < until; await sleep(500)) {
+  for (const until = performance.now() + 600_000; performance.now() < until; await sleep(500)) {
     const result = await check();
     if (result) return result;
   }

@@ -7,7 +7,7 @@ const root = join(import.meta.dirname, "../..");
 const read = (path: string) => readFileSync(join(root, path), "utf8");
 
 const { scripts } = JSON.parse(read("package.json")) as { scripts: Record<string, string> };
-const groups = /^ROTATION=\((.+)\)$/m.exec(read(".ci/run"))![1]!.split(" ");
+const groups = /^ROTATION=\((.+)\)$/m.exec(read(".ci/run"))![1]!.replace(/:\w+/g, "").split(" ");
 const inGroups = new RegExp(/^IN_GROUPS='(.+)'$/m.exec(read(".ci/run"))![1]!);
 const files = readdirSync(join(root, "test"), { recursive: true, encoding: "utf8" });
 
