@@ -46,6 +46,7 @@ export class StepRunner implements Runner {
       }),
     );
     for (const close of loads) await close();
+    if (step.kill !== undefined) await this.#followTakeovers(step.kill, changed);
     await this.check(explainOutcomes(this.model, outcomes), changed);
   }
 
@@ -127,6 +128,24 @@ export class StepRunner implements Runner {
       return outcome.error && BUSY_CODES.includes(code) ? [message] : [];
     });
     return outcome;
+  }
+
+  /** A request for an object with copies gives that object another node while its own is down. */
+  async #followTakeovers(killed: string, changed: readonly string[]): Promise<void> {
+    const { sandboxes, volumes } = this.model;
+    const isCopied = (key: string) => sandboxes[key]?.isDurable ?? (volumes[key]?.copies ?? 1) > 1;
+    if (!changed.some(isCopied)) return;
+    const api = this.cluster.api(NODES.find((node) => node !== killed)!);
+    for (const key of changed) {
+      const table = key in sandboxes ? "sandboxes" : "volumes";
+      const object = this.model[table][key];
+      if (object?.node !== killed) continue;
+      try {
+        object.node = String((await api.get(`/v1/${table}/{id}`, object.id))["node_id"]);
+      } catch (error) {
+        if (!isRequestError(error, "sandbox_not_found", "volume_not_found")) throw error;
+      }
+    }
   }
 
   #checkLogs(): void {
