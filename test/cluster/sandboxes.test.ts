@@ -430,6 +430,17 @@ describe("a move", () => {
     await own.node(0).request("DELETE", "/v1/sandboxes/back");
   });
 
+  it("is not limited to the node of the snapshot that the sandbox was started from", async () => {
+    await own.start(1, template_id, "origin");
+    const { snapshot_id } = await post(1, "/origin/snapshots", {});
+    await own.start(1, String(snapshot_id), "offspring");
+    await cluster.inSync();
+    expect(await post(1, "/offspring/move", {})).toMatchObject({ sandbox: { move_count: 1 } });
+    for (const id of ["origin", "offspring"]) {
+      await own.node(1).request("DELETE", `/v1/sandboxes/${id}`);
+    }
+  });
+
   it("empties a drained node, and names what fits nowhere", async () => {
     const scoped = await own.build(0, "small", { distribution_scope: ["node-2"] });
     await cluster.inSync();

@@ -23,8 +23,10 @@ export interface MoveNeeds {
 
 /** Lists the nodes to which a template is limited, also after a redo; empty for all nodes. */
 export function templateScope(
-  template: Pick<TemplateRecord, "distribution_scope" | "desired_nodes"> | undefined,
+  template: Pick<TemplateRecord, "kind" | "distribution_scope" | "desired_nodes"> | undefined,
 ): readonly string[] {
+  // A snapshot's scope only says where its files are, and a sandbox takes along what it needs.
+  if (template?.kind === "snapshot") return [];
   const { distribution_scope: scope = [], desired_nodes = [] } = template ?? {};
   return scope.length === 0 ? scope : [...scope, ...desired_nodes];
 }
