@@ -123,7 +123,15 @@ function boundBodyTime(
   if (upload !== undefined) {
     // HTTP/2 has many requests on a connection, and the time is that of one.
     const timed = request.httpVersionMajor > 1 ? request : request.socket;
-    timed.setTimeout(REQUEST_MS, () => void timed.destroy());
+    const onSilence = (): void => {
+      // With unread bytes it is the handler that waits, and its client needs the response.
+      const isWaiting = request.readableLength > 0 && !response.writableEnded;
+      if (isWaiting) timed.setTimeout(REQUEST_MS, onSilence);
+      else timed.destroy();
+    };
+    timed.setTimeout(REQUEST_MS, onSilence);
+    // Without a listener, Node.js itself destroys a silent socket.
+    response.on("timeout", () => undefined);
     request.once("end", () => timed.setTimeout(0));
     return;
   }
