@@ -36,7 +36,7 @@ const python = (script: string, ...args: string[]): string =>
     .toString()
     .trim();
 
-it("installs a Python wheel with pip", async () => {
+it("installs a Python wheel with pip", { timeout: 900_000 }, async () => {
   const library = python("import sysconfig; print(sysconfig.get_path('stdlib'))");
   const modules = readdirSync(join(library, "lib-dynload")).map((name) =>
     join(library, "lib-dynload", name),
@@ -87,7 +87,7 @@ CMD ["python3"]
   );
 });
 
-it("installs a Node.js package with npm", async () => {
+it("installs a Node.js package with npm", { timeout: 900_000 }, async () => {
   const npm = execFileSync("npm", ["root", "-g"]).toString().trim();
   const base = await makeBaseImage(dir, "node", {
     programs: [process.execPath],
