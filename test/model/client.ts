@@ -37,6 +37,9 @@ interface ErrorBody {
   readonly ret?: { readonly error_code?: string };
 }
 
+/** These routes report their errors in a body with the status 200. */
+const isCubeRoute = (route: string): boolean => route.includes(" /cube/");
+
 export class Client {
   /** The token of each project. The operator uses the daemons' sockets. */
   readonly tokens = new Map<string, { id: string; secret: string }>();
@@ -61,7 +64,10 @@ export class Client {
         ...(token && { authorization: `Bearer ${token.secret}` }),
       },
     }).catch(rejectAsUnknown(route));
-    if (response.statusCode < 300) return response.body;
+    if (response.statusCode < 300) {
+      if (!isCubeRoute(route)) this.reached.add(route);
+      return response.body;
+    }
     const text = await response.body.text().catch(rejectAsUnknown(route));
     const { error_code, code } = JSON.parse(text) as ErrorBody;
     throw new RequestError(route, String(error_code ?? code), text);
@@ -85,8 +91,7 @@ export class Client {
     const download = async (route: string, parts?: RequestParts): Promise<Buffer> => {
       const body = await open(route, parts);
       const bytes = Buffer.from(await body.arrayBuffer().catch(rejectAsUnknown(route)));
-      // Routes below /cube report their errors with the status 200.
-      const { ret } = (route.includes(" /cube/") ? JSON.parse(String(bytes)) : {}) as ErrorBody;
+      const { ret } = (isCubeRoute(route) ? JSON.parse(String(bytes)) : {}) as ErrorBody;
       if (ret?.error_code) throw new RequestError(route, ret.error_code, String(bytes));
       this.reached.add(route);
       return bytes;
