@@ -45,6 +45,7 @@ const KEPT: Readonly<Record<string, RegExp>> = {
   "failed operations, among the latest jobs": /^entry job op-.* FAILED$/,
   "deleted sandboxes, for a day": /^(row setting ended-sandbox|file ended)\//,
   "events, usage and graphs": /^(row setting (sandbox-event\/|usage[/-])|file history\/)/,
+  "leaderships that were not released, until their session ends": /^entry leader /,
   "one row for each member": /^(entry session |row setting audit-noted\/)/,
   "revoked tokens, and the names of deleted projects": /^entry cluster (token|project)-/,
   "outboxes of deleted templates, until the next sweep": /^entry cluster outbox-/,
