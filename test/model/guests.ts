@@ -47,7 +47,7 @@ export async function finishProcess(events: AsyncIterable<ProcessEvent>, signal 
   for await (last of events) output += decode(last);
   if (last.error) throw new RequestError(RUN_PROCESS, last.error.code, JSON.stringify(last));
   if (signal === 0 ? last.exited?.code === 0 : last.exited?.signal === signal) return output;
-  throw new Finding("command", `it ended with ${JSON.stringify(last)}, after: ${output}`);
+  throw new Finding("command", `the process ended with ${JSON.stringify(last)}, after: ${output}`);
 }
 
 export const runScript = (api: Api, id: string, script: string): Promise<string> =>

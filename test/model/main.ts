@@ -91,7 +91,7 @@ async function report(finding: Finding, failed: readonly RecordedStep[]): Promis
   const failsAgain = async (steps: readonly Step[]) => {
     const result = await replay(steps, `attempt-${++attempts}`);
     const isSame = result.finding?.kind === finding.kind;
-    console.log(`attempt ${attempts}: ${steps.length} steps ${isSame ? "fail" : "do not fail"} so`);
+    console.log(`attempt ${attempts}: ${steps.length} steps, ${isSame ? "" : "not "}reproduced`);
     return isSame ? result.steps : undefined;
   };
   const shortest = await shorten(failed, failsAgain, startTimer(options.shortenMinutes));
@@ -128,6 +128,6 @@ do {
 } while (hasTime() && !options.stored);
 const count = MODELLED_ROUTES.length;
 console.log(`${count - missed.size} of the model's ${count} routes have succeeded`);
-if (missed.size > 0 && missed.size < count / 4) console.log(`not so: ${[...missed].join(", ")}`);
+if (missed.size > 0 && missed.size < count / 4) console.log(`missed: ${[...missed].join(", ")}`);
 console.log(`model: ${passed} passed, 0 failed`);
 process.exit(0);
