@@ -54,18 +54,23 @@ export const runScript = (api: Api, id: string, script: string): Promise<string>
   finishProcess(startProcess(api, id, script));
 
 const LOAD_FLAG = "/dev/shm/load";
-const MISMATCH_FLAG = "/dev/shm/mismatch";
+/** Has the output of a copy that failed or differed. A copy that a signal ends is no error. */
+const LOAD_ERROR = "/dev/shm/load-error";
 /**
  * Counts on its output as fast as it can, and copies random bytes from memory to the disk and back.
  * Forks and snapshots have the load too, so it runs until `checkContents` ends it.
  */
 const LOAD = `echo $$ > ${LOAD_FLAG}
-(while read owner < ${LOAD_FLAG} && [ "$owner" = $$ ]; do
+copy() {
   busybox dd if=/dev/urandom of=/dev/shm/$$ bs=64k count=2 &&
   busybox dd if=/dev/shm/$$ of=/root/load-$$ bs=64k oflag=direct conv=notrunc &&
   busybox dd if=/root/load-$$ of=/dev/shm/$$.read bs=64k iflag=direct &&
-  { busybox cmp /dev/shm/$$ /dev/shm/$$.read; [ $? != 1 ] || : > ${MISMATCH_FLAG}; }
-done; busybox rm /dev/shm/$$ /dev/shm/$$.read /root/load-$$; kill -9 $$) > /dev/null 2>&1 &
+  busybox cmp /dev/shm/$$ /dev/shm/$$.read
+}
+(while output=$(copy 2>&1); code=$?
+  [ $code = 0 ] || [ $code -gt 128 ] || echo "$output" > ${LOAD_ERROR}
+  read owner < ${LOAD_FLAG} && [ "$owner" = $$ ]
+do :; done; busybox rm /dev/shm/$$ /dev/shm/$$.read /root/load-$$; kill -9 $$) > /dev/null 2>&1 &
 exec busybox seq 1 999999999`;
 
 /**
@@ -98,7 +103,7 @@ export async function startLoad(api: Api, { id, key }: Sandbox): Promise<() => P
 
 /** Without the cache, the files on the disk and the volume come from the host. */
 const READ = `: > ${LOAD_FLAG}; echo 1 > /proc/sys/vm/drop_caches
-[ ! -e ${MISMATCH_FLAG} ] || { echo "the load read other bytes than it had written"; exit 1; }
+[ ! -e ${LOAD_ERROR} ] || { echo "the load has failed:"; busybox cat ${LOAD_ERROR}; exit 1; }
 for file in ${Object.values(FILES).join(" ")}; do
   [ -e $file ] || file=/dev/null; files="$files $file"
 done

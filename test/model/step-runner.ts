@@ -19,6 +19,8 @@ import {
 import { describeCall, isAction, planCall, type Planned, type Step } from "./steps.ts";
 
 const PROGRAMMING_ERROR = /^.*a programming error.*$/m;
+/** The load of an emulated guest takes a whole core. */
+const MAX_LOADS = 2;
 
 export class StepRunner implements Runner {
   readonly cluster: Cluster;
@@ -34,18 +36,24 @@ export class StepRunner implements Runner {
   }
 
   async run(calls: readonly Planned[], step: Omit<Step, "calls">): Promise<void> {
-    for (const { plan } of calls) if ("run" in plan) await plan.run(this);
+    for (const { plan, node } of calls) {
+      if (!("run" in plan)) continue;
+      // A procedure may wait for sandboxes to fall asleep, which a load would prevent.
+      const awake = Object.values(this.model.sandboxes).filter(
+        (one) => isRunning(one) && !fallsAsleep(one),
+      );
+      const keys = awake.filter((one) => one.node === node).map(({ key }) => key);
+      await this.#withLoad(step.hasLoad ? keys.slice(0, MAX_LOADS) : [], () => plan.run(this));
+    }
     const actions = calls.filter(isAction);
     const changed = [...new Set(actions.flatMap(({ plan }) => listChanged(plan)))];
-    const loads = await Promise.all(step.hasLoad ? this.#startLoads(changed) : []);
-    const outcomes = await Promise.all(
-      actions.map(async (action, index) => {
-        if (step.kill !== undefined) return this.#sendAcrossKill(action, step.kill, step.delayMs);
-        await sleep(index * step.delayMs);
-        return this.#send(action);
-      }),
-    );
-    for (const close of loads) await close();
+    const send = async (action: Planned<Action>, index: number) => {
+      if (step.kill !== undefined) return this.#sendAcrossKill(action, step.kill, step.delayMs);
+      await sleep(index * step.delayMs);
+      return this.#send(action);
+    };
+    const sendAll = () => Promise.all(actions.map(send));
+    const outcomes = await this.#withLoad(step.hasLoad ? changed : [], sendAll);
     if (step.kill !== undefined) await this.#followTakeovers(step.kill, changed);
     await this.check(explainOutcomes(this.model, outcomes), changed);
   }
@@ -91,10 +99,14 @@ export class StepRunner implements Runner {
     return this.cluster.api(this.#dice.pick(NODES), caller);
   }
 
-  #startLoads(keys: readonly string[]) {
-    return Object.values(this.model.sandboxes)
+  async #withLoad<T>(keys: readonly string[], work: () => Promise<T>): Promise<T> {
+    const starts = Object.values(this.model.sandboxes)
       .filter((sandbox) => isRunning(sandbox) && keys.includes(sandbox.key))
       .map((sandbox) => startLoad(this.#anyApi(sandbox.project), sandbox));
+    const loads = await Promise.all(starts);
+    const result = await work();
+    for (const close of loads) await close();
+    return result;
   }
 
   async #send({ operation: { name }, node, plan: action }: Planned<Action>): Promise<Outcome> {

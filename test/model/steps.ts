@@ -16,7 +16,7 @@ export interface Call {
 export interface Step {
   /** One call, or two that run at once. */
   readonly calls: readonly Call[];
-  /** The sandboxes of the calls write memory and disk, and stream output. */
+  /** The sandboxes of the calls, or of a procedure's node, write memory, disk and output. */
   readonly hasLoad: boolean;
   /** The time from the first call to the second call or the kill. */
   readonly delayMs: number;
