@@ -99,6 +99,7 @@ export * from "./image/image-inspection.ts";
 export type * from "./image/image-ports.ts";
 export * from "./image/local-image.ts";
 export * from "./image/packages.ts";
+export * from "./image/registry-mirror.ts";
 export * from "./maintenance/attention.ts";
 export * from "./maintenance/collection.ts";
 export * from "./maintenance/compat-matrix.ts";

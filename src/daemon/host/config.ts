@@ -21,6 +21,7 @@ import {
   parseImagePattern,
   parseKeyRule,
   parseNodeLabel,
+  parseRegistryMirror,
   parseSizeBytes,
   MIN_CHUNK_CACHE_BYTES,
   type StorageThresholds,
@@ -258,6 +259,12 @@ export const configSchema = z.strictObject({
   insecure_registries: list
     .default([])
     .describe("registries used without TLS or certificate checks"),
+  registry_mirrors: listSchema(parseRegistryMirror)
+    .default([])
+    .describe(
+      "[REGISTRY=]URL of servers that are tried before a registry, by default Docker Hub; see " +
+        "docs/operate/installing.md",
+    ),
   registry_ca_file: z
     .string()
     .default("")

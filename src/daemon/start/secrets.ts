@@ -1,7 +1,13 @@
 /** Files that only the daemon may read: API token, registry logins, registries' CAs. */
 import { createHash } from "node:crypto";
 import { isIPv4 } from "node:net";
-import { AppError, imagePolicy, parseBearerToken, type PolicyConfig } from "../../domain/index.ts";
+import {
+  AppError,
+  imagePolicy,
+  parseBearerToken,
+  parseRegistryMirror,
+  type PolicyConfig,
+} from "../../domain/index.ts";
 import { loginPaths, trustPaths } from "../images/source/search-paths.ts";
 import { readProxies } from "../images/source/proxies.ts";
 import type { SourceOptions } from "../images/source/source.ts";
@@ -40,7 +46,10 @@ export async function readTokens(config: Config): Promise<AuthToken[]> {
  * @throws AppError config_invalid if `registry_ca_file` has no certificate
  */
 export async function sourceOptions(
-  config: Pick<Config, "registry_ca_file" | "registry_auth_file" | "insecure_registries"> &
+  config: Pick<
+    Config,
+    "registry_ca_file" | "registry_auth_file" | "registry_mirrors" | "insecure_registries"
+  > &
     PolicyConfig,
   environment: Readonly<Record<string, string | undefined>> = process.env,
 ): Promise<SourceOptions> {
@@ -48,6 +57,7 @@ export async function sourceOptions(
   if (caFile !== "") await readCertificates("registry_ca_file", caFile);
   return {
     insecureRegistries: config.insecure_registries,
+    mirrors: config.registry_mirrors.map(parseRegistryMirror),
     logins: loginPaths(environment, authFile),
     trust: trustPaths(environment, caFile),
     proxies: readProxies(environment),

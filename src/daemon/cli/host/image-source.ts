@@ -12,7 +12,7 @@ import type { CliIo } from "../kit/io.ts";
 import { readConfig } from "./read-config.ts";
 
 const KEYS = [
-  ...["registry_auth_file", "registry_ca_file", "insecure_registries"],
+  ...["registry_auth_file", "registry_ca_file", "registry_mirrors", "insecure_registries"],
   ...["image_registries", "image_digests", "image_keys"],
 ];
 /** Errors about the image policy, which are fatal: a mistake in the policy must not disable it. */

@@ -24,6 +24,7 @@ export interface HttpOptions {
 
 export interface HttpRequest {
   readonly url: URL;
+  readonly method?: "GET" | "HEAD";
   readonly headers?: Readonly<Record<string, string>>;
   /** Only sent to the origin of `url`. */
   readonly authorization?: string | undefined;
@@ -123,7 +124,7 @@ export class HttpClient {
     };
     const sent =
       form === undefined
-        ? ({ method: "GET" } as const)
+        ? { method: request.method ?? "GET" }
         : ({ method: "POST", body: form.toString() } as const);
     try {
       signal.throwIfAborted();

@@ -32,6 +32,8 @@ export const SOURCE_LIMITS = {
   idleTimeoutMs: 30_000,
   /** Number of attempts for a request, or for a blob without noticeable progress. */
   attempts: 6,
+  /** A mirror gets no retry, because another server is left. */
+  mirrorAttempts: 1,
   /** After this much progress, an interrupted blob gets all its attempts again. */
   progressBytes: 1024 * 1024,
   backoffBaseMs: 250,

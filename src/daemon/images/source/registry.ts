@@ -3,14 +3,7 @@ import { createHash } from "node:crypto";
 import { AppError, isAppError } from "../../../domain/index.ts";
 import type { Platform } from "../../../domain/index.ts";
 import { Authorizer } from "./auth.ts";
-import {
-  computeDigest,
-  isDigest,
-  limitStream,
-  verifyBytes,
-  wrongDigest,
-  wrongSize,
-} from "./digest.ts";
+import { computeDigest, isDigest, verifyBytes, wrongDigest, wrongSize } from "./digest.ts";
 import type { ExpectedContent } from "./digest.ts";
 import { HttpClient, networkFailure, unavailable } from "./http.ts";
 import type { HttpResponse, HttpOptions } from "./http.ts";
@@ -19,6 +12,7 @@ import { checkSize, readImage } from "./image.ts";
 import type { ImageContent } from "./image.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import type { LoginSearch } from "./login.ts";
+import type { ManifestCache } from "./manifest-cache.ts";
 import { ACCEPTED_MANIFESTS, INDEX_TYPE } from "./manifest.ts";
 import type { Descriptor } from "./manifest.ts";
 import { apiHost } from "./reference.ts";
@@ -32,6 +26,7 @@ export interface RegistryInput {
   readonly findLogin: () => Promise<LoginSearch>;
   readonly http: HttpOptions;
   readonly ports: RetryPorts;
+  readonly manifests: ManifestCache;
   /** Ends all requests when the job ends. */
   readonly signal: AbortSignal;
 }
@@ -93,16 +88,37 @@ export class RegistrySession {
     return bytes;
   }
 
-  /** Downloads a blob, limited to its size. Continues interrupted downloads. */
-  openBlob(expected: ExpectedContent, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
-    return limitStream(this.#resumed(expected, signal), expected);
-  }
-
   async close(): Promise<void> {
     await this.#client.close();
   }
 
   async #manifest(version: string): Promise<Document> {
+    const { manifests, reference } = this.#input;
+    const toKey = (name: string) => `${reference.host}/${reference.repository} ${name}`;
+    const known = manifests.get(toKey(version));
+    const isCurrent = known !== undefined && (await this.#isCurrent(version, known));
+    const document = isCurrent ? known : await this.#downloadManifest(version);
+    for (const name of [version, computeDigest(document.bytes)])
+      manifests.set(toKey(name), document);
+    return document;
+  }
+
+  /** A digest is checked too, because this pull's login may have no access to the repository. */
+  async #isCurrent(version: string, known: Document): Promise<boolean> {
+    const { signal } = this.#input;
+    const headers = { accept: ACCEPTED_MANIFESTS };
+    try {
+      const response = await this.#request(`manifests/${version}`, headers, signal, "HEAD");
+      await response.discard();
+      const announced = announcedDigest(response.header("docker-content-digest"));
+      return (announced ?? version) === computeDigest(known.bytes);
+    } catch {
+      // Some registries refuse HEAD. The download reports every other failure.
+      return false;
+    }
+  }
+
+  async #downloadManifest(version: string): Promise<Document> {
     const headers = { accept: ACCEPTED_MANIFESTS };
     return await this.#retried(async () => {
       const response = await this.#request(`manifests/${version}`, headers, this.#input.signal);
@@ -143,6 +159,7 @@ export class RegistrySession {
     path: string,
     headers: Readonly<Record<string, string>>,
     signal: AbortSignal,
+    method: "GET" | "HEAD" = "GET",
   ): Promise<HttpResponse> {
     const { reference, ports } = this.#input;
     this.#base ??= this.#findBase();
@@ -153,7 +170,7 @@ export class RegistrySession {
     const url = new URL(`/v2/${reference.repository}/${path}`, base);
     for (let round = 0; ; round += 1) {
       const authorization = await this.#authorizer.header();
-      const response = await this.#client.get({ url, headers, authorization, signal });
+      const response = await this.#client.get({ url, method, headers, authorization, signal });
       const { status } = response;
       if (status === 200 || status === 206) return response;
       await response.discard();
@@ -209,12 +226,14 @@ export class RegistrySession {
     return plain;
   }
 
-  async *#resumed(
+  /** Downloads a blob from `offset` on. Continues interrupted downloads. */
+  async *openBlob(
     expected: ExpectedContent,
+    offset: number,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array, void> {
     const backoff = new Backoff(this.#input.ports);
-    const position = { offset: 0, mayUseRange: true };
+    const position = { offset, mayUseRange: true };
     for (;;) {
       const before = position.offset;
       try {

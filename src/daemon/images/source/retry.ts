@@ -24,6 +24,8 @@ export class TransientFailure extends Error {
 export interface RetryPorts {
   readonly clock: Clock;
   readonly random: Random;
+  /** Replaces `SOURCE_LIMITS.attempts`. */
+  readonly attempts?: number;
 }
 
 /** Counts the attempts of one piece of work, and waits between them. */
@@ -48,7 +50,7 @@ export class Backoff {
   async wait(error: unknown, signal?: AbortSignal): Promise<void> {
     if (!(error instanceof TransientFailure)) throw error;
     this.#failures += 1;
-    if (this.#failures >= SOURCE_LIMITS.attempts) throw error.failure;
+    if (this.#failures >= (this.#ports.attempts ?? SOURCE_LIMITS.attempts)) throw error.failure;
     const { backoffBaseMs, backoffCapMs, retryAfterCapMs } = SOURCE_LIMITS;
     const full = backoffMs({ firstMs: backoffBaseMs, maxMs: backoffCapMs }, this.#failures);
     const share = (this.#ports.random.bytes(1)[0] ?? 0) / 255;

@@ -18,18 +18,23 @@ import type {
   ProjectReach,
   Random,
   RegistryCredentials,
+  RegistryMirror,
   ResolvedImage,
 } from "../../../domain/index.ts";
 import { openArchive, type ArchiveFiles } from "./archive.ts";
 import { sniffCompression } from "./compression.ts";
 import { findLogin } from "./credentials.ts";
 import type { LoginPaths } from "./credentials.ts";
+import { limitStream } from "./digest.ts";
 import { openDockerLayer, readDockerArchive } from "./docker-archive.ts";
 import { FolderFiles } from "./file-set.ts";
 import type { FileSet } from "./file-set.ts";
 import type { HttpTimeouts } from "./transport.ts";
 import type { ImageContent } from "./image.ts";
+import { SOURCE_LIMITS } from "./limits.ts";
 import { findLocal } from "./local-path.ts";
+import { ManifestCache } from "./manifest-cache.ts";
+import { MirroredRegistry } from "./mirrors.ts";
 import { openLayoutLayer, readLayout } from "./oci-layout.ts";
 import { LayerPrefetch, parsePrefetch } from "./prefetch.ts";
 import type { OpenOptions } from "./prefetch.ts";
@@ -51,6 +56,7 @@ export interface SourceOptions {
    * `host[:port]` of registries whose certificates are not checked, and which may use plain HTTP.
    */
   readonly insecureRegistries?: readonly string[] | undefined;
+  readonly mirrors?: readonly RegistryMirror[] | undefined;
   /** Search paths for saved logins. */
   readonly logins?: LoginPaths | undefined;
   readonly timeouts?: Partial<HttpTimeouts> | undefined;
@@ -82,13 +88,13 @@ interface ResolveOptions {
 export function createImageSource(input: SourceInput): ImageSource {
   const { trust } = input.options ?? {};
   const store = trust && new TrustStore(trust, input.log);
+  const deps = { ...input, trust: store, manifests: new ManifestCache() };
   return {
     async resolve(text: string, options: ResolveOptions): Promise<ResolvedImage> {
       const reference = parseReference(text);
       options.signal?.throwIfAborted();
       try {
-        if (reference.kind === "registry")
-          return await resolveRemote(input, reference, options, store);
+        if (reference.kind === "registry") return await resolveRemote(deps, reference, options);
         if (options.reach !== undefined) await assertProjectPath(options.reach, reference);
         return await resolveLocal(await allowedLocal(input, reference), options);
       } catch (error) {
@@ -157,43 +163,74 @@ async function checkSignature(
   await assertSigned(session, rule, [...new Set(digests)], normalizedReference(reference));
 }
 
-async function resolveRemote(
-  { clock, random, log, options = {} }: SourceInput,
+/** What all pulls of one source share. */
+interface RemoteDeps extends SourceInput {
+  readonly trust: TrustStore | undefined;
+  readonly manifests: ManifestCache;
+}
+
+async function openSession(
+  { clock, random, log, options = {}, trust, manifests }: RemoteDeps,
   reference: RegistryReference,
-  { platform, scratchDir, signal, credentials, listedBy, reach }: ResolveOptions,
-  trust: TrustStore | undefined,
-): Promise<ResolvedImage> {
-  const { policy } = options;
-  if (policy !== undefined) assertImageAllowed(policy, reference, normalizedReference(reference));
+  { reach, signal, ...given }: ResolveOptions & { readonly signal: AbortSignal },
+  isMirror: boolean,
+): Promise<RegistrySession> {
   // Saved logins and client certificates are the operator's, and may open private repositories.
   const mayLogIn = reach === undefined || reach.registry_logins?.includes(reference.host) === true;
   const secureContext =
     reference.scheme === "http" ? undefined : await trust?.contextFor(reference.host, mayLogIn);
-  const stop = linkedAbort(signal);
   const paths = (mayLogIn ? options.logins : undefined) ?? { files: [] };
-  const session = new RegistrySession({
+  // The request's login is meant for the registry alone.
+  const credentials = isMirror ? undefined : given.credentials;
+  // The operator has chosen the mirror, so a project may reach its private address.
+  const listed = [...(reach?.private_addresses ?? []), ...(isMirror ? [reference.host] : [])];
+  return new RegistrySession({
     reference,
     findLogin: async () =>
       credentials === undefined
-        ? await findLogin({ reference, paths, log, signal: stop.signal })
+        ? await findLogin({ reference, paths, log, signal })
         : { login: { ...credentials, origin: "given for this pull" }, problems: [] },
-    ports: { clock, random },
+    ports: { clock, random, ...(isMirror && { attempts: SOURCE_LIMITS.mirrorAttempts }) },
     http: {
       secureContext,
       insecureHosts: options.insecureRegistries ?? [],
       timeouts: options.timeouts,
       proxies: options.proxies,
-      reach,
+      reach: reach && { ...reach, private_addresses: listed },
     },
-    signal: stop.signal,
+    manifests,
+    signal,
+  });
+}
+
+async function resolveRemote(
+  deps: RemoteDeps,
+  reference: RegistryReference,
+  request: ResolveOptions,
+): Promise<ResolvedImage> {
+  const { log, options = {} } = deps;
+  const { platform, scratchDir, listedBy } = request;
+  const { policy, mirrors = [] } = options;
+  if (policy !== undefined) assertImageAllowed(policy, reference, normalizedReference(reference));
+  const stop = linkedAbort(request.signal);
+  const { signal } = stop;
+  const registry = new MirroredRegistry({
+    reference,
+    mirrors,
+    open: (server, isMirror) => openSession(deps, server, { ...request, signal }, isMirror),
+    signal,
+    log,
   });
   let content: ImageContent;
   try {
-    content = await session.readImage(platform);
-    await checkSignature(session, reference, content, { policy, platform, listedBy });
+    content = await registry.read(async (session) => {
+      const image = await session.readImage(platform);
+      await checkSignature(session, reference, image, { policy, platform, listedBy });
+      return image;
+    });
   } catch (error) {
     stop.end();
-    await session.close();
+    await registry.close();
     throw error;
   }
   const layers = content.layers.map((layer) => ({ ...layer }));
@@ -201,11 +238,11 @@ async function resolveRemote(
     layers: layers.length,
     limit: parsePrefetch(options.prefetchLayers),
     scratchDir,
-    download: (index, ending) =>
-      correcting(
-        at(layers, index),
-        session.openBlob(at(layers, index), AbortSignal.any([ending, stop.signal])),
-      ),
+    download(index, ending) {
+      const layer = at(layers, index);
+      const blob = registry.openBlob(layer, AbortSignal.any([ending, signal]));
+      return correcting(layer, limitStream(blob, layer));
+    },
   });
   const [named = content.digest] = content.documents ?? [];
   return {
@@ -219,7 +256,7 @@ async function resolveRemote(
     close: async () => {
       stop.end();
       await prefetch.close();
-      await session.close();
+      await registry.close();
     },
   };
 }

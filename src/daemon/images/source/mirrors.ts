@@ -1,0 +1,89 @@
+/** Reads an image from the mirrors of its registry, in their order, and last from the registry. */
+import { errorText, type Log, type RegistryMirror } from "../../../domain/index.ts";
+import type { ExpectedContent } from "./digest.ts";
+import type { RegistryReference } from "./reference.ts";
+import type { RegistrySession } from "./registry.ts";
+
+export interface MirroredInput {
+  readonly reference: RegistryReference;
+  readonly mirrors: readonly RegistryMirror[];
+  readonly open: (server: RegistryReference, isMirror: boolean) => Promise<RegistrySession>;
+  readonly signal: AbortSignal;
+  readonly log: Log;
+}
+
+/** Serves one pull. A mirror that has failed is not used again during that pull. */
+export class MirroredRegistry {
+  readonly #input: MirroredInput;
+  readonly #sessions = new Map<RegistryReference, Promise<RegistrySession>>();
+  readonly #mirrors: RegistryReference[];
+
+  constructor(input: MirroredInput) {
+    const { reference, mirrors } = input;
+    this.#input = input;
+    this.#mirrors = mirrors
+      .filter(({ registry }) => registry === reference.host)
+      .map(({ scheme, host, prefix }) => {
+        return { ...reference, scheme, host, repository: prefix + reference.repository };
+      });
+  }
+
+  /** Returns the result of the first server at which `work` succeeds. @throws the registry's error */
+  async read<T>(work: (session: RegistrySession) => Promise<T>): Promise<T> {
+    for (;;) {
+      const server = this.#server;
+      try {
+        return await work(await this.#open(server));
+      } catch (error) {
+        this.#skipMirror(server, error, this.#input.signal);
+      }
+    }
+  }
+
+  /** A download that fails at a mirror continues at the next server. */
+  async *openBlob(
+    expected: ExpectedContent,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array, void> {
+    let offset = 0;
+    for (;;) {
+      const server = this.#server;
+      try {
+        const session = await this.#open(server);
+        for await (const bytes of session.openBlob(expected, offset, signal)) {
+          offset += bytes.length;
+          yield bytes;
+        }
+        return;
+      } catch (error) {
+        this.#skipMirror(server, error, signal);
+      }
+    }
+  }
+
+  async close(): Promise<void> {
+    const sessions = [...this.#sessions.values()];
+    await Promise.allSettled(sessions.map(async (session) => (await session).close()));
+  }
+
+  get #server(): RegistryReference {
+    return this.#mirrors[0] ?? this.#input.reference;
+  }
+
+  #open(server: RegistryReference): Promise<RegistrySession> {
+    const { open, reference } = this.#input;
+    const session = this.#sessions.get(server) ?? open(server, server !== reference);
+    this.#sessions.set(server, session);
+    return session;
+  }
+
+  /** @throws the error if it is that of the registry itself, or if the pull has ended */
+  #skipMirror(server: RegistryReference, error: unknown, signal: AbortSignal): void {
+    if (server === this.#input.reference || signal.aborted) throw error;
+    // A parallel download may have skipped the mirror already.
+    if (server !== this.#server) return;
+    this.#mirrors.shift();
+    const fields = { mirror: server.host, reason: errorText(error) };
+    this.#input.log.warn("a registry mirror has failed, so the next server is tried", fields);
+  }
+}
