@@ -1,10 +1,11 @@
-/** A SeaweedFS server on loopback, behind a relay that counts requests and can be cut. */
+/** A SeaweedFS server on loopback, behind an HTTPS relay that counts requests and can be cut. */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { createServer, request } from "node:http";
+import { request } from "node:http";
+import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,6 +14,7 @@ import { Agent } from "undici";
 import { expect } from "vitest";
 import { fetchThrough } from "../../src/daemon/start/bucket-client.ts";
 import type { BucketStatus } from "../../src/domain/index.ts";
+import { makePair } from "../support/certificates.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 
 const PORT = 8333;
@@ -53,7 +55,8 @@ export async function startS3() {
   const dir = await mkdtemp(join(tmpdir(), "tc-s3-"));
   const weed = await startWeed(dir);
   const state = { isCut: false, requests: [] as string[] };
-  const relay = createServer((incoming, response) => {
+  const tls = makePair("bucket");
+  const relay = createServer(tls, (incoming, response) => {
     if (state.isCut) return void incoming.socket.destroy();
     const { method, url: path, headers } = incoming;
     state.requests.push(`${method ?? ""} ${path ?? ""}`);
@@ -63,7 +66,7 @@ export async function startS3() {
     incoming.pipe(outgoing.on("error", () => response.destroy()));
   });
   await once(relay.listen(0, "127.0.0.1"), "listening");
-  const url = `http://127.0.0.1:${(relay.address() as AddressInfo).port}/fleet`;
+  const url = `https://127.0.0.1:${(relay.address() as AddressInfo).port}/fleet`;
   const remove = async () => {
     relay.close().closeAllConnections();
     weed.child.kill("SIGKILL");
@@ -109,7 +112,7 @@ export async function startS3() {
     flags(prefix: string, changed: Record<string, string> = {}): string[] {
       const own = { url, prefix, credentials_file: credentialsFile, key_file: keyFile, ...changed };
       const lines = Object.entries(own).map(([key, value]) => `bucket_${key} = "${value}"\n`);
-      return ["--config", file(lines.join(""))];
+      return ["--config", file(`${lines.join("")}registry_ca_file = "${file(tls.cert)}"\n`)];
     },
     /** The objects whose names have that folder. */
     async list(prefix: string, folder = "") {

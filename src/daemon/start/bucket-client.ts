@@ -1,7 +1,15 @@
 /** Speaks S3, with the proxies and the CAs of pulls. Follows no redirect. */
+import { createHash, getFips } from "node:crypto";
 import { S3mini } from "s3mini";
 import { fetch as fetchWith, type Dispatcher, type RequestInit } from "undici";
-import { backoffMs, errorText, untilAborted, type Clock, type Log } from "../../domain/index.ts";
+import {
+  backoffMs,
+  errorText,
+  untilAborted,
+  type Clock,
+  type Log,
+  type Random,
+} from "../../domain/index.ts";
 import type { ObjectStore } from "../control/bucket/object-store.ts";
 import type { Config } from "../host/config.ts";
 import { CERTIFICATE_ERRORS, errorCode } from "../images/source/http.ts";
@@ -13,8 +21,14 @@ import { readBucketCredentials } from "./bucket-secrets.ts";
 
 const CONNECT_MS = 5_000;
 const SILENCE_MS = 20_000;
-const ATTEMPTS = 3;
-const RETRY = { firstMs: 100, maxMs: 1_000 };
+/**
+ * S3 responds with 503 for seconds while it scales, so retries last 12 to 24 s. A bucket that has
+ * never responded, or has outlasted these retries, must not keep every further caller waiting.
+ */
+const ATTEMPTS = { whileWorking: 8, whileFailing: 3 };
+const RETRY = { firstMs: 250, maxMs: 8_000 };
+const PIECE_BYTES = 64 * 1024;
+const HASH_BYTES_PER_TURN = 1024 ** 2;
 
 const ADVICE: Readonly<Record<string, string>> = {
   AccessDenied: "the credentials must allow listing, reading, writing and deleting",
@@ -39,6 +53,7 @@ export interface BucketClientDeps {
   /** Ends all requests. */
   readonly signal: AbortSignal;
   readonly clock: Clock;
+  readonly random: Random;
   readonly log: Log;
 }
 
@@ -51,6 +66,9 @@ const serviceCodeOf = (error: unknown): string =>
     ? (/<Code>(\w{1,64})</.exec(String(error.body))?.[1] ?? "")
     : "";
 
+const isMissingObject = (error: unknown): boolean =>
+  statusOf(error) === 404 && serviceCodeOf(error) === "NoSuchKey";
+
 function rootCause(error: unknown): unknown {
   return error instanceof Error && error.cause !== undefined ? rootCause(error.cause) : error;
 }
@@ -58,8 +76,10 @@ function rootCause(error: unknown): unknown {
 /** A timeout is not repeated, because callers would wait for minutes. */
 function isTransient(error: unknown): boolean {
   const status = statusOf(error);
-  if (status !== undefined) return status >= 500 || status === 429;
-  return /^(ECONNRESET|EPIPE|EAI_AGAIN|UND_ERR_SOCKET)$/.test(errorCode(rootCause(error)));
+  if (status === 400) return /^(BadDigest|RequestTimeout)$/.test(serviceCodeOf(error));
+  if (status !== undefined) return (status >= 500 && status !== 501) || [408, 429].includes(status);
+  const code = errorCode(rootCause(error));
+  return /^(ECONNRESET|ECONNREFUSED|EPIPE|EAI_AGAIN|UND_ERR_SOCKET)$/.test(code);
 }
 
 function describeFailure(url: string, error: unknown): string {
@@ -78,6 +98,34 @@ function describeFailure(url: string, error: unknown): string {
   return code === "" ? `${url}: ${errorText(cause)}` : `${url} cannot be reached (${code})`;
 }
 
+async function* splitIntoPieces(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for await (const bytes of body) {
+    for (let at = 0; at < bytes.length; at += PIECE_BYTES)
+      yield bytes.subarray(at, at + PIECE_BYTES);
+  }
+}
+
+/** undici restarts `headersTimeout` with each piece. Otherwise it would limit a whole upload. */
+const sendInPieces: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (options, handler) => {
+  if (options.method !== "PUT" || !options.body) return dispatch(options, handler);
+  // `fetch` passes an iterable, which undici accepts although its types do not.
+  const body: unknown = splitIntoPieces(options.body as AsyncIterable<Uint8Array>);
+  return dispatch({ ...options, body: body as typeof options.body }, handler);
+};
+
+/** Object Lock demands a checksum, and MD5 is the only checksum that all servers know. */
+async function toChecksumHeader(bytes: Uint8Array, clock: Clock): Promise<Record<string, string>> {
+  // A host in FIPS mode has no MD5.
+  const [algorithm, header] =
+    getFips() === 1 ? ["sha256", "x-amz-checksum-sha256"] : ["md5", "content-md5"];
+  const hash = createHash(algorithm);
+  for (let at = 0; at < bytes.length; at += HASH_BYTES_PER_TURN) {
+    if (at > 0) await clock.sleep(0);
+    hash.update(bytes.subarray(at, at + HASH_BYTES_PER_TURN));
+  }
+  return { [header]: hash.digest("base64") };
+}
+
 async function openRoute({ config, environment, signal, log }: BucketClientDeps) {
   const { protocol, host } = new URL(config.bucket_url);
   const paths = { ...trustPaths(environment, config.registry_ca_file), hostDirs: [] };
@@ -87,7 +135,7 @@ async function openRoute({ config, environment, signal, log }: BucketClientDeps)
   const options = { connect, headersTimeout: SILENCE_MS, bodyTimeout: SILENCE_MS, allowH2: false };
   const dispatcher = createRoute(options, readProxies(environment))(protocol);
   signal.addEventListener("abort", () => void dispatcher.destroy().catch(() => undefined));
-  return dispatcher;
+  return dispatcher.compose(sendInPieces);
 }
 
 /** Drops the library's `content-length`: `fetch` adds its own, and undici refuses a second one. */
@@ -101,21 +149,28 @@ export function fetchThrough(dispatcher: Dispatcher): typeof fetch {
 
 /** @returns a function that reads the credentials anew. Its results share their connections. */
 export function createBucketClient(deps: BucketClientDeps): () => Promise<ObjectStore> {
-  const { config, environment, signal, clock } = deps;
+  const { config, environment, signal, clock, random } = deps;
   const { bucket_url: url, bucket_region: region } = config;
   const root = `${config.bucket_prefix}/`;
   let route: Awaited<ReturnType<typeof openRoute>> | undefined;
+  let isWorking = false;
 
   const retrying = async <T>(request: () => Promise<T>): Promise<T> => {
+    const attempts = isWorking ? ATTEMPTS.whileWorking : ATTEMPTS.whileFailing;
     for (let attempt = 1; ; attempt++) {
       signal.throwIfAborted();
       try {
-        return await untilAborted(request(), signal);
+        const result = await untilAborted(request(), signal);
+        isWorking = true;
+        return result;
       } catch (error) {
         signal.throwIfAborted();
-        if (attempt === ATTEMPTS || !isTransient(error))
+        if (attempt === attempts) isWorking = false;
+        if (attempt === attempts || !isTransient(error))
           throw new Error(describeFailure(url, error));
-        await clock.sleep(backoffMs(RETRY, attempt), { signal });
+        // Half of each pause is random, so that throttled nodes do not return together.
+        const share = 0.5 + (random.bytes(1)[0] ?? 0) / 512;
+        await clock.sleep(share * backoffMs(RETRY, attempt), { signal });
       }
     }
   };
@@ -130,12 +185,14 @@ export function createBucketClient(deps: BucketClientDeps): () => Promise<Object
       fetch: fetchThrough(dispatcher),
     });
     return {
-      put: (name, bytes) =>
-        retrying(async () => {
-          const response = await s3.putObject(root + name, bytes);
+      async put(name, bytes) {
+        const checksum = await toChecksumHeader(bytes, clock);
+        await retrying(async () => {
+          const response = await s3.putObject(root + name, bytes, undefined, undefined, checksum);
           // Frees the connection.
           await response.arrayBuffer();
-        }),
+        });
+      },
       get: (name, range) =>
         retrying(async () => {
           const { start = 0, length = 0 } = range ?? {};
@@ -145,7 +202,7 @@ export function createBucketClient(deps: BucketClientDeps): () => Promise<Object
           } catch (error) {
             // The range lies beyond the end of an object that was cut short.
             if (statusOf(error) === 416) return new Uint8Array();
-            if (statusOf(error) === 404 && serviceCodeOf(error) === "NoSuchKey") return undefined;
+            if (isMissingObject(error)) return undefined;
             throw error;
           }
         }),
@@ -157,7 +214,12 @@ export function createBucketClient(deps: BucketClientDeps): () => Promise<Object
           return objects.flatMap(({ Key }) => (Key.endsWith("/") ? [] : Key.slice(root.length)));
         }),
       async remove(name) {
-        await retrying(() => s3.deleteObject(root + name));
+        await retrying(() =>
+          s3.deleteObject(root + name).catch((error: unknown) => {
+            // Unlike S3, Google Cloud Storage reports that the object is gone.
+            if (!isMissingObject(error)) throw error;
+          }),
+        );
       },
     };
   };

@@ -27,7 +27,14 @@ export function openBucket(deps: DaemonDeps, opened: (() => Promise<void>)[]): O
   setMaxListeners(0, signal);
   const close = () => closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
   opened.push(async () => close());
-  const openStore = createBucketClient({ config, environment: process.env, signal, clock, log });
+  const openStore = createBucketClient({
+    config,
+    environment: process.env,
+    signal,
+    clock,
+    random,
+    log,
+  });
   const open = async () => {
     const secret = Buffer.from(await readBucketKey(config.bucket_key_file), "hex");
     return { key: new BucketKey(secret, random), store: await openStore() };

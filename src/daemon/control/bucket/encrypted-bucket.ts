@@ -32,7 +32,10 @@ export function ignoreDamage(error: unknown): undefined {
 }
 
 export class EncryptedBucket {
-  /** Why the last request failed; undefined if it did not. */
+  /**
+   * Why the last attempt to connect failed. Another failed request only makes the next request
+   * connect again, because one refused object or broken upload says little about the bucket.
+   */
   problem: string | undefined;
   /** Undefined until the bucket has accepted the key. */
   key: BucketKey | undefined;
@@ -106,14 +109,17 @@ export class EncryptedBucket {
 
   async #use<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
     const connection = (this.#connection ??= this.#open());
+    let opened: Connection | undefined;
     try {
-      return await request(await connection);
+      opened = await connection;
+      return await request(opened);
     } catch (error) {
       const reason = errorText(error);
       if (this.#connection === connection) {
-        if (this.problem !== reason) this.#deps.log.warn("the bucket cannot be used", { reason });
+        const message = opened ? "a request to the bucket has failed" : "the bucket cannot be used";
+        if (this.problem !== reason) this.#deps.log.warn(message, { reason });
         this.#connection = undefined;
-        this.problem = reason;
+        if (opened === undefined) this.problem = reason;
       }
       throw new AppError("bucket_unavailable", `the bucket cannot be used: ${reason}`);
     }

@@ -86,3 +86,16 @@ it("publishes nothing of a file that is damaged on the holder's disk", async () 
   });
   expect(store.objects.size).toBe(1);
 });
+
+it("takes the bucket for down only when a new connection fails too", async () => {
+  const { bucket } = store.node();
+  await bucket.connect();
+  store.before = () => Promise.reject(new Error("no route"));
+  await expect(bucket.exists("object")).rejects.toThrow("no route");
+  expect(bucket.isUp).toBe(true);
+  await expect(bucket.exists("object")).rejects.toThrow("no route");
+  expect(bucket).toMatchObject({ isUp: false, problem: "no route" });
+  store.before = () => undefined;
+  await bucket.exists("object");
+  expect(bucket.isUp).toBe(true);
+});
