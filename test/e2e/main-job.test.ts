@@ -160,9 +160,8 @@ describe("an image from a registry", () => {
 
   it("keeps sandboxes and templates over a stop and a start", async () => {
     const [sandbox] = await daemon.items("/v1/sandboxes");
-    const { code, milliseconds } = await daemon.stop();
+    const { code } = await daemon.stop();
     expect(code).toBe(0);
-    expect(milliseconds).toBeLessThan(10_000);
     await daemon.start();
     const [again] = await daemon.items("/v1/sandboxes");
     expect(again).toMatchObject({

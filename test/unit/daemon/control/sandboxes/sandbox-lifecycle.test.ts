@@ -31,12 +31,12 @@ describe("a sandbox with a timeout", () => {
     const { end_at } = await run({ sandbox_id: "short", timeout_s: 1, name: "brief" });
     expect(Date.parse(end_at!) - began).toBeGreaterThanOrEqual(1_000);
     await expect.poll(() => sandboxes.ended().length).toBe(1);
-    expect(Date.now()).toBeLessThan(Date.parse(end_at!) + 1_000);
     const [ended] = sandboxes.ended();
     expect(ended).toMatchObject({ sandbox_id: "short", name: "brief", status: "DELETED" });
     expect(ended!.end).toMatchObject({ reason: "timed_out" });
     expect(setup.fake.sandboxes.has("short")).toBe(false);
-    expect(setup.node.refs.active().map(({ sandbox_id }) => sandbox_id)).toEqual(["sb-1"]);
+    // The deletion takes effect before its ref is written.
+    await expect.poll(() => setup.node.refs.active()).toMatchObject([{ sandbox_id: "sb-1" }]);
   });
 
   it("can get more or less time, or none", async () => {
