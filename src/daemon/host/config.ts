@@ -201,9 +201,13 @@ export const configSchema = z.strictObject({
     .regex(/^[\w.-]+$/, "must be a model that `qemu-system-x86_64 -cpu help` lists")
     .default("max")
     .describe(
-      "CPU model of guests; snapshots can move between different hosts with the same model; " +
-        "a change makes existing templates stale",
+      "CPU model of guests that boot from now on; a saved guest runs on every host that has its " +
+        "features; see docs/start/hosts.md",
     ),
+  nested_virtualization: z
+    .enum(["off", "on"])
+    .default("off")
+    .describe("on: guests that boot from now on can run virtual machines; for trusted code only"),
   cgroups: z
     .enum(["auto", "on", "off"])
     .default("auto")

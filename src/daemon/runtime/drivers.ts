@@ -47,6 +47,8 @@ export interface DriverOptions {
   readonly kvmDevice?: string;
   /** Name of QEMU's CPU model for guests. */
   readonly cpu: string;
+  /** Whether new guests can run virtual machines of their own. */
+  readonly isNested?: boolean;
   /** What QEMU's guests may reach at most. Absent when the node denies nothing. */
   readonly nodeNetwork?: NodeNetworkSource;
   /** Whether the VMs of the qemu driver get cgroups; not by default. */

@@ -108,6 +108,7 @@ export async function openRuntime(state: State, opened: Closers): Promise<Opened
     guestDir: config.guest_dir,
     trialMs: config.kvm_trial_timeout_ms,
     cpu: config.guest_cpu,
+    isNested: config.nested_virtualization === "on",
     cgroups: config.cgroups,
     stateDir: config.data_dir,
     sandboxesDir,
@@ -138,7 +139,8 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
   };
   if (last === undefined) return { hasSnapshotsBy };
   const { guest_image_version, agent_version, kernel_version, versions_extra: extra } = last;
-  const versions = { guest_image_version, agent_version, kernel_version, extra };
+  const support = last.guest_support && { guest_support: last.guest_support };
+  const versions = { guest_image_version, agent_version, kernel_version, extra, ...support };
   return { hasSnapshotsBy, last: { driver: last.driver, versions } };
 }
 

@@ -5,6 +5,7 @@ import { startGc } from "../control/artifacts/gc.ts";
 import { startScrub } from "../control/artifacts/scrub.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
+import { startTrialLoads } from "../control/replicas/trial-loads.ts";
 import { startCopyRepair } from "../control/snapshots/copy-repair.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
 import { dropForgottenProgress } from "../control/templates/progress.ts";
@@ -22,7 +23,7 @@ import type { Control } from "./services.ts";
 
 export async function startWorkers(
   state: State,
-  { replicas, compatScan, snapshotWork, sandboxes }: Runtime,
+  { replicas, compatScan, snapshotWork, sandboxes, driver }: Runtime,
   { artifacts, builds, cleanup, grace, durability, moves, ...control }: Work & Control,
   opened: Closers,
 ): Promise<void> {
@@ -42,6 +43,7 @@ export async function startWorkers(
   await replicas.start();
   awaitAtStop(replicas);
   awaitAtStop(compatScan.queue.start());
+  if (driver.tryLoad) leaveAtStop(startTrialLoads({ ...forModule(shared, "compat"), driver }));
   snapshotWork.start();
   awaitAtStop(snapshotWork);
   awaitAtStop(queues.start(new OwnSnapshots(forModule(shared, "own-snapshots"))));

@@ -198,6 +198,22 @@ export const clusterViewSchema = z.object({
     changing: z.boolean(),
   }),
   members: z.array(memberViewSchema),
+  guests: z
+    .object({
+      groups: z.array(
+        z.object({
+          nodes: z.array(z.string()).describe("nodes that can take each other's new guests"),
+          refused_by: z
+            .array(z.object({ nodes: z.array(z.string()), reason: z.string() }))
+            .describe("nodes that cannot take those guests; all others can"),
+        }),
+      ),
+      best_guest_cpu: z
+        .string()
+        .optional()
+        .describe("the model with the most features that all have"),
+    })
+    .optional(),
   leaders: z.array(
     z.object({
       template_id: z.string(),

@@ -1,8 +1,10 @@
 /**
- * Compat compares the versions that a replica was snapshotted with to those that its node would
- * boot now. A memory snapshot only resumes under the hypervisor that wrote it, and its guest talks
- * to the agent it was frozen with.
+ * Compat compares what a replica was snapshotted with to what its node has now. A saved guest needs
+ * a hypervisor that loads it and the processor's features, and talks to the agent it was saved with.
  */
+import type { GuestSupport } from "../node/guest-support.ts";
+import { findMachineNeed } from "./machine-compat.ts";
+
 export const COMPAT_STATUSES = ["OK", "STALE", "UNKNOWN", "MISSING"] as const;
 export const COMPAT_POLICIES = ["STRICT", "GUEST_ONLY"] as const;
 export type CompatStatus = (typeof COMPAT_STATUSES)[number];
@@ -17,6 +19,8 @@ export interface ComponentVersions {
   readonly kernel_version: string;
   /** Other versions that memory snapshots depend on: QEMU version, machine type, CPU model. */
   readonly extra: Readonly<Record<string, string>>;
+  /** Only in the versions of a host. */
+  readonly guest_support?: GuestSupport;
 }
 
 /** The same versions as replicas and nodes publish them; blank or absent means unknown. */
@@ -25,6 +29,7 @@ export interface PublishedVersions {
   readonly agent_version?: string | undefined;
   readonly kernel_version?: string | undefined;
   readonly versions_extra?: Readonly<Record<string, string>> | undefined;
+  readonly guest_support?: GuestSupport | undefined;
 }
 
 /** One component whose version differs, or is known on one side only. */
@@ -56,6 +61,18 @@ function fits(was: string, is: string): boolean {
   return was === is || (major !== undefined && major === OWN_VERSION.exec(is)?.[1]);
 }
 
+/** Returns the words that complete "it needs …", if that version of the driver is an obstacle. */
+export function findExtraNeed(
+  name: string,
+  { versions_extra: saved = {} }: PublishedVersions,
+  current: PublishedVersions | undefined,
+): string | undefined {
+  const was = normalizeVersion(saved[name]);
+  const is = normalizeVersion(current?.versions_extra?.[name]);
+  if (was === "" || is === "" || was === is) return undefined;
+  return findMachineNeed({ name, was, is }, saved, current?.guest_support);
+}
+
 const NAMED = [
   ["guest_image", "guest_image_version"],
   ["agent", "agent_version"],
@@ -81,11 +98,8 @@ export function evaluateCompat(
     else if (!fits(was, is)) return "STALE";
   }
   if (policy === "STRICT") {
-    const extra = current?.versions_extra;
     for (const name in bound.versions_extra) {
-      const was = normalizeVersion(bound.versions_extra[name]);
-      const is = normalizeVersion(extra?.[name]);
-      if (was !== "" && is !== "" && was !== is) return "STALE";
+      if (findExtraNeed(name, bound, current) !== undefined) return "STALE";
     }
   }
   return isUnknown ? "UNKNOWN" : "OK";
@@ -112,7 +126,12 @@ export function versionDeltas(
   const was = bound.versions_extra ?? {};
   const is = current?.versions_extra ?? {};
   for (const name of Object.keys({ ...was, ...is }).sort()) {
-    compare(name, isStrict, was[name], is[name]);
+    compare(
+      name,
+      isStrict && findExtraNeed(name, bound, current) !== undefined,
+      was[name],
+      is[name],
+    );
   }
   return deltas;
 }

@@ -62,6 +62,8 @@ export interface DriverMoves {
    * @throws AppError sandbox_already_exists, restore_failed
    */
   import(sandboxId: string, files: readonly Pick<SandboxFile, "name" | "path">[]): Promise<void>;
+  /** As `RuntimeDriver.tryLoad`, for the saved memory of an imported sandbox. */
+  tryLoad?(sandboxId: string): Promise<void>;
   /** Makes an imported sandbox survive a power cut. May run beside a `resume` until `beforeRun`. */
   flush(sandboxId: string): Promise<void>;
   /**

@@ -4,7 +4,7 @@
  */
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { evaluateCompat, versionDeltas, type PublishedVersions } from "./compat.ts";
+import { evaluateCompat, versionDeltas, findExtraNeed, type PublishedVersions } from "./compat.ts";
 
 export const frozenSchema = z.looseObject({
   /**
@@ -61,11 +61,13 @@ export function misfit(
     return `it was frozen by the driver ${frozen.driver}, but the node runs ${host.driver}`;
   }
   if (evaluateCompat(frozen, host, "STRICT") === "OK") return undefined;
-  const differing = versionDeltas(frozen, host, "STRICT")
-    .filter(({ component }) => component !== "kernel")
-    .map(
-      ({ component, bound, current }) => `${component} ${said(bound)} instead of ${said(current)}`,
-    );
+  const differing = versionDeltas(frozen, host, "STRICT").flatMap((delta) => {
+    const { component, bound, current, is_stale } = delta;
+    if (component !== "guest_image" && component !== "agent")
+      return findExtraNeed(component, frozen, host) ?? [];
+    const isObstacle = is_stale || bound === "" || current === "";
+    return isObstacle ? `${component} ${said(bound)} instead of ${said(current)}` : [];
+  });
   return `it needs ${differing.join(", ") || "versions that are unknown"}`;
 }
 

@@ -220,6 +220,12 @@ export interface RuntimeDriver {
    */
   verifySnapshot(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined>;
   /**
+   * Loads a snapshot without running it, if that tells whether the hypervisor can load what another
+   * release has saved. `versions` has the result from then on.
+   * @throws AppError restore_failed, driver_unavailable
+   */
+  tryLoad?(snapshot: DriverSnapshot): Promise<void>;
+  /**
    * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
    * caller ensures that a volume has either one writer or only readers.
    * @param input.isIdle leaves out the command, unless that runs in the snapshot already

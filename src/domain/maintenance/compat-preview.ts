@@ -156,6 +156,7 @@ function predictChange(replica: ReplicaStatus, node: NodeFact, upgrade: Upgrade)
     agent_version: upgrade.agent ?? node.agent_version,
     kernel_version: upgrade.kernel ?? node.kernel_version,
     versions_extra: { ...node.versions_extra, ...upgrade.extra },
+    guest_support: node.guest_support,
   };
   const was = evaluateCompat(replica, node, policy);
   const is = evaluateCompat(replica, after, policy);

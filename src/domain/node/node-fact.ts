@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { auditHeadSchema } from "../access/audit.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
+import { guestSupportSchema } from "./guest-support.ts";
 import { hostIsolationSchema } from "./isolation.ts";
 import { storageSchema } from "./storage-status.ts";
 
@@ -47,6 +48,7 @@ export const nodeFactSchema = z.looseObject({
     .describe("guest image and agent version; only set by earlier releases"),
   kernel_version: shortTextSchema,
   versions_extra: z.record(shortTextSchema, textSchema),
+  guest_support: guestSupportSchema.optional().describe("what it can give to saved guests"),
   /** Least time between two automatic rebuilds of its stale replicas; absent: none are rebuilt. */
   resnapshot_interval_ms: z.number().int().positive().optional(),
   /** Oldest and newest wire version that it supports. */

@@ -17,6 +17,7 @@ export function statusText(view: ClusterView): string {
       ["NODE", "STATE", "VOTER", "READY", "IN_SYNC", "LAG", "LEADS", "VERSION"],
       view.members.map(memberRow),
     ).trimEnd(),
+    ...guestLines(view),
   ];
   for (const member of view.members.filter(({ liveness }) => liveness === "dead")) {
     const head = `${member.node_id} has not responded since ${member.liveness_since}`;
@@ -27,6 +28,19 @@ export function statusText(view: ClusterView): string {
   }
   for (const one of view.divergence) lines.push("", ...divergenceLines(one, view.node_id));
   return `${lines.join("\n")}\n`;
+}
+
+function guestLines({ guests }: ClusterView): string[] {
+  if (guests === undefined || guests.groups.length === 0) return [];
+  const { groups, best_guest_cpu: best } = guests;
+  const texts = groups.flatMap(({ nodes, refused_by }) => {
+    const subject = `a guest of ${nodes.join(", ")}`;
+    if (refused_by.length === 0) return `${subject} can continue on every node that runs guests`;
+    return refused_by.map(
+      (one) => `${subject} cannot continue on ${one.nodes.join(", ")}: ${one.reason}`,
+    );
+  });
+  return ["", ...texts, ...(best === undefined ? [] : [`best guest_cpu that all have: ${best}`])];
 }
 
 /** The ports that a joining host needs. */

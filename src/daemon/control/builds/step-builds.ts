@@ -16,6 +16,7 @@ import {
   neededStages,
   requiredCapability,
   buildResources,
+  toMachineKey,
   type Archives,
   type ArtifactRecord,
   type ArtifactStore,
@@ -232,7 +233,14 @@ class StepBuild {
     const machineConfig = [cpuMillis, memoryMib, isolated];
     // Snapshots only fit the versions that made them, and those are known after the trial boot.
     await driver.probe({ signal });
-    const key = sha256([file.digest, machineConfig, await driver.versions(), ...this.#owner]);
+    const { extra, guest_support: _host, ...guestVersions } = await driver.versions();
+    const key = sha256([
+      file.digest,
+      machineConfig,
+      guestVersions,
+      toMachineKey(extra),
+      ...this.#owner,
+    ]);
     const boot = async (): Promise<StepResult> => {
       const { id, dir } = cache.allocate();
       const reservation = await this.#deps.space.reserve(snapshotBytes(this.#guest), "snapshot");

@@ -1,6 +1,7 @@
 /** Describes the cluster as this node sees it: members, quorum, leaders, gossip health. */
 import {
   CLUSTER,
+  groupByGuests,
   type ClusterView,
   type MemberView,
   type RefusedMessage,
@@ -40,6 +41,7 @@ export function clusterView(deps: ClusterViewDeps): ClusterView {
     state_hash: catalog.stateHash(),
     quorum: quorumView(deps),
     members: memberViews(deps, leaders.filter(isValid)),
+    guests: groupByGuests(deps.nodes.all()),
     leaders: leaders.map((leader) => ({
       template_id: leader.template_id,
       node_id: leader.node_id,

@@ -217,6 +217,7 @@ export class IncomingMove {
       if (!(await owners.commit(move))) throw new AppError("move_failed", "the move was aborted");
     };
     const isRunning = sandbox !== undefined && hasProcess(sandbox.info);
+    if (id !== undefined && !isRunning) await moves.tryLoad?.(id);
     const options = { signal: this.#deps.closing, beforeRun: commit };
     const resumed = await (isRunning ? sandboxes.handOver.resume(sandbox, options) : commit());
     const runningSince = clock.monotonic();

@@ -25,6 +25,7 @@ const versionsKey = (node: NodeFact): string =>
     node.agent_version,
     node.kernel_version,
     Object.entries(node.versions_extra).sort(),
+    node.guest_support,
   ]);
 
 export class CompatScanWorker {

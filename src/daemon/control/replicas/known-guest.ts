@@ -8,6 +8,7 @@ import {
   parseStoredBuild,
   evaluateCompat,
   toGuestSpec,
+  isSameMachine,
   type ComponentVersions,
   type DriverSnapshot,
   type TemplateRecord,
@@ -26,11 +27,16 @@ const toReplicaVersions = ({ extra, ...versions }: ComponentVersions) => ({
   versions_extra: { ...extra },
 });
 
-/** Reports whether a guest that is booted now would have the same kernel and agent. */
+/** Reports whether a guest that is booted now would have the same kernel, agent and machine. */
 function isSameGuest(was: ComponentVersions, is: ComponentVersions): boolean {
-  const [{ extra: _before, ...previous }, { extra: _now, ...current }] = [was, is];
+  const [{ extra: before, ...previous }, { extra: now, guest_support: _host, ...current }] = [
+    was,
+    is,
+  ];
   const isUsable = evaluateCompat(toReplicaVersions(was), toReplicaVersions(is), "STRICT") === "OK";
-  return isUsable && isDeepStrictEqual({ ...previous }, { ...current });
+  return (
+    isUsable && isSameMachine(before, now) && isDeepStrictEqual({ ...previous }, { ...current })
+  );
 }
 
 const guestKey = ({ request }: TemplateRecord, isolate: boolean): string =>

@@ -19,6 +19,7 @@ import {
   misfit,
   nodeCapabilities,
   wantedGeneration,
+  isSameMachine,
   type DriverSnapshot,
   type Frozen,
   type NodeFact,
@@ -90,9 +91,11 @@ function canShare(node: NodeFact): boolean {
   return node.healthy && runsGuests && transfer && move;
 }
 
-/** Another kernel could be resumed too, but the node's operator has chosen its own. */
+/** Another kernel or processor could be resumed too, but the node's operator has chosen its own. */
 const fits = (guest: PublishedVersions, driver: string, host: NodeFact): boolean =>
-  misfit({ ...guest, driver }, host) === undefined && guest.kernel_version === host.kernel_version;
+  misfit({ ...guest, driver }, host) === undefined &&
+  guest.kernel_version === host.kernel_version &&
+  isSameMachine(guest.versions_extra, host.versions_extra);
 
 export class SharedBases {
   readonly #deps: SharedBaseDeps;

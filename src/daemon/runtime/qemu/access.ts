@@ -22,7 +22,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
       ...vm.below.filter((layer) => layer.onDemand === undefined).map(({ path }) => path),
       ...volumePaths(true),
       ...(start === "incoming" ? [] : [start.boot.kernel, start.boot.initrd]),
-      ...(statePath === undefined ? [] : [statePath]),
+      ...[statePath, vm.firmware].filter((path) => path !== undefined),
     ],
     write: [vm.diskPath, ...volumePaths(false), ...(memory.share ? [memory.path] : [])],
     // Only a restored VM is saved while it runs.

@@ -33,6 +33,8 @@ export const VM_FILES = {
   state: "state",
   /** The initial root of a guest that boots with offline memory. */
   initrd: "initrd",
+  /** Exists only while the QEMU of a restore starts. */
+  firmware: "firmware",
   log: "qemu.log",
   qmp: "qmp.sock",
   agent: "agent.sock",
@@ -71,6 +73,10 @@ export interface VmOptions extends VmNetwork {
   readonly name: string;
   readonly accelerator: Accelerator;
   readonly machine: MachineConfig;
+  /** The machine's processor with its exact features. Default: its model. */
+  readonly cpu?: string;
+  /** A file in place of the host's firmware. */
+  readonly firmware?: string;
   /** With `share`, writes reach the file; otherwise they are copy-on-write. */
   readonly memory: { readonly path: string; readonly share: boolean };
   /** The files of the memory layer over that file, in the order of the plan in the VM's folder. */
@@ -184,7 +190,8 @@ export function vmArguments(vm: VmOptions): string[] {
   };
   return [
     ...["-name", `guest=templatecenter-${vm.name}`],
-    ...machineArguments(vm.accelerator, vm.machine.cpu, ",memory-backend=ram"),
+    ...machineArguments(vm.accelerator, vm.cpu ?? vm.machine.cpu, ",memory-backend=ram"),
+    ...(vm.firmware === undefined ? [] : ["-bios", vm.firmware]),
     ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
     ...onDemandArguments(vm),
     ...["-object", JSON.stringify(memory), "-blockdev", JSON.stringify(disk)],

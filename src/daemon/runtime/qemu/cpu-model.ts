@@ -1,7 +1,6 @@
 /**
- * Describes the CPU that a guest sees, for the compatibility check. Under KVM, `-cpu max` depends
- * on the host's CPU; under TCG it is QEMU's own. The kernel and programs in a guest's memory have
- * adapted to the CPU's features, so they can resume only on a CPU with the same features.
+ * Describes the CPU that a guest sees as earlier releases did, whose snapshots have no list of
+ * features. Under KVM, `-cpu max` depends on the host's CPU; under TCG it is QEMU's own.
  */
 import { createHash } from "node:crypto";
 import type { Accelerator } from "./command.ts";

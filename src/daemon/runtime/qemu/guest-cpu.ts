@@ -1,65 +1,74 @@
 /**
- * Queries QEMU for which CPU a guest would see. The names of the features are QEMU's own, so an
- * upgrade of the host's kernel changes nothing, unlike with the flags in `/proc/cpuinfo`. A guest
- * that was frozen can only resume on a CPU with the same features.
+ * The processor of one guest. Its kernel and programs adapt to the features that they find, so a
+ * restore gives the guest exactly the features of its boot, on any host that has them.
  */
-import { createHash } from "node:crypto";
-import { mkdtemp, rm } from "node:fs/promises";
-import { join } from "node:path";
-import type { Clock } from "../../../domain/index.ts";
-import { makeFolders } from "../../../storage/durable.ts";
-import { endProcess } from "../vm/process-id.ts";
-import { VM_FDS, machineArguments, type Accelerator } from "./command.ts";
-import { Qmp } from "./qmp.ts";
-import { spawnVm } from "./vm-process.ts";
+import { formatCpuFeatures, parseCpuFeatures } from "../../../domain/index.ts";
+import type { Accelerator } from "./command.ts";
+import type { HostCpu } from "./host-cpu.ts";
 
-const IDENTITY = ["vendor", "family", "model", "stepping"];
+/** A snapshot's record has no longer versions. Guests do not get the features that do not fit. */
+const MAX_VERSION_LENGTH = 256;
+/** No processor has this instruction, and QEMU 9.1 stopped emulating it. */
+const WITHDRAWN = ["pcommit"];
+/** These models take whatever the host has. */
+const HOST_MODELS = ["max", "host"];
 
-export interface GuestCpuDeps {
-  readonly program: string;
-  readonly accelerator: Accelerator;
-  /** Name of QEMU's CPU model, such as `max`. */
-  readonly cpu: string;
-  /** Folder for a temporary working directory. */
-  readonly stateDir: string;
-  readonly clock: Clock;
+/** Two of a guest's versions. */
+export type GuestCpu = Readonly<Record<"cpu_identity" | "cpu_features", string>>;
+
+const listUnwanted = (host: HostCpu, isNested: boolean): string[] => [
+  ...WITHDRAWN,
+  ...(isNested ? [] : host.nested),
+];
+
+export function describeGuestCpu(host: HostCpu, isNested: boolean): GuestCpu {
+  const unwanted = listUnwanted(host, isNested);
+  const features = host.features.filter((name) => !unwanted.includes(name));
+  return {
+    cpu_identity: host.identity,
+    cpu_features: formatCpuFeatures(features, MAX_VERSION_LENGTH),
+  };
+}
+
+/** Explains why no guest boots with the configured model. Emulation lacks parts of most models. */
+export function findModelProblem(
+  host: HostCpu,
+  accelerator: Accelerator,
+  isNested: boolean,
+): string | undefined {
+  if (accelerator !== "kvm" || HOST_MODELS.includes(host.model)) return undefined;
+  const lacking = host.missing.filter((name) => !listUnwanted(host, isNested).includes(name));
+  if (lacking.length === 0) return undefined;
+  const advice = `choose another model, such as ${host.models[0] ?? "max"}`;
+  return `this host lacks ${lacking.join(", ")} of guest_cpu ${host.model}: ${advice}`;
 }
 
 /**
- * @returns the model with a digest of its features
- * @throws AppError driver_unavailable when QEMU does not know the model or does not respond
+ * Returns QEMU's `-cpu`. The caller has checked that the host offers the guest's features.
+ * @param model the name with which the guest was booted
  */
-export async function queryGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Promise<string> {
-  const { program, accelerator, cpu, clock } = deps;
-  await makeFolders(join(deps.stateDir, "work"));
-  const dir = await mkdtemp(join(deps.stateDir, "work/cpu-"));
-  const args = [
-    ...["-name", "guest=templatecenter-cpu", ...machineArguments(accelerator, cpu), "-m", "128M"],
-    ...["-S", "-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
-  ];
-  try {
-    const access = { usesKvm: accelerator === "kvm" };
-    const vm = await spawnVm({ command: [program, args], cwd: dir, access });
-    try {
-      const options = signal === undefined ? {} : { signal };
-      const qmp = new Qmp(vm.qmp, clock);
-      await qmp.execute("qmp_capabilities", {}, options);
-      const requested = { type: "static", model: { name: cpu } };
-      const response = await qmp.execute("query-cpu-model-expansion", requested, options);
-      const { props = {} } = (response as { model: { props?: Record<string, unknown> } }).model;
-      return describeCpu(cpu, props);
-    } finally {
-      await endProcess(vm.id, clock);
-      for (const channel of [vm.console, vm.qmp]) channel.destroy();
-    }
-  } finally {
-    await rm(dir, { recursive: true, force: true });
-  }
-}
-
-/** Leaves out absent features, so that new ones in QEMU's list change nothing. */
-function describeCpu(cpu: string, props: Readonly<Record<string, unknown>>): string {
-  const features = Object.keys(props).filter((name) => props[name] === true);
-  const text = JSON.stringify([IDENTITY.map((name) => props[name]), features.sort()]);
-  return `${cpu} ${createHash("sha256").update(text).digest("hex").slice(0, 16)}`;
+export function toCpuArgument(
+  model: string,
+  { cpu_identity: identity, cpu_features }: Partial<GuestCpu>,
+  host: HostCpu,
+  accelerator: Accelerator,
+): string {
+  if (cpu_features === undefined) return model;
+  const wanted = new Set(parseCpuFeatures(cpu_features));
+  // Of another model it is unknown what it has here, so every feature is named.
+  const isOwn = model === host.model;
+  const present = new Set(isOwn ? [...host.features, ...host.missing] : host.offered);
+  const added = [...wanted].filter((name) => !isOwn || !present.has(name));
+  // QEMU drops the many parts of vmx together with vmx.
+  const isImplied = (name: string) => name.startsWith("vmx-") && !wanted.has("vmx");
+  const removed = [...present].filter((name) => !wanted.has(name) && !isImplied(name));
+  const [, family, number, stepping] = /\/(\d+)\/(\d+)\/(\d+)$/.exec(identity ?? "") ?? [];
+  return [
+    model,
+    ...(family === undefined ? [] : [`family=${family},model=${number},stepping=${stepping}`]),
+    ...added.map((name) => `${name}=on`),
+    ...removed.map((name) => `${name}=off`),
+    // Otherwise QEMU drops a missing feature with only a warning.
+    ...(accelerator === "kvm" ? ["enforce=on"] : []),
+  ].join();
 }

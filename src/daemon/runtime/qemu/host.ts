@@ -3,7 +3,8 @@
  * has proved to work. Some may be missing for a while, for example during a package upgrade. The
  * driver then reports that, keeps running guests, and continues as soon as they are back.
  */
-import { readFile } from "node:fs/promises";
+import { readFile, stat } from "node:fs/promises";
+import { join } from "node:path";
 import { execa } from "execa";
 import {
   AppError,
@@ -15,7 +16,9 @@ import {
 } from "../../../domain/index.ts";
 import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { MACHINE } from "./command.ts";
-import { cpuModel } from "./cpu-model.ts";
+import { GuestVersions } from "./guest-versions.ts";
+import { SEARCH_PATH } from "./launcher.ts";
+import { LoadResults } from "./load-results.ts";
 import { canOpenKvm, chooseAccelerator, type Chosen } from "./trial.ts";
 
 const PROGRAMS: Readonly<Record<string, string>> = { x64: "qemu-system-x86_64" };
@@ -23,13 +26,25 @@ const PROGRAMS: Readonly<Record<string, string>> = { x64: "qemu-system-x86_64" }
 const SEARCH_INTERVAL_MS = 2_000;
 /** Time until KVM is tried again after it could be opened but booted no guest. */
 const TRY_AGAIN_MS = 10 * 60_000;
+/** Time until a trial is repeated that has ended with an error. */
+const RETRY_MS = 60_000;
 
 export interface FoundQemu {
   readonly program: string;
   readonly qemuVersion: string;
+  /** Changes when a package update replaces the program. */
+  readonly fileId: string;
   /** Content of this host's `/proc/cpuinfo`. */
   readonly cpuinfo: string;
   readonly assets: GuestAssets;
+}
+
+/** Blank while the program is missing. */
+async function readFileId(program: string): Promise<string> {
+  const paths = SEARCH_PATH.split(":").map((folder) => join(folder, program));
+  const files = await Promise.all(paths.map((path) => stat(path).catch(() => undefined)));
+  const file = files.find(Boolean);
+  return file === undefined ? "" : `${file.dev} ${file.ino} ${file.ctimeMs}`;
 }
 
 /** @throws AppError driver_unavailable or guest_assets_missing, with advice on how to fix it */
@@ -39,13 +54,14 @@ export async function findQemu(guestDir: string): Promise<FoundQemu> {
     throw new AppError("driver_unavailable", `sandboxes need an x86-64 host, not ${process.arch}`);
   }
   const assets = await readGuestAssets(guestDir);
+  const fileId = await readFileId(program);
   const requested = await execa(program, ["--version"], { reject: false, timeout: 10_000 });
   const qemuVersion = /version (\S+)/.exec(requested.stdout)?.[1];
   if (requested.failed || qemuVersion === undefined) {
     throw new AppError("driver_unavailable", `${program} cannot be run: install qemu-system-x86`);
   }
   const cpuinfo = await readFile("/proc/cpuinfo", "utf8");
-  return { program, qemuVersion, cpuinfo, assets };
+  return { program, qemuVersion, fileId, cpuinfo, assets };
 }
 
 export interface HostDeps {
@@ -57,6 +73,7 @@ export interface HostDeps {
   readonly kvmDevice?: string;
   /** Name of QEMU's CPU model for guests. */
   readonly cpu: string;
+  readonly isNested?: boolean;
   readonly clock: Clock;
   readonly log: Log;
   /**
@@ -65,11 +82,21 @@ export interface HostDeps {
   readonly lastVersions?: ComponentVersions;
 }
 
+/** QEMU after its trial boot. */
+export interface TriedQemu {
+  readonly program: string;
+  readonly chosen: Chosen;
+  readonly versions: GuestVersions;
+  readonly loads: LoadResults;
+}
+
 /** QEMU and the assets, with the trial boot that chooses the accelerator. */
 interface Present extends FoundQemu {
   /** May take seconds: the first boot of a guest waits for it, but the daemon's start does not. */
-  readonly trial: Promise<Chosen>;
-  chosen?: Chosen;
+  readonly trial: Promise<TriedQemu>;
+  readonly loads: LoadResults;
+  tried?: TriedQemu;
+  hasFailed?: true;
   /** Monotonic time of the trial. */
   readonly triedMs: number;
 }
@@ -95,40 +122,52 @@ export class QemuHost {
     else this.#take(found);
   }
 
-  #take({ program, qemuVersion, cpuinfo, assets }: FoundQemu): void {
-    const { log } = this.#deps;
-    const found = { program, qemuVersion, cpuinfo, assets };
-    const trial = chooseAccelerator({ ...this.#deps, ...found }, this.#closing);
-    const present: Present = { ...found, trial, triedMs: this.#deps.clock.monotonic() };
+  #take({ program, qemuVersion, fileId, cpuinfo, assets }: FoundQemu): void {
+    const { log, clock, stateDir } = this.#deps;
+    const found = { program, qemuVersion, fileId, cpuinfo, assets };
+    const loads = new LoadResults(stateDir, qemuVersion, log);
+    const trial = loads.read().then(() => this.#try(found, loads));
+    const present: Present = { ...found, trial, loads, triedMs: clock.monotonic() };
     this.#present = present;
     this.#missing = undefined;
     this.#assets = found.assets;
     trial.then(
-      (chosen) => (present.chosen = chosen),
+      (tried) => (present.tried = tried),
       (error: unknown) => {
+        present.hasFailed = true;
         if (!this.#closing.aborted) log.error("the trial boot failed", { err: error });
       },
     );
   }
 
+  async #try(found: FoundQemu, loads: LoadResults): Promise<TriedQemu> {
+    const chosen = await chooseAccelerator({ ...this.#deps, ...found }, this.#closing);
+    const versions = new GuestVersions(found, chosen, this.#deps.isNested === true);
+    return { program: found.program, chosen, versions, loads };
+  }
+
+  needsTrialLoad = ({ extra }: ComponentVersions): boolean =>
+    this.#present?.loads.needsTrial(extra["qemu_version"]) ?? true;
+
   /** Why no guest can be started, as of the last check. Undefined when guests can be started. */
   failure(): string | undefined {
-    return this.#missing === undefined ? undefined : errorText(this.#missing);
+    if (this.#missing !== undefined) return errorText(this.#missing);
+    return this.#present?.tried?.versions.bootProblem;
   }
 
   /** Describes QEMU without waiting for the trial boot. */
   detail(): string {
     if (this.#present === undefined) return this.failure() ?? "";
-    const { chosen, qemuVersion } = this.#present;
-    return chosen === undefined
+    const { tried, qemuVersion } = this.#present;
+    return tried === undefined
       ? `QEMU ${qemuVersion}; a trial guest is being booted`
-      : `QEMU ${qemuVersion} with ${chosen.detail}`;
+      : `QEMU ${qemuVersion} with ${tried.chosen.detail}`;
   }
 
   /** True until the trial boot has ended, while its guest may be running. */
   get isTrying(): boolean {
     if (this.#again !== undefined) return true;
-    return this.#present !== undefined && this.#present.chosen === undefined;
+    return this.#present !== undefined && this.#present.tried === undefined;
   }
 
   async probe(): Promise<DriverProbe> {
@@ -151,8 +190,10 @@ export class QemuHost {
   async #recheck(): Promise<void> {
     const { clock, log } = this.#deps;
     const present = this.#present;
-    if (present?.chosen === undefined || this.#closing.aborted) return;
-    const { accelerator, hasKvm } = present.chosen;
+    if (present === undefined || this.#closing.aborted) return;
+    if (present.hasFailed && clock.monotonic() - present.triedMs >= RETRY_MS) this.#take(present);
+    if (present.tried === undefined) return;
+    const { accelerator, hasKvm } = present.tried.chosen;
     if ((await canOpenKvm(this.#deps.kvmDevice)) !== hasKvm) {
       log.info("this host's access to KVM has changed", { had_kvm: hasKvm });
       if (this.#present === present) this.#take(present);
@@ -160,32 +201,38 @@ export class QemuHost {
     }
     const isDue = clock.monotonic() - present.triedMs >= TRY_AGAIN_MS;
     if (!hasKvm || accelerator === "kvm" || !isDue || this.#again !== undefined) return;
-    this.#again = chooseAccelerator({ ...this.#deps, ...present }, this.#closing)
+    this.#again = this.#try(present, present.loads)
       .then(
-        (chosen) => {
+        (tried) => {
           const triedMs = clock.monotonic();
-          const trial = Promise.resolve(chosen);
-          if (this.#present === present) this.#present = { ...present, trial, chosen, triedMs };
+          const trial = Promise.resolve(tried);
+          if (this.#present === present) this.#present = { ...present, trial, tried, triedMs };
         },
         (error: unknown) => log.debug("another trial boot failed", { err: error }),
       )
       .finally(() => (this.#again = undefined));
   }
 
-  /** Searches for QEMU again if it was missing. */
+  /** Searches for QEMU again if it was missing, or if a package update has replaced it. */
   async #search(): Promise<void> {
     const { clock, guestDir, log } = this.#deps;
-    if (this.#present !== undefined || this.#closing.aborted) return;
-    if (clock.monotonic() - this.#searchedAt < SEARCH_INTERVAL_MS) return;
+    const present = this.#present;
+    const isDue =
+      present === undefined
+        ? clock.monotonic() - this.#searchedAt >= SEARCH_INTERVAL_MS
+        : !["", present.fileId].includes(await readFileId(present.program));
+    if (!isDue || this.#present !== present || this.#closing.aborted) return;
     this.#searching ??= findQemu(guestDir)
       .then(
         (found) => {
           if (this.#closing.aborted) return;
-          log.info("QEMU is available again", { version: found.qemuVersion });
+          log.info(present ? "QEMU was replaced" : "QEMU is available again", {
+            version: found.qemuVersion,
+          });
           this.#take(found);
         },
         (error: unknown) => {
-          if (error instanceof AppError) this.#missing = error;
+          if (present === undefined && error instanceof AppError) this.#missing = error;
         },
       )
       .finally(() => {
@@ -196,7 +243,7 @@ export class QemuHost {
   }
 
   /** @throws AppError driver_unavailable */
-  async chosen(): Promise<FoundQemu & { readonly chosen: Chosen }> {
+  async chosen(): Promise<TriedQemu> {
     await this.#search();
     await this.#recheck();
     const present = this.#present;
@@ -205,7 +252,7 @@ export class QemuHost {
       throw new AppError("driver_unavailable", what, { cause: this.#missing });
     }
     try {
-      return { ...present, chosen: await present.trial };
+      return await present.trial;
     } catch (cause) {
       throw new AppError("driver_unavailable", "no trial guest could be booted", { cause });
     }
@@ -233,29 +280,17 @@ export class QemuHost {
     if (this.#present === undefined) return this.#deps.lastVersions ?? UNKNOWN;
     // Without assets no guest can boot; other nodes then keep seeing the last known versions.
     this.#assets = await this.assets().catch(() => this.#assets);
-    return { ...UNKNOWN, ...this.#assets?.versions, extra: this.extraVersions() };
-  }
-
-  extraVersions(): Record<string, string> {
-    const present = this.#present;
-    if (present === undefined) return { ...this.#deps.lastVersions?.extra };
-    const { chosen, qemuVersion } = present;
+    const { qemuVersion, tried, loads } = this.#present;
+    const untried = { qemu_version: qemuVersion, machine: MACHINE, cpu_model: "", accelerator: "" };
     return {
-      qemu_version: qemuVersion,
-      machine: MACHINE,
-      cpu_model: cpuModel(chosen?.accelerator, this.#deps.cpu, present),
-      accelerator: chosen?.accelerator ?? "",
-      ...(chosen?.guestCpu === undefined ? {} : { guest_cpu: chosen.guestCpu }),
+      ...UNKNOWN,
+      ...this.#assets?.versions,
+      extra: tried?.versions.published ?? untried,
+      guest_support: {
+        cpu_models: [],
+        ...tried?.versions.support,
+        unloadable_qemu: loads.listUnloadable(),
+      },
     };
-  }
-
-  /**
-   * The versions that a new snapshot depends on. With KVM that is the CPU which the guest sees. The
-   * flags of the host's kernel are only published for snapshots of earlier releases.
-   */
-  recordedVersions(): Record<string, string> {
-    const { cpu_model, ...others } = this.extraVersions();
-    const isKnown = others["guest_cpu"] !== undefined || cpu_model === undefined;
-    return isKnown ? others : { ...others, cpu_model };
   }
 }

@@ -4,7 +4,7 @@ import {
   DRIVER_CAPABILITIES,
   toCapabilities,
   toDamagedFile,
-  type AppError,
+  AppError,
   type ComponentVersions,
   type DriverProbe,
   type HostIsolation,
@@ -38,7 +38,7 @@ import { toMachineConfig, VM_FILES, type Accelerator } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
-import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
+import { QemuHost, type FoundQemu, type HostDeps, type TriedQemu } from "./host.ts";
 import type { KernelSupport } from "./launcher.ts";
 import { assertLayerMapped, writePlan } from "./layer-plan.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
@@ -47,7 +47,6 @@ import { offlineParameters, writeInitrd } from "./offline-memory.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
 import { measureSave } from "./save-size.ts";
-import type { Chosen } from "./trial.ts";
 import { findVms } from "./vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
 
@@ -57,11 +56,6 @@ export interface QemuDeps extends HostDeps {
   readonly cgroups: VmCgroups;
   readonly kernel: KernelSupport;
   readonly disks?: DiskServer;
-}
-
-interface Program {
-  readonly program: string;
-  readonly chosen: Chosen;
 }
 
 export class QemuHypervisor implements Hypervisor {
@@ -96,24 +90,32 @@ export class QemuHypervisor implements Hypervisor {
   diskNote = (pid: number): string | undefined => this.#deps.disks?.note(pid);
   isolation = (): HostIsolation => ({ ...this.#deps.kernel, ...this.#deps.cgroups.status() });
 
-  snapshotVersions(booted: ComponentVersions): ComponentVersions {
-    // This name depended on the host's kernel. The host records it again if it has no better name.
-    const { cpu_model: _legacy, ...extra } = booted.extra;
-    return { ...booted, extra: { ...extra, ...this.#host.recordedVersions() } };
-  }
+  needsTrialLoad = (saved: ComponentVersions): boolean => this.#host.needsTrialLoad(saved);
 
   async launcher(): Promise<VmLauncher> {
     const program = await this.#host.chosen();
     return {
       accelerator: program.chosen.accelerator,
+      bootVersions: (assets) => ({ ...assets.versions, extra: program.versions.ofBoot }),
+      restoreVersions: (saved, { cpu }) => ({
+        ...saved,
+        extra: program.versions.ofRestore(saved.extra, cpu),
+      }),
       boot: (config, dir, signal) => this.#boot(program, config, dir, signal),
       prepare: (config, dir) => this.#prepare(program, config, dir),
     };
   }
 
-  async #boot({ program, chosen }: Program, config: BootConfig, dir: string, signal: AbortSignal) {
+  async #boot(
+    { program, chosen, versions }: TriedQemu,
+    config: BootConfig,
+    dir: string,
+    signal: AbortSignal,
+  ) {
     const { guest, assets } = config;
     const { clock, cpu } = this.#deps;
+    if (versions.bootProblem !== undefined)
+      throw new AppError("driver_unavailable", versions.bootProblem);
     const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
     const machine = withRoomFor(
       { ...toMachineConfig(guest, cpu), hasBalloon: true },
@@ -131,6 +133,7 @@ export class QemuHypervisor implements Hypervisor {
       name: `boot-${config.templateId}`,
       accelerator: chosen.accelerator,
       machine,
+      cpu: versions.toCpuArgument(cpu, versions.ofBoot),
       cgroup: this.#deps.cgroups.reserve(resources),
       ...toVmNetwork(guest, this.#nodeRules.text),
       memory: { path: VM_FILES.memory, share: true },
@@ -145,9 +148,15 @@ export class QemuHypervisor implements Hypervisor {
     return new OwnQemuVm(started, options.machine, await this.#connectFilter(started), clock);
   }
 
-  async #prepare({ program, chosen }: Program, config: RestoreConfig, dir: string) {
+  async #prepare(
+    { program, chosen, versions, loads }: TriedQemu,
+    config: RestoreConfig,
+    dir: string,
+  ) {
     const { snapshot, record } = config;
     const { clock } = this.#deps;
+    const { extra: saved } = snapshot.versions;
+    versions.assertFits(saved);
     const memory = await readSavedMemory(snapshot.dir);
     await Promise.all([
       this.memoryDigests.verify(memory),
@@ -161,6 +170,10 @@ export class QemuHypervisor implements Hypervisor {
       name: snapshot.templateId,
       accelerator: chosen.accelerator,
       machine: record.machine,
+      cpu: versions.toCpuArgument(
+        record.machine.cpu,
+        versions.ofRestore(saved, record.machine.cpu),
+      ),
       cgroup: this.#deps.cgroups.reserve(resources),
       limits: config.resources.limits,
       ...toVmNetwork(config.network, this.#nodeRules.text),
@@ -180,7 +193,9 @@ export class QemuHypervisor implements Hypervisor {
       await killMachine(started, clock);
       throw error;
     });
-    return new OwnQemuVm(started, record.machine, await this.#connectFilter(started), clock);
+    const vm = new OwnQemuVm(started, record.machine, await this.#connectFilter(started), clock);
+    vm.onLoad = (isLoaded) => loads.note(saved["qemu_version"], isLoaded);
+    return vm;
   }
 
   async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {

@@ -1,7 +1,7 @@
 /** Starts QEMU in a VM's folder, forwards ports, and loads and saves the state of devices. */
 import { once } from "node:events";
 import { createWriteStream } from "node:fs";
-import { open, readFile, writeFile, type FileHandle } from "node:fs/promises";
+import { open, readFile, writeFile, rm, type FileHandle } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -9,6 +9,7 @@ import {
   AppError,
   DamagedFile,
   explainFailure,
+  isAppError,
   type Clock,
   type SandboxLimits,
 } from "../../../domain/index.ts";
@@ -20,6 +21,7 @@ import { endProcess } from "../vm/process-id.ts";
 import { toAccess } from "./access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./disk-limits.ts";
+import { writeFirmware } from "./firmware.ts";
 import { withFilter } from "./network.ts";
 import { findOnDemand } from "./on-demand.ts";
 import { Qmp } from "./qmp.ts";
@@ -59,6 +61,8 @@ export async function withQemuLog(
   what: string,
   cause: unknown,
 ): Promise<AppError> {
+  if (isAppError(cause, "snapshot_incompatible"))
+    return new AppError(code, `${what}: ${cause.message}`);
   const output = await qemuLog(dir);
   if (output === "") return explainFailure(code, what, cause);
   return explainFailure(code, what, new Error(output, { cause }), { qemu: output });
@@ -83,9 +87,12 @@ export async function startMachine(
     if (statePath !== undefined) state = await open(statePath, "r");
     // QEMU may not create the file, but gives it its size.
     if (vm.memory.share) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
-    const access = toAccess(vm, statePath);
+    const { firmware } = VM_FILES;
+    const hasFirmware = state !== undefined && (await writeFirmware(state, join(dir, firmware)));
+    const options = hasFirmware ? { ...vm, firmware } : vm;
+    const access = toAccess(options, statePath);
     started = await spawnVm({
-      command: [program, vmArguments(vm)],
+      command: [program, vmArguments(options)],
       cwd: dir,
       access,
       cgroup: vm.cgroup,
@@ -107,7 +114,7 @@ export async function startMachine(
     ]);
     // QEMU responds only when it has opened its files.
     await assertReadOnly(started.id.pid, dir, access);
-    await limitDisks(qmp, vm.limits);
+    await Promise.all([limitDisks(qmp, vm.limits), hasFirmware && rm(join(dir, firmware))]);
     const agent = await connectUnix(join(dir, VM_FILES.agent), { largeReads: true });
     return { dir, process: { ...started, agent }, qmp };
   } catch (cause) {

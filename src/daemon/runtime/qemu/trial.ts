@@ -22,7 +22,7 @@ import {
   type Accelerator,
 } from "./command.ts";
 import { readConsole } from "../vm/guests/console.ts";
-import { queryGuestCpu } from "./guest-cpu.ts";
+import { hostCpuSchema, queryHostCpu, type HostCpu } from "./host-cpu.ts";
 import { spawnVm } from "./vm-process.ts";
 
 /**
@@ -40,7 +40,10 @@ const outcomeSchema = z.object({
   detail: z.string(),
   /** KVM could be opened but booted no guest, which may have been the fault of a busy host. */
   kvm_failed: z.boolean().optional(),
+  /** For a return to 0.2.0. */
   guest_cpu: z.string().optional(),
+  /** Absent if an earlier release has made the trial. */
+  cpu: hostCpuSchema.optional(),
 });
 
 export interface Chosen {
@@ -50,8 +53,7 @@ export interface Chosen {
   readonly detail: string;
   /** True if `/dev/kvm` could be opened. */
   readonly hasKvm: boolean;
-  /** The CPU that guests see, with KVM. */
-  readonly guestCpu?: string;
+  readonly cpu: HostCpu;
 }
 
 export interface TrialDeps {
@@ -88,21 +90,22 @@ export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): P
     .then((text) => outcomeSchema.parse(JSON.parse(text)))
     .catch(() => undefined);
   const last = known?.key === key ? known : undefined;
-  if (last !== undefined && last.kvm_failed !== true) {
-    const { accelerator, tsc_khz: tscKhz, detail, guest_cpu: guestCpu } = last;
-    return { accelerator, tscKhz, detail, hasKvm, ...(guestCpu === undefined ? {} : { guestCpu }) };
+  // The counter's frequency is the host's, whatever QEMU and guest are installed.
+  const knownKhz = known?.key.startsWith(boot) === true ? known.tsc_khz : undefined;
+  const isFinal = last !== undefined && last.kvm_failed !== true;
+  const outcome = isFinal ? last : await tryHost(deps, hasKvm, knownKhz, signal);
+  const { accelerator, tsc_khz: tscKhz, detail } = outcome;
+  const cpu = outcome.cpu ?? (await queryHostCpu({ ...deps, accelerator }, signal));
+  if (outcome.cpu === undefined) {
+    const stored = {
+      key,
+      ...outcome,
+      cpu,
+      ...(accelerator === "kvm" && { guest_cpu: cpu.digest }),
+    };
+    await replaceFile(path, `${JSON.stringify(stored)}\n`, { mode: 0o640, flush: "none" });
   }
-  const chosen = await tryHost(deps, hasKvm, last?.tsc_khz, signal);
-  const outcome: z.infer<typeof outcomeSchema> = {
-    key,
-    accelerator: chosen.accelerator,
-    detail: chosen.detail,
-    ...(chosen.tscKhz === undefined ? {} : { tsc_khz: chosen.tscKhz }),
-    ...(chosen.guestCpu === undefined ? {} : { guest_cpu: chosen.guestCpu }),
-    ...(hasKvm && chosen.accelerator === "tcg" ? { kvm_failed: true } : {}),
-  };
-  await replaceFile(path, `${JSON.stringify(outcome)}\n`, { mode: 0o640, flush: "none" });
-  return chosen;
+  return { accelerator, tscKhz, detail, hasKvm, cpu };
 }
 
 async function tryHost(
@@ -110,21 +113,25 @@ async function tryHost(
   hasKvm: boolean,
   knownKhz: number | undefined,
   signal: AbortSignal,
-): Promise<Chosen> {
+): Promise<Omit<z.infer<typeof outcomeSchema>, "key">> {
   let why = "/dev/kvm cannot be opened";
   if (hasKvm) {
     const { matched, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
     if (matched !== undefined) {
       const detail = "kvm: a trial guest booted with it";
-      const guestCpu = await queryGuestCpu({ ...deps, accelerator: "kvm" }, signal);
-      return { accelerator: "kvm", tscKhz: undefined, detail, hasKvm, guestCpu };
+      return { accelerator: "kvm", detail };
     }
     why = ended
       ? `QEMU ended in a trial boot with /dev/kvm${log === "" ? "" : ` (${log})`}`
       : `/dev/kvm did not boot a trial guest in ${deps.trialMs / 1_000} s (kvm_trial_timeout)`;
   }
   const tscKhz = knownKhz ?? (await measureTsc(deps, signal));
-  return { accelerator: "tcg", tscKhz, detail: `tcg: ${why}`, hasKvm };
+  return {
+    accelerator: "tcg",
+    tsc_khz: tscKhz,
+    detail: `tcg: ${why}`,
+    ...(hasKvm && { kvm_failed: true }),
+  };
 }
 
 async function measureTsc(deps: TrialDeps, signal: AbortSignal): Promise<number | undefined> {

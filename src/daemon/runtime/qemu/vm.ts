@@ -2,7 +2,7 @@
 import { access, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import type { Clock, GuestTraffic } from "../../../domain/index.ts";
+import { DamagedFile, type Clock, type GuestTraffic } from "../../../domain/index.ts";
 import { assertWholeOverlay, mergeOverlays } from "../disk/qcow2-merge.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
 import { roundTiming } from "../vm/folders/snapshot-folders.ts";
@@ -179,6 +179,8 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   readonly process: VmProcess;
   readonly machine: MachineConfig;
   readonly driveSerials: readonly string[];
+  /** Learns whether QEMU has accepted the state. */
+  onLoad: ((isLoaded: boolean) => Promise<void>) | undefined;
 
   constructor(
     { dir, process, qmp }: Machine,
@@ -192,7 +194,14 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
     this.driveSerials = machine.volumeDrives.map((_, slot) => driveName(slot));
   }
 
-  load = (): Promise<void> => readState(this.qmp);
+  async load(): Promise<void> {
+    await readState(this.qmp).catch(async (error: unknown) => {
+      if (error instanceof DamagedFile) await this.onLoad?.(false);
+      throw error;
+    });
+    await this.onLoad?.(true);
+  }
+
   saveInPlace = (signal: AbortSignal): Promise<void> =>
     saveState(this.qmp, this.dir, this.clock, signal);
 

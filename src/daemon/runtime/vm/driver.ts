@@ -21,6 +21,7 @@ import { snapshotSandbox } from "./operations/take-snapshot.ts";
 import { createSnapshotStore } from "./operations/snapshot-store.ts";
 import { bindHostPorts } from "./starts/host-ports.ts";
 import { SandboxStarts } from "./operations/sandbox-starts.ts";
+import { tryLoad } from "./starts/trial-load.ts";
 import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
 import { measureMemory, measureUsage } from "./supervision/usage.ts";
 
@@ -43,6 +44,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     disks: vms.disks,
 
     restore: starts.restore,
+    tryLoad: (snapshot) => tryLoad(vms, snapshot),
     warm: (snapshot, guest, size) => starts.warm(snapshot, guest, size),
     snapshotSandbox: (input, options) => snapshotSandbox(vms, input, options),
     rollback: (input, options) => rollBack(vms, input, options),

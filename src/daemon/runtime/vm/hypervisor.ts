@@ -89,8 +89,8 @@ export interface Hypervisor {
   isolation(): HostIsolation;
   /** Describes what the VM waits for, if its root file system is read on demand. */
   diskNote?(pid: number): string | undefined;
-  /** Adds what a new snapshot depends on here to the versions that its guest was booted with. */
-  snapshotVersions(booted: ComponentVersions): ComponentVersions;
+  /** Whether it is still unknown if the hypervisor loads guests that were saved with these versions. */
+  needsTrialLoad(saved: ComponentVersions): boolean;
   /** @throws AppError guest_assets_missing */
   assets(): Promise<GuestAssets>;
   /**
@@ -188,9 +188,13 @@ export interface RestoreConfig {
 /** Starts VMs, each in an existing folder. Their processes outlive the daemon. */
 export interface VmLauncher {
   readonly accelerator: string;
+  /** Returns the versions of a guest that boots with these files. */
+  bootVersions(assets: GuestAssets): ComponentVersions;
+  /** Returns the versions with which a saved guest runs here. */
+  restoreVersions(saved: ComponentVersions, machine: MachineConfig): ComponentVersions;
   /** @throws AppError guest_boot_failed */
   boot(config: BootConfig, dir: string, signal: AbortSignal): Promise<BootedVm>;
-  /** @throws AppError guest_boot_failed; Error when the snapshot's memory is damaged */
+  /** @throws AppError snapshot_incompatible, guest_boot_failed; Error for damaged memory */
   prepare(config: RestoreConfig, dir: string): Promise<PreparedVm>;
 }
 

@@ -21,7 +21,7 @@ import {
   PAGE_BYTES,
   readSavedMemory,
 } from "../../memory/saved-memory.ts";
-import { findRootfsDigest } from "../folders/data-paths.ts";
+import { findRootfsDigest, volumesFrom } from "../folders/data-paths.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists, markSandboxFolder, namesIn } from "../folders/sandbox-folders.ts";
 import { flush, workFolder } from "../folders/snapshot-folders.ts";
@@ -35,10 +35,13 @@ import {
   tidyPaused,
   VM_RECORD,
   writeVmRecord,
+  requireVmRecord,
+  toSnapshotRecord,
 } from "../folders/vm-folder.ts";
 import type { Hypervisor, VmDeps } from "../hypervisor.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
 import { assertPausedState } from "../folders/snapshot-record.ts";
+import { tryLoad } from "../starts/trial-load.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 /** No process has this id, so nothing that runs on this host is taken for the sandbox's VM. */
@@ -210,5 +213,16 @@ export const createVmMoves = (vms: Supervisor): DriverMoves => ({
   },
   import: (id, files) =>
     vms.running.withFolderLock(id, vms.closing.signal, () => importFolder(vms, id, files)),
+  async tryLoad(id) {
+    const dir = vms.running.folder(id);
+    if (!(await hasSavedMemory(dir))) return;
+    const { origin, sandbox } = await requireVmRecord(id, dir);
+    await tryLoad(vms, {
+      dir: join(dir, PAUSED),
+      versions: origin.versions,
+      record: toSnapshotRecord(origin),
+      volumes: volumesFrom(dir, sandbox.volumes),
+    });
+  },
   flush: (id) => flushFolder(vms.deps.sandboxesDir, id),
 });

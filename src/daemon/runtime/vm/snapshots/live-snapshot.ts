@@ -34,7 +34,7 @@ export async function snapshotLive(
       snapshotId,
       driver: hypervisor.format.driver,
       dir,
-      versions: hypervisor.snapshotVersions(backing.versions),
+      versions: await readVersions(live),
       bytes,
       ...(saved.unsynced === "" ? {} : { unsynced: saved.unsynced }),
       timings: {
@@ -51,6 +51,12 @@ export async function snapshotLive(
   } finally {
     await settleDisk(live);
   }
+}
+
+/** A VM that an earlier release has started lacks the record of what it runs with. */
+async function readVersions({ record: { origin }, hypervisor }: LiveSandbox) {
+  if ("cpu_features" in origin.versions.extra) return origin.versions;
+  return (await hypervisor.launcher()).restoreVersions(origin.versions, origin);
 }
 
 interface SaveOptions {

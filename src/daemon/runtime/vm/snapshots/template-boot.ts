@@ -65,7 +65,7 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
   assertBootable(boot.assets);
   const dir = workFolder(boot.dir);
   const { templateId, guest, assets, rootfsPath } = boot;
-  const versions = boot.hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
+  const versions = boot.launcher.bootVersions(assets);
   await resetFolder(dir);
   let vm: BootedVm | undefined;
   let endWatch: (() => void) | undefined;

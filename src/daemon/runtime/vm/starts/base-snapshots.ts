@@ -16,6 +16,7 @@ import {
   toGuestSize,
   untilAborted,
   shellWord,
+  toMachineKey,
   type ComponentVersions,
   type DriverSnapshot,
   type GuestSize,
@@ -188,9 +189,12 @@ export class BaseSnapshots {
       const what = "the node's guest files are from another release";
       throw new AppError("size_unavailable", what, { meta: { hint } });
     }
-    const versions = hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
-    // `true` stands for the balloon, and keeps the names of the bases that 0.2.0 has made.
-    const inputs = JSON.stringify([versions, launcher.accelerator, true, assets.record.files]);
+    const versions = launcher.bootVersions(assets);
+    const inputs = JSON.stringify([
+      assets.versions,
+      toMachineKey(versions.extra),
+      assets.record.files,
+    ]);
     return { launcher, assets, versions, suffix: `-${hash("sha256", inputs).slice(0, 16)}` };
   }
 

@@ -51,7 +51,7 @@ export async function readRestoreConfig(
  * into it, because another snapshot may replace them.
  */
 export async function fillFolder(
-  { hypervisor: { format } }: RestoreDeps,
+  { hypervisor: { format }, launcher }: RestoreDeps,
   { snapshot, record }: RestoreConfig,
   dir: string,
 ): Promise<BackingSnapshot> {
@@ -64,7 +64,8 @@ export async function fillFolder(
   await Promise.allSettled(writes);
   await Promise.all(writes);
   const { diskBytes, rootfsPath } = record;
-  return { ...record.machine, diskBytes, rootfsPath, versions: snapshot.versions };
+  const versions = launcher.restoreVersions(snapshot.versions, record.machine);
+  return { ...record.machine, diskBytes, rootfsPath, versions };
 }
 
 /**

@@ -1,0 +1,82 @@
+/** The versions that a guest depends on when one installed QEMU boots or restores it. */
+import {
+  AppError,
+  findMachineNeed,
+  formatCpuFeatures,
+  type GuestSupport,
+} from "../../../domain/index.ts";
+import { MACHINE } from "./command.ts";
+import { cpuModel } from "./cpu-model.ts";
+import { describeGuestCpu, findModelProblem, toCpuArgument } from "./guest-cpu.ts";
+import type { Chosen } from "./trial.ts";
+
+type Extra = Readonly<Record<string, string>>;
+
+/** A restore checks these. Whether QEMU's release fits is decided by the load itself. */
+const CHECKED = ["machine", "accelerator", "cpu_identity", "cpu_features"];
+
+export class GuestVersions {
+  /** As the node's fact has them. */
+  readonly published: Extra;
+  /** Those of a guest that boots now. */
+  readonly ofBoot: Extra;
+  readonly support: GuestSupport;
+  /** Why no guest can boot. Saved guests may still run. */
+  readonly bootProblem: string | undefined;
+  readonly #chosen: Chosen;
+
+  constructor(
+    qemu: { readonly qemuVersion: string; readonly cpuinfo: string },
+    chosen: Chosen,
+    isNested: boolean,
+  ) {
+    const { accelerator, cpu } = chosen;
+    const cpu_model = cpuModel(accelerator, cpu.model, qemu);
+    this.#chosen = chosen;
+    this.ofBoot = {
+      qemu_version: qemu.qemuVersion,
+      machine: MACHINE,
+      accelerator,
+      // Earlier releases compare this version, and its first word names the model.
+      ...(accelerator === "kvm" ? { guest_cpu: cpu.digest } : { cpu_model }),
+      ...describeGuestCpu(cpu, isNested),
+    };
+    // The flags of the host's kernel are only published for snapshots of 0.1.0.
+    this.published = { ...this.ofBoot, cpu_model };
+    this.support = {
+      cpu_features: formatCpuFeatures(cpu.offered),
+      cpu_models: cpu.models,
+      unloadable_qemu: [],
+    };
+    this.bootProblem = findModelProblem(cpu, accelerator, isNested);
+  }
+
+  /**
+   * Returns the versions with which a saved guest runs here.
+   * @param model the name of the processor with which it was booted
+   */
+  ofRestore(saved: Extra, model: string): Extra {
+    const { cpu } = this.#chosen;
+    if (model !== cpu.model) return { ...saved, qemu_version: this.ofBoot["qemu_version"] ?? "" };
+    const { cpu_identity = cpu.identity, cpu_features } = saved;
+    // Earlier releases recorded no features, and gave their guests all that the model has.
+    const own =
+      cpu_features === undefined ? describeGuestCpu(cpu, true) : { cpu_identity, cpu_features };
+    return { ...this.ofBoot, ...own };
+  }
+
+  /** @throws AppError snapshot_incompatible */
+  assertFits(saved: Extra): void {
+    const needs = CHECKED.flatMap((name) => {
+      const [was = "", is = ""] = [saved[name], this.ofBoot[name]];
+      return was === "" || was === is
+        ? []
+        : (findMachineNeed({ name, was, is }, saved, this.support) ?? []);
+    });
+    if (needs.length > 0)
+      throw new AppError("snapshot_incompatible", `it needs ${needs.join(", ")}`);
+  }
+
+  toCpuArgument = (model: string, versions: Extra): string =>
+    toCpuArgument(model, versions, this.#chosen.cpu, this.#chosen.accelerator);
+}

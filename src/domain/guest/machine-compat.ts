@@ -1,0 +1,69 @@
+/** Decides whether a host's hypervisor and processor can continue a saved guest. */
+import type { GuestSupport } from "../node/guest-support.ts";
+import { listMissingFeatures } from "./cpu-features.ts";
+
+type Extra = Readonly<Record<string, string>>;
+
+/** Drops the patch level: 7.2.22 is of the release 7.2. */
+export const toQemuRelease = (version = ""): string => version.replace(/(\d+\.\d+)\.\d\S*$/, "$1");
+
+/** `cpu_identity` is VENDOR/FAMILY/MODEL/STEPPING. A restore sets the three numbers. */
+const toVendor = (identity: string): string => identity.split("/")[0] ?? "";
+
+/**
+ * Explains why one of the driver's versions, in which guest and host differ, keeps the guest from
+ * running. Undefined if it does not.
+ * @param support absent for other drivers and for nodes of 0.2.0, which demand equal versions
+ * @returns the words that complete "it needs …"
+ */
+export function findMachineNeed(
+  { name, was, is }: { readonly name: string; readonly was: string; readonly is: string },
+  saved: Extra,
+  support: GuestSupport | undefined,
+): string | undefined {
+  const other = `${name} ${was} instead of ${is}`;
+  if (support === undefined) return other;
+  switch (name) {
+    case "qemu_version": {
+      const release = toQemuRelease(was);
+      const isRefused = support.unloadable_qemu.includes(release);
+      return isRefused ? `QEMU ${release}, whose saved guests QEMU ${is} cannot load` : undefined;
+    }
+    case "cpu_features": {
+      const missing = listMissingFeatures(was, support.cpu_features ?? is);
+      const plural = missing.length > 1 ? "s" : "";
+      return missing.length > 0
+        ? `the processor feature${plural} ${missing.join(", ")}`
+        : undefined;
+    }
+    case "cpu_identity":
+      if (toVendor(was) === toVendor(is)) return undefined;
+      return `a processor of ${toVendor(was)} instead of ${toVendor(is)}`;
+    // Earlier releases recorded only these two. Under emulation they end in QEMU's version.
+    case "cpu_model":
+    case "guest_cpu":
+      return "cpu_features" in saved || toQemuRelease(was) === toQemuRelease(is)
+        ? undefined
+        : other;
+    default:
+      return other;
+  }
+}
+
+/** Is equal for two hosts on which a boot gives the same machine. */
+export const toMachineKey = (extra: Extra = {}): string =>
+  JSON.stringify(
+    "cpu_features" in extra
+      ? [
+          toQemuRelease(extra["qemu_version"]),
+          extra["machine"],
+          extra["accelerator"],
+          extra["cpu_identity"],
+          extra["cpu_features"],
+        ]
+      : extra,
+  );
+
+/** Versions without features pass, because compat demands that those are equal. */
+export const isSameMachine = (one: Extra = {}, other: Extra = {}): boolean =>
+  !("cpu_features" in one && "cpu_features" in other) || toMachineKey(one) === toMachineKey(other);

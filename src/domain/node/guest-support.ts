@@ -1,0 +1,19 @@
+/** What a node's QEMU can give to saved guests, beyond what the node's own new guests get. */
+import { z } from "zod";
+import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
+
+export const MAX_CPU_MODELS = 64;
+
+export const guestSupportSchema = z.looseObject({
+  cpu_features: textSchema
+    .optional()
+    .describe("the processor features that it can give, encoded; absent during its trial boot"),
+  cpu_models: z
+    .array(shortTextSchema)
+    .max(MAX_CPU_MODELS)
+    .describe("the values of guest_cpu that it can run, beginning with the most features"),
+  unloadable_qemu: z
+    .array(shortTextSchema)
+    .describe("releases of QEMU, such as 7.2, whose saved guests have failed its trial loads"),
+});
+export type GuestSupport = z.infer<typeof guestSupportSchema>;
