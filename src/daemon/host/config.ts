@@ -387,7 +387,7 @@ export const configSchema = z.strictObject({
     .default("168h")
     .describe("how long the bucket keeps deleted images and snapshots for older backups"),
   resnapshot_interval: duration("0s, 15m or 2h")
-    .default("0s")
+    .default("1s")
     .describe("pause between automatic rebuilds of stale replicas: 0s (never), 15m, 2h"),
 });
 

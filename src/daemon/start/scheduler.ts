@@ -82,9 +82,9 @@ export function createScheduling(
       assertMayRun(caller, () => templateNames(catalog, template_id));
       return template_id;
     },
-    assertUsable(template_id) {
+    assertUsable(template_id, start) {
       try {
-        templates.resolve({ template_id });
+        templates.resolve({ template_id }, start);
       } catch (error) {
         // The scheduler's own error names the drained nodes.
         if (!isAppError(error, "no_capacity")) throw error;

@@ -6,6 +6,8 @@ import {
   imagePolicy,
   type ClusterConfig,
   type Services,
+  effectiveCompat,
+  isOfImage,
   durableFields,
   sleepField,
 } from "../../domain/index.ts";
@@ -165,6 +167,11 @@ export function createControl(
     isFrozen(id, generation) {
       const template = catalog.get(CLUSTER, "template", id)?.value;
       return template?.kind !== "template" || frozenFor(template, generation) !== undefined;
+    },
+    startsFromImage(id) {
+      const [template, replica] = [records.get("template", id), state.facts.get("replica", id)];
+      if (template === undefined || replica === undefined || !isOfImage(template)) return false;
+      return effectiveCompat(replica, state.facts.get("node", state.nodeId)) === "STALE";
     },
     defaults(id, project = "") {
       const sources = [records.get("template", id), state.projects.find(project)];

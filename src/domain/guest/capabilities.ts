@@ -16,6 +16,8 @@ const ACTIONS = {
   sleep: "put idle sandboxes to sleep",
   /** `restart` and `stoppedFiles` */
   restart: "start or read stopped sandboxes",
+  /** `restore` with `from` */
+  bootSnapshot: "boot a sandbox from the disk of a snapshot",
   fork: "fork sandboxes",
   /** `snapshotSandbox`, `flattenSnapshot` and `exportSnapshot` */
   commit: "commit sandboxes",
@@ -79,6 +81,7 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
   if (driver !== "exec") {
     const later = {
       restart: false,
+      bootSnapshot: false,
       sleep: false,
       onDemand: false,
       baseSnapshot: false,

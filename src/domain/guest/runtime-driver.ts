@@ -230,6 +230,8 @@ export interface RuntimeDriver {
    * caller ensures that a volume has either one writer or only readers.
    * @param input.isIdle leaves out the command, unless that runs in the snapshot already
    * @param input.sizing needs the capability `resize`
+   * @param input.from leaves out the snapshot's memory, and with `image` also its written files;
+   *   needs the capability `bootSnapshot`
    * @param options.onRefusal gets the messages about refused connections, instead of its log
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
    *   template_stale_needs_redo, driver_unsupported; with `sizing` also size_unavailable; where the
@@ -244,6 +246,7 @@ export interface RuntimeDriver {
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
       sizing?: Sizing;
+      from?: "disk" | "image";
     },
     options?: { signal?: AbortSignal; onRefusal?: GuestLog },
   ): Promise<DriverSandbox>;

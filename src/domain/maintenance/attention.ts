@@ -33,7 +33,7 @@ export function compatAttention(
       ...about,
       subject: stale(templates, "template"),
       why:
-        `no sandbox can start from their stale replicas${on}: they were made with other versions ` +
+        `the memory of their stale replicas${on} cannot run: they were made with other versions ` +
         "than the nodes have now",
       next:
         state === "running" || state === "waiting"
@@ -45,10 +45,10 @@ export function compatAttention(
     found.push({
       ...about,
       subject: stale(snapshots, "snapshot"),
-      why: `no sandbox can start from them${on}: they were taken with other versions`,
+      why: `their memory cannot run${on}: they were taken with other versions`,
       next:
-        "install these versions on a node again, or delete them: `templatecenter snapshot delete`; " +
-        "the compat page names both",
+        "start them from their disks: `templatecenter sandbox run --boot`, or delete them: " +
+        "`templatecenter snapshot delete`; the compat page names them",
     });
   }
   return found;

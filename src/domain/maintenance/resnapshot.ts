@@ -11,6 +11,7 @@ import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 import type { JobRecord } from "../records/job-schema.ts";
+import { isOfImage } from "../template/resolve.ts";
 
 export const RESNAPSHOT = "cluster";
 /** How long a turn may wait for a chance to start its redo. */
@@ -68,6 +69,8 @@ export interface ResnapshotSight {
   /** Finds the job with that request id. */
   readonly job: (requestId: string) => JobRecord | undefined;
   readonly hasActiveJob: (templateId: string) => boolean;
+  /** When a sandbox of the template last started or ended on any node; blank if never. */
+  readonly lastUsedAt: (templateId: string) => string;
   /** Milliseconds since the epoch. */
   readonly now: number;
 }
@@ -104,8 +107,7 @@ interface Candidate {
  */
 const isRemakeable = (template: TemplateRecord | undefined, nodeId: string): boolean =>
   template !== undefined &&
-  template.kind === "template" &&
-  (template.origin_sandbox_id ?? "") === "" &&
+  isOfImage(template) &&
   template.desired_nodes.includes(nodeId) &&
   (template.status === "READY" || template.status === "PARTIALLY_READY");
 
@@ -137,13 +139,17 @@ export const resnapshotCandidates = (
 ): Candidate[] =>
   nodes.flatMap((node) => toCandidate(template, node, replicaOn) ?? []).sort(compare);
 
-/** Skips templates that another job is working on. */
+/** Begins with the template that was used last. Skips those that another job is working on. */
 function firstCandidate(sight: ResnapshotSight) {
-  let first: (Candidate & { readonly template_id: string }) | undefined;
+  let first: (Candidate & { readonly template_id: string; readonly usedAt: string }) | undefined;
   for (const [template_id, [one]] of sight.candidates()) {
     if (one === undefined || sight.hasActiveJob(template_id)) continue;
-    const order = first && (compare(one, first) || (template_id < first.template_id ? -1 : 1));
-    if (order !== 1) first = { ...one, template_id };
+    const usedAt = sight.lastUsedAt(template_id);
+    const isByUse = one.hasFailed === first?.hasFailed && usedAt !== first.usedAt;
+    const byUse = isByUse && (usedAt > (first?.usedAt ?? "") ? -1 : 1);
+    const order =
+      first && (byUse || compare(one, first) || (template_id < first.template_id ? -1 : 1));
+    if (order !== 1) first = { ...one, template_id, usedAt };
   }
   return first;
 }

@@ -3,7 +3,7 @@
  * receive it, and what prevents a node from receiving it, as far as that is known before copying.
  * Pure.
  */
-import { assertNodeCapability } from "../guest/capabilities.ts";
+import { assertNodeCapability, nodeCapabilities } from "../guest/capabilities.ts";
 import { z } from "zod";
 import { hasVersions } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
@@ -23,6 +23,7 @@ export const deliverSnapshotSchema = z.strictObject({
   nodes: z
     .union([z.literal(ALL_NODES), z.array(name).min(1).max(1_000)])
     .describe("ids or addresses of nodes, or ALL: every node that can run the snapshot"),
+  boot: z.boolean().optional().describe("also to nodes that can only boot it from its disk"),
 });
 export type DeliverSnapshotRequest = z.infer<typeof deliverSnapshotSchema>;
 
@@ -39,6 +40,8 @@ export interface DeliverySight {
   /** The members of the cluster. */
   readonly nodes: readonly NodeFact[];
   readonly selfId: string;
+  /** The request also wants nodes that cannot run the snapshot's memory. */
+  readonly isForBoot?: boolean | undefined;
   /** Bytes that the root filesystem needs on a node that does not have it yet; otherwise 0. */
   readonly rootfsBytes: (nodeId: string) => number;
 }
@@ -118,6 +121,9 @@ export function assertDeliverable(snapshot: TemplateRecord | undefined): Templat
 
 type Bound = Parameters<typeof misfit>[0];
 
+export const canBootSnapshot = ({ driver }: Pick<Bound, "driver">, node: NodeFact): boolean =>
+  driver === node.driver && nodeCapabilities(node).bootSnapshot;
+
 /** Versions the guest was frozen with: from the record, else from the replica that has it. */
 function findBoundVersions(
   { frozen }: TemplateRecord,
@@ -142,7 +148,7 @@ function namedNodes(nodes: readonly NodeFact[], requested: readonly string[]): N
 
 /** Explains why the node cannot have the snapshot now, as far as this node knows. */
 function obstacle(
-  { rootfsBytes }: DeliverySight,
+  { rootfsBytes, nodes, isForBoot }: DeliverySight,
   snapshot: TemplateRecord,
   bound: Bound,
   node: NodeFact,
@@ -154,10 +160,16 @@ function obstacle(
   const isKnown = hasVersions(node) || bound.driver !== node.driver;
   const reason = isKnown ? misfit(bound, node) : undefined;
   if (reason !== undefined) {
-    return new AppError(
-      "snapshot_incompatible",
-      `the snapshot cannot resume on node ${id}: ${reason}`,
-    );
+    const canBoot = canBootSnapshot(bound, node);
+    // Once no node can run its memory, its disk must still get copies and leave a drained node.
+    const hasBetter = () => nodes.some((one) => !one.drained && misfit(bound, one) === undefined);
+    if (!canBoot || (isForBoot !== true && hasBetter())) {
+      const advice = canBoot ? "; with --boot it is delivered for starts from its disk" : "";
+      return new AppError(
+        "snapshot_incompatible",
+        `the snapshot cannot resume on node ${id}: ${reason}${advice}`,
+      );
+    }
   }
   try {
     assertNodeCapability(node, "transfer");

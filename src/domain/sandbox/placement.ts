@@ -12,6 +12,7 @@ import {
   type DriverCapabilities,
   type DriverCapability,
 } from "../guest/capabilities.ts";
+import { bootHint } from "../template/resolve.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
@@ -28,7 +29,7 @@ export interface Candidate {
   readonly replica: "ready" | "stale" | "none";
   /** The template is on demand, and the node would first have to make its replica. */
   readonly isCold: boolean;
-  /** It may be able to start the sandbox, but has refused one lately or is short of disk space. */
+  /** It has refused a sandbox lately, is short of disk space, or would start from the image. */
   readonly isTroubled: boolean;
 }
 
@@ -87,9 +88,10 @@ const FILTERS: readonly Filter[] = [
     reason: () => "has no ready replica",
   },
   {
-    passes: ({ replica }) => replica !== "stale",
+    passes: ({ replica }, { capabilities }) =>
+      replica !== "stale" || capabilities.includes("bootSnapshot"),
     code: "template_stale_needs_redo",
-    reason: () => "has a stale replica that needs a redo",
+    reason: () => "has a stale replica, whose memory cannot run there",
   },
   { passes: ({ isHealthy }) => isHealthy, code: "peer_unreachable", reason: () => "is down" },
   { passes: ({ isDrained }) => !isDrained, code: "no_capacity", reason: () => "is drained" },
@@ -247,7 +249,10 @@ export function placementError(
       const refusal = refusals.get(node.nodeId);
       if (filter !== undefined) {
         const text = `node ${node.nodeId} ${filter.reason(node, needs)}`;
-        return { rank: at, error: new AppError(filter.code, text), text };
+        const canBoot =
+          filter.code === "template_stale_needs_redo" && node.capabilities.bootSnapshot;
+        const meta = canBoot ? { hint: bootHint(templateId) } : {};
+        return { rank: at, error: new AppError(filter.code, text, { meta }), text };
       }
       const error = refusal ?? new AppError("no_capacity", `node ${node.nodeId} was not ready`);
       const isNamed = error.message.includes(node.nodeId);

@@ -118,6 +118,10 @@ export const runSandboxSchema = z.strictObject({
     .boolean()
     .optional()
     .describe("leaves out the template's command, unless that runs in its snapshot already"),
+  boot: z
+    .boolean()
+    .optional()
+    .describe("boots from the disk of the snapshot or template, also where its memory cannot run"),
   limits: sandboxLimitsSchema
     .optional()
     .describe("hard limits, which its forks, snapshots and commits keep; default: none"),

@@ -15,6 +15,7 @@ import type { ImageTemplate, ImageTemplateRequest } from "../template/image-temp
 import type { CreateTemplateRequest } from "../template/prepared.ts";
 import type { RedoPreview, RedoRequest } from "../template/redo.ts";
 import type { RenderedRequest } from "../template/render.ts";
+import type { OwnStart } from "../template/resolve.ts";
 
 export interface TemplateService {
   /**
@@ -69,7 +70,7 @@ export interface TemplateService {
    */
   resolveRevision(): number;
   /** Chooses the replica for a sandbox. Served from memory, because every start waits for it. */
-  resolve(request: SandboxRequest): ResolveResult;
+  resolve(request: SandboxRequest, start?: OwnStart): ResolveResult;
   /**
    * Creates a template from a prepared request and an existing root filesystem. Resolves when its
    * job has ended; the job continues if the caller disconnects.

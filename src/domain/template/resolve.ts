@@ -2,12 +2,18 @@
  * Chooses the replica that a sandbox starts from and merges its request. Pure, and computed from
  * what this node knows: when its facts about a peer are outdated, that peer's health says so.
  */
+import { nodeCapabilities } from "../guest/capabilities.ts";
 import { effectiveCompat } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 import { replicaState } from "./replica.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
+
+/** Is given for a start by this product, which may do without the memory of a stale replica. */
+export interface OwnStart {
+  readonly boot?: boolean | undefined;
+}
 
 export interface ResolveInput {
   readonly template: TemplateRecord;
@@ -16,6 +22,7 @@ export interface ResolveInput {
   readonly selfId: string;
   readonly preferredNodeId?: string;
   readonly scope?: readonly string[];
+  readonly start?: OwnStart | undefined;
 }
 
 /** Matches a node by id or address. An empty scope includes every node. */
@@ -55,15 +62,25 @@ export function withReplicasOnDemand(input: ResolveInput, all: readonly NodeFact
   };
 }
 
+/** Reports whether a new boot gives the template's guest again. Others have a sandbox's memory. */
+export const isOfImage = ({
+  kind,
+  origin_sandbox_id = "",
+}: Pick<TemplateRecord, "kind" | "origin_sandbox_id">): boolean =>
+  kind === "template" && origin_sandbox_id === "";
+
 /** READY replicas on healthy nodes in the scope, and separately the nodes of the stale ones. */
-function schedulable({ replicas, nodes, scope }: ResolveInput) {
+function schedulable({ template, replicas, nodes, scope, start }: ResolveInput) {
+  const needsMemory = start === undefined || (start.boot !== true && !isOfImage(template));
   const stale: string[] = [];
   const usable: ReplicaStatus[] = [];
   for (const replica of replicas) {
     const node = nodes.get(replica.node_id);
     if (replica.status !== "READY" || node?.healthy !== true) continue;
     if (!inScope(replica, scope ?? [])) continue;
-    if (effectiveCompat(replica, node) === "STALE") stale.push(replica.node_id);
+    const isStale = effectiveCompat(replica, node) === "STALE";
+    if (isStale && (needsMemory || !nodeCapabilities(node).bootSnapshot))
+      stale.push(replica.node_id);
     else usable.push(replica);
   }
   return { usable, stale };
@@ -100,14 +117,9 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
       : (open.find((replica) => replica.node_id === input.selfId) ??
         open.sort((a, b) => load(a) - load(b) || (a.node_id < b.node_id ? -1 : 1))[0]);
   if (chosen !== undefined) return chosen;
-  if (usable.length === 0 && stale.length > 0) {
-    stale.sort();
-    throw new AppError(
-      "template_stale_needs_redo",
-      `template ${template.template_id} is stale on nodes [${stale.join(", ")}] and needs redo`,
-      { meta: { template_id: template.template_id, nodes: stale } },
-    );
-  }
+  const isStaleHere = input.start !== undefined && stale.includes(preferredNodeId ?? "");
+  if (isStaleHere || (usable.length === 0 && stale.length > 0))
+    throw staleError(template, stale.sort());
   if (!preferredNodeId && usable.length > 0) {
     const drained = usable.map(({ node_id }) => node_id).sort();
     const text = `template ${template.template_id} is ready only on drained nodes: ${drained.join(", ")}`;
@@ -119,6 +131,17 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
     `template ${template.template_id} has no ready replica${where}`,
     { meta: { template_id: template.template_id, status: template.status } },
   );
+}
+
+export const bootHint = (id: string): string =>
+  `start it from its disk, without its memory: templatecenter sandbox run ${id} --boot`;
+
+function staleError(template: TemplateRecord, nodes: readonly string[]): AppError {
+  const { kind, template_id } = template;
+  const rest = kind === "snapshot" ? ", where its memory cannot run" : " and needs redo";
+  const what = `${kind} ${template_id} is stale on nodes [${nodes.join(", ")}]${rest}`;
+  const meta = { template_id, nodes, ...(!isOfImage(template) && { hint: bootHint(template_id) }) };
+  return new AppError("template_stale_needs_redo", what, { meta });
 }
 
 /**

@@ -145,6 +145,13 @@ export const RUN_OPTIONS: Readonly<Record<string, readonly Input[]>> = {
       flag: "--auto-resume",
     },
     {
+      name: "boot",
+      label: "Boot from the disk",
+      hint: "Without the saved memory, also where that cannot run",
+      kind: "checkbox",
+      flag: "--boot",
+    },
+    {
       name: "max_cpus",
       label: "Most processors",
       hint: "What a resize must be able to reach",

@@ -61,7 +61,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--retention-grace <duration>", "time between announcing and deleting a template (default 24h)"],
   [
     "--resnapshot-interval <duration>",
-    "pause between re-creating stale replicas (default: never re-create)",
+    "pause between re-creating stale replicas (default: 1s; 0s: never)",
   ],
   [
     "--storage-thresholds <percents>",

@@ -152,6 +152,7 @@ function registerList(group: Command, context: CliContext): void {
 
 interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, CommandFlags {
   idle?: boolean;
+  boot?: boolean;
   id?: string;
   templateId?: string;
   label?: string[];
@@ -203,6 +204,7 @@ export function registerRun(
     )
     .option("--node-label <key=value>", "label that its node must have (repeat)", pair)
     .option("--idle", "leave out the command of a template that starts without a boot")
+    .option("--boot", "boot from the disk of a snapshot or template, without its memory")
     .option("--public-ports", "its ports need no token")
     .option(
       "-v, --volume <name:/folder[:ro]>",
@@ -227,6 +229,7 @@ export function registerRun(
             ...toSizeFields(flags),
             // As with docker, a command takes the place of the template's, where that is possible.
             idle: argv.length > 0 || flags.idle,
+            boot: flags.boot,
             ports: flags.publish,
             node: flags.node,
             node_labels: await readLabels({ label: flags.nodeLabel }),
@@ -244,6 +247,8 @@ export function registerRun(
           const made = (await client.json("/v1/sandboxes", {
             method: "POST",
             body,
+            // A start without the snapshot's memory waits for a boot.
+            silenceMs: 0,
           })) as SandboxInfo;
           context.io.out(isJson ? json(made) : sandboxText(made));
         }),

@@ -191,18 +191,19 @@ function registerDeliver(group: Command, context: CliContext): void {
     .argument("<snapshot>", "id or name")
     .option("--node <node>", "copy to this node, by id or address (repeat for more)", collect)
     .option("--all", "copy to every node that can run it")
+    .option("--boot", "also to nodes that can only boot it from its disk")
     .option("--request-id <id>", "repeat a request with the same id without a second delivery")
     .action(
       async (
         id: string,
-        flags: RequestFlags & { node?: string[]; all?: true },
+        flags: RequestFlags & { node?: string[]; all?: true; boot?: true },
         command: Command,
       ) => {
-        const { node: named = [], all } = flags;
+        const { node: named = [], all, boot } = flags;
         if ((all === true) === named.length > 0) {
           throw new AppError("invalid_request", "give --node (once for each node) or --all");
         }
-        const body = { nodes: all === true ? ALL_NODES : named, request_id: flags.requestId };
+        const body = { nodes: all === true ? ALL_NODES : named, boot, request_id: flags.requestId };
         return context.withClient(command, async (client) => {
           const options = { method: "POST", body } as const;
           const done = (await client.json(

@@ -8,6 +8,7 @@ import {
   errorText,
   misfit,
   timestampNow,
+  canBootSnapshot,
   type Frozen,
   type NodeFact,
   type TemplateRecord,
@@ -104,10 +105,13 @@ export class LostSnapshots {
   }
 
   #choose(id: string, frozen: Frozen): string | undefined {
-    const fitting = this.#deps.listUsers().filter((node) => !node.drained && !misfit(frozen, node));
+    const open = this.#deps.listUsers().filter((node) => !node.drained);
+    const fitting = open.filter((node) => !misfit(frozen, node));
+    const able =
+      fitting.length > 0 ? fitting : open.filter((node) => canBootSnapshot(frozen, node));
     return candidateOrder(
       id,
-      fitting.map(({ node_id }) => node_id),
+      able.map(({ node_id }) => node_id),
     )[0];
   }
 

@@ -77,6 +77,7 @@ export async function deliverFrozen(
     onBoot(errorText(error));
   };
   try {
+    await assertFits(deps, template, frozen, signal);
     const files = await fetchFrozen(deps, frozen, signal);
     return (rootfsPath) =>
       putTogether(deps, template, frozen, { files, rootfsPath, dir, signal }).catch(boots);
@@ -88,9 +89,13 @@ export async function deliverFrozen(
 /** Call this before fetching anything. @throws AppError snapshot_incompatible */
 export async function assertFits(
   { driver }: Pick<FrozenDeps, "driver">,
+  { kind }: Pick<TemplateRecord, "kind">,
   frozen: Frozen,
   signal: AbortSignal,
 ): Promise<void> {
+  // A snapshot's disk can be booted whatever its memory needs.
+  if (kind === "snapshot" && frozen.driver === driver.name && driver.capabilities.bootSnapshot)
+    return;
   // A driver knows all its versions only after its trial boot.
   await driver.probe({ signal });
   const { extra, ...versions } = await driver.versions();
@@ -101,8 +106,7 @@ export async function assertFits(
 
 /**
  * Fetches the files to this node's disk.
- * @throws AppError snapshot_incompatible, artifact_not_ready, peer_unreachable, fetch_failed,
- * disk_space_low
+ * @throws AppError artifact_not_ready, peer_unreachable, fetch_failed, disk_space_low
  */
 async function fetchFrozen(
   deps: FrozenDeps,
@@ -110,7 +114,6 @@ async function fetchFrozen(
   signal: AbortSignal,
 ): Promise<Pick<SnapshotFile, "name" | "path">[]> {
   const { records, store } = deps;
-  await assertFits(deps, frozen, signal);
   const files = [];
   for (const { name, artifact_id: id } of frozen.files) {
     const artifact: ArtifactRecord | undefined = records.get("artifact", id);

@@ -109,7 +109,7 @@ export class ReplicaMaker {
     try {
       await this.#publish(template, UNDER_WAY);
       if (template.kind === "snapshot" && template.frozen !== undefined) {
-        await assertFits(this.#deps, template.frozen, signal);
+        await assertFits(this.#deps, template, template.frozen, signal);
       }
       // A holder whose guest fails must get its copy all the same.
       const isWholeFirst =

@@ -68,6 +68,10 @@ function resnapshotSight(
       return undefined;
     },
     hasActiveJob: (id) => active.has(id),
+    lastUsedAt: (id) =>
+      Array.from(catalog.list("refs", { id }), ({ value }) => value?.last_used_at ?? "")
+        .sort()
+        .at(-1) ?? "",
     now: clock.now(),
   };
 }
@@ -132,6 +136,8 @@ export class ResnapshotWorker {
 
   async #step(): Promise<unknown> {
     if (this.#stale.isBehind()) return this.queue.add();
+    // The usual case must not read all jobs.
+    if (this.#record()?.current === undefined && this.#stale.read().size === 0) return undefined;
     const step = resnapshotStep(this.#record(), this.#sight());
     if (step.step === "wait") return this.queue.addAfter(Math.max(step.ms, SETTLE_MS));
     if (step.step === "none" || !this.#isOurs()) return undefined;

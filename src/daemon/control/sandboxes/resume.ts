@@ -9,6 +9,7 @@ import {
   toGuestSpec,
   unsupportedError,
   timeoutFields,
+  isAppError,
   type ResumedSandbox,
   type ResumeSandboxRequest,
   type SandboxInfo,
@@ -19,6 +20,17 @@ import { beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
 import { withReservation } from "./memory-admission.ts";
 import type { Sandbox } from "./sandbox.ts";
+
+const addBootHint =
+  (sandboxId: string) =>
+  (error: unknown): never => {
+    if (!isAppError(error, "restore_failed")) throw error;
+    const hint = `boot it from its disk, without its memory: templatecenter sandbox resume --boot ${sandboxId}`;
+    throw new AppError(error.code, error.message, {
+      cause: error.cause,
+      meta: { hint, ...error.meta },
+    });
+  };
 
 /**
  * Does nothing for a sandbox that does not sleep.
@@ -38,7 +50,9 @@ export async function wakeSandbox(
   // A sleeping sandbox has kept its share of its project's quota.
   await withReservation(memory.reserve(baseSnapshotId(info)), async () => {
     await durability.of(info)?.beforeRun(info);
-    const found = await driver.resume({ sandboxId, guest }, { signal });
+    const found = await driver
+      .resume({ sandboxId, guest }, { signal })
+      .catch(addBootHint(sandboxId));
     // The timings stay those of its start.
     await sandbox.record({ type: "run", found: { ...found, timings: {} } });
   });
@@ -53,6 +67,12 @@ export async function resumeSandbox(
   signal: AbortSignal,
 ): Promise<ResumedSandbox> {
   const { driver, admission, durability, clock } = context;
+  await wakeSandbox(context, sandbox, signal).catch(async (error: unknown) => {
+    // A sleeping sandbox is RUNNING, so it is booted only if its memory cannot run.
+    if (!boots || !isAppError(error, "restore_failed")) throw error;
+    await sandbox.commit({ type: "pause" });
+    await driver.sleep?.end(sandbox.id);
+  });
   const { id: sandboxId, info } = sandbox;
   if (info.status === "RUNNING") {
     if (timeout_s === undefined) return { sandbox: info, resumed: false };
@@ -69,7 +89,10 @@ export async function resumeSandbox(
   assertCapability(driver, boots ? "restart" : "pause");
   await withReservation(admission.reserve(info), async () => {
     await durability.of(info)?.beforeRun(info);
-    const found = await driver.resume({ sandboxId, guest, boots }, { signal });
+    const resuming = driver.resume({ sandboxId, guest, boots }, { signal });
+    const found = await (boots || !driver.capabilities.restart
+      ? resuming
+      : resuming.catch(addBootHint(sandboxId)));
     await sandbox.record({ type: "run", found, timeoutS: timeout_s });
   });
   return { sandbox: sandbox.info, resumed: true };

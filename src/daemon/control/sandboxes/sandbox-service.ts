@@ -25,6 +25,7 @@ import {
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { SandboxGuests } from "./guests.ts";
 import { assertMayChoosePorts } from "./published-ports.ts";
+import type { RunInput } from "./start.ts";
 import { stopSandbox, type StopDeps } from "./stop.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
@@ -37,6 +38,8 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly templateNames: (templateId: string) => NamedTemplate;
   /** Whether a generation of a template continues from the memory of a sandbox. */
   readonly isFrozen: (templateId: string, generation: number) => boolean;
+  /** Whether sandboxes start from the image, because the template's replica here is stale. */
+  readonly startsFromImage: (templateId: string) => boolean;
   /** What a template, or else a project, sets for new sandboxes. */
   readonly defaults: (templateId: string, project?: string) => SleepSetting & DurableSetting;
   readonly replicas: Pick<ReplicasWorker, "forSandbox">;
@@ -76,18 +79,23 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const { network } = request;
       if (network !== undefined) assertNetwork(network, "/network");
       await deps.volumeService.assertHere(request.volumes ?? [], context.caller?.project);
-      const chosen = deps.templates.resolve({
-        template_id: request.template_id,
-        preferred_node_id: deps.nodeId,
-      });
+      const chosen = deps.templates.resolve(
+        {
+          template_id: request.template_id,
+          preferred_node_id: deps.nodeId,
+        },
+        request,
+      );
       assertMayRun(context.caller, () => deps.templateNames(chosen.template_id));
       const made = await replicas.forSandbox(chosen.template_id, context.signal);
       // A generated id needs no claim.
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
       const published = request.ports?.map(({ port }) => port) ?? [];
       const defaults = deps.defaults(chosen.template_id, context.caller?.project);
-      const input = {
+      const unlessBooted = deps.startsFromImage(chosen.template_id) ? "image" : undefined;
+      const input: RunInput = {
         request,
+        from: request.boot === true ? "disk" : unlessBooted,
         templateId: chosen.template_id,
         defaultSleep: defaults,
         durability: chooseDurability(request, defaults),
@@ -108,7 +116,14 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         isFrozen: deps.isFrozen(chosen.template_id, made.generation),
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       };
-      return sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
+      const started = await sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
+      if (request.boot !== true || request.idle === true) return started;
+      await deps.guests.restartMain(started.sandbox_id).catch(async (error: unknown) => {
+        // The caller does not learn the id, and so could not delete the sandbox.
+        await sandboxes.remove(started.sandbox_id, context.actor);
+        throw error;
+      });
+      return started;
     },
     async delete(id, { actor, caller }) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));

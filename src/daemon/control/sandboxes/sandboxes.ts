@@ -50,7 +50,7 @@ export class Sandboxes {
   readonly lifecycle = {
     setTimeout: this.#locked("update", changeTimeout),
     pause: this.#locked("pause", pauseSandbox),
-    resume: this.#awake("resume", resumeSandbox),
+    resume: this.#used("resume", resumeSandbox),
     start: this.#locked("start", restartSandbox),
     resize: this.#awake("resize", resizeSandbox),
   };
@@ -289,17 +289,24 @@ export class Sandboxes {
     };
   }
 
-  /** Like `#locked`, for work that needs the sandbox's process. That counts as a use. */
+  /** Like `#used`, for work that needs the sandbox's process. */
   #awake<R, T>(operation: Operation, work: Work<R, T>) {
+    return this.#used<R, T>(operation, async (context, sandbox, request, signal) => {
+      await wakeSandbox(context, sandbox, signal);
+      return work(context, sandbox, request, signal);
+    });
+  }
+
+  /** Like `#locked`, for work that counts as a use. */
+  #used<R, T>(operation: Operation, work: Work<R, T>) {
     return async (idOrName: string, request: R): Promise<T> => {
       const sandbox = this.#registry.require(idOrName);
       void sandbox.interrupt("use");
       const endUse = sandbox.idleTimer.beginUse();
       try {
-        return await sandbox.run(operation, async (signal) => {
-          await wakeSandbox(this.#context, sandbox, signal);
-          return work(this.#context, sandbox, request, signal);
-        });
+        return await sandbox.run(operation, (signal) =>
+          work(this.#context, sandbox, request, signal),
+        );
       } finally {
         endUse();
       }

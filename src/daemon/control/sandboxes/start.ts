@@ -34,6 +34,7 @@ import {
   type Sizing,
   type SleepSetting,
 } from "../../../domain/index.ts";
+import { snapshotBytes } from "../disk/space.ts";
 import { assertNoVolumes, beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
 import { undoStart } from "./deletion.ts";
@@ -53,6 +54,8 @@ export interface RunInput {
   readonly generation?: number;
   /** True if the snapshot has work of a sandbox, which a new start of the image would lose. */
   readonly isFrozen?: boolean;
+  /** Present if the sandbox starts without the snapshot's memory. */
+  readonly from?: "disk" | "image" | undefined;
   /** Applies if the request has no such setting, and the driver can put sandboxes to sleep. */
   readonly defaultSleep?: SleepSetting;
   /** As the request, its template or its project say. */
@@ -148,7 +151,7 @@ function runStart(
 /** @throws AppError sandbox_already_exists, no_capacity, restore_failed */
 export async function startSandbox(context: SandboxContext, input: RunInput): Promise<SandboxInfo> {
   const { driver, clock, admission, registry } = context;
-  const { request, effective, snapshot } = input;
+  const { request, effective, snapshot, from } = input;
   registry.closing.throwIfAborted();
   assertSandboxSizes(request, effective);
   const sizing = toSizing(context, input);
@@ -158,6 +161,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
     throw new AppError("driver_unsupported", what);
   }
   if ((request.sleep_after_s ?? 0) > 0) assertCapability(driver, "sleep");
+  if (from !== undefined) assertCapability(driver, "bootSnapshot");
   const began = clock.monotonic();
   const sandbox = claim(context, describeStart(context, input), effective);
   const { id: sandboxId, info } = sandbox;
@@ -172,14 +176,30 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       await beforeMounting(info, context.volumes);
       const guest = toGuestSpec(effective, context.isolateGuests);
       const dir = join(context.dir, sandboxId);
-      const wanted = { sandboxId, snapshot, guest, dir, volumes, sizing, isIdle: request.idle };
+      const wanted = {
+        sandboxId,
+        snapshot,
+        guest,
+        dir,
+        volumes,
+        sizing,
+        from,
+        isIdle: request.idle,
+      };
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
       const restore = () => driver.restore(wanted, { signal });
-      const started = await inSpan(context.tracer, "restore", restore);
+      // A boot copies the disk, and saves the memory of the booted guest beside it.
+      const disk =
+        from === "disk"
+          ? await context.space.reserve(snapshot.bytes + snapshotBytes(guest), "snapshot")
+          : undefined;
+      const started = await inSpan(context.tracer, "restore", restore).finally(() =>
+        disk?.release(),
+      );
       const totalMs = clock.monotonic() - began;
       context.onStarted(totalMs);
       // Volumes need a new process, and so does a size that has needed another snapshot.
-      if (volumes.length === 0 && started.timings["base_ms"] === undefined) {
+      if (volumes.length === 0 && from === undefined && started.timings["base_ms"] === undefined) {
         context.demand.note(snapshot, guest, began);
       }
       const found = await bindChosenPorts(driver, started, request);

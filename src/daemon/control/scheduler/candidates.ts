@@ -6,6 +6,7 @@ import {
   nodeCapabilities,
   CLUSTER,
   startsOnDemand,
+  isOfImage,
   type Candidate,
   type DriverCapabilities,
   type NodeFact,
@@ -53,16 +54,24 @@ export class Candidates {
     const verdict = replica?.status === "READY" ? this.#judge(replica, fact) : "none";
     const template = verdict === "ready" ? undefined : catalog.get(CLUSTER, "template", templateId);
     const isCold = template?.value !== undefined && startsOnDemand(template.value, fact);
+    const capabilities = this.#capabilitiesOf(fact);
+    const startsFromImage =
+      verdict === "stale" &&
+      !isCold &&
+      capabilities.bootSnapshot &&
+      template?.value !== undefined &&
+      isOfImage(template.value);
     return {
       nodeId,
       isHealthy: fact.healthy && liveness.isUp(nodeId),
       isDrained: fact.drained || members.isDrained(nodeId),
       labels: fact.labels ?? NO_LABELS,
-      capabilities: this.#capabilitiesOf(fact),
+      capabilities,
       lacksIdleTimeouts: !hasFeature(fact, "idle_timeouts"),
-      replica: isCold ? "ready" : verdict,
+      replica: isCold || startsFromImage ? "ready" : verdict,
       isCold,
       isTroubled:
+        startsFromImage ||
         fact.driver_error !== undefined ||
         !isWritable(fact.storage.mode) ||
         this.#isAvoided(nodeId),

@@ -23,6 +23,7 @@ import {
   type RunSandboxRequest,
   type SandboxInfo,
   type StartOptions,
+  type OwnStart,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
@@ -39,7 +40,7 @@ export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
    */
   readonly findTemplate: (idOrName: string, context: CallContext) => string;
   /** @throws AppError as `TemplateService.resolve`, if no node can run the template */
-  readonly assertUsable: (templateId: string) => void;
+  readonly assertUsable: (templateId: string, start: OwnStart) => void;
   /**
    * Returns this node for a volume that no node has. `named` decides between duplicates, and takes
    * a lost volume over.
@@ -98,6 +99,7 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
     // A sandbox without its template's command is for commands that a client starts.
     ...(request.idle === true ? (["guestAccess"] as const) : []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
+    ...(request.boot === true ? (["bootSnapshot"] as const) : []),
     ...(choosesSize(request) ? (["resize"] as const) : []),
     ...((request.sleep_after_s ?? 0) > 0 ? (["sleep"] as const) : []),
     ...(request.durable === true || request.checkpoint_every_s ? (["move"] as const) : []),
@@ -197,7 +199,7 @@ export class Scheduler {
    * @throws AppError when no node is left
    */
   async #sendToBest<T>(
-    { request: { template_id }, needs }: StartPlan,
+    { request: { template_id, boot }, needs }: StartPlan,
     refusals: Map<string, AppError>,
     send: (node: Candidate) => Promise<T>,
   ): Promise<T> {
@@ -208,7 +210,7 @@ export class Scheduler {
       const sample = sampleNodes({ nodeIds: candidates.nodeIds(), describe, needs, count, random });
       const [first] = sample;
       if (first === undefined) {
-        if (needs.nodeId === undefined) this.#deps.assertUsable(template_id);
+        if (needs.nodeId === undefined) this.#deps.assertUsable(template_id, { boot });
         throw placementError(template_id, candidates.all(template_id), needs, refusals);
       }
       if (sample.length === 1 && first.nodeId === self) return send(first);

@@ -60,7 +60,7 @@ export async function deliverSnapshot(
     assertSameRequest(earlier, wanted);
     return awaitResult(earlier);
   }
-  const { carrier, targets, skipped } = await plan(deps, id, asked_nodes);
+  const { carrier, targets, skipped } = await plan(deps, id, asked_nodes, request.boot);
   assertNoOther(records.list("job"), wanted);
   const job: JobRecord = {
     ...wanted,
@@ -81,13 +81,14 @@ async function plan(
   deps: DeliveryDeps,
   id: string,
   requested: readonly string[],
+  isForBoot: boolean | undefined,
 ): Promise<DeliveryPlan> {
   // Reads from a quorum, because a deletion may have begun that this node does not know.
   const snapshot = await deps.records.read("template", id);
   if (snapshot?.kind !== "snapshot") {
     throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
   }
-  return planDelivery(toDeliverySight(deps, snapshot), requested);
+  return planDelivery({ ...toDeliverySight(deps, snapshot), isForBoot }, requested);
 }
 
 export function toDeliverySight(

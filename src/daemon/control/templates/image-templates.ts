@@ -50,7 +50,7 @@ const describeImage = (
 
 function isStale(templates: Templates, { template_id }: TemplateInfo): boolean {
   try {
-    templates.resolve({ template_id });
+    templates.resolve({ template_id }, {});
     return false;
   } catch (error) {
     return isAppError(error, "template_stale_needs_redo");

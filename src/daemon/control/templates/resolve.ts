@@ -12,6 +12,7 @@ import {
   type ResolveResult,
   type SandboxRequest,
   type TemplateService,
+  type OwnStart,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
@@ -48,7 +49,11 @@ function chooseOnDemand(deps: ResolveDeps, input: ResolveInput): ReplicaStatus {
   }
 }
 
-export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): ResolveResult {
+export function resolveTemplate(
+  deps: ResolveDeps,
+  request: SandboxRequest,
+  start?: OwnStart,
+): ResolveResult {
   const { catalog, templates, clock } = deps;
   const began = clock.monotonic();
   const wanted = (
@@ -83,6 +88,7 @@ export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): Res
     replicas: all,
     nodes,
     selfId: deps.nodes.self,
+    start,
     ...(request.preferred_node_id === undefined
       ? {}
       : { preferredNodeId: request.preferred_node_id }),

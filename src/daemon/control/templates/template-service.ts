@@ -68,7 +68,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
   const service: TemplateService = {
     ...templates,
     ...createTemplateEdits(deps),
-    resolve: (request) => resolveTemplate(deps, request),
+    resolve: (request, start) => resolveTemplate(deps, request, start),
     previewRedo: (id, request) => previewRedo(deps, id, request),
     async explain(idOrName) {
       const { template_id: id } = templates.get(idOrName);

@@ -16,11 +16,13 @@ import {
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { enterImage } from "../../agent/guest-machine.ts";
 import { mountVolumes } from "../../agent/guest-volumes.ts";
+import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
 import { writeVmRecord } from "../folders/vm-folder.ts";
 import { maxSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";
+import { replaceMemory } from "../starts/disk-boot.ts";
 import { growOrWarn } from "./live-volumes.ts";
 import { resizeGuest } from "./resize.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
@@ -60,6 +62,7 @@ export class SandboxStarts {
   }
 
   restore: RuntimeDriver["restore"] = async (input, options = {}) => {
+    if (input.from !== undefined) return this.#startAnew(input, options);
     const { snapshot, sizing } = input;
     // The restore itself reports a record that cannot be read.
     const record = sizing && (await readSnapshot(snapshot).catch(() => undefined));
@@ -80,6 +83,22 @@ export class SandboxStarts {
         restore,
       }),
     );
+  };
+
+  /** The sandbox keeps links to the files of the snapshot that is made for it. */
+  #startAnew: RuntimeDriver["restore"] = (input, options = {}) => {
+    const dir = join(this.#vms.deps.sandboxesDir, `.boot-${input.sandboxId}`);
+    const signal = this.#vms.until(options.signal);
+    return this.#vms.work.during([dir, workFolder(dir)], async () => {
+      try {
+        const snapshot = await replaceMemory(this.#vms, this.bases, input, { dir, signal });
+        const sandbox = await this.#restore({ ...input, snapshot, sizing: undefined }, options);
+        await markOwnOrigin(input.dir);
+        return { ...sandbox, timings: { ...snapshot.timings, ...sandbox.timings } };
+      } finally {
+        await rm(dir, { recursive: true, force: true });
+      }
+    });
   };
 
   /** Without `sizing`, a guest that has its image keeps the size of its snapshot. */

@@ -1,0 +1,65 @@
+/** Makes a snapshot for one start, in place of a snapshot whose memory is not to be used. */
+import { join } from "node:path";
+import {
+  AppError,
+  errorText,
+  isAppError,
+  toGuestSize,
+  type DriverSnapshot,
+} from "../../../../domain/index.ts";
+import { snapshotIds } from "../folders/snapshot-folders.ts";
+import { readSnapshot } from "../folders/snapshot-record.ts";
+import { toIdleGuest } from "../folders/stopped-disk.ts";
+import { roomToGrow } from "../guests/machine-size.ts";
+import { bootTemplate } from "../snapshots/template-boot.ts";
+import type { Supervisor } from "../supervision/supervisor.ts";
+import { findSizeClass, type BaseSnapshots } from "./base-snapshots.ts";
+import type { RestoreInput } from "./restore.ts";
+
+const ignore = (): void => undefined;
+
+/**
+ * An image starts on a base snapshot where the host can have one. A disk is booted.
+ * @param options.dir folder for the new snapshot, which the caller removes
+ * @throws AppError restore_failed, driver_unavailable, guest_assets_missing; the signal's reason
+ */
+export async function replaceMemory(
+  vms: Supervisor,
+  bases: BaseSnapshots,
+  { sandboxId, snapshot, guest, sizing, isIdle, from }: RestoreInput,
+  { dir, signal }: { readonly dir: string; readonly signal: AbortSignal },
+): Promise<DriverSnapshot> {
+  const deps = await vms.restoreDeps();
+  const assets = await deps.hypervisor.assets();
+  try {
+    const { machine, rootfsPath } = await readSnapshot(snapshot);
+    const image = { templateId: snapshot.templateId, rootfsPath, dir };
+    const size = toGuestSize(guest);
+    const sizeClass = from === "image" ? findSizeClass(size, sizing?.max ?? size) : undefined;
+    try {
+      if (sizeClass !== undefined) return await bases.link({ ...image, sizeClass }, { signal });
+    } catch (error) {
+      if (!isAppError(error, "size_unavailable")) throw error;
+    }
+    const began = deps.clock.monotonic();
+    const paths = [join(snapshot.dir, deps.hypervisor.format.diskFile)];
+    const booted = await bootTemplate({
+      ...deps,
+      ...image,
+      ...(from === "disk" && { overlays: { paths, mode: "copy" } }),
+      guest: isIdle === true ? toIdleGuest(guest) : guest,
+      maxSize: sizing?.max ?? roomToGrow(machine),
+      assets,
+      signal,
+      onLog: ignore,
+      onStep: ignore,
+      watchDisk: vms.disks.watchBoot({ sandboxId }),
+    });
+    const timings = { boot_ms: Math.round(deps.clock.monotonic() - began) };
+    return { ...booted, ...snapshotIds(snapshot), timings };
+  } catch (cause) {
+    signal.throwIfAborted();
+    const what = `sandbox ${sandboxId} could not be booted: ${errorText(cause)}`;
+    throw new AppError("restore_failed", what, { meta: isAppError(cause) ? cause.meta : {} });
+  }
+}
