@@ -47,3 +47,4 @@ export * from "./node/storage-state.ts";
 export * from "./base/text.ts";
 export * from "./base/timestamp.ts";
 export * from "./records/template.ts";
+export * from "./sandbox/restart-policy.ts";

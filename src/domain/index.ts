@@ -160,6 +160,7 @@ export * from "./sandbox/node-contents.ts";
 export * from "./sandbox/node-contents-text.ts";
 export * from "./sandbox/node-removal.ts";
 export * from "./sandbox/placement.ts";
+export * from "./sandbox/restart-policy.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./sandbox/sandbox-list.ts";
 export * from "./sandbox/sandbox-requests.ts";

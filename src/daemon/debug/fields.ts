@@ -20,7 +20,8 @@ const PLAIN = toSet(`
   version guest_image_version agent_version kernel_version qemu_version accelerator driver
   level module method route door signal verb protocol log_level needs_restart check result
   display_name instance_type writable_layer_size node_ip addresses channel
-  artifact_ids origin_node_id network_type storage_backend spec queue
+  artifact_ids origin_node_id network_type storage_backend spec queue restart restarted_at
+  cpu_identity cpu_features cpu_models unloadable_qemu
 `);
 
 /** Free text, which is searched for secrets. */
@@ -36,7 +37,7 @@ const TEXTS = toSet(`
  */
 const NESTED = toSet(`
   quorum members leaders sessions divergence entries warnings messages tokens storage wire
-  retention versions_extra phases replicas redo timings end checks retention_rule
+  retention versions_extra phases replicas redo timings end checks retention_rule guest_support
 `);
 
 /** A line of a log file may be any JSON, even JSON that is nested too deeply for the stack. */

@@ -3,6 +3,8 @@ import { AppError, type Clock, type Log } from "../../domain/index.ts";
 
 const EXIT_BUG = 70;
 const EXIT_IMPATIENT = 1;
+/** Stops the daemon as SIGTERM does, but pauses the sandboxes first. */
+export const HOST_SHUTDOWN = "SIGUSR2";
 
 /** The part of `process` that this file uses. */
 export interface ProcessEvents {
@@ -33,6 +35,8 @@ export function watchProcess(
     });
   });
   const stopped = new Promise<string>((resolve) => {
+    // A SIGTERM after this signal does not count as a second signal.
+    events.on(HOST_SHUTDOWN, () => resolve(HOST_SHUTDOWN));
     let isSeen = false;
     for (const name of ["SIGTERM", "SIGINT"]) {
       events.on(name, () => {

@@ -10,12 +10,16 @@ export interface Notifier {
   ready(status: string): Promise<void>;
   status(text: string): Promise<void>;
   stopping(): Promise<void>;
+  /** Asks for more time to stop, because the work makes progress. */
+  extendStop(): Promise<void>;
   reloading(): Promise<void>;
   /** Feeds the watchdog at the interval it requires while `alive` returns true. */
   watch(alive: () => boolean): () => void;
 }
 
 const NOTIFY_TIMEOUT_MS = 5_000;
+/** Enough to save a few large guests to a slow disk. */
+const EXTENSION_MS = 5 * 60_000;
 
 export function createNotifier(
   environment: Readonly<Record<string, string | undefined>>,
@@ -38,6 +42,7 @@ export function createNotifier(
     ready: (status) => send("--ready", `--status=${status}`),
     status: (text) => send(`--status=${text}`),
     stopping: () => send("STOPPING=1"),
+    extendStop: () => send(`EXTEND_TIMEOUT_USEC=${EXTENSION_MS * 1_000}`),
     reloading: () => send("RELOADING=1"),
     watch(alive) {
       if (socket === undefined || !(watchdogMs > 0)) return () => undefined;

@@ -46,6 +46,8 @@ export interface Daemon {
    * @throws AppError config_invalid; the previous token then stays
    */
   reloadApiToken(config: Config): Promise<boolean>;
+  /** Refuses new sandboxes, and pauses the running sandboxes until the next daemon starts. */
+  pauseForShutdown(onProgress: () => void): Promise<void>;
   /** Parks jobs between two steps, and closes listeners and catalog. Sandboxes keep running. */
   stop(): Promise<void>;
 }
@@ -117,6 +119,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({ ...runtime, autoDelete });
+  runtime.sandboxes.watchAutoStarts((id) => guests.restartMain(id));
   const { nodes, inventory } = state;
   const relayDeps = { ...runtime, nodes, inventory, ...cluster, durability: core.durability };
   const { accessTokens, auditTrail, store } = state;
@@ -187,6 +190,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
       const [before] = apiTokens;
       apiTokens = await readTokens(next);
       return apiTokens[0]?.sha256 !== before?.sha256;
+    },
+    pauseForShutdown(onProgress) {
+      draining = true;
+      health.drain();
+      return runtime.sandboxes.pauseForShutdown(onProgress);
     },
     async stop() {
       draining = true;

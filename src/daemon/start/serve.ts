@@ -13,7 +13,7 @@ import {
 import { createBulk } from "../host/bulk/bulk.ts";
 import { skipHoles } from "../host/bulk/skip-holes.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
-import { watchProcess, within } from "../host/lifecycle.ts";
+import { watchProcess, within, HOST_SHUTDOWN } from "../host/lifecycle.ts";
 import { chooseFormat, createLog, type LevelledLog } from "../host/log.ts";
 import { createLogOutput, standardSink } from "../host/log-output.ts";
 import { createMetrics } from "../host/metrics.ts";
@@ -106,6 +106,10 @@ export async function serve(
     if ("signal" in ended) {
       log.info("stopping", { signal: ended.signal, status: text });
       await notifier.stopping();
+      if (ended.signal === HOST_SHUTDOWN) {
+        await notifier.extendStop();
+        await daemon.pauseForShutdown(() => void notifier.extendStop());
+      }
       return end(daemon, log, clock).finally(() => tracer?.close());
     }
     if ("error" in ended) {

@@ -16,6 +16,10 @@ const ACTIONS = {
   sleep: "put idle sandboxes to sleep",
   /** `restart` and `stoppedFiles` */
   restart: "start or read stopped sandboxes",
+  /** `restart` and `exitStatus`, in a release that has restart policies */
+  restartPolicy: "restart sandboxes by a policy",
+  /** `GuestSpec.skipsDiskSync` */
+  diskSync: "choose whether a sandbox's disk is synced",
   /** `restore` with `from` */
   bootSnapshot: "boot a sandbox from the disk of a snapshot",
   fork: "fork sandboxes",
@@ -81,6 +85,8 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
   if (driver !== "exec") {
     const later = {
       restart: false,
+      restartPolicy: false,
+      diskSync: false,
       bootSnapshot: false,
       sleep: false,
       onDemand: false,

@@ -35,6 +35,8 @@ export interface GuestSpec {
   readonly cpuMillis: number;
   readonly memoryMib: number;
   readonly limits?: SandboxLimits;
+  /** Its syncs do not reach the host's disk. Those of its volumes always do. */
+  readonly skipsDiskSync?: boolean;
   readonly exposedPorts: readonly number[];
   readonly probe?: GuestProbe;
   /** Runs while a template boots, and goes on in its sandboxes. The main process then idles. */
@@ -295,12 +297,13 @@ export interface RuntimeDriver {
   /**
    * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of
    * the host. After a failure or an abort the sandbox runs on. With `isDiskOnly`, which needs the
-   * capability `restart`, the guest flushes its file systems and its memory is dropped.
+   * capability `restart`, the guest flushes its file systems and its memory is dropped. With `sync`
+   * it flushes them, and keeps its memory.
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
    *   `note`; snapshot_failed
    */
   pause(
-    input: { sandboxId: string; isDiskOnly?: boolean },
+    input: { sandboxId: string; isDiskOnly?: boolean; sync?: boolean },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSandbox>;
   /**

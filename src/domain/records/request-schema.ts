@@ -87,6 +87,7 @@ export const sandboxRequestSchema = z.looseObject({
   limits: sandboxLimitsSchema.loose().optional(),
   volumes: z.array(z.looseObject({ name: shortTextSchema })).optional(),
   containers: z.array(containerSchema.nullable()).optional(),
+  disk_sync: z.boolean().optional().describe("in snapshots: as their sandbox was started"),
   main_command: mainCommandSchema
     .optional()
     .describe("in snapshots: the main command that was started in their sandbox"),

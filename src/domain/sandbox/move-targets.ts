@@ -15,6 +15,7 @@ export interface MoveNeeds {
   readonly versions?: PublishedVersions | undefined;
   readonly hasVolumes: boolean;
   readonly hasIdleTimeout?: boolean;
+  readonly hasRestartPolicy?: boolean;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
   /** The nodes that its template is limited to; empty for all. */
@@ -36,8 +37,12 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   const obstacle = (code: ErrorCode, text: string) =>
     new AppError(code, `node ${node.node_id} ${text}`);
   const capabilities = nodeCapabilities(node);
-  for (const name of needs.hasVolumes ? (["move", "volumes"] as const) : (["move"] as const)) {
-    if (capabilities[name]) continue;
+  for (const name of [
+    "move",
+    needs.hasVolumes && "volumes",
+    needs.hasRestartPolicy && "restartPolicy",
+  ] as const) {
+    if (!name || capabilities[name]) continue;
     return obstacle("driver_unsupported", `has a driver that cannot ${capabilityAction(name)}`);
   }
   if (needs.hasIdleTimeout === true && !hasFeature(node, "idle_timeouts")) {

@@ -122,6 +122,10 @@ export const runSandboxSchema = z.strictObject({
     .boolean()
     .optional()
     .describe("boots from the disk of the snapshot or template, also where its memory cannot run"),
+  disk_sync: z
+    .boolean()
+    .optional()
+    .describe("false: its syncs return at once, and a power cut may damage its disk"),
   limits: sandboxLimitsSchema
     .optional()
     .describe("hard limits, which its forks, snapshots and commits keep; default: none"),

@@ -53,6 +53,14 @@ export const sandboxLifecycleFields = {
       "stopped: it is deleted when it stops. detached: also when the client that started its " +
         "main command disconnects, or when it has had no such client for a minute",
     ),
+  restart: z
+    .string()
+    .regex(
+      /^(no|always|unless-stopped|on-failure(:\d{1,9})?)$/,
+      "must be no, on-failure[:N], always or unless-stopped",
+    )
+    .optional()
+    .describe("when its node starts it again after it has stopped, as in docker; default: no"),
   auto_resume: z
     .boolean()
     .optional()
@@ -159,6 +167,22 @@ export const sandboxSchema = z.looseObject({
   auto_resume_timeout_s: sandboxTimeoutS.optional(),
   delete_when: z.enum(DELETE_CONDITIONS).optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
+  restart: shortTextSchema.optional().describe("its restart policy"),
+  restart_count: z
+    .number()
+    .int()
+    .optional()
+    .describe("restarts by its policy since its last start on request"),
+  restarted_at: z.string().optional().describe("time of the last of these restarts"),
+  restart_error: textSchema.optional().describe("why its node could not restart or resume it"),
+  stop_requested: z.boolean().optional().describe("a stop holds back its restart policy"),
+  shutdown_pause: z
+    .object({
+      end_at: z.string().optional().describe("when its timeout expires after the resume"),
+      failures: z.number().int().optional().describe("failed attempts to resume it"),
+    })
+    .optional()
+    .describe("it was paused for its host's shutdown, and resumes by itself"),
   paused_at: z.string().optional(),
   sleep_after_s: sleepAfterS.optional().describe("idle seconds after which it sleeps"),
   asleep_since: z

@@ -217,7 +217,13 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
       const own = withProcess(state.kind === "restarting" ? { ...info, timings: {} } : info, found);
       const isNewRun = info.status === "STARTING" || info.status === "PAUSED";
       const timed = isNewRun ? withNewDeadline(own, nowMs, timeoutS) : own;
-      return toSandboxModel(timed, { kind: "running", pid: found.pid });
+      // Its owner has not asked for a shutdown's pause, so that pause does not renew the timeout.
+      const end_at = isNewRun && timeoutS === undefined ? info.shutdown_pause?.end_at : undefined;
+      const running = {
+        ...withoutFields(timed, "shutdown_pause", "restart_error"),
+        ...(end_at && { end_at }),
+      };
+      return toSandboxModel(running, { kind: "running", pid: found.pid });
     }
     case "pause": {
       const ended = withoutFields(endRun(info, since), "end_at", "recovered");
@@ -225,7 +231,7 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
       return toSandboxModel(ended, { kind: "paused", since, mode });
     }
     case "exit": {
-      const ended = endRun(withoutTimeLimits(info), event.end.at);
+      const ended = withoutFields(endRun(withoutTimeLimits(info), event.end.at), "shutdown_pause");
       return toSandboxModel(ended, { kind: "stopped", pid: info.pid, end: event.end });
     }
     case "arrive":

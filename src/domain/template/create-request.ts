@@ -161,6 +161,7 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,
     memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
     ...(request.limits === undefined ? {} : { limits: request.limits }),
+    ...(request.disk_sync === false && { skipsDiskSync: true }),
     ...toGuestNetwork(request.cube_network_config, isolate, request.inherited_network),
     ...(container.start === undefined ? {} : { start: container.start }),
     exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],

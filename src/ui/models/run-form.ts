@@ -145,6 +145,20 @@ export const RUN_OPTIONS: Readonly<Record<string, readonly Input[]>> = {
       flag: "--auto-resume",
     },
     {
+      name: "restart",
+      label: "Restart",
+      hint: "no (default), on-failure, on-failure:3, always or unless-stopped",
+      flag: "--restart",
+    },
+    {
+      name: "disk_sync",
+      label: "No disk sync",
+      hint: "Its syncs return at once, and a power cut may damage its disk",
+      kind: "checkbox",
+      format: FORMATS.off,
+      flag: "--no-disk-sync",
+    },
+    {
       name: "boot",
       label: "Boot from the disk",
       hint: "Without the saved memory, also where that cannot run",

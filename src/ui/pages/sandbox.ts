@@ -4,6 +4,7 @@ import {
   formatLimits,
   formatNetworkRules,
   qualifiedName,
+  restartText,
   type NodeFact,
   type SandboxInfo,
   type SandboxStats,
@@ -243,6 +244,8 @@ const sandboxFacts = (model: SandboxModel): Html => {
           box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
         ],
         ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
+        ["Restarts", restartText(box)],
+        ["Could not run again", box.restart_error],
         ["Limits", formatLimits(box.limits)],
         ["Network rules", formatNetworkRules(box.network)],
         [

@@ -1,6 +1,6 @@
 /** `run`: from an image or template to a command in a new sandbox, and to its exit code. */
 import { InvalidArgumentError } from "commander";
-import { AppError, endText, isAppError } from "../../../domain/core.ts";
+import { AppError, endText, isAppError, hasRestartPolicy } from "../../../domain/core.ts";
 import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
@@ -27,7 +27,8 @@ type StartRequest = Pick<RunSandboxRequest, "template_id" | "ports" | "volumes" 
 export interface Run {
   readonly request: StartRequest;
   readonly argv: readonly string[];
-  readonly flags: CommandFlags & ImageFlags & { readonly count?: number };
+  readonly flags: CommandFlags &
+    ImageFlags & { readonly count?: number; readonly restart?: string };
   /** Whether `template_id` may be an image, and missing volumes are created. */
   readonly takesImages: boolean;
 }
@@ -176,7 +177,9 @@ async function runMainCommand(
   try {
     const wanted = { sandboxId, command, flags, main: true, signal, forwardSignals: forward };
     const code = await runProcess(io, client, wanted);
-    if (flags.detach !== true) await finish(io, client, sandboxId, flags.rm ? "delete" : "stop");
+    // A stop would hold back the restart policy.
+    if (flags.detach !== true && !hasRestartPolicy(flags))
+      await finish(io, client, sandboxId, flags.rm ? "delete" : "stop");
     return code;
   } catch (error) {
     const isLost = state.hasStarted && !signal.aborted && isAppError(error, "sandbox_unavailable");

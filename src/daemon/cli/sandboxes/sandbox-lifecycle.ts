@@ -22,6 +22,8 @@ export interface LifecycleFlags {
   readonly timeout?: number;
   readonly onTimeout?: string;
   readonly autoResume?: boolean;
+  readonly restart?: string;
+  readonly diskSync?: boolean;
   readonly sleepAfter?: number;
   readonly durable?: boolean;
   readonly checkpointEvery?: number;
@@ -33,6 +35,12 @@ export const addLifecycleFlags = (command: Command): Command =>
     .option("--timeout <time>", "ends it after this time: 90s, 15m, 1h30m, 1d", wholeSeconds)
     .option("--on-timeout <action>", "stop deletes it then (default); pause keeps its memory")
     .option("--auto-resume", "resumes it when it is paused and somebody uses it")
+    .option(
+      "--restart <policy>",
+      "starts it again: no (default), on-failure[:N], always or unless-stopped",
+    )
+    .option("--disk-sync", "what it has synced survives a power cut (default)")
+    .option("--no-disk-sync", "its syncs return at once, and a power cut may damage its disk")
     .option(
       "--sleep-after <time>",
       "ends its process after this idle time, until its next use; never: it stays awake",
@@ -52,6 +60,8 @@ export const lifecycleFields = ({
   timeout,
   onTimeout,
   autoResume,
+  restart,
+  diskSync,
   sleepAfter,
   durable,
   checkpointEvery,
@@ -60,6 +70,8 @@ export const lifecycleFields = ({
   timeout_s: timeout,
   on_timeout: onTimeout,
   auto_resume: autoResume,
+  restart,
+  disk_sync: diskSync,
   sleep_after_s: sleepAfter,
   durable,
   checkpoint_every_s: checkpointEvery,

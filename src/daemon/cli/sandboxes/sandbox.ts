@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { AppError, endText, formatLimits } from "../../../domain/core.ts";
+import { AppError, endText, formatLimits, restartText } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -270,6 +270,8 @@ const sandboxText = (one: SandboxInfo): string =>
     ["idle_timeout", one.idle_timeout_s === undefined ? undefined : `${one.idle_timeout_s} s`],
     ["idle_end_at", one.idle_end_at],
     ["delete_when", one.delete_when],
+    ["restart", restartText(one)],
+    ["restart_error", one.restart_error],
     ["started_by", one.started_by],
     ["paused_until", one.paused_until],
     ...sleepLines(one),

@@ -68,7 +68,8 @@ export class BuildGuest {
     buildDisks.add(id, deps.owner);
     try {
       await driver.restore(
-        { sandboxId: id, snapshot: from.snapshot, guest, dir },
+        // After a power cut, the step runs again.
+        { sandboxId: id, snapshot: from.snapshot, guest: { ...guest, skipsDiskSync: true }, dir },
         { signal, onRefusal: deps.say },
       );
       reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);

@@ -7,6 +7,7 @@ import {
   leastLoaded,
   reaches,
   templateScope,
+  hasRestartPolicy,
   type CallContext,
   type Checkpoint,
   type MoveNeeds,
@@ -40,6 +41,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     driver: sandbox && deps.driver.name,
     hasVolumes: volumes.length > 0,
     hasIdleTimeout: info?.idle_timeout_s !== undefined,
+    hasRestartPolicy: hasRestartPolicy(info ?? {}),
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: templateScope(template),
   };

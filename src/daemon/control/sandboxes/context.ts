@@ -32,6 +32,8 @@ export interface SandboxContext extends SandboxesDeps {
   readonly admission: SandboxAdmission;
   readonly durability: SandboxDurability;
   readonly demand: PoolDemand;
+  /** The host is shutting down, so no sandbox may get a new process. */
+  isHostStopping?: true;
   /** Runs before a deletion, a pause or a rollback. Never rejects. */
   beforeProcessEnds: (sandboxId: string) => Promise<void>;
 }

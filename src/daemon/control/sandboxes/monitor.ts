@@ -168,6 +168,14 @@ async function recoverSandbox(
     if (sighting === undefined) await giveUpMissing(context, sandbox);
     else if (sandbox.state.kind === "starting") await undoStart(context, sandbox);
     else await sandbox.record(...(await explainSighting(context, sandbox.info, sighting)));
+    const { stop_requested, status, restart } = sandbox.info;
+    // As in docker, `always` obeys a stop only until the daemon's next start.
+    if (
+      stop_requested &&
+      (status === "RUNNING" || (status === "STOPPED" && restart === "always"))
+    ) {
+      await sandbox.record({ type: "update", fields: { stop_requested: undefined } });
+    }
   });
 }
 

@@ -55,7 +55,9 @@ export async function pauseLocally(
       await sandbox.commit({ type: "pause" });
       await driver.sleep?.end(sandbox.id);
     } else {
-      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly }, { signal });
+      // The host may return with a QEMU or a processor that can use only the disk.
+      const sync = context.isHostStopping && { sync: true };
+      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync }, { signal });
       await withSaveSpace(context, sandbox, save, bytes);
       await sandbox.record({ type: "pause", mode });
     }
@@ -74,7 +76,9 @@ export async function pauseSandbox(
 ): Promise<SandboxInfo> {
   const hooks = context.durability.of(sandbox.info);
   const isRepeated = sandbox.state.kind === "paused" && hooks?.isSaved(sandbox.info) === false;
-  if (!isRepeated) await pauseLocally(context, sandbox, mode, signal);
+  if (sandbox.state.kind === "paused" && sandbox.info.shutdown_pause !== undefined) {
+    await sandbox.commit({ type: "update", fields: { shutdown_pause: undefined } });
+  } else if (!isRepeated) await pauseLocally(context, sandbox, mode, signal);
   await hooks?.save(sandbox.info, signal);
   return context.durability.describe(sandbox.info);
 }

@@ -67,8 +67,9 @@ export class PoolDemand {
     if (poolSize === 0 || this.#isClosed) return;
     // A process gets ports, rules and limits at its start. A fixed size serves the first kind.
     const ports = guest.exposedPorts.toSorted((a, b) => a - b);
-    const { isolated, network, cpuMillis, limits } = guest;
-    const own = poolSize === "auto" ? [ports, isolated, network, cpuMillis, limits] : [];
+    const { isolated, network, cpuMillis, limits, skipsDiskSync } = guest;
+    const own =
+      poolSize === "auto" ? [ports, isolated, network, cpuMillis, limits, skipsDiskSync] : [];
     const key = JSON.stringify([snapshot.dir, ...own]);
     const kind = this.#kinds.get(key) ?? {
       snapshot,

@@ -21,6 +21,11 @@ import type { SandboxContext } from "./context.ts";
 import { withReservation } from "./memory-admission.ts";
 import type { Sandbox } from "./sandbox.ts";
 
+function assertHostStays({ isHostStopping, nodeId }: SandboxContext): void {
+  if (isHostStopping)
+    throw new AppError("daemon_draining", `the host of ${nodeId} is shutting down`);
+}
+
 const addBootHint =
   (sandboxId: string) =>
   (error: unknown): never => {
@@ -46,6 +51,7 @@ export async function wakeSandbox(
   const began = clock.monotonic();
   sandbox.readings.idle?.idleness.noteUse(began);
   if (state.kind !== "asleep") return;
+  assertHostStays(context);
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
   // A sleeping sandbox has kept its share of its project's quota.
   await withReservation(memory.reserve(baseSnapshotId(info)), async () => {
@@ -87,6 +93,7 @@ export async function resumeSandbox(
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
   assertCapability(driver, boots ? "restart" : "pause");
+  assertHostStays(context);
   await withReservation(admission.reserve(info), async () => {
     await durability.of(info)?.beforeRun(info);
     const resuming = driver.resume({ sandboxId, guest, boots }, { signal });
@@ -98,19 +105,37 @@ export async function resumeSandbox(
   return { sandbox: sandbox.info, resumed: true };
 }
 
+/** A start on request lets the restart policy begin anew. */
+export function restartSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  request: StartSandboxRequest,
+  signal: AbortSignal,
+): Promise<SandboxInfo> {
+  const fields = () => ({
+    restart_count: undefined,
+    restarted_at: undefined,
+    stop_requested: undefined,
+  });
+  return bootStopped(context, sandbox, { ...request, fields }, signal);
+}
+
 /**
  * Boots a stopped sandbox from its disk.
+ * @param request.fields returns the fields that change when the boot has succeeded
  * @throws AppError wrong_status, driver_unsupported, quota_exceeded, no_capacity, disk_space_low,
  *   volume_not_found, volume_in_use, restore_failed; the sandbox then stays stopped
  */
-export async function restartSandbox(
+export async function bootStopped(
   context: SandboxContext,
   sandbox: Sandbox,
-  { idle: isIdle = false, timeout_s }: StartSandboxRequest,
+  request: StartSandboxRequest & { readonly fields: () => Partial<SandboxInfo> },
   signal: AbortSignal,
 ): Promise<SandboxInfo> {
   const { registry, driver, space, admission, durability } = context;
   const { id: sandboxId, info } = sandbox;
+  const { idle: isIdle = false, timeout_s } = request;
+  assertHostStays(context);
   assertTimeoutAllowed(info, admission.limits(info), timeout_s);
   if (info.status !== "STOPPED") {
     const advice = info.status === "PAUSED" ? ": resume it instead" : "";
@@ -132,7 +157,10 @@ export async function restartSandbox(
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
     return await withReservation(admission.reserve(info), async () => {
       const found = await restart({ sandboxId, guest, volumes, isIdle }, { signal });
-      return sandbox.record({ type: "run", found, timeoutS: timeout_s });
+      return sandbox.record(
+        { type: "run", found, timeoutS: timeout_s },
+        { type: "update", fields: request.fields() },
+      );
     }).finally(() => disk.release());
   } catch (error) {
     await sandbox.record({ type: "cancel" }, { type: "update", fields: { note: info.note } });

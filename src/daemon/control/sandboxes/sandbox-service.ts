@@ -91,6 +91,8 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       // A generated id needs no claim.
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
       const published = request.ports?.map(({ port }) => port) ?? [];
+      const { disk_sync } = request;
+      const base = disk_sync === undefined ? chosen.request : { ...chosen.request, disk_sync };
       const defaults = deps.defaults(chosen.template_id, context.caller?.project);
       const unlessBooted = deps.startsFromImage(chosen.template_id) ? "image" : undefined;
       const input: RunInput = {
@@ -101,7 +103,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         durability: chooseDurability(request, defaults),
         effective: withStartNetwork(
           withLimits(
-            withSize(withEnvironment(withPorts(chosen.request, published), request.env), request),
+            withSize(withEnvironment(withPorts(base, published), request.env), request),
             request.limits,
           ),
           network,

@@ -5,6 +5,7 @@ import {
   isAsleep,
   timestampNow,
   withStopNote,
+  hasRestartPolicy,
   type DiskUser,
   type LogPart,
   type SandboxInfo,
@@ -12,10 +13,12 @@ import {
 } from "../../../domain/index.ts";
 import { checkpointHolding, sandboxHolding, type OwnedHolding } from "../quotas/holdings.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
+import { watchAutoStarts } from "./auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { deleteSandbox } from "./deletion.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
+import { pauseForShutdown } from "./host-shutdown.ts";
 import { noteExit, recoverSandboxes, refreshSandboxes } from "./monitor.ts";
 import { pauseSandbox } from "./pause.ts";
 import { PoolDemand } from "./pool-demand.ts";
@@ -65,6 +68,7 @@ export class Sandboxes {
   readonly #sleep: SandboxSleep;
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
+  #autoStarts: readonly WorkQueue[] = [];
   #roundsSinceRefresh = 0;
 
   constructor(deps: SandboxesDeps) {
@@ -100,12 +104,19 @@ export class Sandboxes {
     this.#filters = watchFilters(this.#context);
   }
 
+  /** Call this when the node can start sandboxes. */
+  watchAutoStarts(restartMain: (sandboxId: string) => Promise<void>): void {
+    this.#autoStarts = watchAutoStarts(this.#context, restartMain);
+  }
+
+  pauseForShutdown = (onProgress: () => void) => pauseForShutdown(this.#context, onProgress);
+
   /** Stops pausing, resuming and ending sandboxes. Those that are being paused keep running. */
   close(): Promise<void> {
     this.#context.demand.close();
     this.#sleep.close();
     // Their runs may be waiting for the lock of a sandbox.
-    for (const queue of [this.#deadlines, this.#filters]) void queue?.stop();
+    for (const queue of [this.#deadlines, this.#filters, ...this.#autoStarts]) void queue?.stop();
     return this.#registry.close();
   }
 
@@ -157,23 +168,41 @@ export class Sandboxes {
   async whileStopping(id: string, stop: (info: SandboxInfo) => Promise<void>): Promise<void> {
     const sandbox = this.#registry.require(id);
     void sandbox.interrupt("use");
-    await sandbox.run("update", async () => sandbox.stops++);
-    await stop(sandbox.info).finally(() => sandbox.stops--);
+    const holdRestarts = async (stop_requested: true | undefined) => {
+      if (hasRestartPolicy(sandbox.info))
+        await sandbox.record({ type: "update", fields: { stop_requested } });
+    };
+    await sandbox.run("update", async () => {
+      await holdRestarts(true);
+      sandbox.stops++;
+    });
+    try {
+      await stop(sandbox.info);
+    } catch (error) {
+      if (isAppError(error, "wrong_status"))
+        await sandbox.run("update", () => holdRestarts(undefined));
+      throw error;
+    } finally {
+      sandbox.stops--;
+    }
   }
 
   /**
    * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused
-   * sandbox with `auto_resume`.
+   * sandbox with `auto_resume`, or after its host's shutdown.
    * @throws AppError sandbox_not_found, and as `resume`
    */
   async wake(idOrName: string): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
     await this.#endSleep(sandbox);
-    const { status, auto_resume, pause_mode, auto_resume_timeout_s } = sandbox.info;
+    const { status, auto_resume, pause_mode, auto_resume_timeout_s, shutdown_pause } = sandbox.info;
     const isPaused = status === "PAUSED" || sandbox.operation === "pause";
     // A boot takes too long for a waiting request, and would not bring back the processes.
-    if (!isPaused || auto_resume !== true || pause_mode === "filesystem") return;
-    await this.lifecycle.resume(sandbox.id, { timeout_s: auto_resume_timeout_s });
+    if (!isPaused || !(auto_resume === true || shutdown_pause) || pause_mode === "filesystem")
+      return;
+    await this.lifecycle.resume(sandbox.id, {
+      timeout_s: shutdown_pause ? undefined : auto_resume_timeout_s,
+    });
   }
 
   /** Holds back the sandbox's idle timeout. @returns the function that ends the use */

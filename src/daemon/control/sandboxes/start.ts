@@ -24,6 +24,7 @@ import {
   toMaxSize,
   traceIdField,
   withoutFields,
+  hasRestartPolicy,
   type DriverSandbox,
   type DriverSnapshot,
   type ForkedSandbox,
@@ -68,7 +69,7 @@ export interface RunInput {
 const REQUEST_FIELDS = [
   ...(["sandbox_id", "name", "labels", "node_labels", "volumes", "delete_when"] as const),
   ...(["timeout_s", "idle_timeout_s", "on_timeout", "timeout_pause_mode"] as const),
-  ...(["auto_resume", "auto_resume_timeout_s"] as const),
+  ...(["auto_resume", "auto_resume_timeout_s", "restart"] as const),
   ...(["public_ports", "request_host", "https_ports"] as const),
 ];
 
@@ -76,6 +77,7 @@ const REQUEST_FIELDS = [
 const UNCOPIED_FIELDS = [
   ...(["name", "trace_id", "end_at", "requested_end_at", "ran_s", "running_since"] as const),
   ...(["rolled_back_at", "move_count", "moved_from", "recovered"] as const),
+  ...(["restart_count", "restarted_at", "stop_requested"] as const),
 ];
 
 const describeNew = ({ random, nodeId, clock, tracer }: SandboxContext, id?: string) => ({
@@ -162,6 +164,8 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
   }
   if ((request.sleep_after_s ?? 0) > 0) assertCapability(driver, "sleep");
   if (from !== undefined) assertCapability(driver, "bootSnapshot");
+  if (hasRestartPolicy(request)) assertCapability(driver, "restartPolicy");
+  if (request.disk_sync !== undefined) assertCapability(driver, "diskSync");
   const began = clock.monotonic();
   const sandbox = claim(context, describeStart(context, input), effective);
   const { id: sandboxId, info } = sandbox;

@@ -50,7 +50,10 @@ export async function changeTimeout(
   }
   // An idle timeout promises no lifetime, so it cannot conflict with the project's limit.
   if (request.idle !== true) assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
-  const fields = timeoutFields(info, request, clock.now());
+  const fields = {
+    ...timeoutFields(info, request, clock.now()),
+    shutdown_pause: info.shutdown_pause && {},
+  };
   const changed = await sandbox.commit({ type: "update", fields });
   sandbox.idleTimer.restart();
   return withIdleEnd(context, sandbox, changed);

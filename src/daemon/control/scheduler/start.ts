@@ -15,6 +15,8 @@ import {
   leastLoaded,
   placementError,
   sampleNodes,
+  hasRestartPolicy,
+  withoutFields,
   type CallContext,
   type Candidate,
   type DriverCapability,
@@ -100,6 +102,8 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
     ...(request.idle === true ? (["guestAccess"] as const) : []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
     ...(request.boot === true ? (["bootSnapshot"] as const) : []),
+    ...(hasRestartPolicy(request) ? (["restartPolicy"] as const) : []),
+    ...(request.disk_sync === undefined ? [] : (["diskSync"] as const)),
     ...(choosesSize(request) ? (["resize"] as const) : []),
     ...((request.sleep_after_s ?? 0) > 0 ? (["sleep"] as const) : []),
     ...(request.durable === true || request.checkpoint_every_s ? (["move"] as const) : []),
@@ -129,6 +133,11 @@ export class Scheduler {
     refuseWhenDraining();
     assertNoProblems(labelProblems(request.labels));
     if (request.network !== undefined) assertNetwork(request.network, "/network");
+    if (hasRestartPolicy(request) && request.delete_when !== undefined) {
+      assertNoProblems([
+        { pointer: "/restart", detail: "cannot be combined with delete_when (--rm)" },
+      ]);
+    }
     const template_id = findTemplate(request.template_id, context);
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
     const nodeId = await this.#nodeWithVolumes(request, named, context);
@@ -140,7 +149,10 @@ export class Scheduler {
     return {
       // The sandbox keeps the labels for its moves.
       request: {
-        ...request,
+        // A node of 0.2.0 refuses these two fields even with their defaults.
+        ...withoutFields(request, "boot", "restart"),
+        ...(request.boot === true && { boot: true }),
+        ...(hasRestartPolicy(request) && { restart: request.restart }),
         template_id,
         ...(Object.keys(node_labels).length > 0 && { node_labels }),
       },

@@ -87,6 +87,8 @@ export interface VmOptions extends VmNetwork {
    */
   readonly diskPath: string;
   readonly below: readonly DiskLayer[];
+  /** The guest's syncs reach the host's disk. A booted disk is flushed when it is complete. */
+  readonly syncsDisk?: boolean;
   /** At most as many as the machine has drives for them. */
   readonly volumes?: readonly DriverVolume[];
   readonly start:
@@ -182,9 +184,7 @@ export function vmArguments(vm: VmOptions): string[] {
     driver: "qcow2",
     "node-name": DISK_NODE,
     discard: "unmap",
-    // A sandbox's disk survives the end of its process, but not a power cut. A template's disk is
-    // flushed when it is complete.
-    cache: { direct: false, "no-flush": true },
+    cache: { direct: false, "no-flush": vm.syncsDisk !== true },
     file: { driver: "file", filename: vm.diskPath },
     backing: toBackingNode(vm.below),
   };

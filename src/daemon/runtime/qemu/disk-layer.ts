@@ -8,6 +8,7 @@ import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
+import { flush } from "../vm/folders/snapshot-folders.ts";
 import { DISK_NODE, VM_FILES } from "./command.ts";
 import type { Qmp } from "./qmp.ts";
 
@@ -16,6 +17,14 @@ const FOLD_JOB = "fold";
 /** Only data written since the snapshot is merged, but a slow disk may still take its time. */
 const FOLD_TIMEOUT_MS = 300_000;
 const POLL_MS = 5;
+
+async function findNode(qmp: Qmp, name: string) {
+  const nodes = (await qmp.execute("query-named-block-nodes", { flat: true })) as {
+    "node-name": string;
+    cache: { "no-flush": boolean };
+  }[];
+  return nodes.find((node) => node["node-name"] === name);
+}
 
 /**
  * Creates the layer's file and block node; `putLayer` activates it. The sandbox must have no layer
@@ -27,11 +36,15 @@ export async function prepareLayer(qmp: Qmp, vmDir: string, diskBytes: number): 
   // VMs of earlier releases have no such folder.
   await makeFolders(join(vmDir, VM_FILES.scratch), 0o750);
   await link(join(vmDir, VM_FILES.layer), join(vmDir, VM_FILES.layerLink));
+  const skipsSync = (await findNode(qmp, DISK_NODE))?.cache["no-flush"] === true;
+  // The guest may sync into the layer. QEMU would flush the disk while the guest is suspended.
+  const flushed = skipsSync ? [] : [VM_FILES.layer, VM_FILES.disk, "."];
+  await Promise.all(flushed.map((name) => flush(join(vmDir, name))));
   await qmp.execute("blockdev-add", {
     driver: "qcow2",
     "node-name": LAYER_NODE,
     discard: "unmap",
-    cache: { direct: false, "no-flush": true },
+    cache: { direct: false, "no-flush": skipsSync },
     file: { driver: "file", filename: VM_FILES.layerLink },
     backing: null,
   });
@@ -48,16 +61,16 @@ export const putLayer = (qmp: Qmp): Promise<unknown> =>
  */
 export async function foldLayer(qmp: Qmp, vmDir: string, clock: Clock): Promise<void> {
   await endJobs(qmp, clock);
-  const nodes = (await qmp.execute("query-named-block-nodes", { flat: true })) as {
-    "node-name": string;
-  }[];
-  if (nodes.some((node) => node["node-name"] === LAYER_NODE)) {
+  const layer = await findNode(qmp, LAYER_NODE);
+  if (layer !== undefined) {
     if (await isOn(qmp)) await fold(qmp);
     await qmp.execute("blockdev-del", { "node-name": LAYER_NODE });
   }
   for (const name of [VM_FILES.layer, VM_FILES.layerLink]) {
     await rm(join(vmDir, name), { force: true });
   }
+  // A layer that came back after a power cut would hide the guest's later writes.
+  if (layer?.cache["no-flush"] === false) await flush(vmDir);
 }
 
 async function isOn(qmp: Qmp): Promise<boolean> {

@@ -176,6 +176,7 @@ export class QemuHypervisor implements Hypervisor {
       ),
       cgroup: this.#deps.cgroups.reserve(resources),
       limits: config.resources.limits,
+      syncsDisk: config.resources.skipsDiskSync !== true,
       ...toVmNetwork(config.network, this.#nodeRules.text),
       memory: { path: memory.basePath, share: false },
       packs: memory.packPaths,

@@ -49,9 +49,9 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     snapshotSandbox: (input, options) => snapshotSandbox(vms, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
-    pause: ({ sandboxId, isDiskOnly = false }, { signal } = {}) =>
+    pause: ({ sandboxId, isDiskOnly = false, sync }, { signal } = {}) =>
       pauseSandbox(vms, sandboxId, signal, (live) =>
-        isDiskOnly ? pauseDisk(live) : pauseGuest(live, () => agents.hold(sandboxId)),
+        isDiskOnly ? pauseDisk(live) : pauseGuest(live, () => agents.hold(sandboxId), { sync }),
       ),
     resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun } = {}) =>
       running.withFolderLock(sandboxId, vms.until(until), async (signal) => {

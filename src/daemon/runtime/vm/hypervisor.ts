@@ -178,7 +178,7 @@ export interface RestoreConfig {
   readonly snapshot: DriverSnapshot;
   readonly record: SnapshotRecord;
   readonly network: NetworkPolicy;
-  readonly resources: Pick<GuestSpec, "cpuMillis" | "limits">;
+  readonly resources: Pick<GuestSpec, "cpuMillis" | "limits" | "skipsDiskSync">;
   /** Forwarded from free ports of the host. */
   readonly guestPorts: readonly number[];
   /** At most as many as the machine has drives for them. */

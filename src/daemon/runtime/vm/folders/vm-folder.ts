@@ -12,7 +12,7 @@ import { bootMark, endProcess, isAlive, type ProcessId } from "../process-id.ts"
 import { readRecord, rootfsFrom } from "./data-paths.ts";
 import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import { DRIVER_FILE, exists, lostRecordError } from "./sandbox-folders.ts";
-import { guestSizeSchema, versionsSchema } from "./snapshot-folders.ts";
+import { guestSizeSchema, versionsSchema, flush } from "./snapshot-folders.ts";
 
 export const VM_RECORD = "vm.json";
 /**
@@ -82,9 +82,22 @@ export interface VmRecord {
   readonly origin: BackingSnapshot;
 }
 
-export async function writeVmRecord(dir: string, record: VmRecord): Promise<void> {
+/** @param flushed `file` for a record that replaces a flushed record */
+export async function writeVmRecord(
+  dir: string,
+  record: VmRecord,
+  flushed: "none" | "file" = "none",
+): Promise<void> {
   const text = JSON.stringify({ format: 1, boot: await bootMark(), ...record });
-  await replaceFile(join(dir, VM_RECORD), text, { mode: 0o640, flush: "none" });
+  await replaceFile(join(dir, VM_RECORD), text, { mode: 0o640, flush: flushed });
+}
+
+/** Flushes what the next daemon needs to find the sandbox's disk after a power cut. */
+export async function flushVmFolder({ diskFile }: VmFormat, dir: string): Promise<void> {
+  // Together, so that the file system commits its journal once.
+  await Promise.all(
+    [VM_RECORD, DRIVER_FILE, diskFile, ".", ".."].map((name) => flush(join(dir, name))),
+  );
 }
 
 /** Undefined when the record is missing or invalid. A process may be running all the same. */

@@ -56,7 +56,7 @@ export function pauseSandbox(
 export async function pauseGuest(
   live: LiveSandbox,
   hold: () => Promise<() => void | Promise<void>>,
-  beforeCommit?: () => Promise<void>,
+  { beforeCommit, ...options }: { beforeCommit?: () => Promise<void>; sync?: boolean },
 ): Promise<void> {
   const { record, vm, signal, log } = live;
   const { sandboxId } = record.sandbox;
@@ -64,7 +64,7 @@ export async function pauseGuest(
   const dir = join(vm.dir, PAUSED);
   const work = workFolder(dir);
   // Its volumes must have everything that was written, even if it is never resumed.
-  const sync = (record.sandbox.volumes ?? []).length > 0;
+  const sync = options.sync === true || (record.sandbox.volumes ?? []).length > 0;
   let release: (() => void | Promise<void>) | undefined;
   const beforeSuspend = async () => void (release = await hold());
   try {

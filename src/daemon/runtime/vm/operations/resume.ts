@@ -8,14 +8,14 @@ import type { DriverSandbox, GuestSpec } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
-import { flush, roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
+import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import {
   isCommandLog,
   PAUSED,
   swapFolders,
   toSnapshotRecord,
-  VM_RECORD,
   writeVmRecord,
+  flushVmFolder,
   type SwapFolders,
   type VmRecord,
 } from "../folders/vm-folder.ts";
@@ -118,7 +118,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
     await writeVmRecord(dirs.next, { process: id, sandbox, origin });
     // The earlier folder goes next, and after a power cut the disk is of no use without the record.
-    await Promise.all([flush(join(dirs.next, VM_RECORD)), resume.beforeRun?.()]);
+    await Promise.all([flushVmFolder(deps.hypervisor.format, dirs.next), resume.beforeRun?.()]);
     await swapAndResume(resume, vm, sandbox);
     vm.dir = dirs.own;
     const running_ms = roundTiming(deps.clock.monotonic() - began);

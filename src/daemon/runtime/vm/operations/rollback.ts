@@ -11,7 +11,7 @@ import {
   type RuntimeDriver,
 } from "../../../../domain/index.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
-import { swapFolders, writeVmRecord } from "../folders/vm-folder.ts";
+import { swapFolders, writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import { refuseVolumes } from "../guests/volumes.ts";
 import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
@@ -108,6 +108,7 @@ async function takeOver(rollback: Rollback, vm: PreparedVm, began: number): Prom
       timings: { running_ms: roundTiming(ran - began), switch_ms: roundTiming(ran - stopped) },
     };
     await writeVmRecord(dirs.next, { process, sandbox, origin });
+    await flushVmFolder(deps.hypervisor.format, dirs.next);
     const switched = rollback.onSwitch(sandbox);
     try {
       await swapFolders(dirs);

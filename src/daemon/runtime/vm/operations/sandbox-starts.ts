@@ -19,7 +19,7 @@ import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
-import { writeVmRecord } from "../folders/vm-folder.ts";
+import { writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
 import { maxSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";
 import { replaceMemory } from "../starts/disk-boot.ts";
@@ -132,6 +132,7 @@ export class SandboxStarts {
       try {
         signal?.throwIfAborted();
         await writeVmRecord(dir, record);
+        if (guest.skipsDiskSync !== true) await flushVmFolder(deps.hypervisor.format, dir);
       } catch (error) {
         await vm.kill();
         await rm(dir, { recursive: true, force: true });

@@ -94,7 +94,7 @@ export class SleepingSandboxes implements DriverSleep {
       // The VM has accepted connections until now, and they would end with it.
       if (await vm.hasConnections()) refuse();
     };
-    return pauseGuest(live, hold, takePorts);
+    return pauseGuest(live, hold, { beforeCommit: takePorts });
   }
 
   /** Not within `#save`, whose VM the listener would keep in memory during the whole sleep. */

@@ -16,6 +16,7 @@ import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { readCommandLog } from "../../agent/command-log.ts";
 import { writeKernelLog } from "../../agent/kernel-log.ts";
 import { beingStopped, findSandboxFolder } from "../folders/sandbox-folders.ts";
+import { flush } from "../folders/snapshot-folders.ts";
 import { endVm, toSwapFolders, type SwapFolders } from "../folders/vm-folder.ts";
 import { WorkFolders } from "../folders/work-folders.ts";
 import { AgentConnections } from "../guests/agent-connections.ts";
@@ -162,6 +163,8 @@ export class Supervisor {
   async removeReplaced(sandboxId: string, { gone }: SwapFolders): Promise<void> {
     try {
       await this.readers.close(sandboxId);
+      // A power cut must not undo the swap once the new guest has synced anything.
+      await flush(this.deps.sandboxesDir);
       await rm(gone, { recursive: true, force: true });
     } catch (err) {
       this.deps.log.warn("a sandbox's earlier files could not be removed", {
