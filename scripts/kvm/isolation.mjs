@@ -63,10 +63,10 @@ async function createTemplate(name, cpu) {
 function assertSettings({ pid }, { weight, quota = "max" }) {
   const dir = cgroupOf(pid);
   assert.equal(dirname(dir), VMS);
-  const files = ["cpu.weight", "io.weight", "cpu.max", "memory.max", "pids.max"];
+  const files = ["cpu.weight", "io.weight", "cpu.max", "memory.max", "memory.swap.max", "pids.max"];
   assert.deepEqual(
     files.map((file) => read(dir, file)),
-    [`${weight}`, `default ${weight}`, `${quota} 20000`, `${388 * 1_048_576}`, "129"],
+    [`${weight}`, `default ${weight}`, `${quota} 20000`, `${388 * 1_048_576}`, "0", "129"],
   );
 }
 

@@ -29,12 +29,15 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 /* The network filter passes 10 to 12. Descriptors from SPARE_FD on are nobody's. */
 enum { FIRST_LISTENER = 7, LISTENERS = 2, SHIM_FD = 13, SPARE_FD = 32, CHANNEL_FD = 3 };
+/* Bounds the host's ports that one guest can take; see open-shim/flows.c. */
+enum { MAX_OPEN_FILES = 8192 };
 /* From linux/capability.h, which musl does not bring. */
 enum { CAPABILITY_VERSION = 0x20080522, DAC_OVERRIDE = 1 << 1 };
 struct capability_header { uint32_t version, pid; };
@@ -99,6 +102,15 @@ static void drop_capabilities(char **options, int count) {
   if (syscall(SYS_capset, &header, kept)) fail("capset");
 }
 
+static void limit_open_files(void) {
+  struct rlimit files;
+  if (getrlimit(RLIMIT_NOFILE, &files)) fail("getrlimit");
+  /* The hard limit too, up to which QEMU raises the other one. */
+  if (files.rlim_max > MAX_OPEN_FILES) files.rlim_max = MAX_OPEN_FILES;
+  files.rlim_cur = files.rlim_max;
+  if (setrlimit(RLIMIT_NOFILE, &files)) fail("setrlimit");
+}
+
 static void confine(char **options, int count) {
   int is_offline = 0, listeners = 0, layer_files = 0;
   for (int at = 0; at < count; at++) {
@@ -126,6 +138,7 @@ static void confine(char **options, int count) {
     } else if (!strcmp(option, "offline")) is_offline = 1;
     else errno = EINVAL, fail(option);
   }
+  limit_open_files();
   /* Also keeps root from getting its capabilities back when it runs a program. */
   if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)) fail("no_new_privs");
   drop_capabilities(options, count);

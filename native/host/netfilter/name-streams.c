@@ -11,7 +11,7 @@ enum { MAX_CONNECTIONS = 128, LENGTH_BYTES = 2, MAX_MESSAGE_BYTES = 65535 };
 
 static struct connection {
   uint64_t last_use; /* 0 while the place is free */
-  uint8_t address[16];
+  uint8_t address[16], server[16];
   uint16_t port;
   uint32_t next_sequence;
   size_t bytes;
@@ -20,9 +20,10 @@ static struct connection {
 static uint8_t messages[MAX_CONNECTIONS][LENGTH_BYTES + MAX_MESSAGE_BYTES];
 static uint64_t uses;
 
-static struct connection *find_connection(const uint8_t *address, uint16_t port) {
+static struct connection *find_connection(const struct packet *segment, uint16_t port) {
   for (struct connection *one = connections; one < connections + MAX_CONNECTIONS; one++)
-    if (one->last_use && one->port == port && !memcmp(one->address, address, 16)) return one;
+    if (one->last_use && one->port == port && !memcmp(one->address, segment->to, 16) &&
+        !memcmp(one->server, segment->from, 16)) return one;
   return 0;
 }
 
@@ -49,12 +50,12 @@ void follow_name_stream(const struct packet *segment) {
   uint16_t port = get16(tcp + 2);
   uint32_t sequence = get32(tcp + 4);
   size_t head = (tcp[12] >> 4) * 4;
-  struct connection *one = find_connection(segment->to, port);
+  struct connection *one = find_connection(segment, port);
   if (flags & SYN) {
     sequence++;
     if (!one) one = least_recently_used();
     *one = (struct connection){.port = port, .next_sequence = sequence};
-    memcpy(one->address, segment->to, 16);
+    memcpy(one->address, segment->to, 16), memcpy(one->server, segment->from, 16);
   }
   if (!one || head > segment->load_bytes) return;
   /* After a gap, this wraps around to more than any segment has. */

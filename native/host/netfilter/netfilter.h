@@ -46,6 +46,8 @@ int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_byt
 int to_guest(uint8_t *frame, size_t bytes);
 /* A filter that comes to a running guest has not seen how the connections to this port began. */
 void expect_forward(uint16_t port);
+/* A name server of the host, which the guest asks at its own address. */
+void add_name_server(const uint8_t *address);
 
 /* refusal.c */
 size_t refuse(const struct packet *, uint8_t *answer);

@@ -4,7 +4,7 @@
 #include <string.h>
 
 enum { ARP = 0x0806, IPV4 = 0x0800, IPV6 = 0x86dd, ETHERNET_BYTES = 14 };
-enum { ECHO = 8, ECHO_V6 = 128, DNS = 53, DHCP = 67, MAX_FORWARDS = 256 };
+enum { ECHO = 8, ECHO_V6 = 128, DNS = 53, DHCP = 67, MAX_FORWARDS = 256, MAX_NAME_SERVERS = 3 };
 /* Messages by which IPv6 neighbours find each other; QEMU answers them itself. */
 enum { ROUTER_SOLICITATION = 133, NEIGHBOUR_ADVERTISEMENT = 136 };
 
@@ -117,8 +117,19 @@ static int is_worth_reporting(const struct packet *one, int verdict) {
   return one->protocol != ICMPV6 || one->load[0] == ECHO_V6;
 }
 
+static uint8_t name_servers[MAX_NAME_SERVERS][16];
+static int name_server_count;
+
+void add_name_server(const uint8_t *address) {
+  if (name_server_count < MAX_NAME_SERVERS) memcpy(name_servers[name_server_count++], address, 16);
+}
+
+/* For a guest that may not ask, a server with an address of its own is a host like any other. */
 static int is_name_server(const uint8_t *address) {
-  return !memcmp(address, name_server, 16) || !memcmp(address, name_server_v6, 16);
+  if (!memcmp(address, name_server, 16) || !memcmp(address, name_server_v6, 16)) return 1;
+  for (int at = 0; at < name_server_count; at++)
+    if (!memcmp(address, name_servers[at], 16)) return judge_question() == PASS;
+  return 0;
 }
 
 /* Whether QEMU answers it itself, without any contact to the outside. */
@@ -168,10 +179,13 @@ int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_byt
  * number that the guest must not learn. */
 static int quotes_question(const struct packet *one) {
   const uint8_t *quoted = one->load + 8;
-  if (one->protocol == ICMP && one->load_bytes >= 28)
-    return !memcmp(quoted + 16, name_server + 12, 4);
+  if (one->protocol == ICMP && one->load_bytes >= 28) {
+    uint8_t to[16];
+    memcpy(to, prefix_v4, 12), memcpy(to + 12, quoted + 16, 4);
+    return is_name_server(to);
+  }
   return one->protocol == ICMPV6 && one->load_bytes >= 48 && one->load[0] < 128 &&
-    !memcmp(quoted + 24, name_server_v6, 16);
+    is_name_server(quoted + 24);
 }
 
 int to_guest(uint8_t *frame, size_t bytes) {

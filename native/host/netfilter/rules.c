@@ -31,13 +31,17 @@ static int is_given[SETS];
 /* The set that is being read, or -1. */
 static int reading = -1;
 
+static int read_address(const char *hex, uint8_t *to) {
+  if (strlen(hex) != 32) return 0;
+  for (int at = 0; at < 16; at++)
+    if (sscanf(hex + 2 * at, "%2hhx", &to[at]) != 1) return 0;
+  return 1;
+}
+
 static int read_net(const char *text, struct rule *to) {
   char hex[33];
   if (sscanf(text, "%32s %d %hu %d", hex, &to->net.bits, &to->port, &to->verdict) != 4) return 0;
-  if (strlen(hex) != 32) return 0;
-  for (int at = 0; at < 16; at++)
-    if (sscanf(hex + 2 * at, "%2hhx", &to->net.address[at]) != 1) return 0;
-  return to->net.bits >= 0 && to->net.bits <= 128;
+  return read_address(hex, to->net.address) && to->net.bits >= 0 && to->net.bits <= 128;
 }
 
 static int read_rule(const char *verb, const char *value, struct rule *to) {
@@ -56,6 +60,12 @@ static int read_rule(const char *verb, const char *value, struct rule *to) {
 }
 
 int take_rule(const char *verb, const char *value) {
+  if (!strcmp(verb, "server")) {
+    uint8_t address[16];
+    if (!read_address(value, address)) return 0;
+    add_name_server(address);
+    return 1;
+  }
   if (!strcmp(verb, "rules")) {
     reading = !strcmp(value, "node") ? NODE_SET : !strcmp(value, "guest") ? GUEST_SET : -1;
     next->count = next->domains = 0, next->question_verdict = PASS;

@@ -4,6 +4,7 @@
  * `connect` becomes an `accept`.
  */
 #define _GNU_SOURCE
+#include "flows.h"
 #include "open-shim.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -16,6 +17,7 @@
 #include <unistd.h>
 
 int socket(int domain, int type, int protocol) {
+  if (domain == AF_INET || domain == AF_INET6) return open_flow(domain, type, protocol);
   if (domain != AF_UNIX || !getenv(DISK_VARIABLE)) return syscall(SYS_socket, domain, type, protocol);
   /* Only reserves a number, which `connect` gives to the connection. */
   int pair[2];

@@ -10,9 +10,22 @@ const ENFORCED_BY = {
   pids: "the process limit of QEMU",
 } as const;
 
+const NO_PING: Finding = {
+  check: "ping",
+  result: "warn",
+  detail: "guests cannot ping, because the daemon's group is not in net.ipv4.ping_group_range",
+  fix: 'run: sysctl -w net.ipv4.ping_group_range="0 2147483647"; see docs/use/network.md',
+};
+
 /** None for a driver that runs no VMs of its own. */
 export const isolationFindings = (isolation: HostIsolation | undefined): Finding[] =>
-  isolation === undefined ? [] : [confinementFinding(isolation), cgroupFinding(isolation)];
+  isolation === undefined
+    ? []
+    : [
+        confinementFinding(isolation),
+        cgroupFinding(isolation),
+        ...(isolation.lacks_ping ? [NO_PING] : []),
+      ];
 
 function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolation): Finding {
   const check = "confinement";

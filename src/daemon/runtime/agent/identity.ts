@@ -2,12 +2,12 @@
 import { createHash } from "node:crypto";
 import type { Clock, Random } from "../../../domain/index.ts";
 import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
+import { listNameServers } from "../network/name-servers.ts";
 import type { GuestIdentity } from "./agent-connection.ts";
 
 /** Name of every guest in addition to its own, also while its template boots. */
 const COMMON_NAME = "sandbox";
 export const OWN_ADDRESS = "10.0.2.15";
-const NAME_SERVER = "10.0.2.3";
 /** Longest part of a host name. */
 const NAME_LENGTH = 63;
 
@@ -20,7 +20,9 @@ function identityFiles(hostName: string, sandboxId: string): Record<string, stri
     hosts:
       `127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n` +
       `${OWN_ADDRESS}\t${names}\n`,
-    "resolv.conf": `nameserver ${NAME_SERVER}\n`,
+    "resolv.conf": listNameServers()
+      .map((address) => `nameserver ${address}\n`)
+      .join(""),
     "machine-id": `${machineId.slice(0, 32)}\n`,
   };
 }

@@ -19,6 +19,7 @@ import { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import { NodeRules } from "../network/node-rules.ts";
+import { canPing } from "../network/ping.ts";
 import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import { hasOfflineMemory, withRoomFor } from "../vm/guests/machine-size.ts";
@@ -88,7 +89,11 @@ export class QemuHypervisor implements Hypervisor {
   versions = (): Promise<ComponentVersions> => this.#host.versions();
   assets = (): Promise<GuestAssets> => this.#host.assets();
   diskNote = (pid: number): string | undefined => this.#deps.disks?.note(pid);
-  isolation = (): HostIsolation => ({ ...this.#deps.kernel, ...this.#deps.cgroups.status() });
+  isolation = (): HostIsolation => ({
+    ...this.#deps.kernel,
+    ...this.#deps.cgroups.status(),
+    ...(canPing() === false && { lacks_ping: true }),
+  });
 
   needsTrialLoad = (saved: ComponentVersions): boolean => this.#host.needsTrialLoad(saved);
 

@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import { execa } from "execa";
 import { ALL_TRAFFIC, AppError } from "../../../domain/index.ts";
 import { formatGuestRules } from "../network/filter-rules.ts";
+import { formatNameServers } from "../network/name-servers.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
 import type { Qmp } from "./qmp.ts";
 
@@ -94,7 +95,7 @@ export async function withFilter(
   rules: string | undefined,
 ): Promise<readonly [program: string, args: readonly string[]]> {
   if (rules === undefined) return command;
-  await writeFile(join(dir, RULES_FILE), rules + START, { mode: 0o640 });
+  await writeFile(join(dir, RULES_FILE), rules + formatNameServers() + START, { mode: 0o640 });
   return [PROGRAM, [LISTEN_SHIM, command[0], ...command[1]]];
 }
 
@@ -115,7 +116,7 @@ export async function addFilter(qmp: Qmp, dir: string, text: string): Promise<vo
   const { stdin, stdout } = child;
   try {
     for (const stream of [stdin, stdout]) stream.on("error", () => undefined);
-    stdin.write(text + START);
+    stdin.write(text + formatNameServers() + START);
     const ready = new Promise((resolve) => stdout.once("data", resolve));
     const ended = child.then(({ message = "it ended" }) => {
       throw new AppError("driver_unavailable", `the network filter did not start: ${message}`);

@@ -72,6 +72,8 @@ export function toCgroupSettings(name: string): Record<string, string> | undefin
     "cpu.max": `${quota} ${CPU_PERIOD_US}`,
     "io.weight": `default ${weight}`,
     "memory.max": `${memoryMib}M`,
+    // Otherwise a guest that exceeds its size would be swapped instead of ended.
+    "memory.swap.max": "0",
     "pids.max": String(tasks),
   };
 }

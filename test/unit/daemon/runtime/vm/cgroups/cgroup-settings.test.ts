@@ -15,6 +15,7 @@ test("a cgroup's name is enough to restore its weight and limits", () => {
     "cpu.max": "30000 20000",
     "io.weight": "default 25",
     "memory.max": "1312M",
+    "memory.swap.max": "0",
     "pids.max": "129",
   });
 });
