@@ -6,7 +6,8 @@ import { TimeReporter } from "./test/harness/time-reporter.ts";
 const isShortRun = process.env["TEST_RUN"] === "short";
 
 /** Tests that start no process of their own. */
-const UNITS = ["unit", "property", "compliance"].map((folder) => `test/${folder}/**/*.test.ts`);
+const UNIT_FOLDERS = ["unit", "property", "compliance"];
+const UNITS = UNIT_FOLDERS.map((folder) => `test/${folder}/**/*.test.ts`);
 /** Campaigns and rare cases, for `npm run test:all` and CI. */
 const LONG = "test/**/*.long.test.ts";
 /**
@@ -26,12 +27,18 @@ const ISOLATED = [
  * The order of files. The longest come first, because a file that starts last is waited for alone.
  * `e2e/main-job` also makes the trial boot for all guests, while clusters use the other workers.
  */
-const ORDER = ["/e2e/main-job.", ".long.", "/cluster/", "/ui/", "/e2e/", "/driver/", "/runtime/"];
+const ORDER = ["/e2e/main-job.", ".long.", "/cluster/", "/ui/", "/e2e/", "/runtime/"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId, project }: TestSpecification) => {
-      if (project.name === "units") return ORDER.length + 1;
+      // Workers that ran an isolated file between others would load all modules again.
+      if (project.name === "isolated") return ORDER.length + 2;
+      if (
+        UNIT_FOLDERS.some((name) => moduleId.includes(`/test/${name}/`)) &&
+        !moduleId.includes(".long.")
+      )
+        return ORDER.length + 1;
       const place = ORDER.findIndex((part) => moduleId.includes(part));
       return place < 0 ? ORDER.length : place;
     };
@@ -48,6 +55,8 @@ const project = (name: string, include: string[], exclude: string[], isolate: bo
     include,
     exclude: [...configDefaults.exclude, ...exclude],
     isolate,
+    // Fewer collections of young objects save processor time.
+    execArgv: ["--max-semi-space-size=64"],
     setupFiles: ["test/harness/setup-file.ts"],
     testTimeout: 300_000,
     hookTimeout: 300_000,
@@ -72,8 +81,14 @@ export default defineConfig({
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
     sequence: { sequencer: LongestFirst },
     projects: [
-      project("units", UNITS, [...ISOLATED, LONG], false),
-      project("features", ["test/**/*.test.ts"], [...UNITS, ...ISOLATED, LONG], false),
+      // Each project compiles and loads the source again, so `npm test` has the units in `features`.
+      ...(isShortRun ? [] : [project("units", UNITS, [...ISOLATED, LONG], false)]),
+      project(
+        "features",
+        ["test/**/*.test.ts"],
+        [...(isShortRun ? [] : UNITS), ...ISOLATED, LONG],
+        false,
+      ),
       project("isolated", ISOLATED, [LONG], true),
       ...(isShortRun ? [] : [project("long", [LONG], [], true)]),
     ],

@@ -19,6 +19,7 @@ const parts = {
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
   transfers: async () => (await import("./bench/transfers.mjs")).benchTransfers(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
+  "disk-sync": async () => (await import("./bench/disk-sync.mjs")).benchDiskSync(),
   density: async () => (await import("./bench/density.mjs")).benchDensity(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
   guest: async () => (await import("./bench/guest.mjs")).benchGuest(),

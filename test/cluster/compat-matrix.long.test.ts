@@ -63,8 +63,8 @@ describe("an upgrade", () => {
     expect(here.body["code"]).toBe("template_has_no_ready_replica");
   });
 
-  it("refuses to start sandboxes when all replicas are stale, and lists the nodes in order", async () => {
-    compat.guests.forEach((one) => one.set({ agent_version: "9.0" }));
+  it("starts from the image when all replicas are stale, and a resolve lists their nodes", async () => {
+    compat.guests.forEach((one) => one.set({ guest_image_version: "9.0" }));
     await compat.rescan();
     await compat.sees(2, template, "STALE STALE STALE");
     const rejection = await resolve(2, { template_id: template });
@@ -75,8 +75,12 @@ describe("an upgrade", () => {
         detail: `template ${template} is stale on nodes [${NAMES.join(", ")}] and needs redo`,
       },
     });
-    const run = await node(2).request("POST", "/v1/sandboxes", { template_id: template });
-    expect(run).toMatchObject({ status: 409, body: { code: "template_stale_needs_redo" } });
+    const run = await node(2).request("POST", "/v1/sandboxes", {
+      template_id: template,
+      node: "any",
+    });
+    expect(run).toMatchObject({ status: 201, body: { timings: { base_ms: expect.any(Number) } } });
+    await node(2).request("DELETE", `/v1/sandboxes/${String(run.body["sandbox_id"])}`);
     expect((await node(2).cli(["compat", "matrix"])).stdout).toContain("stale_replicas: 3\n");
   });
 

@@ -11,7 +11,12 @@ it("a new guest image makes a template stale, as the preview says, until it is t
   onTestFinished(() => rm(dir, { recursive: true, force: true }));
   const guest = new TestGuestDir(dir);
   const installed = guest.versions;
-  const { daemon, templateId } = await startWebDaemon(["--guest-dir", guest.dir]);
+  const { daemon, templateId } = await startWebDaemon([
+    "--guest-dir",
+    guest.dir,
+    "--resnapshot-interval",
+    "0s",
+  ]);
   onTestFinished(() => daemon.remove());
   const rescan = () => daemon.request("POST", "/v1/compat/rescan", { all_nodes: true });
   const run = () => daemon.request("POST", "/v1/sandboxes", { template_id: templateId });
@@ -22,7 +27,10 @@ it("a new guest image makes a template stale, as the preview says, until it is t
 
   guest.set({ guest_image_version: "9.0" });
   expect(await rescan()).toMatchObject({ status: 200, body: { nodes: [{ stale: 1 }] } });
-  expect(await run()).toMatchObject({ status: 409, body: { code: "template_stale_needs_redo" } });
+  expect(await daemon.request("POST", "/v1/resolve", { template_id: templateId })).toMatchObject({
+    status: 409,
+    body: { code: "template_stale_needs_redo" },
+  });
   expect((await daemon.cli(["compat", "matrix"])).stdout).toContain("stale_replicas: 1\n");
 
   guest.set(installed);

@@ -98,9 +98,9 @@ export class Cluster {
     return awaitAgreement("members", async () => (await Promise.all(nodes.map(compare))).flat());
   }
 
-  /** Kills the daemon and its guests. The data folder stays, because the daemon did not make it. */
+  /** Kills the daemon and its guests. */
   powerOff(node: string): Promise<void> {
-    return this.daemon(node).remove();
+    return this.daemon(node).killAll();
   }
 
   async loseDisk(node: string): Promise<void> {

@@ -42,6 +42,8 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   volume?: string;
   timeout: "none" | "fixed" | "idle";
   pausesAtTimeout: boolean;
+  /** It has the restart policy `unless-stopped`. */
+  restarts: boolean;
   maxMemoryMib: number;
   deniedNetwork?: string;
 }

@@ -54,7 +54,7 @@ export class CompatCluster {
       count,
       (index) => [
         ...["--driver", "qemu", "--guest-dir", (guests[index] as TestGuestDir).dir],
-        ...["--session-term", "3", ...flags],
+        ...["--session-term", "3", "--resnapshot-interval", "0s", ...flags],
       ],
       (index) => ({ dataDir: folders[index] }),
     );

@@ -72,6 +72,8 @@ export interface Surroundings {
   readonly seenAt?: string;
 }
 
+const BIND = ["sh", "-ec", 'mount --bind "$0" "$1"; shift; exec "$@"'];
+
 export class TestDaemon {
   readonly dataDir: string;
   readonly #flags: readonly string[];
@@ -83,6 +85,8 @@ export class TestDaemon {
   #agent: Agent | undefined;
   #output = "";
   url = "";
+  /** From its next start on, the daemon sees the second path of each entry at the first. */
+  readonly mounts: Record<string, string> = {};
 
   private constructor(
     dataDir: string,
@@ -156,9 +160,15 @@ export class TestDaemon {
     const began = performance.now();
     const { seenAt = this.dataDir, env = {} } = this.#around;
     const args = ["daemon", "--data-dir", seenAt, "--listen", "127.0.0.1:0"];
-    const own = [process.execPath, this.#main, ...args, ...this.#flags];
-    const bind = ["sh", "-ec", 'mount --bind "$0" "$1"; shift; exec "$@"', this.dataDir, seenAt];
-    const command = seenAt === this.dataDir ? own : [...bind, ...own];
+    const own = [
+      "/usr" in this.mounts ? "/usr/bin/node" : process.execPath,
+      this.#main,
+      ...args,
+      ...this.#flags,
+    ];
+    const mounts = { ...(seenAt !== this.dataDir && { [seenAt]: this.dataDir }), ...this.mounts };
+    const binds = Object.entries(mounts).flatMap(([at, path]) => [...BIND, path, at]);
+    const command = binds.length === 0 ? own : ["unshare", "--mount", ...binds, ...own];
     const inside = this.#namespace === undefined ? [] : ["ip", "netns", "exec", this.#namespace];
     const [program = "", ...rest] = [...inside, ...command];
     const child = spawn(program, rest, {
@@ -228,8 +238,8 @@ export class TestDaemon {
     return { code, milliseconds: performance.now() - began };
   }
 
-  /** Kills the daemon and every guest below its folder, then removes the folder. */
-  async remove(): Promise<void> {
+  /** Kills the daemon and every guest below its folder. */
+  async killAll(): Promise<void> {
     await this.kill();
     await this.#agent?.destroy();
     await waitFor("guests to end", async () => {
@@ -243,6 +253,11 @@ export class TestDaemon {
       }
       return pids.length === 0;
     });
+  }
+
+  /** Like `killAll`, and then removes the folder. */
+  async remove(): Promise<void> {
+    await this.killAll();
     if (this.#around.dataDir === undefined) {
       await rm(this.dataDir, { recursive: true, force: true });
     }

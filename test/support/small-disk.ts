@@ -58,6 +58,10 @@ export class SmallDisk {
     spawnSync("chattr", ["-R", "-f", refuse ? "+i" : "-i", this.path]);
   }
 
+  sync(): void {
+    run("sync", "--file-system", this.path);
+  }
+
   /** Stops the file system as a device error does. Data that was not flushed is lost. */
   fail(): void {
     run("mount", "-o", "remount,abort", this.path);
@@ -67,6 +71,15 @@ export class SmallDisk {
   remount(): void {
     run("umount", this.path);
     run("mount", "-o", "loop", join(this.#folder, "image"), this.path);
+  }
+
+  /** Like `remount`, also if the mount namespace of another test has kept the failed file system. */
+  mountCopy(): void {
+    const image = join(this.#folder, "image");
+    run("umount", "--lazy", this.path);
+    run("cp", "--sparse=always", image, `${image}.new`);
+    run("mv", `${image}.new`, image);
+    run("mount", "-o", "loop", image, this.path);
   }
 
   async remove(): Promise<void> {

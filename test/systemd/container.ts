@@ -73,6 +73,11 @@ export async function prepareContainer(input: {
   };
 }
 
+async function listChildren(pid: number | undefined): Promise<number[]> {
+  const children = await readFile(`/proc/${pid}/task/${pid}/children`, "utf8").catch(() => "");
+  return children.trim().split(" ").map(Number).filter(Boolean);
+}
+
 /** A container that idles at `probe.target`. */
 export class Container {
   readonly #process: ChildProcess;
@@ -83,6 +88,9 @@ export class Container {
   private constructor(process: ChildProcess, remove: () => Promise<void>) {
     this.#process = process;
     this.#remove = remove;
+    for (const stream of [process.stdout, process.stderr]) {
+      stream?.on("data", (bytes: Buffer) => (this.#console += bytes.toString()));
+    }
   }
 
   static async boot(input: Parameters<typeof prepareContainer>[0]): Promise<Container> {
@@ -100,21 +108,23 @@ export class Container {
   }
 
   async #booted(): Promise<void> {
-    const { pid, stdout, stderr } = this.#process;
-    for (const stream of [stdout, stderr]) {
-      stream?.on("data", (bytes: Buffer) => (this.#console += bytes.toString()));
-    }
+    const earlier = this.#leader;
     await waitFor("the container", async () => {
       if (this.#process.exitCode !== null) throw new Error("it ended");
-      const children = await readFile(`/proc/${pid}/task/${pid}/children`, "utf8").catch(() => "");
-      for (const child of children.trim().split(" ").map(Number).filter(Boolean)) {
+      const [nspawn] = await listChildren(this.#process.pid);
+      for (const child of await listChildren(nspawn)) {
         const name = await readFile(`/proc/${child}/comm`, "utf8").catch(() => "");
-        if (name.trim() !== "systemd") continue;
+        if (name.trim() !== "systemd" || child === earlier) continue;
         this.#leader = child;
         return (await this.run("systemctl", ["is-active", "probe.target"])).code === 0;
       }
       return false;
     });
+  }
+
+  async reboot(): Promise<void> {
+    await this.run("systemctl", ["--no-block", "start", "reboot.target"]);
+    await this.#booted();
   }
 
   /** Runs a command in the container as root. */
@@ -141,7 +151,7 @@ export class Container {
     const ended = new Promise((resolve) => this.#process.once("exit", resolve));
     if (this.#process.exitCode === null && this.#process.signalCode === null) {
       if (this.#leader > 0) process.kill(this.#leader, "SIGKILL");
-      else this.#process.kill("SIGKILL");
+      else this.#process.kill("SIGTERM");
       await ended;
     }
     await this.#remove();

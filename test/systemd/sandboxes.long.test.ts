@@ -110,6 +110,24 @@ describe("sandboxes under templatecenter.service", () => {
     60_000,
   );
 
+  test("it is paused at a reboot, and then continues with its memory and its port", async () => {
+    const shell = (script: string) =>
+      container.output("templatecenter", "--data-dir", data, "exec", sandboxId, "sh", "-c", script);
+    await shell("echo kept > /dev/shm/note");
+    await container.reboot();
+    await container.output("sysctl", "-w", "net.ipv4.ping_group_range=1 0");
+    await container.output("systemctl", "start", "templatecenter");
+    await expect.poll(response).toBe(`${text}\n`);
+    expect(await shell("cat /dev/shm/note")).toBe("kept");
+  });
+
+  test("its guests may ping on a host that allows that to no group", async () => {
+    const group = await container.output("id", "-g", "templatecenter");
+    expect(await container.output("sysctl", "-n", "net.ipv4.ping_group_range")).toBe(
+      `${group}\t${group}`,
+    );
+  });
+
   test("a restarted daemon can end it", async () => {
     await cli("sandbox", "delete", sandboxId);
     expect(await sandboxes()).toEqual([]);

@@ -180,7 +180,9 @@ export function scanCompat(replica: Judged, node: Judge | undefined): Evaluated 
 export function adoptedBaseline(
   replica: Judged,
   node: Judge,
-): (Required<PublishedVersions> & { readonly compat_status: "OK" }) | undefined {
+):
+  | (Required<Omit<PublishedVersions, "guest_support">> & { readonly compat_status: "OK" })
+  | undefined {
   if (replica.status !== "READY" || !node.healthy || !hasVersions(node)) return undefined;
   if (storedCompat(replica) === "STALE" || effectiveCompat(replica, node) !== "UNKNOWN") {
     return undefined;

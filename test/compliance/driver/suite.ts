@@ -93,7 +93,8 @@ function describeCore(on: Subject, traits: Traits): void {
   test("is available, and its template is complete and has the driver's versions", async () => {
     const { driver, template } = on;
     expect(await driver.probe()).toMatchObject({ available: true });
-    expect(template).toMatchObject({ driver: driver.name, versions: await driver.versions() });
+    expect(template.driver).toBe(driver.name);
+    expect(await driver.versions()).toMatchObject(template.versions);
     expect(template).not.toHaveProperty("snapshotId");
     expect(await driver.verifySnapshot(template)).toBeUndefined();
     expect(await driver.verifySnapshot(missing())).toBeTypeOf("string");

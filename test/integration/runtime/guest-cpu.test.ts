@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { queryGuestCpu } from "../../../src/daemon/runtime/qemu/guest-cpu.ts";
+import { queryHostCpu } from "../../../src/daemon/runtime/qemu/host-cpu.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { longTest } from "../../support/long.ts";
@@ -14,13 +14,21 @@ beforeAll(() => guestAssets());
 
 describe("the CPU of guests", () => {
   const deps = { program: "qemu-system-x86_64", accelerator: "tcg", clock: realClock } as const;
-  const ask = (cpu: string) => queryGuestCpu({ ...deps, cpu, stateDir: join(work, "cpu") });
+  const ask = (cpu: string) => queryHostCpu({ ...deps, cpu, stateDir: join(work, "cpu") });
 
   test("is described by its model and features, equally each time", async () => {
-    const [first, again, other] = await Promise.all([ask("max"), ask("max"), ask("Nehalem-v1")]);
-    expect(first).toMatch(/^max [0-9a-f]{16}$/);
-    expect(again).toBe(first);
-    expect(other).toMatch(/^Nehalem-v1 [0-9a-f]{16}$/);
+    const [first, again, other] = await Promise.all([
+      ask("max"),
+      ask("max"),
+      ask("Skylake-Server-v1"),
+    ]);
+    expect(first.digest).toMatch(/^max [0-9a-f]{16}$/);
+    expect(again).toEqual(first);
+    expect(first.nested).toEqual(expect.arrayContaining(["svm", "npt"]));
+    expect(first.models.join()).toMatch(/Westmere-v1.*Nehalem-v1.*qemu64-v1/);
+    expect(other.identity).toBe(`GenuineIntel/6/85/4/13/${0x80000008}`);
+    expect(other.missing).toContain("avx512f");
+    expect([...other.features, ...other.offered]).not.toContain("avx512f");
     await expect(ask("none")).rejects.toMatchObject({ code: "driver_unavailable" });
   });
 

@@ -2,7 +2,7 @@
  * A driver, its guests and the servers that they reach, in a network namespace of its own. Takes
  * one call a line from its input, and answers each with a line.
  */
-import { createSocket } from "node:dgram";
+import { createSocket, type RemoteInfo, type Socket } from "node:dgram";
 import { createServer } from "node:http";
 import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
@@ -45,6 +45,8 @@ for (const host of HOSTS) {
   server.listen(80, host);
 }
 
+/** Takes the datagrams of udp-flows.c. */
+createSocket("udp4").bind(9, "198.51.100.7");
 /** Sends without end. */
 createTcpServer((socket) => {
   const timer = setInterval(() => socket.write("more\n"), 20);
@@ -52,7 +54,7 @@ createTcpServer((socket) => {
 }).listen(81, "198.51.100.8");
 
 /** Answers questions for addresses from `DOMAINS`. The header is 12 bytes, the question follows. */
-const names = createSocket("udp4", (question, from) => {
+function answerQuestion(this: Socket, question: Buffer, from: RemoteInfo) {
   const labels: string[] = [];
   let at = 12;
   for (; question[at] !== 0; at += 1 + question[at]!) {
@@ -79,9 +81,10 @@ const names = createSocket("udp4", (question, from) => {
     4,
     ...(address ?? "").split(".").map(Number),
   ];
-  names.send(Buffer.concat([head, Buffer.from(isFound ? answer : [])]), from.port, from.address);
-});
-names.bind(53, "198.51.100.53");
+  this.send(Buffer.concat([head, Buffer.from(isFound ? answer : [])]), from.port, from.address);
+}
+createSocket("udp4", answerQuestion).bind(53, "198.51.100.53");
+createSocket("udp6", answerQuestion).bind(53, "2001:db8::7");
 
 const calls: Calls = {
   async boot(templateId, rules) {

@@ -1,8 +1,9 @@
 /** Real guests with network rules, in a namespace with servers that the test has set up. */
-import { readdirSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { waitFor } from "../../support/daemon.ts";
+import { afterAll, afterEach, beforeAll, describe, expect, test, onTestFinished } from "vitest";
+import { waitFor, processesBelow } from "../../support/daemon.ts";
 import { findFilters, openNetworkLab, type NetworkLab } from "../../support/network-lab.ts";
 
 let lab: NetworkLab;
@@ -47,6 +48,41 @@ describe("a guest", () => {
       ),
     ).toEqual([]);
     expect(await lab.ask("neighbour")).toBe("as built\n");
+  });
+
+  test.each([
+    ["its second name server, while the first is down", ["198.51.100.8", "198.51.100.53"]],
+    ["a name server that has only IPv6", ["2001:db8::7"]],
+  ])("reaches an allowed domain by %s", async (_name, servers) => {
+    const path = join(lab.dir, "resolv.conf");
+    const before = readFileSync(path);
+    onTestFinished(() => writeFileSync(path, before));
+    writeFileSync(path, servers.map((address) => `nameserver ${address}\n`).join(""));
+    await lab.setNode({ mode: "internet", allow: ["*.example.com:80"] });
+    await start("asking", {});
+    await expect.poll(() => reached("asking", ["api.example.com"])).toEqual(["198.51.100.7"]);
+    expect(await reached("asking", ["example.org", "198.51.100.8"])).toEqual([]);
+  });
+
+  test("gets 1,024 UDP ports of the host, and can then still connect and be saved", async () => {
+    await start("busy", {});
+    const [pid] = await processesBelow(join(lab.dir, "sandboxes"));
+    const countPorts = () => readFileSync(`/proc/${pid}/net/udp`, "utf8").split("\n").length;
+    const before = countPorts();
+    const program = join(lab.dir, "udp-flows");
+    execFileSync("musl-gcc", [
+      "-static",
+      "-Os",
+      "-s",
+      "-o",
+      program,
+      join(import.meta.dirname, "udp-flows.c"),
+    ]);
+    const install = `echo ${readFileSync(program, "base64")} | busybox base64 -d > /flows; busybox chmod +x /flows`;
+    expect(await lab.run("busy", `${install}; /flows`)).toEqual({ code: 0, text: "" });
+    expect(await reached("busy", SERVERS)).toEqual(SERVERS);
+    expect(countPorts()).toBe(before + 1_024);
+    await lab.snapshot("busy", "of-busy");
   });
 
   test("on a node with internet resolves names, and reaches the listed domains", async () => {

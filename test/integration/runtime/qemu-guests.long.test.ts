@@ -40,7 +40,7 @@ describe("a template's boot", () => {
   });
 
   test("records the versions that memory snapshots depend on", async () => {
-    expect(on.template.versions).toEqual(await on.driver.versions());
+    expect(await on.driver.versions()).toMatchObject(on.template.versions);
     expect(on.template.versions).toMatchObject({
       guest_image_version: expect.stringMatching(/^1\.0\.0\+[0-9a-f]{12}$/),
       agent_version: expect.stringMatching(/^1\.2\.0\+[0-9a-f]{8}$/),

@@ -1,5 +1,6 @@
 /** What happens to one node: a killed daemon, a reboot, maintenance, and the loss of its disk. */
 import type { NodeContents, SandboxInfo, VolumeInfo } from "../../../src/domain/index.ts";
+import { shutDown } from "../../support/host.ts";
 import { expectRefusal } from "../client.ts";
 import { awaitAgreement, Finding } from "../finding.ts";
 import {
@@ -58,13 +59,20 @@ async function awaitSleepers({ cluster, model }: Runner, node: string): Promise<
   }
 }
 
-const reboot: Work = async (runner, node) => {
+const cutPower: Work = async (runner, node) => {
   await awaitSleepers(runner, node);
   await runner.cluster.powerOff(node);
   for (const sandbox of listOn(runner.model.sandboxes, node)) {
-    if (isRunning(sandbox) && !fallsAsleep(sandbox)) stopGuest(sandbox);
+    if (!isRunning(sandbox) || fallsAsleep(sandbox)) continue;
+    stopGuest(sandbox);
+    if (sandbox.restarts) sandbox.status = "RUNNING";
   }
   await runner.cluster.restart(node);
+};
+
+const reboot: Work = async ({ cluster }, node) => {
+  await shutDown(cluster.daemon(node));
+  await cluster.restart(node);
 };
 
 /** Waits until the node's sandboxes and volumes are on other nodes, which the cluster chooses. */
@@ -200,6 +208,7 @@ export const NODE_OPERATIONS = [
     const { addresses } = await cluster.api(node).get<{ addresses: string[] }>("/v1/cluster");
     await cluster.api(member).send(CONNECT, { body: { address: addresses[0] } });
   }),
+  define("cut the power", 4, [], cutPower),
   define("reboot", 4, [], reboot),
   define("drain", 2, [DRAIN], drain),
   define("leave and join", 1, [LEAVE], leaveAndJoin),

@@ -14,6 +14,7 @@ import {
   OWNERS,
   qualify,
   SHORT_SLEEP_S,
+  EMPTY,
   type Model,
   type Source,
 } from "../model.ts";
@@ -53,7 +54,12 @@ function readStarted(api: Api, route: string, results: readonly Started[]) {
 }
 
 /** The options that only /v1 has. All projects use the same few names. */
-function chooseOptions({ dice, route }: Context, source: Source, hasVolume: boolean) {
+function chooseOptions(
+  { dice, route }: Context,
+  source: Source,
+  caller: string,
+  hasVolume: boolean,
+) {
   const sometimes = <Value>(value: Value, oneIn: number) =>
     dice.below(oneIn) === 0 && !isSdkRoute(route) ? value : undefined;
   const isAnywhere = source.kind === "template" && !hasVolume;
@@ -63,6 +69,10 @@ function chooseOptions({ dice, route }: Context, source: Source, hasVolume: bool
     durable: sometimes(true, 2),
     sleep_after_s: sometimes(SHORT_SLEEP_S, 4),
     on_timeout: sometimes("pause", 2),
+    boot: sometimes(source.kind === "snapshot", 3),
+    disk_sync: sometimes(false, 4),
+    // Under a quota, the model could not tell which of several sandboxes run again.
+    restart: sometimes(caller === OPERATOR ? "unless-stopped" : undefined, 2),
     max_memory: sometimes(source.isOnDemand ? "512Mi" : undefined, 2),
     ...(source.needsSize && { cpus: 1, memory: `${source.memoryMib}Mi` }),
   };
@@ -77,7 +87,7 @@ function planStart(context: Context): Action<SandboxInfo[]> | undefined {
   const own = Object.values(model.volumes).filter(({ project }) => project === caller);
   const volume = source.kind === "template" && dice.below(2) === 0 ? dice.pick(own) : undefined;
   const mounts = volume && [{ name: volume.name, path: VOLUME_PATH }];
-  const options = chooseOptions(context, source, volume !== undefined);
+  const options = chooseOptions(context, source, caller, volume !== undefined);
   const count = route === BATCH && !volume ? chooseCount(context, caller) : 1;
   const keys = [newKey, `${newKey}-2`].slice(0, count);
   const body = isSdkRoute(route)
@@ -118,6 +128,8 @@ function planStart(context: Context): Action<SandboxInfo[]> | undefined {
         const { sandbox_id: id, node_id, max_memory_mib } = started[index]!;
         now.sandboxes[key] = {
           ...copyGuestState(current),
+          ...(options.boot && { memory: [EMPTY] }),
+          restarts: options.restart !== undefined,
           key,
           id,
           project: caller,

@@ -51,7 +51,9 @@ export class SandboxAdmission {
     // that it has, in order to delete files in them.
     const disk = info.status === "STARTING" ? [restingHolding(info, 0)] : [];
     const demand = { holdings: [...all.map(runningHolding), ...disk], starts: all.length };
-    const claim = (await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
+    // Without its host's reboot, the sandbox would have kept running whatever the quota is now.
+    const isExempt = info.shutdown_pause !== undefined;
+    const claim = (isExempt ? undefined : await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
     const reservation = await memory
       .reserve(sizedBase(info), all.length)
       .catch((error: unknown) => {

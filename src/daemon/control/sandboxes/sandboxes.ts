@@ -6,6 +6,7 @@ import {
   timestampNow,
   withStopNote,
   hasRestartPolicy,
+  isAppError,
   type DiskUser,
   type LogPart,
   type SandboxInfo,

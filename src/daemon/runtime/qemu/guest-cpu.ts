@@ -4,7 +4,7 @@
  */
 import { formatCpuFeatures, parseCpuFeatures } from "../../../domain/index.ts";
 import type { Accelerator } from "./command.ts";
-import type { HostCpu } from "./host-cpu.ts";
+import { IDENTITY_NUMBERS, type HostCpu } from "./host-cpu.ts";
 
 /** A snapshot's record has no longer versions. Guests do not get the features that do not fit. */
 const MAX_VERSION_LENGTH = 256;
@@ -49,7 +49,7 @@ export function findModelProblem(
  */
 export function toCpuArgument(
   model: string,
-  { cpu_identity: identity, cpu_features }: Partial<GuestCpu>,
+  { cpu_identity, cpu_features }: Partial<GuestCpu>,
   host: HostCpu,
   accelerator: Accelerator,
 ): string {
@@ -62,10 +62,11 @@ export function toCpuArgument(
   // QEMU drops the many parts of vmx together with vmx.
   const isImplied = (name: string) => name.startsWith("vmx-") && !wanted.has("vmx");
   const removed = [...present].filter((name) => !wanted.has(name) && !isImplied(name));
-  const [, family, number, stepping] = /\/(\d+)\/(\d+)\/(\d+)$/.exec(identity ?? "") ?? [];
+  const [_vendor, ...numbers] = (cpu_identity ?? host.identity).split("/");
   return [
     model,
-    ...(family === undefined ? [] : [`family=${family},model=${number},stepping=${stepping}`]),
+    // The identity may come from a bundle, and must not add other options.
+    ...IDENTITY_NUMBERS.map((name, at) => `${name}=${Number(numbers[at])}`),
     ...added.map((name) => `${name}=on`),
     ...removed.map((name) => `${name}=off`),
     // Otherwise QEMU drops a missing feature with only a warning.

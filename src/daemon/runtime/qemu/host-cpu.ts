@@ -10,7 +10,12 @@ import { VM_FDS, machineArguments, type Accelerator } from "./command.ts";
 import { Qmp } from "./qmp.ts";
 import { spawnVm } from "./vm-process.ts";
 
-const IDENTITY = ["vendor", "family", "model", "stepping"];
+const DIGESTED = ["vendor", "family", "model", "stepping"];
+/**
+ * The properties that follow the vendor in `identity`. The last two are the highest CPUID leaves.
+ * QEMU would lower those without svm, and glibc aborts when it finds no description of the caches.
+ */
+export const IDENTITY_NUMBERS = ["family", "model", "stepping", "level", "xlevel"];
 /** A host that has just booted may be very busy. */
 const QUERY_TIMEOUT_MS = 60_000;
 
@@ -18,7 +23,7 @@ const names = z.array(z.string());
 export const hostCpuSchema = z.object({
   /** The setting `guest_cpu`. */
   model: z.string(),
-  /** VENDOR/FAMILY/MODEL/STEPPING of that model. */
+  /** That model's vendor and `IDENTITY_NUMBERS`, separated by slashes. */
   identity: z.string(),
   /** The model's features that this host has, and those that it lacks. */
   features: names,
@@ -119,10 +124,12 @@ async function describeHost(query: Query, model: string): Promise<HostCpu> {
     listEnabled(await expandModel(query, "max")),
     ...models.map((one) => one.features),
   ];
-  const described = JSON.stringify([IDENTITY.map((name) => properties[name]), requested]);
+  const described = JSON.stringify([DIGESTED.map((name) => properties[name]), requested]);
   return {
     model,
-    identity: (await Promise.all(IDENTITY.map(read<string | number>))).join("/"),
+    identity: (await Promise.all(["vendor", ...IDENTITY_NUMBERS].map(read<string | number>))).join(
+      "/",
+    ),
     features,
     missing: requested.filter((name) => unavailable.includes(name)),
     nested: requested.filter((name) => withoutNesting[name] !== true),

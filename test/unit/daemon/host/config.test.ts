@@ -69,7 +69,7 @@ describe("the source of a value", () => {
       artifact_grace_ms: 3_600_000,
       on_demand_repair_after_ms: 300_000,
       durable_repair_after_ms: 300_000,
-      resnapshot_interval_ms: 0,
+      resnapshot_interval_ms: 1_000,
       retention_unused_ttl_ms: 0,
       allowed_hosts: [],
     });

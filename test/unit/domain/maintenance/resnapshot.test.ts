@@ -29,6 +29,7 @@ interface World {
   /** `node/template` → its replica. */
   replicas: Record<string, ReplicaStatus>;
   jobs: JobRecord[];
+  usedAt?: Record<string, string>;
   now: number;
 }
 
@@ -73,6 +74,7 @@ const createSight = (one: World): ResnapshotSight => ({
   replica: (nodeId, templateId) => one.replicas[`${nodeId}/${templateId}`],
   job: (requestId) => one.jobs.find(({ request_id }) => request_id === requestId),
   hasActiveJob: (id) => one.jobs.some((job) => job.template_id === id && job.status === "RUNNING"),
+  lastUsedAt: (id) => one.usedAt?.[id] ?? "",
   now: one.now,
 });
 const step = (one: World, record?: ResnapshotRecord) => resnapshotStep(record, createSight(one));
@@ -97,6 +99,11 @@ const redo = (change: Partial<JobRecord>): JobRecord => ({
 });
 
 describe("the next replica", () => {
+  test("is that of the template that was used last", () => {
+    expect(step(world({ usedAt: { t2: at() } }))).toMatchObject({ template_id: "t2" });
+    expect(step(world({ usedAt: { t1: at(1), t2: at() } }))).toMatchObject({ template_id: "t1" });
+  });
+
   test("is chosen node by node, then template by template, one at a time", () => {
     const taken = next(world());
     expect(taken).toEqual(running);

@@ -74,6 +74,19 @@ describe("receivers of a delivery, and the node that carries it out", () => {
     expect(deliverSnapshotSchema.safeParse({ nodes: "all" }).success).toBe(false);
   });
 
+  it("a node that can only boot the disk gets it on request, or when no node runs the memory", () => {
+    const updated = {
+      versions_extra: { machine: "other" },
+      driver_capabilities: ["transfer", "boot_snapshot"],
+    };
+    const nodes = [node("b"), node("c", updated)];
+    expect(rejection({ nodes })).toMatchObject({ message: expect.stringContaining("with --boot") });
+    expect(rejection({ nodes, isForBoot: true })).toMatchObject({ targets: ["c"] });
+    expect(rejection({ nodes: [node("b", updated), node("c", updated)] })).toMatchObject({
+      targets: ["c"],
+    });
+  });
+
   it("a delivery to all nodes skips those that cannot have it, with the reason", () => {
     const nodes = [
       node("a"),

@@ -26,13 +26,19 @@ async function withBase() {
   };
   const hypervisor = {
     format,
-    launcher: async () => ({ accelerator: "tcg", boot }),
+    launcher: async () => ({
+      accelerator: "tcg",
+      boot,
+      bootVersions: ({ versions }: { versions: object }) => ({
+        ...versions,
+        extra: { qemu: host.qemu },
+      }),
+    }),
     assets: async () => ({
       kernel: "/guest/vmlinuz",
       versions: { guest_image_version: host.guest, agent_version: host.agent },
       record: {},
     }),
-    snapshotVersions: (booted: object) => ({ ...booted, extra: { qemu: host.qemu } }),
   } as unknown as Hypervisor;
   const clock = { ...manualClock(realClock.now()), sleep: () => Promise.resolve() };
   const { signal } = new AbortController();

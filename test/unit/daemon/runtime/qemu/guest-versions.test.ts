@@ -1,0 +1,126 @@
+/** Hosts with KVM and unlike processors, from QEMU's answers to the command line and to compat. */
+import { expect, it } from "vitest";
+import { GuestVersions } from "../../../../../src/daemon/runtime/qemu/guest-versions.ts";
+import type { HostCpu } from "../../../../../src/daemon/runtime/qemu/host-cpu.ts";
+import {
+  formatCpuFeatures,
+  groupByGuests,
+  misfit,
+  parseCpuFeatures,
+} from "../../../../../src/domain/index.ts";
+import { aNode } from "../../../../support/fake-http-service.ts";
+
+const NESTED = ["vmx", "vmx-ept"];
+
+function host(
+  more: string[] = [],
+  changed: Partial<HostCpu> = {},
+  qemuVersion = "7.2.22",
+  isNested = false,
+) {
+  const features = ["lm", "avx2", ...NESTED, ...more];
+  const cpu = {
+    model: "max",
+    identity: "GenuineIntel/6/85/7/13/8",
+    features,
+    offered: features,
+    missing: [],
+    nested: NESTED,
+    models: ["Haswell-v4"],
+    digest: `max ${features.join("")}`,
+    ...changed,
+  };
+  const chosen = { accelerator: "kvm", tscKhz: undefined, detail: "", hasKvm: true, cpu } as const;
+  return new GuestVersions({ qemuVersion, cpuinfo: "" }, chosen, isNested);
+}
+const toNode = (one: GuestVersions, node_id = "a", unloadable_qemu: string[] = []) =>
+  aNode({
+    node_id,
+    driver: "qemu",
+    versions_extra: one.published,
+    guest_support: { ...one.support, unloadable_qemu },
+  });
+const judge = (versions_extra: Record<string, string>, node: ReturnType<typeof toNode>) =>
+  misfit({ ...node, versions_extra }, node);
+
+it("boots with enforce, and with nested virtualisation only on request", () => {
+  const toArgument = (one: GuestVersions) => one.toCpuArgument("max", one.ofBoot);
+  expect(toArgument(host())).toBe(
+    "max,family=6,model=85,stepping=7,level=13,xlevel=8,vmx=off,enforce=on",
+  );
+  expect(toArgument(host([], {}, "7.2.22", true))).not.toContain("vmx");
+});
+
+it("gives a guest exactly its processor on a host that has more", () => {
+  const [{ ofBoot }, newer] = [
+    host(),
+    host(["gds-no", "future"], { identity: "GenuineIntel/6/143/8/32/8" }, "10.0.2"),
+  ];
+  expect(judge(ofBoot, toNode(newer))).toBeUndefined();
+  const running = newer.ofRestore(ofBoot, "max");
+  expect(running).toMatchObject({ qemu_version: "10.0.2", cpu_features: ofBoot["cpu_features"] });
+  expect(newer.toCpuArgument("max", running)).toBe(
+    "max,family=6,model=85,stepping=7,level=13,xlevel=8,vmx=off,gds-no=off,future=off,enforce=on",
+  );
+  expect(newer.toCpuArgument("Haswell-v4", ofBoot)).toContain("avx2=on,lm=on,vmx=off,gds-no=off");
+});
+
+it.each([
+  [host(["avx512f", "future"]), "it needs the processor features avx512f, future"],
+  [
+    host([], { identity: "AuthenticAMD/25/1/1/16/33" }),
+    "it needs a processor of AuthenticAMD instead of GenuineIntel",
+  ],
+])("refuses a guest by what the host lacks: %#", ({ ofBoot }, reason) => {
+  expect(judge(ofBoot, toNode(host()))).toBe(reason);
+  expect(() => host().assertFits(ofBoot)).toThrow(reason);
+});
+
+it("refuses another release of QEMU only after a failed trial, or on a node of 0.2.0", () => {
+  const [{ ofBoot }, newer] = [host(), host([], {}, "10.0.2")];
+  expect(judge(ofBoot, toNode(newer, "a", ["7.2"]))).toContain("QEMU 10.0.2 cannot load");
+  expect(judge(ofBoot, { ...toNode(newer), guest_support: undefined })).toContain("7.2.22 instead");
+});
+
+it("boots no guest with a named model of which the host lacks a feature", () => {
+  expect(host([], { model: "Skylake-Server", missing: ["avx512f"] }).bootProblem).toBe(
+    "this host lacks avx512f of guest_cpu Skylake-Server: choose another model, such as Haswell-v4",
+  );
+  const filtered = host([], { missing: ["intel-pt"] });
+  expect(filtered.bootProblem).toBeUndefined();
+  expect(filtered.toCpuArgument("max", filtered.ofBoot)).toContain("intel-pt=off");
+});
+
+it("judges a guest of 0.2.0 by its digest, and records its features at its next restore", () => {
+  const { cpu_features: _features, cpu_identity: _identity, ...legacy } = host().ofBoot;
+  expect(judge(legacy, toNode(host([], {}, "7.2.23")))).toBeUndefined();
+  expect(judge(legacy, toNode(host(["gds-no"])))).toContain("guest_cpu");
+  const running = host().ofRestore(legacy, "max");
+  expect(parseCpuFeatures(running["cpu_features"]!)).toContain("vmx");
+  expect(judge(running, toNode(host(["gds-no"])))).toBeUndefined();
+});
+
+it("keeps the text of a set of features stable, and short enough for a record", () => {
+  expect(formatCpuFeatures(["abm", "future", "3dnow"])).toBe("9 future");
+  expect(formatCpuFeatures(["zero-fcs-fds"])).toBe(`2${"0".repeat(97)}`);
+  const many = host(Array.from({ length: 50 }, (_, index) => `future-${index}`));
+  expect(many.ofBoot["cpu_features"]!.length).toBeLessThanOrEqual(256);
+  expect(many.toCpuArgument("max", many.ofBoot)).toContain("future-49=off");
+  expect(() => host().assertFits({ cpu_features: "x,vmx=on" })).toThrow("it needs");
+});
+
+it("groups nodes by the guests that they can take, and finds the best common model", () => {
+  const newer = host(["avx512f"], { models: ["Skylake-Server-v4", "Haswell-v4"] });
+  expect(
+    groupByGuests([toNode(newer, "c"), toNode(host(), "a"), toNode(host([], {}, "7.2.23"), "b")]),
+  ).toEqual({
+    groups: [
+      { nodes: ["a", "b"], refused_by: [] },
+      {
+        nodes: ["c"],
+        refused_by: [{ nodes: ["a", "b"], reason: "it needs the processor feature avx512f" }],
+      },
+    ],
+    best_guest_cpu: "Haswell-v4",
+  });
+});
