@@ -90,6 +90,20 @@ longTest("a guest that has lost output at a hang-up can be saved again and again
   expect(await shell(on.driver, "grandchild", "echo up")).toBe("up\n");
 });
 
+longTest(
+  "a guest that lost its daemon while it was suspended with a full socket responds again",
+  async () => {
+    const { vm, qmp, untilPort } = await startStreaming("orphan");
+    vi.spyOn(vm.process.agent.pause(), "resume").mockReturnThis();
+    await untilPort("throttle on");
+    await qmp.execute("stop");
+    vm.process.agent.destroy();
+    await qmp.execute("cont");
+    expect(await shell(on.driver, "orphan", "echo up")).toBe("up\n");
+    await fork(on, "orphan", "heir");
+  },
+);
+
 const LOADS = [
   "cat /dev/hwrng",
   "cat /dev/zero > /dev/console",

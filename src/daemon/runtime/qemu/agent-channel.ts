@@ -14,11 +14,16 @@ import type { Qmp } from "./qmp.ts";
  * @param isSaving a new socket would let input reach a suspended guest, so none is made in a save
  */
 export async function connectAgent(
-  qmp: Pick<Qmp, "execute">,
+  qmp: Pick<Qmp, "execute" | "monitor">,
   vmDir: string,
   isSaving: () => boolean,
 ): Promise<Duplex> {
   const path = join(vmDir, VM_FILES.agent);
+  // If a full socket is closed while the guest is suspended, QEMU blocks the guest's output until
+  // the next hang-up. The connection below reports a QEMU or a socket that does not respond.
+  if (await isOutputBlocked(qmp).catch(() => false)) {
+    (await connectUnix(path).catch(() => undefined))?.destroy();
+  }
   // Reuse an existing socket: if QEMU replaced it, it would remove the new socket together with the
   // old.
   const there = await connectUnix(path, { largeReads: true }).catch((error: unknown) => {
@@ -41,11 +46,15 @@ export async function connectAgent(
 }
 
 /** Returns QEMU's text about the port, which includes `guest on, host on, throttle off`. */
-export async function describeAgentPort(qmp: Pick<Qmp, "monitor">): Promise<string> {
+async function describeAgentPort(qmp: Pick<Qmp, "monitor">): Promise<string> {
   const tree = await qmp.monitor("info qtree");
   const [, port = ""] = tree.split(`name = "${AGENT_PORT}"`);
   return port.slice(0, 400);
 }
+
+/** Whether QEMU holds the agent's output back, because the socket was full. */
+export const isOutputBlocked = async (qmp: Pick<Qmp, "monitor">): Promise<boolean> =>
+  /\bthrottle on\b/.test(await describeAgentPort(qmp));
 
 /** Whether a program in the guest has opened the agent's port. */
 export const isAgentListening = async (qmp: Pick<Qmp, "monitor">): Promise<boolean> =>

@@ -9,7 +9,7 @@
  * stopped guest adds nothing to that queue, so it is enough to wait until the queue is empty.
  */
 import { AppError, type Clock } from "../../../domain/index.ts";
-import { describeAgentPort } from "./agent-channel.ts";
+import { isOutputBlocked } from "./agent-channel.ts";
 import type { Qmp } from "./qmp.ts";
 
 /** The output queue of serial port 1. Port 0 and the control channel have two queues each. */
@@ -34,7 +34,7 @@ export async function suspendGuest(qmp: Qmp, clock: Clock): Promise<void> {
       const what = `QEMU did not send the guest's output within ${DRAIN_MS / 1_000} s`;
       throw new AppError("driver_unavailable", what);
     }
-    const isBlocked = /\bthrottle on\b/.test(await describeAgentPort(qmp));
+    const isBlocked = await isOutputBlocked(qmp);
     const sent = queue["used-idx"];
     await clock.sleep(1);
     queue = await readQueue();
