@@ -80,6 +80,8 @@ async function operations() {
   done("sleep, and a wake by a port");
 
   const { pid } = await start(id, "sb-nap");
+  assert.match(readFileSync(`/proc/${pid}/cmdline`, "utf8"), /,enforce=on\0/);
+  assert.doesNotMatch(await shell("cat /proc/cpuinfo"), /\bsvm\b/);
   const ownKib = () =>
     Number(/^Anonymous:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, "utf8"))[1]);
   await shell("busybox dd if=/dev/zero of=/dev/shm/big bs=1M count=30");

@@ -29,6 +29,7 @@ export * from "./image/local-image.ts";
 export * from "./cluster/reach.ts";
 export * from "./image/packages.ts";
 export * from "./guest/capabilities.ts";
+export * from "./guest/guest-groups-text.ts";
 export * from "./guest/network-text.ts";
 export * from "./guest/limits-text.ts";
 export * from "./guest/probe-defaults.ts";

@@ -80,6 +80,7 @@ export * from "./guest/end-reason.ts";
 export * from "./guest/cpu-features.ts";
 export * from "./guest/frozen.ts";
 export * from "./guest/guest-groups.ts";
+export * from "./guest/guest-groups-text.ts";
 export * from "./guest/machine-compat.ts";
 export type * from "./guest/guest-access.ts";
 export * from "./guest/links.ts";

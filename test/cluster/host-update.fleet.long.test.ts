@@ -5,7 +5,7 @@ import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { openRoot } from "../../scripts/lib/debian-root.mjs";
-import type { TestDaemon } from "../support/daemon.ts";
+import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { runShell } from "../support/guest-shell.ts";
 import { bootHost, expectQemu, QEMU, readQemuVersion, shutDown } from "../support/host.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
@@ -37,9 +37,13 @@ async function awaitNode(node_id: string, fields: object): Promise<void> {
   }
 }
 
-async function updateHost(name: keyof typeof nodes): Promise<void> {
+async function updateHost(
+  name: keyof typeof nodes,
+  whileDown?: () => Promise<void>,
+): Promise<void> {
   const [node, qemu_version] = [nodes[name], readQemuVersion(DEBIAN_13)];
   await shutDown(node);
+  await whileDown?.();
   for (const path of ["/etc/ld.so.cache", "/usr"]) node.mounts[path] = join(DEBIAN_13, path);
   await expectQemu(node, qemu_version);
   await bootHost(node, dir);
@@ -71,7 +75,10 @@ beforeAll(async () => {
     }
     await cli(node, `sandbox pause paused-${name}`);
     snapshots.set(`running-${name}`, await takeSnapshot(`running-${name}`));
-    await expect.poll(() => get(`sleeping-${name}`)).toHaveProperty("asleep_since");
+    await waitFor(
+      "a sandbox to sleep",
+      async () => (await get(`sleeping-${name}`))["asleep_since"],
+    );
   }
 }, 1_200_000);
 afterAll(async () => {
@@ -99,9 +106,12 @@ it("boots a disk on any node, whichever QEMU has saved its memory", async () => 
   await cli(nodes.a, "rm -f newer older");
 });
 
-it("empties the last node, whose sandboxes have only updated nodes to go to", async () => {
+it("continues a durable sandbox elsewhere while the second node reboots", async () => {
   await cli(nodes.b, "cluster drain b");
-  await updateHost("b");
+  await updateHost("b", () => expect.poll(() => readNotes("durable-b")).toBe(toNotes("durable-b")));
+});
+
+it("empties the last node, whose sandboxes have only updated nodes to go to", async () => {
   await cli(nodes.c, "cluster drain c --move");
   await expect.poll(() => nodes.c.items("/v1/sandboxes")).toEqual([]);
   await updateHost("c");

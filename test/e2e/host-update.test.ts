@@ -66,6 +66,19 @@ it("continues sandboxes and snapshots after a reboot into QEMU's next patch leve
   });
 });
 
+longTest("keeps the disk of a sandbox whose memory cannot be saved at a shutdown", async () => {
+  await runShell(daemon, "work", "echo unsynced >> /note");
+  await rm(join(daemon.dataDir, "sandboxes/work/origin-state"));
+  await shutDown(daemon);
+  await bootHost(daemon, dir);
+  await expect.poll(() => get("work")).not.toHaveProperty("shutdown_pause");
+  expect(await cli(daemon, "sandbox info work")).toMatch(
+    /PAUSED[^]*its memory was not saved.*origin-state/,
+  );
+  await cli(daemon, "sandbox resume work");
+  expect(await readNotes("work")).toBe("disk\nunsynced\n");
+});
+
 longTest("names a feature that the host has lost, and boots every disk", async () => {
   await run({ template_id: snapshot, sandbox_id: "sleeper", sleep_after_s: 1 });
   await run({ template_id: snapshot, sandbox_id: "service", restart: "always" });
@@ -93,9 +106,10 @@ longTest("names a feature that the host has lost, and boots every disk", async (
   expect(await readNotes("work")).toBe("disk\nunsynced\n");
   expect(await runShell(daemon, "work", "cat /proc/cpuinfo")).not.toMatch(/\baes\b/);
 
-  expect((await daemon.cli(["sandbox", "run", snapshot])).stderr).toContain(
-    `sandbox run ${snapshot} --boot`,
+  expect((await daemon.cli(["sandbox", "run", snapshot])).stderr).toMatch(
+    new RegExp(`feature aes\n.*sandbox run ${snapshot} --boot`),
   );
+  expect(await cli(daemon, "compat matrix")).toContain("+aes");
   await cli(daemon, `sandbox run ${snapshot} --boot --id booted`);
   await expect.poll(() => get("service")).toMatchObject({ status: "RUNNING" });
   for (const id of ["sleeper", "booted", "service"]) expect(await readNotes(id)).toBe("disk\n");

@@ -3,6 +3,7 @@
  * a hypervisor that loads it and the processor's features, and talks to the agent it was saved with.
  */
 import type { GuestSupport } from "../node/guest-support.ts";
+import { listMissingFeatures } from "./cpu-features.ts";
 import { findMachineNeed } from "./machine-compat.ts";
 
 export const COMPAT_STATUSES = ["OK", "STALE", "UNKNOWN", "MISSING"] as const;
@@ -105,6 +106,12 @@ export function evaluateCompat(
   return isUnknown ? "UNKNOWN" : "OK";
 }
 
+/** Names the features of a set that the other set lacks, because nobody can read a set's text. */
+const listSurplus = (own: string, other: string): string =>
+  listMissingFeatures(own, other)
+    .map((name) => `+${name}`)
+    .join(" ") || "common";
+
 /** Lists the differences between both sides, for an operator; empty when there are none. */
 export function versionDeltas(
   bound: PublishedVersions,
@@ -126,12 +133,12 @@ export function versionDeltas(
   const was = bound.versions_extra ?? {};
   const is = current?.versions_extra ?? {};
   for (const name of Object.keys({ ...was, ...is }).sort()) {
-    compare(
-      name,
-      isStrict && findExtraNeed(name, bound, current) !== undefined,
-      was[name],
-      is[name],
-    );
+    const isCompared = isStrict && findExtraNeed(name, bound, current) !== undefined;
+    if (name !== "cpu_features" || !current?.guest_support)
+      compare(name, isCompared, was[name], is[name]);
+    else if (was[name] !== undefined && is[name] !== undefined) {
+      compare(name, isCompared, listSurplus(was[name], is[name]), listSurplus(is[name], was[name]));
+    }
   }
   return deltas;
 }

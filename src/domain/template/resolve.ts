@@ -5,6 +5,7 @@
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import { effectiveCompat } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
+import { misfit } from "../guest/frozen.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 import { replicaState } from "./replica.ts";
@@ -119,7 +120,7 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
   if (chosen !== undefined) return chosen;
   const isStaleHere = input.start !== undefined && stale.includes(preferredNodeId ?? "");
   if (isStaleHere || (usable.length === 0 && stale.length > 0))
-    throw staleError(template, stale.sort());
+    throw staleError(input, stale.sort());
   if (!preferredNodeId && usable.length > 0) {
     const drained = usable.map(({ node_id }) => node_id).sort();
     const text = `template ${template.template_id} is ready only on drained nodes: ${drained.join(", ")}`;
@@ -136,9 +137,13 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
 export const bootHint = (id: string): string =>
   `start it from its disk, without its memory: templatecenter sandbox run ${id} --boot`;
 
-function staleError(template: TemplateRecord, nodes: readonly string[]): AppError {
+function staleError(input: ResolveInput, nodes: readonly string[]): AppError {
+  const { template, replicas } = input;
   const { kind, template_id } = template;
-  const rest = kind === "snapshot" ? ", where its memory cannot run" : " and needs redo";
+  const node = input.nodes.get(nodes[0] ?? "");
+  const replica = replicas.find(({ node_id }) => node_id === nodes[0]);
+  const reason = node && misfit({ ...replica, driver: node.driver }, node);
+  const rest = kind === "snapshot" ? `: ${reason ?? "its memory cannot run"}` : " and needs redo";
   const what = `${kind} ${template_id} is stale on nodes [${nodes.join(", ")}]${rest}`;
   const meta = { template_id, nodes, ...(!isOfImage(template) && { hint: bootHint(template_id) }) };
   return new AppError("template_stale_needs_redo", what, { meta });

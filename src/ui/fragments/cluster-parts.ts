@@ -4,6 +4,7 @@
  */
 import {
   differingOn,
+  guestGroupTexts,
   type ClusterView,
   type MemberView,
   type SwarmView,
@@ -46,6 +47,7 @@ export const quorumCard = (view: ClusterView): Html =>
         `${view.quorum.number}${view.quorum.changing ? ", voters are being changed" : ""}`,
       ],
       ["Cluster", view.cluster_id === "" ? undefined : copyable(view.cluster_id)],
+      ["Guests", guestGroupTexts(view).map(sentence).join(" ") || undefined],
       ["Problems", view.warnings.length === 0 ? undefined : warningList(view)],
       ["State here", html`<code title="${view.state_hash}">${view.state_hash.slice(0, 12)}</code>`],
     ])}

@@ -38,7 +38,7 @@ export const compatSentence = (summary: Summary): string => {
     return "No replica is stale. Every template can start on the nodes where it is ready.";
   return (
     `${staleText(summary)} ${stale === 1 ? "has" : "have"} stale replicas: ` +
-    `${stale_replicas} on ${count(affected_nodes, "node")}. No sandbox can start from them.`
+    `${stale_replicas} on ${count(affected_nodes, "node")}. Their memory cannot run there.`
   );
 };
 

@@ -102,6 +102,14 @@ const pause = defineAction({
   },
 });
 
+const memoryField = html`<div class="field">
+  <label for="box-memory">Its memory</label
+  ><select id="box-memory" name="memory">
+    <option value="keep">Keep it</option>
+    <option value="drop">Drop it, and boot from the disk</option>
+  </select>
+</div>`;
+
 const resume = defineAction({
   name: "resume",
   role: "use",
@@ -114,10 +122,12 @@ const resume = defineAction({
     effects: ["It continues where it was paused. Its timeout starts again."],
     verb: "Resume",
     command: commandLines.sandboxAction("resume", box.sandbox_id),
+    fields: memoryField,
     ...needs(box, "PAUSED", "paused"),
   }),
-  run: async (call, _form, id) => {
-    await call({ method: "POST", path: "/resume", body: "{}" });
+  run: async (call, form, id) => {
+    const body = JSON.stringify(form["memory"] === "drop" ? { boot: true } : {});
+    await call({ method: "POST", path: "/resume", body });
     return { path: sandboxPath(id), notice: "sandbox-resumed" };
   },
 });

@@ -6,6 +6,7 @@ import {
   knownStatus,
   parseUpgrade,
   upgradeQuerySchema,
+  withoutFields,
 } from "../../domain/index.ts";
 import type { Services, TemplateCompatRow } from "../../domain/index.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
@@ -125,7 +126,7 @@ const readUpgrade = (c: UiContext): UpgradeForm => {
 
 function currentVersions(services: Services): UpgradeForm {
   const node = services.nodes.get("self");
-  const extra = Object.entries(node.versions_extra ?? {}).map(
+  const extra = Object.entries(withoutFields(node.versions_extra ?? {}, "cpu_features")).map(
     ([name, value]) => `${name}=${value}`,
   );
   return {

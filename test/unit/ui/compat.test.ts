@@ -33,7 +33,7 @@ describe("the texts", () => {
 
   test("summarise the whole matrix", () => {
     expect(compatSentence(compat.matrix().summary)).toBe(
-      "2 templates and 1 snapshot have stale replicas: 3 on 2 nodes. No sandbox can start from them.",
+      "2 templates and 1 snapshot have stale replicas: 3 on 2 nodes. Their memory cannot run there.",
     );
     const calm = { stale_templates: 0, stale_replicas: 0, affected_nodes: 0 };
     expect(compatSentence({ ...calm, missing_replicas: 1, unknown_replicas: 0 })).toContain(

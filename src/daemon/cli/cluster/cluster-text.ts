@@ -1,5 +1,11 @@
 /** Text output of the `cluster` commands. */
-import { deadAdvice, differingOn, formatBytes, reachTexts } from "../../../domain/core.ts";
+import {
+  deadAdvice,
+  differingOn,
+  formatBytes,
+  reachTexts,
+  guestGroupTexts,
+} from "../../../domain/core.ts";
 import type { ClusterView, Divergence, MemberView, SwarmView } from "../../../domain/index.ts";
 import { table } from "../kit/table.ts";
 
@@ -17,8 +23,9 @@ export function statusText(view: ClusterView): string {
       ["NODE", "STATE", "VOTER", "READY", "IN_SYNC", "LAG", "LEADS", "VERSION"],
       view.members.map(memberRow),
     ).trimEnd(),
-    ...guestLines(view),
   ];
+  const guests = guestGroupTexts(view);
+  if (guests.length > 0) lines.push("", ...guests);
   for (const member of view.members.filter(({ liveness }) => liveness === "dead")) {
     const head = `${member.node_id} has not responded since ${member.liveness_since}`;
     lines.push("", head, `  ${deadAdvice(member, view)}`);
@@ -28,19 +35,6 @@ export function statusText(view: ClusterView): string {
   }
   for (const one of view.divergence) lines.push("", ...divergenceLines(one, view.node_id));
   return `${lines.join("\n")}\n`;
-}
-
-function guestLines({ guests }: ClusterView): string[] {
-  if (guests === undefined || guests.groups.length === 0) return [];
-  const { groups, best_guest_cpu: best } = guests;
-  const texts = groups.flatMap(({ nodes, refused_by }) => {
-    const subject = `a guest of ${nodes.join(", ")}`;
-    if (refused_by.length === 0) return `${subject} can continue on every node that runs guests`;
-    return refused_by.map(
-      (one) => `${subject} cannot continue on ${one.nodes.join(", ")}: ${one.reason}`,
-    );
-  });
-  return ["", ...texts, ...(best === undefined ? [] : [`best guest_cpu that all have: ${best}`])];
 }
 
 /** The ports that a joining host needs. */

@@ -13,6 +13,7 @@ import {
   baseSnapshotId,
   toSandboxModel,
   transition,
+  withoutFields,
   type MoveTicket,
   type OwnerRecord,
 } from "../../../domain/index.ts";
@@ -103,7 +104,9 @@ function toSubject(
   const resting = hasProcess(info)
     ? transition(toSandboxModel(info), { type: "pause" }, clock.now()).info
     : info;
-  return { ...moved, sandbox: { ...moved.sandbox, info: { ...resting, recovered } } };
+  // A sandbox that has run since its checkpoint may have got a later deadline.
+  const kept = recovered.may_lack_work ? withoutFields(resting, "shutdown_pause") : resting;
+  return { ...moved, sandbox: { ...moved.sandbox, info: { ...kept, recovered } } };
 }
 
 async function arrive(
