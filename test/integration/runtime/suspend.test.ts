@@ -90,19 +90,31 @@ longTest("a guest that has lost output at a hang-up can be saved again and again
   expect(await shell(on.driver, "grandchild", "echo up")).toBe("up\n");
 });
 
-longTest(
-  "a guest that lost its daemon while it was suspended with a full socket responds again",
-  async () => {
-    const { vm, qmp, untilPort } = await startStreaming("orphan");
-    vi.spyOn(vm.process.agent.pause(), "resume").mockReturnThis();
-    await untilPort("throttle on");
-    await qmp.execute("stop");
-    vm.process.agent.destroy();
-    await qmp.execute("cont");
-    expect(await shell(on.driver, "orphan", "echo up")).toBe("up\n");
-    await fork(on, "orphan", "heir");
-  },
-);
+/** Leaves the guest as a daemon does that is killed during a save. */
+async function hangUpWhileSuspended(sandboxId: string) {
+  const { vm, qmp, untilPort } = await startStreaming(sandboxId);
+  const reconnect = vi.spyOn(vm, "connectAgent").mockRejectedValue(new Error("not yet"));
+  vi.spyOn(vm.process.agent.pause(), "resume").mockReturnThis();
+  await untilPort("throttle on");
+  await qmp.execute("stop");
+  vm.process.agent.destroy();
+  await expect.poll(() => qmp.monitor("info chardev")).toMatch(/agent: filename=disconnected/);
+  await qmp.execute("cont");
+  return { allowConnections: () => reconnect.mockRestore() };
+}
+
+longTest("a guest that lost its daemon while suspended with a full socket responds", async () => {
+  (await hangUpWhileSuspended("orphan")).allowConnections();
+  expect(await shell(on.driver, "orphan", "echo up")).toBe("up\n");
+  await fork(on, "orphan", "heir");
+});
+
+longTest("such a guest can be paused before the daemon has connected to it again", async () => {
+  await hangUpWhileSuspended("early");
+  await on.driver.pause({ sandboxId: "early" });
+  await resume(on, "early");
+  expect(await shell(on.driver, "early", "echo up")).toBe("up\n");
+});
 
 const LOADS = [
   "cat /dev/hwrng",

@@ -19,11 +19,8 @@ export async function connectAgent(
   isSaving: () => boolean,
 ): Promise<Duplex> {
   const path = join(vmDir, VM_FILES.agent);
-  // If a full socket is closed while the guest is suspended, QEMU blocks the guest's output until
-  // the next hang-up. The connection below reports a QEMU or a socket that does not respond.
-  if (await isOutputBlocked(qmp).catch(() => false)) {
-    (await connectUnix(path).catch(() => undefined))?.destroy();
-  }
+  // The connection below reports a QEMU or a socket that does not respond.
+  await unblockOutput(qmp, vmDir).catch(() => undefined);
   // Reuse an existing socket: if QEMU replaced it, it would remove the new socket together with the
   // old.
   const there = await connectUnix(path, { largeReads: true }).catch((error: unknown) => {
@@ -43,6 +40,20 @@ export async function connectAgent(
       throw new DamagedFile(path, "is missing, and QEMU cannot make it again", cause);
     });
   return connectUnix(path, { largeReads: true });
+}
+
+/**
+ * If a full socket is closed while the guest is suspended, QEMU blocks the guest's output until the
+ * next hang-up. This causes a hang-up in that case. The guest must be running.
+ */
+export async function unblockOutput(
+  qmp: Pick<Qmp, "execute" | "monitor">,
+  vmDir: string,
+): Promise<void> {
+  const devices = (await qmp.execute("query-chardev")) as { label: string; filename: string }[];
+  const socket = devices.find(({ label }) => label === "agent");
+  if (socket?.filename.startsWith("disconnected:") !== true) return;
+  if (await isOutputBlocked(qmp)) (await connectUnix(join(vmDir, VM_FILES.agent))).destroy();
 }
 
 /** Returns QEMU's text about the port, which includes `guest on, host on, throttle off`. */

@@ -20,7 +20,7 @@ import type {
   VmStatus,
   VolumeCapture,
 } from "../vm/hypervisor.ts";
-import { connectAgent, isAgentListening } from "./agent-channel.ts";
+import { connectAgent, isAgentListening, unblockOutput } from "./agent-channel.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { foldLayer } from "./disk-layer.ts";
 import type { VmFilter } from "./filter.ts";
@@ -112,6 +112,8 @@ export class QemuVm implements Vm {
   async save(options: SaveOptions): Promise<SaveTimings> {
     const { to, backing, signal, onStep } = options;
     const { diskBytes } = backing;
+    // After a restart of the daemon, a save can come before the first connection to the agent.
+    await unblockOutput(this.qmp, this.dir);
     await this.settleDisk();
     onStep("saving the pages that the guest has changed");
     const timings = await freeze({
