@@ -81,7 +81,7 @@ export default defineConfig({
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
     sequence: { sequencer: LongestFirst },
     projects: [
-      // Each project compiles and loads the source again, so `npm test` has the units in `features`.
+      // Each project compiles the source again, so `npm test` has the units in `features`.
       ...(isShortRun ? [] : [project("units", UNITS, [...ISOLATED, LONG], false)]),
       project(
         "features",

@@ -1,4 +1,4 @@
-/** Reboots and updates of one host. `cluster/host-update.fleet.long.test.ts` has a real new QEMU. */
+/** Reboots and updates of one host. `cluster/host-update.fleet.long.test.ts` has a new QEMU. */
 import { execFileSync } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

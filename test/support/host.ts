@@ -1,4 +1,4 @@
-/** Reboots and updates the host of one test daemon, which sees the changes through its own mounts. */
+/** Reboots and updates the host of one test daemon, which sees the changes in its own mounts. */
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";

@@ -73,7 +73,7 @@ export class SmallDisk {
     run("mount", "-o", "loop", join(this.#folder, "image"), this.path);
   }
 
-  /** Like `remount`, also if the mount namespace of another test has kept the failed file system. */
+  /** Like `remount`, also if another test's mount namespace has kept the failed file system. */
   mountCopy(): void {
     const image = join(this.#folder, "image");
     run("umount", "--lazy", this.path);

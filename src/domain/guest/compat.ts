@@ -1,6 +1,6 @@
 /**
  * Compat compares what a replica was snapshotted with to what its node has now. A saved guest needs
- * a hypervisor that loads it and the processor's features, and talks to the agent it was saved with.
+ * a hypervisor that loads it and the processor's features, and talks to its original agent.
  */
 import type { GuestSupport } from "../node/guest-support.ts";
 import { listMissingFeatures } from "./cpu-features.ts";

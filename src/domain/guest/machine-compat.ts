@@ -7,7 +7,7 @@ type Extra = Readonly<Record<string, string>>;
 /** Drops the patch level: 7.2.22 is of the release 7.2. */
 export const toQemuRelease = (version = ""): string => version.replace(/(\d+\.\d+)\.\d\S*$/, "$1");
 
-/** `cpu_identity` has the vendor, and after slashes numbers such as the family, which a restore sets. */
+/** `cpu_identity` has the vendor, then numbers such as the family, which a restore sets. */
 const toVendor = (identity: string): string => identity.split("/")[0] ?? "";
 
 /**

@@ -6,7 +6,6 @@ import {
   knownStatus,
   parseUpgrade,
   upgradeQuerySchema,
-  withoutFields,
 } from "../../domain/index.ts";
 import type { Services, TemplateCompatRow } from "../../domain/index.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
@@ -126,9 +125,9 @@ const readUpgrade = (c: UiContext): UpgradeForm => {
 
 function currentVersions(services: Services): UpgradeForm {
   const node = services.nodes.get("self");
-  const extra = Object.entries(withoutFields(node.versions_extra ?? {}, "cpu_features")).map(
-    ([name, value]) => `${name}=${value}`,
-  );
+  const extra = Object.entries(node.versions_extra ?? {})
+    .filter(([name]) => name !== "cpu_features")
+    .map(([name, value]) => `${name}=${value}`);
   return {
     guest_image: node.guest_image_version,
     agent: node.agent_version,

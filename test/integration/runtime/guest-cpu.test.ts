@@ -26,7 +26,7 @@ describe("the CPU of guests", () => {
     expect(again).toEqual(first);
     expect(first.nested).toEqual(expect.arrayContaining(["svm", "npt"]));
     expect(first.models.join()).toMatch(/Westmere-v1.*Nehalem-v1.*qemu64-v1/);
-    expect(other.identity).toBe(`GenuineIntel/6/85/4/13/${0x80000008}`);
+    expect(other.identity).toBe("GenuineIntel/6/85/4/13/2147483656");
     expect(other.missing).toContain("avx512f");
     expect([...other.features, ...other.offered]).not.toContain("avx512f");
     await expect(ask("none")).rejects.toMatchObject({ code: "driver_unavailable" });

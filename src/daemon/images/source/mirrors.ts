@@ -28,7 +28,7 @@ export class MirroredRegistry {
       });
   }
 
-  /** Returns the result of the first server at which `work` succeeds. @throws the registry's error */
+  /** Returns the result of the first server where `work` succeeds. @throws the registry's error */
   async read<T>(work: (session: RegistrySession) => Promise<T>): Promise<T> {
     for (;;) {
       const server = this.#server;

@@ -62,7 +62,7 @@ export function toCpuArgument(
   // QEMU drops the many parts of vmx together with vmx.
   const isImplied = (name: string) => name.startsWith("vmx-") && !wanted.has("vmx");
   const removed = [...present].filter((name) => !wanted.has(name) && !isImplied(name));
-  const [_vendor, ...numbers] = (cpu_identity ?? host.identity).split("/");
+  const numbers = (cpu_identity ?? host.identity).split("/").slice(1);
   return [
     model,
     // The identity may come from a bundle, and must not add other options.

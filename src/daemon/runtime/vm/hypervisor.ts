@@ -89,7 +89,7 @@ export interface Hypervisor {
   isolation(): HostIsolation;
   /** Describes what the VM waits for, if its root file system is read on demand. */
   diskNote?(pid: number): string | undefined;
-  /** Whether it is still unknown if the hypervisor loads guests that were saved with these versions. */
+  /** Whether it is still unknown if the hypervisor loads guests saved with these versions. */
   needsTrialLoad(saved: ComponentVersions): boolean;
   /** @throws AppError guest_assets_missing */
   assets(): Promise<GuestAssets>;

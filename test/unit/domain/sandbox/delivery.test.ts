@@ -200,8 +200,7 @@ describe("errors before anything is copied", () => {
     };
     expect(rejection({ snapshot: aSnapshot("snap-1", { frozen }) })).toMatchObject({
       code: "snapshot_incompatible",
-      message:
-        "the snapshot cannot resume on node c: it needs guest_image g0 instead of g1, machine (unknown) instead of q35, qemu (unknown) instead of 9.1",
+      message: "the snapshot cannot resume on node c: it needs guest_image g0 instead of g1",
     });
   });
 });

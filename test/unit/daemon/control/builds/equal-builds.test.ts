@@ -24,7 +24,11 @@ test("builds with equal results publish their artifact once, from its one scratc
   const deps = {
     clock: realClock,
     random: realRandom,
-    driver: { capabilities: toCapabilities(["runsGuests"]), probe: nothing, versions: nothing },
+    driver: {
+      capabilities: toCapabilities(["runsGuests"]),
+      probe: nothing,
+      versions: async () => ({ extra: {} }),
+    },
     folders: { remove: nothing, link: nothing },
     provenances: { sign: nothing },
     facts: { put: nothing },
