@@ -15,7 +15,7 @@ let daemon;
 const cli = (...args) => host.output(PROGRAM, ...args, "--data-dir", DATA);
 
 async function startDaemon() {
-  const args = ["daemon", "--data-dir", DATA, "--driver", "qemu", "--kvm-trial-timeout", "120s"];
+  const args = ["daemon", "--data-dir", DATA, "--driver", "qemu", "--kvm-trial-timeout", "300s"];
   args.push("--storage-thresholds", "100,100,100", "--session-term", "120");
   daemon = spawn(PROGRAM, args, { stdio: ["ignore", "pipe", "pipe"] });
   const log = createWriteStream("/tmp/daemon.log", { flags: "a" });
