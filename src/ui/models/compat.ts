@@ -14,8 +14,7 @@ type Delta = TemplateNodeCompat["deltas"][number];
 /** Meaning of each state with advice, in the order of the legend. */
 export const MEANINGS = {
   OK: "The replica matches the versions on its node. Sandboxes can start from it.",
-  STALE:
-    "A relevant version has changed since, so the replica's memory cannot run. " + "Make it again.",
+  STALE: "A relevant version has changed since, so the replica's memory cannot run. Make it again.",
   UNKNOWN:
     "The versions of the replica or its node are unknown, or the node is down. Sandboxes can start " +
     "from it as before. Adopt the node's versions if you know that they match.",

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { quorumCard } from "../../../src/ui/fragments/cluster-parts.ts";
 import {
   healthItems,
   findLeader,
@@ -43,6 +44,14 @@ describe("the health items", () => {
     const members = view.members.map((one) => ({ ...one, in_sync: true }));
     expect(item({ ...view, members }, "State")?.state.word).toBe("In sync");
   });
+});
+
+test("the cluster's card says which nodes can take each other's guests", () => {
+  const refused_by = [{ nodes: ["b"], reason: "no avx2" }];
+  const guests = { groups: [{ nodes: ["a"], refused_by }], best_guest_cpu: "Nehalem-v2" };
+  expect(String(quorumCard({ ...aCluster(), guests }))).toMatch(
+    /A guest of a cannot continue on b: no avx2\..*Nehalem-v2/,
+  );
 });
 
 describe("the shares of a download", () => {
