@@ -83,10 +83,12 @@ function boot(disk, part) {
   const cpu = ["-accel", "tcg,thread=multi", "-cpu", "max,-avx,-avx2,-fma,-f16c"];
   const kernel = ["-kernel", file("vmlinuz-"), "-initrd", file("initrd.img-")];
   const line =
-    "console=ttyS0 panic=1 loglevel=4 tsc_early_khz=2000000 mitigations=off " +
+    "console=ttyS0 panic=1 loglevel=4 tsc_early_khz=2000000 mitigations=off nr_cpus=1 " +
     `root=/dev/vda rw ${PARTS[part]}`;
   // One processor: with more, the emulation of virtualization sometimes hangs.
-  const rest = ["-smp", "1", "-m", "3000M", "-append", line, "-serial", "stdio"];
+  // QEMU's `enforce` works only on a host with room for a second core, so each part tests one case.
+  const cores = part === "operations" ? "1,maxcpus=2,cores=2" : "1";
+  const rest = ["-smp", cores, "-m", "3000M", "-append", line, "-serial", "stdio"];
   const drive = ["-drive", `file=${disk.replaceAll(",", ",,")},if=virtio,format=raw,snapshot=on`];
   const args = [...machine, ...cpu, ...kernel, ...rest, ...drive];
   const vm = spawn("qemu-system-x86_64", args, { stdio: ["ignore", "pipe", "inherit"] });

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { queryHostCpu } from "../../../src/daemon/runtime/qemu/host-cpu.ts";
+import { acceptsCpu, queryHostCpu } from "../../../src/daemon/runtime/qemu/host-cpu.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { longTest } from "../../support/long.ts";
@@ -30,6 +30,13 @@ describe("the CPU of guests", () => {
     expect(other.missing).toContain("avx512f");
     expect([...other.features, ...other.offered]).not.toContain("avx512f");
     await expect(ask("none")).rejects.toMatchObject({ code: "driver_unavailable" });
+  });
+
+  test.each([
+    ["qemu64,avx512f=on", true],
+    ["qemu64,avx512f=on,enforce=on", false],
+  ])("%s is accepted by QEMU: %s", async (cpu, isAccepted) => {
+    expect(await acceptsCpu({ ...deps, cpu, stateDir: join(work, "cpu") })).toBe(isAccepted);
   });
 
   longTest("can be a fixed model, which its snapshots keep", async () => {

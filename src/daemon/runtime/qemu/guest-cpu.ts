@@ -70,6 +70,6 @@ export function toCpuArgument(
     ...added.map((name) => `${name}=on`),
     ...removed.map((name) => `${name}=off`),
     // Otherwise QEMU drops a missing feature with only a warning.
-    ...(accelerator === "kvm" ? ["enforce=on"] : []),
+    ...(accelerator === "kvm" && host.refuses_enforce !== true ? ["enforce=on"] : []),
   ].join();
 }

@@ -36,13 +36,15 @@ export const hostCpuSchema = z.object({
   models: names,
   /** The model with a digest of its features, by which earlier releases compare processors. */
   digest: z.string(),
+  /** With `enforce`, QEMU refuses even the features that it has listed for this host. */
+  refuses_enforce: z.boolean().optional(),
 });
 export type HostCpu = z.infer<typeof hostCpuSchema>;
 
 export interface HostCpuDeps {
   readonly program: string;
   readonly accelerator: Accelerator;
-  /** Name of QEMU's CPU model, such as `max`. */
+  /** QEMU's `-cpu`, such as `max`. */
   readonly cpu: string;
   /** Folder for a temporary working directory. */
   readonly stateDir: string;
@@ -53,13 +55,33 @@ type Query = <T>(command: string, request?: Record<string, unknown>) => Promise<
 type Properties = Readonly<Record<string, unknown>>;
 
 /** @throws AppError driver_unavailable when QEMU does not know the model or does not respond */
-export async function queryHostCpu(deps: HostCpuDeps, signal?: AbortSignal): Promise<HostCpu> {
+export const queryHostCpu = (deps: HostCpuDeps, signal?: AbortSignal): Promise<HostCpu> =>
+  withMachine(deps, 1, signal, (query) => describeHost(query, deps.cpu));
+
+/** Reports whether QEMU creates a machine with several processors of the kind `deps.cpu`. */
+export async function acceptsCpu(deps: HostCpuDeps, signal?: AbortSignal): Promise<boolean> {
+  try {
+    await withMachine(deps, 2, signal, (query) => query("query-cpus-fast"));
+    return true;
+  } catch {
+    signal?.throwIfAborted();
+    return false;
+  }
+}
+
+async function withMachine<Result>(
+  deps: HostCpuDeps,
+  cpus: number,
+  signal: AbortSignal | undefined,
+  work: (query: Query) => Promise<Result>,
+): Promise<Result> {
   const { program, accelerator, cpu, clock } = deps;
   await makeFolders(join(deps.stateDir, "work"));
   const dir = await mkdtemp(join(deps.stateDir, "work/cpu-"));
   const args = [
     ...["-name", "guest=templatecenter-cpu", ...machineArguments(accelerator, cpu), "-m", "128M"],
-    ...["-S", "-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
+    ...["-smp", String(cpus), "-S"],
+    ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
   ];
   try {
     const access = { usesKvm: accelerator === "kvm" };
@@ -69,7 +91,7 @@ export async function queryHostCpu(deps: HostCpuDeps, signal?: AbortSignal): Pro
       const query = <T>(command: string, request = {}) =>
         qmp.execute(command, request, { signal, timeoutMs: QUERY_TIMEOUT_MS }) as Promise<T>;
       await query("qmp_capabilities");
-      return await describeHost(query, cpu);
+      return await work(query);
     } finally {
       await endProcess(vm.id, clock);
       for (const channel of [vm.console, vm.qmp]) channel.destroy();

@@ -22,7 +22,8 @@ import {
   type Accelerator,
 } from "./command.ts";
 import { readConsole } from "../vm/guests/console.ts";
-import { hostCpuSchema, queryHostCpu, type HostCpu } from "./host-cpu.ts";
+import { describeGuestCpu, toCpuArgument } from "./guest-cpu.ts";
+import { hostCpuSchema, queryHostCpu, acceptsCpu, type HostCpu } from "./host-cpu.ts";
 import { spawnVm } from "./vm-process.ts";
 
 /**
@@ -95,7 +96,7 @@ export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): P
   const isFinal = last !== undefined && last.kvm_failed !== true;
   const outcome = isFinal ? last : await tryHost(deps, hasKvm, knownKhz, signal);
   const { accelerator, tsc_khz: tscKhz, detail } = outcome;
-  const cpu = outcome.cpu ?? (await queryHostCpu({ ...deps, accelerator }, signal));
+  const cpu = outcome.cpu ?? (await tryCpu(deps, accelerator, signal));
   if (outcome.cpu === undefined) {
     const stored = {
       key,
@@ -106,6 +107,26 @@ export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): P
     await replaceFile(path, `${JSON.stringify(stored)}\n`, { mode: 0o640, flush: "none" });
   }
   return { accelerator, tscKhz, detail, hasKvm, cpu };
+}
+
+/**
+ * QEMU requests some features by itself, and no option turns them off: QEMU 10 adds cmp-legacy to
+ * AMD guests with several processors. With `enforce`, a host that lacks it could run no such guest.
+ */
+async function tryCpu(
+  deps: TrialDeps,
+  accelerator: Accelerator,
+  signal: AbortSignal,
+): Promise<HostCpu> {
+  const host = await queryHostCpu({ ...deps, accelerator }, signal);
+  if (accelerator !== "kvm") return host;
+  for (const isNested of [false, true]) {
+    const cpu = toCpuArgument(host.model, describeGuestCpu(host, isNested), host, accelerator);
+    if (await acceptsCpu({ ...deps, accelerator, cpu }, signal)) continue;
+    deps.log.warn("QEMU refuses enforce here, so only the daemon checks guests' features", { cpu });
+    return { ...host, refuses_enforce: true };
+  }
+  return host;
 }
 
 async function tryHost(

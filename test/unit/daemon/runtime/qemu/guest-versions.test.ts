@@ -49,6 +49,7 @@ it("boots with enforce, and with nested virtualisation only on request", () => {
     "max,family=6,model=85,stepping=7,level=13,xlevel=8,vmx=off,enforce=on",
   );
   expect(toArgument(host([], {}, "7.2.22", true))).not.toContain("vmx");
+  expect(toArgument(host([], { refuses_enforce: true }))).toMatch(/,vmx=off$/);
 });
 
 it("gives a guest exactly its processor on a host that has more", () => {
