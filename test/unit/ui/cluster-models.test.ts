@@ -46,10 +46,10 @@ describe("the health items", () => {
   });
 });
 
-test("the cluster's card says which nodes can take each other's guests", () => {
+test("the cluster's card says which nodes can take each other's guests", async () => {
   const refused_by = [{ nodes: ["b"], reason: "no avx2" }];
   const guests = { groups: [{ nodes: ["a"], refused_by }], best_guest_cpu: "Nehalem-v2" };
-  expect(String(quorumCard({ ...aCluster(), guests }))).toMatch(
+  expect(String(await quorumCard({ ...aCluster(), guests }))).toMatch(
     /A guest of a cannot continue on b: no avx2\..*Nehalem-v2/,
   );
 });
