@@ -37,7 +37,8 @@ export function findMachineNeed(
         : undefined;
     }
     case "cpu_identity":
-      if (toVendor(was) === toVendor(is)) return undefined;
+      // Under emulation the vendor is that of the guest's own model, on every host.
+      if (saved["accelerator"] === "tcg" || toVendor(was) === toVendor(is)) return undefined;
       return `a processor of ${toVendor(was)} instead of ${toVendor(is)}`;
     // Earlier releases recorded only these two. Under emulation they end in QEMU's version.
     case "cpu_model":
