@@ -245,7 +245,7 @@ export const MUTANTS = [
   },
   {
     name: "a source that gets no response keeps its sandbox without a decision",
-    file: "src/daemon/control/migration/outgoing-move.ts",
+    file: "src/daemon/control/ownership/moves/outgoing-move.ts",
     find: "departure.mayBeCommitted = true;",
     replace: "",
     scenario: "moves",
@@ -253,7 +253,7 @@ export const MUTANTS = [
   },
   {
     name: "a target commits a move before it has flushed the files",
-    file: "src/daemon/control/migration/incoming-move.ts",
+    file: "src/daemon/control/ownership/moves/incoming-move.ts",
     find: "      await durable;\n",
     replace: "",
     scenario: "moves",
@@ -261,7 +261,7 @@ export const MUTANTS = [
   },
   {
     name: "a target waits for a source that has restarted",
-    file: "src/daemon/control/migration/incoming-move.ts",
+    file: "src/daemon/control/ownership/moves/incoming-move.ts",
     find: "status?.is_active === false",
     replace: "false",
     scenario: "moves",
@@ -277,7 +277,7 @@ export const MUTANTS = [
   },
   {
     name: "a holder acknowledges a checkpoint that it has not flushed",
-    file: "src/daemon/control/durability/copy-files.ts",
+    file: "src/daemon/control/ownership/copies/copy-files.ts",
     find: "await files.replace(scratch, this.#path(file));",
     replace: "await files.link(scratch, this.#path(file));",
     scenario: "durable",

@@ -33,7 +33,7 @@ import { VmCgroups } from "./vm/cgroups/cgroups.ts";
 import { createVmDriver } from "./vm/driver.ts";
 import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
 import { endVm, findVmProcesses } from "./vm/folders/vm-folder.ts";
-import { endProcess } from "./vm/process-id.ts";
+import { endProcess } from "../host/process-id.ts";
 
 export { listExtents } from "./qemu/launcher.ts";
 

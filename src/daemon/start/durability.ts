@@ -1,7 +1,7 @@
 /** The part of the composition root that lets sandboxes and volumes outlive their node. */
 import { join } from "node:path";
-import { Durability } from "../control/durability/durability.ts";
-import type { Moves } from "../control/migration/moves.ts";
+import { Durability } from "../control/ownership/copies/durability.ts";
+import type { Moves } from "../control/ownership/moves/moves.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";

@@ -1,7 +1,7 @@
 /** The part of the composition root that moves sandboxes and volumes between nodes. */
 import { join } from "node:path";
-import type { MovesDeps } from "../control/migration/deps.ts";
-import { Moves } from "../control/migration/moves.ts";
+import type { MovesDeps } from "../control/ownership/moves/deps.ts";
+import { Moves } from "../control/ownership/moves/moves.ts";
 import { listStranded, rescueSnapshot } from "../control/snapshots/snapshot-copies.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";

@@ -1,7 +1,7 @@
 /** Finds the nodes of sandboxes, and connects to the API of those nodes. */
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
-import type { Durability } from "../control/durability/durability.ts";
+import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Inventory } from "../control/inventory/inventory.ts";
 import type { Nodes } from "../control/records/nodes.ts";
 import { locateSandbox, type LocateDeps } from "../control/sandboxes/locate.ts";

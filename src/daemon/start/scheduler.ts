@@ -7,8 +7,8 @@ import {
   type TemplateService,
   type VolumeService,
 } from "../../domain/index.ts";
-import type { Durability } from "../control/durability/durability.ts";
-import { toOrder, type Moves } from "../control/migration/moves.ts";
+import type { Durability } from "../control/ownership/copies/durability.ts";
+import { toOrder, type Moves } from "../control/ownership/moves/moves.ts";
 import { countHandovers } from "../control/replicas/only-copies.ts";
 import type { LocalSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import { traceSandboxes, type AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";

@@ -21,7 +21,7 @@ import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
 import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/launcher.ts";
 import { withFilter } from "../../../src/daemon/runtime/qemu/network.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
-import { endProcess } from "../../../src/daemon/runtime/vm/process-id.ts";
+import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));

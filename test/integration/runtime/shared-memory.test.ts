@@ -25,7 +25,7 @@ import {
 import { assertReadOnly } from "../../../src/daemon/runtime/qemu/shared-files.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import { WrittenPages } from "../../../src/daemon/runtime/qemu/written-pages.ts";
-import { endProcess } from "../../../src/daemon/runtime/vm/process-id.ts";
+import { endProcess } from "../../../src/daemon/host/process-id.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-shared-"));
 const PROBE = join(root, "qemu/bin/probe");

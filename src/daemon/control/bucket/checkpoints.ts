@@ -9,16 +9,16 @@ import {
   type Checkpoint,
   type ChunkManifest,
 } from "../../../domain/index.ts";
-import type { Copies } from "../durability/copies.ts";
+import type { Copies } from "../ownership/copies/copies.ts";
 import {
   savedCheckpointSchema,
   type CheckpointHolder,
   type CheckpointRef,
   type OpenedCheckpoint,
   type SavedCheckpoint,
-} from "../durability/holder.ts";
+} from "../ownership/copies/holder.ts";
 import type { SavedIndex } from "../inventory/saved-index.ts";
-import { fetchManifest } from "../migration/fetch-file.ts";
+import { fetchManifest } from "../transfer/fetch-file.ts";
 import type { Records } from "../records/records.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";
@@ -26,7 +26,7 @@ import type { Entries } from "./entries.ts";
 import type { BucketItem, ItemSource } from "./items.ts";
 import { folderOf, type BucketEntry, type EntryKey } from "./layout.ts";
 import type { LocalFile } from "./upload-file.ts";
-import { type ChunkSource, RESPONSE_BYTES } from "../migration/transfer-rpc.ts";
+import { type ChunkSource, RESPONSE_BYTES } from "../transfer/transfer-rpc.ts";
 
 export interface CheckpointDeps {
   readonly bucket: EncryptedBucket;

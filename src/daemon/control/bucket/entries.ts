@@ -1,6 +1,6 @@
 /** Reads and writes the entries by which clusters say what they keep in the bucket. */
 import PQueue from "p-queue";
-import { allEnded } from "../migration/fetch-file.ts";
+import { allEnded } from "../transfer/fetch-file.ts";
 import { forAll, ignoreDamage } from "./encrypted-bucket.ts";
 import {
   ENTRIES,

@@ -6,7 +6,7 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import type { Clock } from "../../../domain/index.ts";
-import { isAlive, startTicks, type ProcessId } from "../vm/process-id.ts";
+import { isAlive, startTicks, type ProcessId } from "../../host/process-id.ts";
 
 const recordSchema = z.object({ pid: z.int().positive(), start_ticks: z.string() });
 /** How long a killed process may take to disappear. */

@@ -20,7 +20,7 @@ import {
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
-import { endProcess, findProcesses, type ProcessId } from "../vm/process-id.ts";
+import { endProcess, findProcesses, type ProcessId } from "../../host/process-id.ts";
 import {
   SERVER_FILES,
   formatGuest,

@@ -10,7 +10,7 @@ import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { backoffMs, errorText } from "../../../domain/core.ts";
 import { realClock as clock } from "../../host/effects/clock.ts";
-import { isAlive } from "../vm/process-id.ts";
+import { isAlive } from "../../host/process-id.ts";
 import { GuestDisk } from "./guest-disk.ts";
 import {
   SERVER_FILES,

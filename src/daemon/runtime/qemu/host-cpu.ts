@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import { MAX_CPU_MODELS, type Clock } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { endProcess } from "../vm/process-id.ts";
+import { endProcess } from "../../host/process-id.ts";
 import { VM_FDS, machineArguments, type Accelerator } from "./command.ts";
 import { Qmp } from "./qmp.ts";
 import { spawnVm } from "./vm-process.ts";

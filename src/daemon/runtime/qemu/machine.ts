@@ -17,7 +17,7 @@ import { connectUnix } from "../agent/unix-socket.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { PortMap, VmProcess } from "../vm/hypervisor.ts";
-import { endProcess } from "../vm/process-id.ts";
+import { endProcess } from "../../host/process-id.ts";
 import { toAccess } from "./access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./disk-limits.ts";

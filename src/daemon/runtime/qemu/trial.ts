@@ -13,7 +13,7 @@ import type { Clock, Log } from "../../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../../storage/durable.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
-import { endProcess } from "../vm/process-id.ts";
+import { endProcess } from "../../host/process-id.ts";
 import {
   VM_FDS,
   VM_FILES,

@@ -9,7 +9,7 @@ import { execa, type Options } from "execa";
 import { AppError } from "../../../domain/index.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { FoundVm, VmProcess } from "../vm/hypervisor.ts";
-import { findProcesses, startTicks } from "../vm/process-id.ts";
+import { findProcesses, startTicks } from "../../host/process-id.ts";
 import { VM_FDS, VM_FILES } from "./command.ts";
 import { SEARCH_PATH, withCgroup, withConfinement, type Access, type Command } from "./launcher.ts";
 

@@ -22,7 +22,7 @@ import {
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
-import type { ProcessId } from "./process-id.ts";
+import type { ProcessId } from "../../host/process-id.ts";
 
 /** Maps guest ports to the host addresses that reach them. */
 export type PortMap = Readonly<Record<string, { host: string; port: number }>>;

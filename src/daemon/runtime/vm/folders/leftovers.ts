@@ -5,7 +5,7 @@
 import { rm } from "node:fs/promises";
 import { join, relative, sep } from "node:path";
 import type { VmDeps } from "../hypervisor.ts";
-import { endProcess } from "../process-id.ts";
+import { endProcess } from "../../../host/process-id.ts";
 import { foldersIn, isLeftover } from "./sandbox-folders.ts";
 import { isWorkFolder } from "./snapshot-folders.ts";
 

@@ -3,7 +3,7 @@ import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { errorText, type Clock } from "../../../../domain/index.ts";
 import type { FoundVm, VmDeps } from "../hypervisor.ts";
-import { endProcess } from "../process-id.ts";
+import { endProcess } from "../../../host/process-id.ts";
 import { assertPausedState } from "./snapshot-record.ts";
 import { exists, foldersIn } from "./sandbox-folders.ts";
 import {

@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import type { DriverSandbox } from "../../../../domain/index.ts";
 import type { FoundVm, VmDeps } from "../hypervisor.ts";
-import { isAliveSync } from "../process-id.ts";
+import { isAliveSync } from "../../../host/process-id.ts";
 import { mapInBatches } from "./batches.ts";
 import { RecordCache } from "./record-cache.ts";
 import { recoverFolders } from "./recovery.ts";

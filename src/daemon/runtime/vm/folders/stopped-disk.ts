@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { AppError, explainFailure, type GuestSpec } from "../../../../domain/index.ts";
 import { assertOverlay, assertWholeOverlay } from "../../disk/qcow2-merge.ts";
 import type { Hypervisor, VmFormat } from "../hypervisor.ts";
-import { bootMark } from "../process-id.ts";
+import { bootMark } from "../../../host/process-id.ts";
 import { namesIn } from "./sandbox-folders.ts";
 import {
   backingFile,

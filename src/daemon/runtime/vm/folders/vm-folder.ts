@@ -8,7 +8,7 @@ import { z } from "zod";
 import type { Clock, ComponentVersions, DriverSandbox } from "../../../../domain/index.ts";
 import { replaceFile } from "../../../../storage/durable.ts";
 import type { Hypervisor, MachineConfig, SnapshotRecord, VmFormat } from "../hypervisor.ts";
-import { bootMark, endProcess, isAlive, type ProcessId } from "../process-id.ts";
+import { bootMark, endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import { readRecord, rootfsFrom } from "./data-paths.ts";
 import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import { DRIVER_FILE, exists, lostRecordError } from "./sandbox-folders.ts";

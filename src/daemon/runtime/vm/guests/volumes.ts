@@ -13,7 +13,7 @@ import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { closeVolumes } from "../../agent/guest-volumes.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
 import type { Hypervisor } from "../hypervisor.ts";
-import { isAlive } from "../process-id.ts";
+import { isAlive } from "../../../host/process-id.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
 const CLOSE_MS = 60_000;

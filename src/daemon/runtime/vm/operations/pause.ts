@@ -14,7 +14,7 @@ import {
   toSnapshotRecord,
   VM_RECORD,
 } from "../folders/vm-folder.ts";
-import { endProcess } from "../process-id.ts";
+import { endProcess } from "../../../host/process-id.ts";
 import { flushGuest, saveVm, settleDisk } from "../snapshots/live-snapshot.ts";
 import { completeSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";

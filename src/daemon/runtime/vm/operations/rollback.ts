@@ -15,7 +15,7 @@ import { swapFolders, writeVmRecord, flushVmFolder } from "../folders/vm-folder.
 import type { Initialization } from "../guests/initialization.ts";
 import { refuseVolumes } from "../guests/volumes.ts";
 import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
-import { endProcess } from "../process-id.ts";
+import { endProcess } from "../../../host/process-id.ts";
 import { fillFolder, initializeFrom, readRestoreConfig } from "../starts/restore.ts";
 import type { LiveSandbox, Supervisor, Swap } from "../supervision/supervisor.ts";
 import { keepSize } from "./resize.ts";

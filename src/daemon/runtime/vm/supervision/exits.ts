@@ -6,7 +6,7 @@ import type { Clock, DriverExit } from "../../../../domain/index.ts";
 import { readCommandLog } from "../../agent/command-log.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import type { StreamEnd } from "../../agent/guest-stream.ts";
-import { bootMark, isAlive, type ProcessId } from "../process-id.ts";
+import { bootMark, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import type { ConnectedAgent } from "../guests/initialization.ts";
 import type { Vm } from "../hypervisor.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";

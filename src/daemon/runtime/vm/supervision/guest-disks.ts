@@ -16,7 +16,7 @@ import {
 import { readVmRecord, requireVmRecord } from "../folders/vm-folder.ts";
 import type { AgentConnections } from "../guests/agent-connections.ts";
 import type { VmDeps, WatchBoot } from "../hypervisor.ts";
-import { endProcess, isAlive, type ProcessId } from "../process-id.ts";
+import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import type { SandboxExits } from "./exits.ts";
 import { RESPONSE_MS } from "./health.ts";
 import type { RunningSandboxes } from "./running.ts";

@@ -7,7 +7,7 @@ import { errorText, findFileProblem } from "../../../../domain/index.ts";
 import type { Living } from "../folders/sandbox-index.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
 import { DISK_FULL_NOTE, type PortMap, type Vm, type VmDeps } from "../hypervisor.ts";
-import { isAlive } from "../process-id.ts";
+import { isAlive } from "../../../host/process-id.ts";
 
 /** A hypervisor that takes longer is busy, stopped or hung. The next check tries again. */
 export const RESPONSE_MS = 2_000;

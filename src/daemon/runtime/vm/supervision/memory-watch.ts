@@ -6,7 +6,7 @@ import { readFile } from "node:fs/promises";
 import { formatBytes, type Clock, type DriverExit, type Log } from "../../../../domain/index.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import { hasOfflineMemory } from "../guests/machine-size.ts";
-import { endProcess, isAlive, type ProcessId } from "../process-id.ts";
+import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
 
 const PERIOD_MS = 1_000;

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { Hypervisor, OwnVm } from "../../../../../../src/daemon/runtime/vm/hypervisor.ts";
-import { startTicks } from "../../../../../../src/daemon/runtime/vm/process-id.ts";
+import { startTicks } from "../../../../../../src/daemon/host/process-id.ts";
 import { RunningSandboxes } from "../../../../../../src/daemon/runtime/vm/supervision/running.ts";
 import { writeVmRecord } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { manualClock, recordedLog } from "../../../../../support/storage.ts";

@@ -1,0 +1,41 @@
+/** Requests between the owner of a checkpoint, its holders, and a node that takes it over. */
+import { z } from "zod";
+import { defineProtocol } from "../../rpc/protocol.ts";
+import type { RpcClient } from "../../rpc/rpc.ts";
+import { checkpointRefSchema, savedCheckpointSchema } from "./holder.ts";
+import { POLL_TIMEOUT_MS, defineChunkMethods, pollSchema } from "../../transfer/transfer-rpc.ts";
+
+/** The caller asks again until the work is done. */
+const polled = { response: pollSchema, timeoutMs: POLL_TIMEOUT_MS };
+
+const takeoverSchema = checkpointRefSchema.extend({
+  /** An operator says that the owner's guest does not run. */
+  is_forced: z.boolean(),
+  /** `memory`: the node must be able to resume the guest now. `storage`: it only keeps it. */
+  needs: z.enum(["memory", "versions", "storage"]),
+});
+export type TakeoverOrder = z.infer<typeof takeoverSchema>;
+
+export const copyProtocol = defineProtocol({
+  id: "copies",
+  subject: "a request about a checkpoint",
+  methods: {
+    /** The holder fetches the checkpoint from the owner. */
+    hold: {
+      request: z.object({ saved: savedCheckpointSchema, from: z.string().max(256) }),
+      ...polled,
+    },
+    open: {
+      request: checkpointRefSchema,
+      response: z.object({ saved: savedCheckpointSchema }),
+    },
+    verify: { request: checkpointRefSchema, ...polled },
+    ...defineChunkMethods(checkpointRefSchema.shape),
+    /** The subject was deleted. The holder would also notice that by itself, a moment later. */
+    collect: { request: checkpointRefSchema.pick({ record_id: true }), response: z.object({}) },
+    /** The node may have to fetch the checkpoint and the image first. */
+    takeOver: { request: takeoverSchema, ...polled },
+  },
+});
+
+export type CopyClient = RpcClient<typeof copyProtocol.methods>;

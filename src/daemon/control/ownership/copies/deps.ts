@@ -1,0 +1,30 @@
+/** What the parts of this folder work with. */
+import type { Folders } from "../../../../domain/index.ts";
+import type { Inventory } from "../../inventory/inventory.ts";
+import type { SideDeps } from "../moves/deps.ts";
+import type { KeptBases } from "../../transfer/kept-bases.ts";
+import type { Quotas } from "../../quotas/quotas.ts";
+import type { WorkQueues } from "../../work/work-queues.ts";
+import type { CopyClient } from "./copy-rpc.ts";
+import type { CheckpointHolder } from "./holder.ts";
+import type { Outages } from "./outages.ts";
+
+export interface DurabilityDeps extends Omit<SideDeps, "client" | "inventory"> {
+  /** The same objects as the moves have. A takeover is a move without a source. */
+  readonly moveDeps: SideDeps;
+  readonly bases: KeptBases;
+  readonly inventory: Pick<Inventory, "saved" | "updateVolume" | "findSandboxes" | "findVolumes">;
+  readonly folders: Pick<Folders, "names">;
+  readonly queues: WorkQueues;
+  readonly copiesDir: string;
+  readonly quotas: Pick<Quotas, "claim">;
+  /** Holders that get every checkpoint besides the nodes. */
+  readonly externalHolders: () => readonly CheckpointHolder[];
+  /** For how long a node may be down before others take its place without a request. */
+  readonly repairAfterMs: number;
+}
+
+export interface CopyDeps extends DurabilityDeps {
+  readonly client: CopyClient;
+  readonly outages: Outages;
+}

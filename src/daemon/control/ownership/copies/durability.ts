@@ -1,0 +1,137 @@
+/** Lets sandboxes and volumes outlive their node. Connects the parts of this folder. */
+import {
+  AppError,
+  assertCapability,
+  type EventService,
+  type SandboxInfo,
+} from "../../../../domain/index.ts";
+import { sandboxRecordId } from "../moves/move-subject.ts";
+import type { RpcHandlers } from "../../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
+import { NOT_YET, RETRY, type WorkKind, type WorkQueue } from "../../work/work-queue.ts";
+import { stopAll } from "../../work/work-queues.ts";
+import { Copies } from "./copies.ts";
+import { copyProtocol } from "./copy-rpc.ts";
+import type { CopyDeps, DurabilityDeps } from "./deps.ts";
+import { DurableSandboxes } from "./durable-sandboxes.ts";
+import { DurableVolumes } from "./durable-volumes.ts";
+import { HeldCopies } from "./held-copies.ts";
+import type { CheckpointRef } from "./holder.ts";
+import { LostSandboxes } from "./lost-sandboxes.ts";
+import { LostVolumes } from "./lost-volumes.ts";
+import { Outages } from "./outages.ts";
+import { findSubjectProject } from "./own-subjects.ts";
+import { Polls } from "./polls.ts";
+import { StaleCopies } from "./stale-copies.ts";
+import { takeOverHere } from "./take-over.ts";
+import { Takeovers } from "./takeovers.ts";
+import { serveChunks } from "../../transfer/transfer-rpc.ts";
+
+export class Durability {
+  readonly copies: Copies;
+  readonly takeovers: Takeovers;
+  readonly lostSandboxes: LostSandboxes;
+  readonly lostVolumes: LostVolumes;
+  readonly #deps: CopyDeps;
+  readonly #held: HeldCopies;
+  readonly #polls: Polls;
+  readonly #queues: WorkQueue[];
+  #isStarted = false;
+
+  constructor(given: DurabilityDeps, hub: Pick<EventService, "subscribe">) {
+    this.#polls = new Polls(given);
+    const handlers = this.#createHandlers(given);
+    serveRpc(given.transport, copyProtocol, handlers);
+    const client = createRpcClient(given, copyProtocol, handlers);
+    const deps = (this.#deps = { ...given, client, outages: new Outages(given) });
+    this.copies = new Copies(deps);
+    this.takeovers = new Takeovers(deps);
+    this.lostSandboxes = new LostSandboxes(deps, this.takeovers);
+    this.lostVolumes = new LostVolumes(deps, this.takeovers);
+    this.#held = new HeldCopies(deps);
+    const hurry = (recordId: string) => {
+      // A run changes its own subject. These events must not end the pause after its failure.
+      for (const queue of this.#queues) if (!queue.running(recordId)) queue.hurry(recordId);
+    };
+    const sandboxes = new DurableSandboxes(deps, this.copies);
+    deps.sandboxes.handOver.durability.attach(sandboxes);
+    const volumes = new DurableVolumes(deps, this.copies, hurry);
+    deps.volumes.copies.attach(volumes);
+    const kinds = [new StaleCopies(deps), sandboxes, volumes, this.#held, this.takeovers];
+    this.#queues = kinds.map((kind) => this.#createQueue(kind));
+    hub.subscribe(({ type, data, node_id }) => {
+      if (type !== "sandbox" || node_id !== undefined) return;
+      volumes.follow(data as SandboxInfo);
+      if (data["durable"] === true) hurry(sandboxRecordId(data as SandboxInfo));
+    });
+  }
+
+  /** Call this before the sandboxes are recovered. */
+  load = (): Promise<void> => this.#held.load();
+
+  /** Call this when the node knows its sandboxes and volumes. */
+  start(): void {
+    this.#isStarted = true;
+    for (const queue of this.#queues) queue.start();
+  }
+
+  /** Resolves when the runs have ended, which `closing` aborts. */
+  stop = (): Promise<void> => stopAll(this.#queues);
+
+  /** Each kind has its own queue of owner records, so that long transfers delay no other work. */
+  #createQueue(kind: Required<Pick<WorkKind, "name" | "list" | "isDue" | "run">>): WorkQueue {
+    const { queues, inventory, nodes } = this.#deps;
+    const queue = queues.create({
+      name: kind.name,
+      resyncMs: 5_000,
+      concurrency: 4,
+      findProject: (recordId) => findSubjectProject(inventory, recordId),
+      retry: RETRY.bulk,
+      list: () => [...kind.list()],
+      isDue: (recordId) => kind.isDue(recordId),
+      async run(recordId, signal) {
+        await kind.run(recordId, signal);
+        // Also work that has succeeded but is due again waits, so that nothing can spin.
+        return kind.isDue(recordId) ? NOT_YET : undefined;
+      },
+    });
+    inventory.saved.onChange((recordId) => queue.add(recordId));
+    nodes.onChange(() => queue.hurryAll());
+    return queue;
+  }
+
+  #createHandlers({ compress }: DurabilityDeps): RpcHandlers<typeof copyProtocol.methods> {
+    const findSource = async (ref: CheckpointRef) =>
+      this.copies.findSource(ref.checkpoint_id) ?? this.#started().open(ref);
+    return {
+      hold: ({ saved, from }) =>
+        this.#polls.poll(`hold ${saved.checkpoint_id}`, async (options) =>
+          this.#started().receive(saved, from, options),
+        ),
+      verify: (ref) =>
+        this.#polls.poll(`verify ${ref.checkpoint_id}`, async () => this.#started().open(ref)),
+      open: (ref) => ({ saved: this.#started().get(ref).saved }),
+      ...serveChunks(compress, findSource),
+      collect: async ({ record_id }) => {
+        await this.#started().run(record_id);
+        return {};
+      },
+      takeOver: (order) =>
+        this.#polls.poll(JSON.stringify(order), async (options) => {
+          const held = this.#started();
+          await this.#deps.starts.admit("sandboxes", () =>
+            takeOverHere(this.#deps, held, order, options),
+          );
+        }),
+    };
+  }
+
+  /** @throws AppError daemon_draining, catalog_unavailable, driver_unsupported */
+  #started(): HeldCopies {
+    const { closing, nodes, driver } = this.#deps;
+    closing.throwIfAborted();
+    if (!this.#isStarted) throw new AppError("catalog_unavailable", `${nodes.self} is starting`);
+    assertCapability(driver, "move");
+    return this.#held;
+  }
+}

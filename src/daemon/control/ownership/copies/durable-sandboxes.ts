@@ -1,0 +1,210 @@
+/**
+ * Decides when this node's durable sandboxes are saved: before a pause is acknowledged, after they
+ * have fallen asleep or stopped, at their intervals while they run, and when a holder has gone.
+ */
+import {
+  AppError,
+  assertCapability,
+  errorText,
+  isAppError,
+  timestampNow,
+  toGuestSpec,
+  unsupportedError,
+  volumeKey,
+  withoutUndefined,
+  writesVolumes,
+  hasProcess,
+  templateScope,
+  whyBoundToNode,
+  type SandboxInfo,
+} from "../../../../domain/index.ts";
+import { saveBytes } from "../../disk/space.ts";
+import type { MoveSubject } from "../moves/move-rpc.ts";
+import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../moves/move-subject.ts";
+import type { Claim } from "../../quotas/claims.ts";
+import { checkpointHolding } from "../../quotas/holdings.ts";
+import type { DurabilityHooks } from "../../sandboxes/durability-hooks.ts";
+import type { WorkKind } from "../../work/work-queue.ts";
+import type { Copies } from "./copies.ts";
+import type { CopyDeps } from "./deps.ts";
+import { findOwnSandbox } from "./own-subjects.ts";
+
+/** Other nodes that hold a sandbox's checkpoint. */
+const COPIES = 1;
+
+/** A stopped sandbox does not keep others from changing its volumes. */
+const staysCurrent = ({ sandbox, volumes }: MoveSubject): boolean =>
+  sandbox !== undefined &&
+  !hasProcess(sandbox.info) &&
+  (sandbox.info.status !== "STOPPED" || volumes.length === 0);
+
+/** A stopped sandbox leaves out volumes with their own copies, which may become newer than its. */
+function readSubject(deps: CopyDeps, id: string): MoveSubject {
+  const subject = readSandboxSubject(deps, id);
+  if (subject.sandbox?.info.status !== "STOPPED") return subject;
+  return { ...subject, volumes: subject.volumes.filter(({ copies }) => copies === undefined) };
+}
+
+export class DurableSandboxes implements WorkKind, DurabilityHooks {
+  readonly name = "durable-sandboxes";
+  readonly #deps: CopyDeps;
+  readonly #copies: Copies;
+  /** Why the quota has refused the last checkpoint, by record id. */
+  readonly #refusals = new Map<string, string>();
+
+  constructor(deps: CopyDeps, copies: Copies) {
+    this.#deps = deps;
+    this.#copies = copies;
+  }
+
+  assertPossible(): void {
+    const { driver, members, externalHolders } = this.#deps;
+    assertCapability(driver, "move");
+    if (members.others().length > 0 || externalHolders().length > 0) return;
+    const what = "a durable sandbox needs another node for its copies, and this one is alone";
+    const hint = "join a second node, or start it with --no-durable (durable: false)";
+    throw new AppError("not_clustered", what, { meta: { hint } });
+  }
+
+  beforeRun = (info: SandboxInfo): Promise<void> =>
+    this.#copies.beforeChange(identifySandbox(info));
+  beforeDelete = (info: SandboxInfo): Promise<void> => this.#copies.drop(identifySandbox(info));
+
+  describe(info: SandboxInfo): SandboxInfo["checkpoint"] {
+    const mark = this.#copies.find(sandboxRecordId(info));
+    if (mark === undefined) return undefined;
+    const { taken_at, is_current, holders, size_bytes } = mark;
+    return withoutUndefined({ taken_at, is_current, holders, size_bytes });
+  }
+
+  listWarnings(info: SandboxInfo): string[] {
+    const { records, nodes } = this.#deps;
+    const scope = templateScope(records.get("template", info.template_id));
+    const why = whyBoundToNode(info, scope, () => nodes.all());
+    const bound = why && `it is durable, but cannot continue on another node: ${why}`;
+    return [this.#refusals.get(sandboxRecordId(info)), bound].filter((one) => one !== undefined);
+  }
+
+  isSaved(info: SandboxInfo): boolean {
+    const mark = this.#copies.find(sandboxRecordId(info));
+    return mark?.is_current === true && mark.holders.some((id) => id !== this.#deps.nodes.self);
+  }
+
+  async save({ sandbox_id: id }: SandboxInfo, signal: AbortSignal): Promise<void> {
+    try {
+      await (
+        await this.#begin(id, signal)
+      ).saved;
+    } catch (error) {
+      signal.throwIfAborted();
+      if (isAppError(error, "fenced")) throw error;
+      const what = `sandbox ${id} is paused, but only on ${this.#deps.nodes.self} so far`;
+      const hint = "the node keeps trying; repeat the pause to wait for the copy";
+      throw new AppError("not_durable", `${what}: ${errorText(error)}`, { meta: { hint } });
+    }
+  }
+
+  list = (): string[] =>
+    this.#deps.sandboxes.list().flatMap((info) => (info.durable ? sandboxRecordId(info) : []));
+
+  isDue(recordId: string): boolean {
+    const isDue = this.#needsSave(recordId);
+    if (!isDue) this.#refusals.delete(recordId);
+    return isDue;
+  }
+
+  #needsSave(recordId: string): boolean {
+    const { inventory, owners, clock } = this.#deps;
+    const info = findOwnSandbox(this.#deps, recordId);
+    if (info?.durable !== true || owners.isBusy(recordId)) return false;
+    const { epoch = 0, saved: mark } = inventory.saved.get(recordId) ?? {};
+    if (epoch > (info.move_count ?? 0)) return false;
+    let subject;
+    try {
+      subject = readSubject(this.#deps, info.sandbox_id);
+    } catch {
+      // It is starting, or cannot be used at the moment.
+      return false;
+    }
+    if (subject.volumes.map(volumeKey).some(this.#deps.volumes.isHeld)) return false;
+    const needsRepair = () => this.#copies.needsRepair(subject, COPIES);
+    if (!hasProcess(info)) {
+      const isOutdated =
+        mark?.is_current !== staysCurrent(subject) || !this.#copies.hasRows(subject);
+      return isOutdated || needsRepair();
+    }
+    if (writesVolumes(info)) return false;
+    const ageMs = clock.now() - Date.parse(mark?.taken_at ?? info.created_at);
+    if (ageMs >= (info.checkpoint_every_s ?? Infinity) * 1_000) return true;
+    // The files of the earlier checkpoint are gone, so only a new one can replace a lost copy.
+    return mark !== undefined && needsRepair();
+  }
+
+  async run(recordId: string): Promise<void> {
+    const id = findOwnSandbox(this.#deps, recordId)?.sandbox_id;
+    if (id === undefined) return;
+    const begin = async () =>
+      this.isDue(recordId) ? this.#begin(id, this.#deps.closing) : undefined;
+    try {
+      // A resume does not wait for the transfer, but aborts it.
+      await (
+        await this.#deps.sandboxes.handOver.lock(id, begin)
+      )?.saved;
+    } catch (error) {
+      // The sandbox's warning tells its owner, and the work stays due. The node has no fault.
+      if (!isAppError(error, "quota_exceeded")) throw error;
+    }
+  }
+
+  /** The caller holds the sandbox's lock until this has resolved. */
+  async #begin(id: string, signal: AbortSignal): Promise<{ readonly saved: Promise<unknown> }> {
+    const { driver, sandboxes, clock } = this.#deps;
+    const subject = readSubject(this.#deps, id);
+    const { sandbox } = subject;
+    if (sandbox === undefined) throw new AppError("internal", `sandbox ${id} has no row`);
+    const isRunning = hasProcess(sandbox.info);
+    const bytes = isRunning
+      ? await saveBytes(driver, id, toGuestSpec(sandbox.spec))
+      : await sandboxes.measureDisk(sandbox.info);
+    const claim = await this.#claim(sandbox.info, bytes);
+    const takenAt = timestampNow(clock);
+    const exported = await this.#export(id, isRunning ? bytes : undefined, signal).catch(
+      (error: unknown) => {
+        claim.cancel();
+        throw error;
+      },
+    );
+    const diskBytes = isRunning ? undefined : bytes;
+    const order = { subject, exported, takenAt, diskBytes, signal, copies: COPIES };
+    const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
+    // From now on the checkpoint counts by the owner record, if it was saved.
+    const saved = saving.finally(() => claim.done()).finally(() => exported.release());
+    // The caller awaits it only after it has left the lock.
+    saved.catch(() => undefined);
+    return { saved };
+  }
+
+  /** A checkpoint replaces the earlier one, so it needs quota only for its growth. */
+  async #claim(info: SandboxInfo, bytes: number): Promise<Claim> {
+    const holdings = [checkpointHolding(info.sandbox_id, bytes)];
+    try {
+      const claim = await this.#deps.quotas.claim(info.project, { holdings });
+      this.#refusals.delete(sandboxRecordId(info));
+      return claim;
+    } catch (error) {
+      if (isAppError(error, "quota_exceeded")) {
+        this.#refusals.set(sandboxRecordId(info), `it gets no new checkpoint: ${error.message}`);
+      }
+      throw error;
+    }
+  }
+
+  /** @param savedBytes the space that a running sandbox needs for its copy; undefined for others */
+  async #export(id: string, savedBytes: number | undefined, signal: AbortSignal) {
+    const { driver, space } = this.#deps;
+    if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
+    if (savedBytes === undefined) return driver.moves.export(id);
+    const reservation = await space.reserve(savedBytes, "snapshot");
+    return driver.moves.checkpoint(id, { signal }).finally(() => reservation.release());
+  }
+}

@@ -1,0 +1,103 @@
+/** Orders the nodes to which a sandbox or a volume may move. */
+import {
+  ANY_NODE,
+  AppError,
+  candidateOrder,
+  findMoveObstacle,
+  leastLoaded,
+  reaches,
+  templateScope,
+  hasRestartPolicy,
+  type CallContext,
+  type Checkpoint,
+  type MoveNeeds,
+  type MoveRequest,
+  type NodeFact,
+  type NodeLoad,
+} from "../../../../domain/index.ts";
+import type { MovesDeps } from "./deps.ts";
+import type { MoveSubject } from "./move-rpc.ts";
+import { identify } from "./move-subject.ts";
+
+type Deps = Pick<MovesDeps, "nodes" | "records" | "catalog" | "driver" | "fetchLoad">;
+
+/** Nodes whose load is requested. The others follow them in a fixed order. */
+const MAX_COMPARED = 8;
+
+export interface MoveOrder extends MoveRequest {
+  readonly caller?: CallContext["caller"];
+}
+
+export const namedNode = ({ node }: MoveOrder): string | undefined =>
+  node === ANY_NODE ? undefined : node;
+
+function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder): MoveNeeds {
+  const { info } = sandbox ?? {};
+  // An operator who names a node overrules the labels and the template's nodes.
+  const isForced =
+    namedNode(order) !== undefined && reaches(order.caller?.role ?? "admin", "admin");
+  const template = isForced ? undefined : deps.records.get("template", info?.template_id ?? "");
+  return {
+    driver: sandbox && deps.driver.name,
+    hasVolumes: volumes.length > 0,
+    hasIdleTimeout: info?.idle_timeout_s !== undefined,
+    hasRestartPolicy: hasRestartPolicy(info ?? {}),
+    labels: (isForced ? undefined : info?.node_labels) ?? {},
+    scope: templateScope(template),
+  };
+}
+
+/**
+ * Judges the nodes by their facts. The chosen node has the last word.
+ * @throws AppError node_not_found
+ */
+export function filterNodes(
+  deps: Deps,
+  subject: MoveSubject,
+  order: MoveOrder,
+  versions?: Checkpoint["versions"],
+): { readonly fitting: readonly NodeFact[]; readonly obstacles: readonly AppError[] } {
+  const { nodes } = deps;
+  const named = namedNode(order);
+  const others = nodes
+    .all()
+    .filter(({ node_id }) => node_id !== nodes.self && node_id === (named ?? node_id));
+  if (named !== undefined && others.length === 0) {
+    throw new AppError("node_not_found", `node ${JSON.stringify(named)} not found`);
+  }
+  const needs = { ...toNeeds(deps, subject, order), versions };
+  const judged = others.map((node) => ({ node, obstacle: findMoveObstacle(node, needs) }));
+  return {
+    fitting: judged.flatMap(({ node, obstacle }) => (obstacle === undefined ? [node] : [])),
+    obstacles: judged.flatMap(({ obstacle }) => obstacle ?? []),
+  };
+}
+
+/** Nodes with a replica come first, because they have the image, and mostly the base memory. */
+export async function orderNodes(
+  { catalog, fetchLoad }: Deps,
+  subject: MoveSubject,
+  fitting: readonly NodeFact[],
+): Promise<string[]> {
+  const { info } = subject.sandbox ?? {};
+  const ids = (nodes: readonly NodeFact[]) => nodes.map(({ node_id }) => node_id);
+  if (info === undefined || fitting.length === 1) {
+    return ids(fitting.toSorted((a, b) => b.storage.free_bytes - a.storage.free_bytes));
+  }
+  const lacks = (nodeId: string): number =>
+    Number(catalog.get(nodeId, "replica", info.template_id)?.value?.status !== "READY");
+  const byReplica = (a: string, b: string): number => lacks(a) - lacks(b);
+  const all = candidateOrder(identify(subject).record_id, ids(fitting)).sort(byReplica);
+  const loads = new Map<string, NodeLoad>();
+  for (const entry of await Promise.all(
+    all.slice(0, MAX_COMPARED).map(async (nodeId) => {
+      const load = await fetchLoad(nodeId, info.template_id).catch(() => undefined);
+      return load && ([nodeId, load] as const);
+    }),
+  )) {
+    if (entry !== undefined) loads.set(...entry);
+  }
+  const ranked: string[] = [];
+  for (let best; (best = leastLoaded(loads)) !== undefined; loads.delete(best)) ranked.push(best);
+  return [...new Set([...ranked.sort(byReplica), ...all])];
+}

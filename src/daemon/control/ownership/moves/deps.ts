@@ -1,0 +1,54 @@
+/** What both sides of a move work with. */
+import type {
+  ArtifactRecord,
+  ArtifactStore,
+  CheckpointFiles,
+  NodeLoad,
+  RuntimeDriver,
+} from "../../../../domain/index.ts";
+import type { Compressor } from "../../../../gossip/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import type { Space } from "../../disk/space.ts";
+import type { Inventory } from "../../inventory/inventory.ts";
+import type { ReplicasWorker } from "../../replicas/replicas.ts";
+import type { MemoryAdmission } from "../../sandboxes/memory-admission.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+import type { LocalStarts } from "../../scheduler/local-starts.ts";
+import type { Volumes } from "../../volumes/volume-store.ts";
+import type { MoveClient } from "./move-rpc.ts";
+import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
+
+export interface MovesDeps
+  extends Omit<OwnerDeps, "closing">, NodeDeps<"random" | "transport" | "members" | "nodes"> {
+  readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover" | "measureDisk">;
+  readonly volumes: Volumes;
+  readonly inventory: Pick<Inventory, "updateVolume">;
+  readonly replicas: Pick<ReplicasWorker, "snapshot">;
+  readonly driver: RuntimeDriver;
+  readonly store: Pick<ArtifactStore, "findDigest" | "isSuspect">;
+  readonly files: CheckpointFiles;
+  readonly compress: Compressor | undefined;
+  readonly space: Pick<Space, "reserve">;
+  readonly memory: Pick<MemoryAdmission, "reserve" | "expectedBytes">;
+  readonly starts: Pick<LocalStarts, "admit" | "pending">;
+  readonly fetchLoad: (nodeId: string, templateId: string) => Promise<NodeLoad>;
+  /** Makes the artifact usable as a root filesystem on this node. */
+  readonly fetchRootfs: (
+    artifact: ArtifactRecord,
+    options: { signal: AbortSignal; onProgress: () => void },
+  ) => Promise<void>;
+  /** Snapshots of sandboxes, which a drained node copies to another node. */
+  readonly snapshots: {
+    listStranded(): readonly string[];
+    rescue(id: string, signal: AbortSignal): Promise<undefined>;
+  };
+  readonly sandboxesDir: string;
+  readonly basesDir: string;
+}
+
+export interface SideDeps extends MovesDeps, Pick<OwnerDeps, "closing"> {
+  readonly client: MoveClient;
+  readonly owners: OwnerRecords;
+  /** Runs work that the daemon waits for when it stops, and logs its failure. */
+  readonly background: (work: Promise<unknown>) => void;
+}

@@ -1,0 +1,241 @@
+/**
+ * The target's side of a move. It fetches the source's checkpoints. After the final one it loads
+ * the guest, and commits the move only when all that is left is to let the guest run.
+ */
+import { join } from "node:path";
+import {
+  AppError,
+  isAppError,
+  misfit,
+  hasProcess,
+  baseSnapshotId,
+  type Checkpoint,
+  type DriverMoves,
+  type SandboxFile,
+  type SandboxInfo,
+} from "../../../../domain/index.ts";
+import { toReplicaVersions } from "../../replicas/publish-replica.ts";
+import type { MemoryReservation } from "../../sandboxes/memory-admission.ts";
+import { imageNames } from "../../volumes/volume-record.ts";
+import { Arrival } from "./arrival.ts";
+import { CheckpointCopy } from "./checkpoint-copy.ts";
+import type { SideDeps } from "./deps.ts";
+import { allEnded } from "../../transfer/fetch-file.ts";
+import type { KeptBases } from "../../transfer/kept-bases.ts";
+import { writeRow } from "./move-rows.ts";
+import type { Round, RoundProgress } from "./move-rpc.ts";
+import { toRemoteSource, withinPoll, POLL_MS } from "../../transfer/transfer-rpc.ts";
+
+/**
+ * The source may need long between two rounds, to save and hash a large guest. It may also have
+ * restarted too quickly to be reported as down, so the target asks after this time.
+ */
+const SILENCE_MS = POLL_MS + 1_000;
+/** Unanswered questions after which a source is given up, although other nodes may reach it. */
+const MAX_UNANSWERED = 4;
+
+export interface IncomingDeps extends SideDeps {
+  readonly moves: DriverMoves;
+  readonly bases: KeptBases;
+}
+
+type Outcome = Pick<RoundProgress, "sandbox"> & { readonly runningSince?: number };
+
+export class IncomingMove {
+  readonly from: string;
+  /** Resolves when the move is settled and nothing is left to clean up. */
+  readonly ended: Promise<void>;
+  readonly #deps: IncomingDeps;
+  readonly #arrival: Arrival;
+  readonly #copy: CheckpointCopy;
+  readonly #abort = new AbortController();
+  readonly #signal: AbortSignal;
+  #onEnded: (cleanup: Promise<void>) => void = () => undefined;
+  #current: { readonly round: number; readonly outcome: Promise<Outcome> } | undefined;
+  #progress = 0;
+  #memory: MemoryReservation | undefined;
+  /** What the earlier rounds have provided for. */
+  #prepared = "";
+  #isEnding = false;
+  #silence: { cancel(): void } | undefined;
+
+  /** @throws AppError as `Arrival` */
+  constructor(deps: IncomingDeps, { move, subject }: Round) {
+    this.#deps = deps;
+    this.from = move.from;
+    this.#arrival = new Arrival(deps, { move, subject });
+    this.ended = new Promise((resolve) => (this.#onEnded = resolve));
+    const signal = (this.#signal = AbortSignal.any([this.#abort.signal, deps.closing]));
+    const { client, compress } = deps;
+    const { move_id, from } = move;
+    this.#copy = new CheckpointCopy({
+      ...deps,
+      signal,
+      dir: join(deps.sandboxesDir, `.incoming-${move_id}`),
+      imagePath: deps.volumes.imagePath,
+      onProgress: () => this.#progress++,
+      source: toRemoteSource(compress, (method, request) =>
+        client.call(from, method, { move_id, ...request }, { signal }),
+      ),
+    });
+  }
+
+  /** Begins the round unless it is under way, and waits a while for its end. */
+  async poll(round: Round): Promise<RoundProgress> {
+    const { clock } = this.#deps;
+    this.#watchSource();
+    if (this.#current === undefined || round.round > this.#current.round) {
+      this.#signal.throwIfAborted();
+      const before = this.#current?.outcome ?? Promise.resolve();
+      const outcome = before.then(() => this.#receive(round));
+      this.#current = { round: round.round, outcome };
+      outcome.catch(() => this.#end(() => this.#arrival.settle()));
+    }
+    const result = await withinPoll(clock, this.#current.outcome);
+    const { sandbox, runningSince } = result ?? {};
+    const running_ms = runningSince === undefined ? undefined : clock.monotonic() - runningSince;
+    return { is_done: result !== undefined, progress: this.#progress, sandbox, running_ms };
+  }
+
+  /** Gives up, unless the move is committed. @param why completes "the source …" */
+  cancel(why: string): void {
+    this.#abort.abort(new AppError("move_failed", `the source ${this.from} ${why}`));
+    const settle = () => this.#end(() => this.#arrival.settle());
+    (this.#current?.outcome ?? Promise.resolve()).then(settle, settle);
+  }
+
+  #watchSource(unanswered = 0): void {
+    const { clock, client } = this.#deps;
+    this.#silence?.cancel();
+    if (this.#isEnding) return;
+    const ask = async (): Promise<void> => {
+      const { move_id } = this.#arrival.row.move;
+      const status = await client.call(this.from, "status", { move_id }).catch(() => undefined);
+      if (this.#silence !== timer) return;
+      if (status?.is_active === false) this.cancel("has given up");
+      else if (status !== undefined) this.#watchSource();
+      else if (unanswered + 1 < MAX_UNANSWERED) this.#watchSource(unanswered + 1);
+      else this.cancel("is silent");
+    };
+    const timer = clock.after(SILENCE_MS, () => void ask());
+    this.#silence = timer;
+  }
+
+  #end(settle: () => Promise<void>): void {
+    if (this.#isEnding) return;
+    this.#isEnding = true;
+    this.#silence?.cancel();
+    this.#abort.abort(new AppError("move_failed", "the move has ended"));
+    this.#memory?.release();
+    // What is left here, the driver removes at the next start.
+    this.#onEnded(settle().then(() => this.#copy.remove().catch(() => undefined)));
+  }
+
+  async #receive(round: Round): Promise<Outcome> {
+    const { catalog, replicas } = this.#deps;
+    const { move, subject, checkpoint, is_final } = round;
+    this.#signal.throwIfAborted();
+    assertSameVolumes(this.#arrival.row.subject.volumes.flatMap(imageNames), round);
+    this.#arrival.row = { move, subject };
+    const written = writeRow(catalog, this.#arrival.row);
+    written.catch(() => undefined);
+    try {
+      // The first row must be durable before there are files that only it explains.
+      if (this.#prepared === "") await written;
+      await this.#prepare(round);
+      const { template_id = "", snapshot_id = "" } = subject.sandbox?.info ?? {};
+      const own = [snapshot_id, template_id].flatMap((id) => replicas.snapshot(id) ?? []);
+      const files = await this.#copy.update(checkpoint, { isChanging: !is_final, replicas: own });
+      if (is_final) return await this.#takeOver(round, files, written);
+      await allEnded([this.#copy.flushFiles(), this.#copy.flushVolumes(), written]);
+      return {};
+    } finally {
+      // A late write would bring back the row of a move that has ended.
+      await written.catch(() => undefined);
+    }
+  }
+
+  /** Checks and provides what the sandbox needs here. A rollback or a resume may change that. */
+  async #prepare({ subject, checkpoint, memory_bytes }: Round): Promise<void> {
+    const { sandboxes, records, fetchRootfs } = this.#deps;
+    const { info } = subject.sandbox ?? {};
+    const { artifact_id = "", versions } = checkpoint;
+    const needs = JSON.stringify([artifact_id, versions, info && baseSnapshotId(info)]);
+    if (info !== undefined && hasProcess(info)) {
+      this.#memory ??= await this.#reserveMemory(info, memory_bytes);
+    }
+    if (needs === this.#prepared) return;
+    this.#prepared = needs;
+    if (info === undefined) return;
+    await this.#assertFits(versions);
+    await sandboxes.handOver.protectTemplate(info);
+    const artifact = records.get("artifact", artifact_id);
+    if (artifact === undefined) {
+      throw new AppError("artifact_not_found", `artifact ${artifact_id} not found`);
+    }
+    await fetchRootfs(artifact, { signal: this.#signal, onProgress: () => this.#progress++ });
+  }
+
+  /** @throws AppError snapshot_incompatible */
+  async #assertFits(versions: Checkpoint["versions"]): Promise<void> {
+    const { driver } = this.#deps;
+    if (versions === undefined) return;
+    // A driver knows all its versions only after its trial boot.
+    await driver.probe({ signal: this.#signal });
+    const host = { ...toReplicaVersions(await driver.versions()), driver: driver.name };
+    const why = misfit({ ...versions, driver: driver.name }, host);
+    if (why !== undefined) throw new AppError("snapshot_incompatible", `cannot resume it: ${why}`);
+  }
+
+  async #reserveMemory(info: SandboxInfo, bytes: number): Promise<MemoryReservation> {
+    const { memory, nodes } = this.#deps;
+    const base = baseSnapshotId(info);
+    const count = Math.max(1, Math.ceil(bytes / memory.expectedBytes(base)));
+    return memory.reserve(base, count).catch((error: unknown) => {
+      if (!isAppError(error, "no_capacity")) throw error;
+      const what = `node ${nodes.self} has no memory for it`;
+      throw new AppError("no_capacity", what, { meta: error.meta });
+    });
+  }
+
+  async #takeOver(
+    { move, subject: { sandbox } }: Round,
+    files: readonly Pick<SandboxFile, "name" | "path">[],
+    written: Promise<void>,
+  ): Promise<Outcome> {
+    const { moves, owners, sandboxes, clock } = this.#deps;
+    const id = sandbox?.info.sandbox_id;
+    this.#arrival.closeGate();
+    if (id !== undefined) await moves.import(id, files);
+    const flushes = [written, this.#copy.flushVolumes(), ...(id ? [moves.flush(id)] : [])];
+    const durable = allEnded(flushes);
+    durable.catch(() => undefined);
+    const commit = async (): Promise<void> => {
+      await durable;
+      this.#signal.throwIfAborted();
+      this.#arrival.mayBeCommitted = true;
+      if (!(await owners.commit(move))) throw new AppError("move_failed", "the move was aborted");
+    };
+    const isRunning = sandbox !== undefined && hasProcess(sandbox.info);
+    if (id !== undefined && !isRunning) await moves.tryLoad?.(id);
+    const options = { signal: this.#deps.closing, beforeRun: commit };
+    const resumed = await (isRunning ? sandboxes.handOver.resume(sandbox, options) : commit());
+    const runningSince = clock.monotonic();
+    this.#memory?.started();
+    this.#memory = undefined;
+    const adopted = this.#arrival.adopt(resumed ?? undefined);
+    this.#end(async () => {
+      await adopted;
+    });
+    return { sandbox: await adopted, runningSince };
+  }
+}
+
+/**
+ * The names were reserved, and the checkpoint's names become paths. @throws AppError wire_invalid
+ */
+function assertSameVolumes(reserved: readonly string[], { subject, checkpoint }: Round): void {
+  const lists = [subject.volumes.flatMap(imageNames), checkpoint.volumes.map(({ name }) => name)];
+  if (lists.every((names) => names.join() === reserved.join())) return;
+  throw new AppError("wire_invalid", "a round of a move names other volumes");
+}

@@ -1,0 +1,80 @@
+/** Finds out what a move takes along, and under which record. */
+import {
+  AppError,
+  ownerRecordId,
+  qualifiedName,
+  volumeKey,
+  type MoveTicket,
+  type SandboxInfo,
+} from "../../../../domain/index.ts";
+import type { StoredVolume } from "../../volumes/volume-store.ts";
+import { volumeUsers } from "../../volumes/volume-use.ts";
+import type { MovesDeps } from "./deps.ts";
+import type { MoveSubject } from "./move-rpc.ts";
+
+type Deps = Pick<MovesDeps, "sandboxes" | "volumes">;
+
+export const sandboxRecordId = ({ sandbox_id, created_at }: SandboxInfo): string =>
+  ownerRecordId("sandbox", sandbox_id, created_at);
+
+export const volumeRecordId = (
+  volume: Pick<StoredVolume, "name" | "project" | "created_at">,
+): string => ownerRecordId("volume", volumeKey(volume), volume.created_at);
+
+export interface Identity extends Pick<MoveTicket, "record_id" | "epoch"> {
+  /** Names the subject in messages. */
+  readonly label: string;
+}
+
+export const identifySandbox = (info: SandboxInfo): Identity => ({
+  record_id: sandboxRecordId(info),
+  epoch: info.move_count ?? 0,
+  label: `sandbox ${info.sandbox_id}`,
+});
+
+/** A sandbox's volumes move under the sandbox's record. */
+export function identify({ sandbox, volumes: [volume] }: MoveSubject): Identity {
+  if (sandbox !== undefined) return identifySandbox(sandbox.info);
+  if (volume === undefined) throw new AppError("wire_invalid", "a move has no subject");
+  const label = `volume ${volumeKey(volume)}`;
+  return { record_id: volumeRecordId(volume), epoch: volume.move_count ?? 0, label };
+}
+
+/**
+ * A stopped sandbox no longer has its volumes, but needs them for its next start. It takes along
+ * those that are here and that no other sandbox has.
+ * @throws AppError volume_in_use, and as `SandboxHandOver.read`
+ */
+export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: string): MoveSubject {
+  const sandbox = sandboxes.handOver.read(idOrName);
+  const { sandbox_id: id, project, status, volumes: mounts = [] } = sandbox.info;
+  const others = mounts.length === 0 ? [] : sandboxes.list().filter((one) => one.sandbox_id !== id);
+  const taken = mounts.flatMap(({ name }) => {
+    const key = qualifiedName(project, name);
+    const [user] = volumeUsers(others, key);
+    if (user === undefined) return volumes.get(key) ?? [];
+    if (status === "STOPPED") return [];
+    const what = `cannot move sandbox ${id}: sandbox ${user.sandbox_id} has its volume ${key}, too`;
+    throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
+  });
+  return { sandbox, volumes: taken };
+}
+
+/** @throws AppError volume_not_found, volume_in_use */
+export function readVolumeSubject({ sandboxes, volumes }: Deps, key: string): MoveSubject {
+  const volume = volumes.get(key);
+  if (volume === undefined) throw new AppError("volume_not_found", `volume ${key} not found`);
+  const [user] = volumeUsers(sandboxes.list(), key);
+  if (user === undefined) return { volumes: [volume] };
+  const what = `sandbox ${user.sandbox_id} has the volume ${key}: move that sandbox instead`;
+  throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
+}
+
+/** Describes the subject as the target has it after the move. */
+export function afterMove({ sandbox, volumes }: MoveSubject, move: MoveTicket): MoveSubject {
+  const changes = { node_id: move.to, move_count: move.epoch + 1, moved_from: move.from };
+  return {
+    sandbox: sandbox && { ...sandbox, info: { ...sandbox.info, ...changes } },
+    volumes: volumes.map((one) => ({ ...one, move_count: (one.move_count ?? 0) + 1 })),
+  };
+}

@@ -1,0 +1,272 @@
+/** Moves this node's sandboxes and volumes away, takes those of other nodes, and settles both. */
+import {
+  AppError,
+  assertCapability,
+  errorText,
+  parseReference,
+  sandboxKeys,
+  unsupportedError,
+  volumeKey,
+  type CallContext,
+  type Evacuation,
+  type MovedSandbox,
+  type MovedVolume,
+  type MoveRequest,
+} from "../../../../domain/index.ts";
+import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
+import { Arrival } from "./arrival.ts";
+import { namedNode, type MoveOrder } from "./choose-target.ts";
+import { Departure } from "./departure.ts";
+import type { MovesDeps, SideDeps } from "./deps.ts";
+import { Evacuator } from "./evacuation.ts";
+import { IncomingMove } from "./incoming-move.ts";
+import { KeptBases } from "../../transfer/kept-bases.ts";
+import { readRows, type MoveRow } from "./move-rows.ts";
+import { moveProtocol, type MoveSubject, type Round } from "./move-rpc.ts";
+import {
+  identify,
+  readSandboxSubject,
+  readVolumeSubject,
+  sandboxRecordId,
+  volumeRecordId,
+} from "./move-subject.ts";
+import { OutgoingMove, type MoveResult } from "./outgoing-move.ts";
+import { OwnerRecords } from "./owner-records.ts";
+import { serveChunks } from "../../transfer/transfer-rpc.ts";
+
+/** A move that has ended still gives its result to a source that asks again. */
+const ENDED_MS = 60_000;
+
+export class Moves {
+  readonly #deps: SideDeps;
+  readonly #closing = new AbortController();
+  readonly #working = new Set<Promise<unknown>>();
+  readonly #outgoing = new Set<OutgoingMove>();
+  /** By move id. */
+  readonly #incoming = new Map<string, IncomingMove>();
+  readonly #bases: KeptBases;
+  readonly #evacuator: Evacuator;
+  #isStarted = false;
+
+  constructor(given: MovesDeps) {
+    const { signal: closing } = this.#closing;
+    const { sandboxes, volumes, members, nodes } = given;
+    const evacuate = () => {
+      this.#assertStarted();
+      assertCapability(given.driver, "move");
+      this.#background(this.#evacuator.run());
+      return {};
+    };
+    const handlers = {
+      round: (round: Round) => this.#receive(round),
+      cancel: ({ move_id }: { move_id: string }) => {
+        this.#incoming.get(move_id)?.cancel("has given up");
+        return {};
+      },
+      status: ({ move_id }: { move_id: string }) => ({
+        is_active: [...this.#outgoing].some(({ move }) => move?.move_id === move_id),
+      }),
+      ...serveChunks<{ move_id: string }>(
+        given.compress,
+        ({ move_id }) => this.#findOutgoing(move_id).offer,
+        ({ move_id }, bytes) => (this.#findOutgoing(move_id).sentBytes += bytes),
+      ),
+      evacuate,
+    };
+    serveRpc(given.transport, moveProtocol, handlers);
+    this.#deps = {
+      ...given,
+      closing,
+      client: createRpcClient(given, moveProtocol, handlers),
+      owners: new OwnerRecords({ ...given, closing }),
+      background: (work) => this.#background(work),
+    };
+    this.#bases = new KeptBases({ ...given, dir: given.basesDir });
+    this.#evacuator = new Evacuator({
+      isDrained: () => members.isDrained(nodes.self),
+      pending: () => given.starts.pending,
+      listSandboxes: () => sandboxes.list(),
+      listVolumes: () => volumes.list(),
+      moveSandbox: (id) => this.moveSandbox(id, {}),
+      moveVolume: (key) => this.moveVolume(key, {}),
+      listSnapshots: () => given.snapshots.listStranded(),
+      copySnapshot: (id) => given.snapshots.rescue(id, closing),
+      clock: given.clock,
+      closing,
+    });
+    nodes.onChange((nodeId) => {
+      if (nodes.get(nodeId)?.healthy === true) return;
+      for (const one of this.#incoming.values()) if (one.from === nodeId) one.cancel("is down");
+    });
+  }
+
+  /**
+   * Finds the sandboxes and the moves of the last run. Nothing that an unsettled move concerns can
+   * be used until the move is settled.
+   */
+  async recover(): Promise<void> {
+    let proceed: () => void = () => undefined;
+    const recovered = new Promise<void>((resolve) => (proceed = resolve));
+    const settling: Promise<unknown>[] = [];
+    await this.#deps.sandboxes.recover(async () => {
+      for await (const row of readRows(this.#deps.catalog)) {
+        const isSource = row.move.from === this.#deps.nodes.self;
+        settling.push(isSource ? this.#depart(row, recovered) : this.#arrive(row, recovered));
+      }
+    });
+    proceed();
+    for (const work of settling) this.#background(work);
+    this.#isStarted = true;
+  }
+
+  /** @throws AppError as `SandboxService.move` */
+  async moveSandbox(idOrName: string, order: MoveOrder): Promise<MovedSandbox> {
+    const { sandbox_id: id } = this.#deps.sandboxes.handOver.read(idOrName).info;
+    const read = () => readSandboxSubject(this.#deps, id);
+    const { subject, nodeId: _nodeId, ...report } = await this.#move(read, order);
+    if (subject.sandbox === undefined) throw new AppError("internal", `sandbox ${id} is missing`);
+    return { sandbox: subject.sandbox.info, ...report };
+  }
+
+  /** @throws AppError as `VolumeService.move` */
+  async moveVolume(reference: string, order: MoveOrder): Promise<MovedVolume> {
+    const { volumes, nodes } = this.#deps;
+    const { key, nodeId: named = nodes.self } = parseReference(reference);
+    const read = () => readVolumeSubject(this.#deps, named === nodes.self ? key : reference);
+    const used_bytes = await volumes.usedBytes(key);
+    const { subject, nodeId: node_id, ...report } = await this.#move(read, order);
+    const [moved] = subject.volumes;
+    if (moved === undefined) throw new AppError("internal", `volume ${key} is missing`);
+    return { volume: { ...moved, node_id, used_bytes, used_by: [] }, ...report };
+  }
+
+  /** Tells a drained node, which may be this one, to move everything away. */
+  async evacuate(nodeId: string): Promise<void> {
+    await this.#deps.client.call(nodeId, "evacuate", {});
+  }
+
+  /** What a takeover shares with moves, so that neither begins while the other is unsettled. */
+  get shared() {
+    return { moveDeps: this.#deps, bases: this.#bases };
+  }
+
+  evacuation = (): Evacuation | undefined => this.#evacuator.status();
+
+  /** Call this regularly. */
+  async sweep(): Promise<void> {
+    const { owners, sandboxes, volumes, driver } = this.#deps;
+    await owners.sweep(
+      () =>
+        new Set([...sandboxes.list().map(sandboxRecordId), ...volumes.list().map(volumeRecordId)]),
+    );
+    if (driver.capabilities.move) await this.#bases.sweep();
+  }
+
+  /** Interrupts all moves. The next daemon settles those that have a row. */
+  async close(): Promise<void> {
+    this.#closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
+    for (const one of this.#incoming.values()) one.cancel("was interrupted");
+    await Promise.allSettled(this.#working);
+  }
+
+  async #move(read: () => MoveSubject, order: MoveOrder): Promise<MoveResult> {
+    const { driver, nodes, owners, random, log } = this.#deps;
+    this.#assertStarted();
+    const subject = read();
+    const { record_id, label } = identify(subject);
+    const held = { move_id: random.uuid(), record_id };
+    if (owners.isBusy(record_id)) throw new AppError("move_in_progress", `${label} is being moved`);
+    // A repeated request finds its work done.
+    if (namedNode(order) === nodes.self) {
+      const figures = { sent_bytes: 0, final_bytes: 0, stopped_ms: 0, total_ms: 0 };
+      return { subject, nodeId: nodes.self, from_node_id: nodes.self, ...figures };
+    }
+    assertCapability(driver, "move");
+    const outgoing = new OutgoingMove(this.#deps, read);
+    owners.hold(held);
+    this.#outgoing.add(outgoing);
+    const moving = outgoing.run(order).finally(() => {
+      this.#outgoing.delete(outgoing);
+      owners.release(held);
+    });
+    this.#background(moving.catch(() => undefined));
+    const result = await moving;
+    const { subject: _subject, nodeId: to, ...report } = result;
+    log.info("moved to another node", { subject: label, to, ...report });
+    return result;
+  }
+
+  #findOutgoing(moveId: string): OutgoingMove {
+    for (const outgoing of this.#outgoing) if (outgoing.move?.move_id === moveId) return outgoing;
+    throw new AppError("move_failed", `${this.#deps.nodes.self} has given up the move`);
+  }
+
+  async #receive(round: Round) {
+    const { move_id } = round.move;
+    const known = this.#incoming.get(move_id);
+    if (known !== undefined) return known.poll(round);
+    const { driver, starts, clock, nodes } = this.#deps;
+    this.#assertStarted();
+    if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
+    // This node has restarted since the first round, and has removed what had come.
+    if (round.is_final) throw new AppError("move_failed", `${nodes.self} has given up the move`);
+    const deps = { ...this.#deps, moves: driver.moves, bases: this.#bases };
+    return new Promise<Awaited<ReturnType<IncomingMove["poll"]>>>((resolve, reject) => {
+      const work = async (): Promise<void> => {
+        const incoming = new IncomingMove(deps, round);
+        this.#incoming.set(move_id, incoming);
+        resolve(incoming.poll(round));
+        await incoming.ended;
+        clock.after(ENDED_MS, () => this.#incoming.delete(move_id));
+      };
+      const what = round.subject.sandbox === undefined ? "volumes" : "sandboxes";
+      this.#background(starts.admit(what, work).catch(reject));
+    });
+  }
+
+  #depart(row: MoveRow, recovered: Promise<void>): Promise<unknown> {
+    const { sandboxes, driver } = this.#deps;
+    const { info } = row.subject.sandbox ?? {};
+    const gate = sandboxes.gate.close(info === undefined ? [] : sandboxKeys(info));
+    const settle = async (): Promise<unknown> => {
+      const departure = new Departure(this.#deps, row, gate);
+      await recovered;
+      // A guest that runs was never paused for the final round, or was resumed after an abort.
+      const alive = await driver.list().catch(() => []);
+      departure.mayBeCommitted = !alive.some(({ sandboxId }) => sandboxId === info?.sandbox_id);
+      return departure.settle();
+    };
+    return info === undefined ? settle() : sandboxes.handOver.lock(info.sandbox_id, settle);
+  }
+
+  #arrive(row: MoveRow, recovered: Promise<void>): Promise<void> {
+    for (const volume of row.subject.volumes) this.#deps.volumes.conceal(volumeKey(volume));
+    const arrival = new Arrival(this.#deps, row);
+    arrival.mayBeCommitted = true;
+    arrival.closeGate();
+    return recovered.then(() => arrival.settle());
+  }
+
+  /** @throws AppError daemon_draining, catalog_unavailable */
+  #assertStarted(): void {
+    this.#closing.signal.throwIfAborted();
+    if (this.#isStarted) return;
+    throw new AppError("catalog_unavailable", `${this.#deps.nodes.self} is starting`);
+  }
+
+  #background(work: Promise<unknown>): void {
+    const done = work
+      .catch((error: unknown) => {
+        if (this.#closing.signal.aborted) return;
+        this.#deps.log.error("a move could not be ended", { reason: errorText(error) });
+      })
+      .finally(() => this.#working.delete(done));
+    this.#working.add(done);
+  }
+}
+
+/** Adds the caller, on whose role it depends which nodes may be named. */
+export const toOrder = (request: MoveRequest, { caller }: CallContext): MoveOrder => ({
+  ...request,
+  caller,
+});

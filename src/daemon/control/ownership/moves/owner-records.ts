@@ -1,0 +1,147 @@
+/** Writes the records that decide moves, and removes those that are no longer needed. */
+import {
+  abortMove,
+  backoffMs,
+  commitMove,
+  errorText,
+  isCommitted,
+  isNodeHolder,
+  openMove,
+  listCarriedIds,
+  type MoveTicket,
+  type OwnerRecord,
+} from "../../../../domain/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+
+export interface OwnerDeps extends NodeDeps<"clock" | "log" | "catalog" | "records" | "nodes"> {
+  /** Aborts when the daemon stops. */
+  readonly closing: AbortSignal;
+}
+
+const RETRY = { firstMs: 200, maxMs: 2_000 };
+
+/** Repeats a step that a move cannot end without. @throws the reason of `closing` */
+export async function untilDone<T>(
+  { clock, log, closing }: Pick<OwnerDeps, "clock" | "log" | "closing">,
+  { move_id }: MoveTicket,
+  step: () => Promise<T>,
+): Promise<T> {
+  for (let failures = 1; ; failures++) {
+    try {
+      return await step();
+    } catch (error) {
+      closing.throwIfAborted();
+      const fields = { move_id, reason: errorText(error) };
+      log[failures === 1 ? "warn" : "debug"]("a move cannot be settled yet", fields);
+      await clock.sleep(backoffMs(RETRY, failures), { signal: closing });
+    }
+  }
+}
+
+export class OwnerRecords {
+  /** This node's moves that have not ended, in either direction: record ids by move id. */
+  readonly #held = new Map<string, string>();
+  readonly #deps: OwnerDeps;
+
+  constructor(deps: OwnerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Keeps the record from being tidied, and other moves of its subject from beginning here. */
+  hold({ move_id, record_id }: Pick<MoveTicket, "move_id" | "record_id">): void {
+    this.#held.set(move_id, record_id);
+  }
+
+  release({ move_id }: Pick<MoveTicket, "move_id">): void {
+    this.#held.delete(move_id);
+  }
+
+  isBusy = (recordId: string): boolean => [...this.#held.values()].includes(recordId);
+
+  /** @throws AppError no_quorum, fenced */
+  async open(move: MoveTicket): Promise<void> {
+    await this.update(move.record_id, (record) => openMove(record, move));
+  }
+
+  /** @returns false if the move was aborted @throws AppError no_quorum: it may be committed */
+  async commit(move: MoveTicket): Promise<boolean> {
+    const record = await this.update(move.record_id, (now) => commitMove(now, move));
+    return isCommitted(record, move, this.#deps.nodes.self);
+  }
+
+  /**
+   * Aborts the move unless it is decided.
+   * @returns whether it was committed
+   * @throws AppError no_quorum
+   */
+  async decide(move: MoveTicket): Promise<boolean> {
+    const { records, nodes } = this.#deps;
+    // A commit is never taken back, so a known one needs no quorum.
+    const known = records.get("owner", move.record_id);
+    if (isCommitted(known, move, nodes.self)) return true;
+    const record = await this.update(move.record_id, (now) => abortMove(now, move), true);
+    return isCommitted(record, move, nodes.self);
+  }
+
+  /**
+   * Confirms that this node's stale copies are gone, and deletes the records of what it no longer
+   * has. Never rejects.
+   * @param listOwn returns the ids of the records of what this node has
+   */
+  async sweep(listOwn: () => ReadonlySet<string>): Promise<void> {
+    const { catalog, records, log } = this.#deps;
+    const ids = listCarriedIds(catalog, "owner");
+    if (ids.length === 0) return;
+    const own = listOwn();
+    for (const id of ids) {
+      try {
+        if (this.#tidy(id, records.get("owner", id), own) === undefined) continue;
+        await this.update(id, (record) => this.#tidy(id, record, listOwn()));
+      } catch (error) {
+        log.debug("an owner record could not be tidied yet", { id, reason: errorText(error) });
+      }
+    }
+  }
+
+  #tidy(
+    id: string,
+    record: OwnerRecord | undefined,
+    own: ReadonlySet<string>,
+  ): OwnerRecord | null | undefined {
+    const { nodes } = this.#deps;
+    if (record === undefined || this.isBusy(id)) return undefined;
+    const { saved, saving, superseded } = record;
+    // The copy of a node that was absent at a takeover ends only later, by this record.
+    if (own.has(id) && superseded?.some(({ node_id }) => node_id === nodes.self)) return undefined;
+    const stale = record.stale.filter((nodeId) => nodeId !== nodes.self && nodes.isMember(nodeId));
+    const isOwner = record.node_id === nodes.self;
+    const isHeld = saved?.holders.some((one) => !isNodeHolder(one) || nodes.isMember(one)) === true;
+    const isUnused = isOwner
+      ? !own.has(id) || (record.epoch === 0 && saving === undefined && saved === undefined)
+      : !nodes.isMember(record.node_id);
+    if (isUnused && !isHeld && stale.length === 0) return null;
+    if (record.stale.includes(nodes.self)) {
+      const left = superseded?.filter(({ node_id }) => stale.includes(node_id));
+      return { ...record, stale, ...(left && { superseded: left }) };
+    }
+    return isOwner && record.open !== undefined
+      ? abortMove(record, { move_id: record.open })
+      : undefined;
+  }
+
+  /** Reads from a quorum. @throws AppError no_quorum */
+  read = (id: string): Promise<OwnerRecord | undefined> => this.update(id, () => undefined);
+
+  /**
+   * One compare-and-set. `change` returns null to delete the record, and undefined to leave it.
+   * @param everywhere also a record that stays overrules a commit that has found no quorum
+   * @throws AppError no_quorum
+   */
+  update(
+    id: string,
+    change: (record: OwnerRecord | undefined) => OwnerRecord | null | undefined,
+    everywhere = false,
+  ): Promise<OwnerRecord | undefined> {
+    return this.#deps.records.update("owner", id, change, { everywhere });
+  }
+}
