@@ -13,7 +13,7 @@ int spare(int fd);
 void enter_cgroup(const char *dir, char **settings, int count);
 
 /* files.c: rules are collected first, and take effect together. */
-enum use { SYSTEM, READ, WRITE, SCRATCH };
+enum use { SYSTEM, READ, WRITE, READ_FOLDER, WRITE_FOLDER, SCRATCH };
 /* Returns the version of the kernel's Landlock, or 0 without it. */
 int landlock_version(void);
 /* A SYSTEM path may be missing. */

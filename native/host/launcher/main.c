@@ -12,6 +12,8 @@
  *   system=PATH    may read and run what is below, if it exists
  *   read=FILE      may read
  *   write=FILE     may read and write
+ *   read-in=DIR    may read the files that are below it, now or later
+ *   write-in=DIR   may also write those files, but create none
  *   scratch=DIR    creates the folder; may create, read and write regular files in it
  *   listen=SOCKET  passes a listener, as descriptor 7; the second as 8
  *   disk=SOCKET    passes a listener for the disk server, which the shim hands to QEMU
@@ -97,6 +99,7 @@ static void drop_capabilities(char **options, int count) {
     is_needed |= is_denied(value_of(options[at], "read"), O_RDONLY);
     is_needed |= is_denied(value_of(options[at], "private"), O_RDONLY);
     is_needed |= is_denied(value_of(options[at], "write"), O_RDWR);
+    is_needed |= is_denied(value_of(options[at], "write-in"), O_RDONLY);
   }
   kept[0].effective = kept[0].permitted = is_needed ? kept[0].permitted : 0;
   if (syscall(SYS_capset, &header, kept)) fail("capset");
@@ -118,6 +121,8 @@ static void confine(char **options, int count) {
     if ((value = value_of(option, "system"))) allow_path(value, SYSTEM);
     else if ((value = value_of(option, "read"))) allow_path(value, READ);
     else if ((value = value_of(option, "write"))) allow_path(value, WRITE);
+    else if ((value = value_of(option, "read-in"))) allow_path(value, READ_FOLDER);
+    else if ((value = value_of(option, "write-in"))) allow_path(value, WRITE_FOLDER);
     else if ((value = value_of(option, "shim"))) preload(value);
     else if ((value = value_of(option, "private"))) {
       allow_path(value, READ);

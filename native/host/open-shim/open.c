@@ -3,6 +3,7 @@
  * leaves it. The library enforces nothing. It names no C library, so it fits that of every host.
  */
 #define _GNU_SOURCE
+#include "layers.h"
 #include "memory.h"
 #include "open-shim.h"
 #include <dlfcn.h>
@@ -25,6 +26,8 @@
  * has no option against that. All sandboxes of a template share this file.
  */
 static int open_file(const char *path, int flags, int mode) {
+  const char *suffix = strrchr(path, '.');
+  if (suffix && !strcmp(suffix, LAYER_SUFFIX)) flags = (flags & ~O_ACCMODE) | LAYER_FLAGS;
   const char *private = getenv(PRIVATE_FILE_VARIABLE);
   if (!private || strcmp(path, private)) return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
   int fd = syscall(SYS_openat, AT_FDCWD, path, flags & ~(O_WRONLY | O_RDWR | O_CREAT | O_TRUNC), 0);

@@ -24,6 +24,9 @@ export interface Access {
   readonly read?: readonly string[];
   /** Existing files. */
   readonly write?: readonly string[];
+  /** Folders whose files it may read, or read and write, also those that come after its start. */
+  readonly readIn?: readonly string[];
+  readonly writeIn?: readonly string[];
   /** A memory file that it maps copy-on-write, and so only reads. */
   readonly privateMemory?: string;
   /** The plan and the packs of the memory layer over that file, which it inherits read-only. */
@@ -81,6 +84,8 @@ export async function withConfinement([program, args]: Command, access: Access):
     ...option("shim", OPEN_SHIM),
     ...option("read", ...read),
     ...option("write", "/dev/null", access.usesKvm === true ? "/dev/kvm" : undefined, ...write),
+    ...option("read-in", ...(access.readIn ?? [])),
+    ...option("write-in", ...(access.writeIn ?? [])),
     ...option("private", access.privateMemory),
     ...option("layer", ...(access.layer ?? [])),
     ...option("scratch", access.scratch),

@@ -1,0 +1,104 @@
+/*
+ * Verifies everything that QEMU reads from a sealed disk layer, so that a guest gets an error and
+ * never wrong bytes. A layer has its chunks, then the SHA-256 of each chunk, then a footer: see
+ * src/daemon/runtime/disk/layer-file.ts.
+ */
+#define _GNU_SOURCE
+#include "layers.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+#undef pread64
+#undef preadv64
+
+enum { CHUNK_BYTES = 65536, HASH_BYTES = 32, FOOTER_BYTES = 32 };
+
+/* Distributions link QEMU with GnuTLS, which uses the processor's SHA instructions. */
+enum { GNUTLS_DIG_SHA256 = 6 };
+__attribute__((weak)) int gnutls_hash_fast(int, const void *, size_t, void *);
+/* Every QEMU has GLib, which is slower. */
+enum { G_CHECKSUM_SHA256 = 2 };
+__attribute__((weak)) void *g_checksum_new(int);
+__attribute__((weak)) void g_checksum_update(void *, const void *, ssize_t);
+__attribute__((weak)) void g_checksum_get_digest(void *, void *, size_t *);
+__attribute__((weak)) void g_checksum_free(void *);
+
+static int hash_chunk(const char *chunk, char *hash) {
+  if (gnutls_hash_fast && !gnutls_hash_fast(GNUTLS_DIG_SHA256, chunk, CHUNK_BYTES, hash)) return 1;
+  if (!g_checksum_new) return 0;
+  size_t length = HASH_BYTES;
+  void *sum = g_checksum_new(G_CHECKSUM_SHA256);
+  g_checksum_update(sum, chunk, CHUNK_BYTES);
+  g_checksum_get_digest(sum, hash, &length);
+  g_checksum_free(sum);
+  return 1;
+}
+
+static int read_exactly(int fd, char *to, size_t bytes, off_t from) {
+  while (bytes) {
+    long done = syscall(SYS_pread64, fd, to, bytes, from);
+    if (done < 0 && errno == EINTR) continue;
+    if (done <= 0) return 0;
+    to += done, from += done, bytes -= done;
+  }
+  return 1;
+}
+
+static int read_chunk(int fd, off_t index, off_t chunks, char *chunk) {
+  char recorded[HASH_BYTES], found[HASH_BYTES];
+  return index < chunks && read_exactly(fd, chunk, CHUNK_BYTES, index * CHUNK_BYTES) &&
+         read_exactly(fd, recorded, HASH_BYTES, chunks * CHUNK_BYTES + index * HASH_BYTES) &&
+         hash_chunk(chunk, found) && !memcmp(recorded, found, HASH_BYTES);
+}
+
+/* Never returns less than was asked for, because QEMU would take the rest for zeros. */
+static ssize_t read_layer(int fd, const struct iovec *parts, int count, off_t start) {
+  struct stat file;
+  if (syscall(SYS_fstat, fd, &file)) return -1;
+  off_t chunks = (file.st_size - FOOTER_BYTES) / (CHUNK_BYTES + HASH_BYTES);
+  /* The parts may be the guest's memory, which gets only what has been verified. */
+  char *chunk = malloc(CHUNK_BYTES);
+  if (!chunk) return -1;
+  off_t at = start, loaded = -1;
+  for (const struct iovec *part = parts; part < parts + count; part++) {
+    for (size_t done = 0, bytes; done < part->iov_len; done += bytes, at += bytes) {
+      if (at / CHUNK_BYTES != loaded && !read_chunk(fd, loaded = at / CHUNK_BYTES, chunks, chunk)) {
+        free(chunk);
+        errno = EIO;
+        return -1;
+      }
+      bytes = CHUNK_BYTES - at % CHUNK_BYTES;
+      if (bytes > part->iov_len - done) bytes = part->iov_len - done;
+      memcpy((char *)part->iov_base + done, chunk + at % CHUNK_BYTES, bytes);
+    }
+  }
+  free(chunk);
+  return at - start;
+}
+
+static int is_layer(int fd) {
+  return (syscall(SYS_fcntl, fd, F_GETFL) & (O_ACCMODE | O_APPEND)) == LAYER_FLAGS;
+}
+
+ssize_t pread(int fd, void *to, size_t bytes, off_t start) {
+  if (is_layer(fd)) return read_layer(fd, &(struct iovec){to, bytes}, 1, start);
+  return syscall(SYS_pread64, fd, to, bytes, start);
+}
+
+ssize_t preadv(int fd, const struct iovec *parts, int count, off_t start) {
+  if (is_layer(fd)) return read_layer(fd, parts, count, start);
+  return syscall(SYS_preadv, fd, parts, count, start, 0L);
+}
+
+ssize_t preadv2(int fd, const struct iovec *parts, int count, off_t start, int flags) {
+  if (is_layer(fd)) return read_layer(fd, parts, count, start);
+  return syscall(SYS_preadv2, fd, parts, count, start, 0L, flags);
+}
+
+ssize_t pread64(int, void *, size_t, off_t) __attribute__((alias("pread")));
+ssize_t preadv64(int, const struct iovec *, int, off_t) __attribute__((alias("preadv")));
+ssize_t preadv64v2(int, const struct iovec *, int, off_t, int) __attribute__((alias("preadv2")));
