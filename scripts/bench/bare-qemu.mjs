@@ -1,7 +1,15 @@
 // Restores a snapshot with nothing but QEMU, as the reference for the daemon's restores.
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, copyFileSync, mkdtempSync, openSync, readFileSync } from "node:fs";
+import {
+  closeSync,
+  copyFileSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  mkdirSync,
+  symlinkSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 
@@ -49,11 +57,18 @@ export function bareQemu(pid, work) {
     .slice(0, -1);
   const snapshot = dirname(JSON.parse(args[args.indexOf("-object") + 1])["mem-path"]);
   const overlay = join(work, "empty.qcow2");
-  const backing = ["-F", "qcow2", "-b", join(snapshot, "disk.qcow2")];
-  execFileSync("qemu-img", ["create", "-q", "-f", "qcow2", ...backing, overlay]);
+  const disk = `/proc/${pid}/cwd/disk`;
+  const {
+    size_bytes,
+    files: [top, ...layers],
+  } = JSON.parse(readFileSync(join(disk, "index.json"), "utf8"));
+  execFileSync("qemu-img", ["create", "-q", "-f", "qcow2", overlay, String(size_bytes)]);
   return () => {
     const cwd = mkdtempSync(join(work, "vm-"));
-    copyFileSync(overlay, join(cwd, "disk.qcow2"));
+    mkdirSync(join(cwd, "disk/overlays"), { recursive: true });
+    copyFileSync(overlay, join(cwd, "disk", top.name));
+    for (const { name } of layers)
+      symlinkSync(join(snapshot, "disk", name), join(cwd, "disk", name));
     const state = openSync(join(snapshot, "state"));
     const stdio = ["ignore", "ignore", "ignore", state, "pipe", "pipe"];
     let child;

@@ -135,10 +135,10 @@ export async function startDaemon(
 }
 
 /** Creates the demo's template on a daemon and waits until it is READY. */
-export async function makeDemoTemplate(daemon, reference) {
+export async function makeDemoTemplate(daemon, reference, writable_layer_size = "1Gi") {
   const job = await daemon.call("POST", "/v1/templates/from-image", {
     source_image_ref: reference,
-    writable_layer_size: "1Gi",
+    writable_layer_size,
     exposed_ports: [8080],
     container_overrides: {
       resources: { cpu: "1000m", mem: "256Mi" },

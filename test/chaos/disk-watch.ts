@@ -11,9 +11,11 @@ export interface WatchedDisk {
 /** Samples in a row that must show a violation, because the disks are not read at one moment. */
 const MIN_SAMPLES = 3;
 
-function listSandboxes({ daemon }: WatchedDisk): string[] {
+const listSandboxes = ({ daemon }: WatchedDisk) => listFolder(join(daemon.dataDir, "sandboxes"));
+
+function listFolder(dir: string): string[] {
   try {
-    return readdirSync(join(daemon.dataDir, "sandboxes")).filter((name) => !name.startsWith("."));
+    return readdirSync(dir).filter((name) => !name.startsWith("."));
   } catch {
     // A fault has removed the folder.
     return [];
@@ -59,7 +61,8 @@ export class DiskWatch {
     const changes = new Map<string, number>();
     for (const host of this.#hosts) {
       for (const id of listSandboxes(host)) {
-        const path = join(host.daemon.dataDir, "sandboxes", id, "disk.qcow2");
+        const dir = join(host.daemon.dataDir, "sandboxes", id, "disk/overlays");
+        const path = join(dir, listFolder(dir)[0] ?? "none");
         const { ino, mtimeMs } = statSync(path, { throwIfNoEntry: false }) ?? {};
         if (mtimeMs === undefined) continue;
         const key = `${host.name} ${id} ${ino}`;

@@ -33,7 +33,7 @@ describe("the watch on the hosts' disks", () => {
   async function sample(...writers: string[]): Promise<string[]> {
     const found: string[] = [];
     for (const hosts of writers) {
-      for (const host of hosts) await write(`${host}/sandboxes/box/disk.qcow2`);
+      for (const host of hosts) await write(`${host}/sandboxes/box/disk/overlays/a`);
       found.push(...watch.sample().violations);
     }
     return found;

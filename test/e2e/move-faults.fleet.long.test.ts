@@ -18,7 +18,7 @@ const hasPrefix = ({ dataDir }: TestDaemon, prefix: string) =>
 
 /** The phases in their order, each with the files that show its beginning. */
 const PHASES: Readonly<Record<string, (sides: Sides) => boolean>> = {
-  "the preview": ({ source }) => hasPrefix(source, `.move-${ID}`),
+  "the preview": ({ source }) => hasPrefix(source, ".export-"),
   "the first round": ({ target }) => hasPrefix(target, ".incoming-"),
   "the pause": ({ source }) => has(source, `${ID}/paused.new`),
   "the final round": ({ source }) => has(source, `${ID}/paused`),
@@ -86,7 +86,7 @@ async function inspect(node: TestDaemon) {
 const OWNER = {
   sandboxes: ["RUNNING"],
   folders: [ID],
-  volumes: ["data.ext4", "data.json"],
+  volumes: ["data.ext4.layers", "data.json"],
   runs: true,
 };
 const EMPTY = { sandboxes: [], folders: [], volumes: [], runs: false };
@@ -151,7 +151,7 @@ it("a move says that its sandbox is gone when that is deleted during the first r
   // The target cannot fetch anything before the deletion.
   target.signal("SIGSTOP");
   const moving = move();
-  await waitFor("the preview", () => hasPrefix(source, `.move-${ID}`));
+  await waitFor("the preview", () => hasPrefix(source, ".export-"));
   expect((await source.request("DELETE", `/v1/sandboxes/${ID}`)).status).toBe(204);
   expect((await source.request("DELETE", "/v1/volumes/data")).status).toBe(204);
   target.signal("SIGCONT");

@@ -1,9 +1,12 @@
 /** Snapshots and resizing of volumes with real guests. e2fsck judges the file systems. */
-import { readdir, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, vi } from "vitest";
+import { readDisk } from "../../src/daemon/runtime/disk/disk-folder.ts";
+import { volumeDisk } from "../../src/daemon/runtime/disk/volume-images.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { toQemuImage } from "../support/disks.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
 import { cli } from "../support/web-cluster.ts";
 
@@ -25,7 +28,17 @@ const sizeMib = async (id: string) =>
 /** Plays the journal back, and then expects no error. */
 async function check(node: TestDaemon, file: string): Promise<void> {
   const copy = join(node.dataDir, "checked.ext4");
-  await execa("cp", ["--sparse=always", join(node.dataDir, file), copy]);
+  // A merge may replace the files meanwhile.
+  await vi.waitFor(
+    () =>
+      execa("qemu-img", [
+        "convert",
+        "-U",
+        toQemuImage(readDisk(volumeDisk(join(node.dataDir, file))).files),
+        copy,
+      ]),
+    60_000,
+  );
   await execa("/usr/sbin/e2fsck", ["-p", "-E", "journal_only", copy], { reject: false });
   const { exitCode, stdout } = await execa("/usr/sbin/e2fsck", ["-fn", copy], { reject: false });
   expect(exitCode, stdout).toBe(0);
@@ -72,8 +85,7 @@ it("takes snapshots of one moment while a sandbox writes, also over a kill of th
 
   const interrupted = a.request("POST", "/v1/volumes/data/snapshots", { name: "cut" });
   interrupted.catch(() => undefined);
-  const hasOverlay = async () =>
-    (await readdir(join(a.dataDir, "sandboxes/writer"))).includes("saved-clusters.qcow2");
+  const hasOverlay = async () => (await a.names("volumes/data.ext4.layers/overlays")).length > 1;
   await expect.poll(hasOverlay, { interval: 1, timeout: 60_000 }).toBe(true);
   await a.kill();
   await a.start();

@@ -1,5 +1,5 @@
 /** Volumes of a node, by the command line, from another node, and over restarts of the daemon. */
-import { copyFile, readFile, rm } from "node:fs/promises";
+import { readFile, rm, cp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { buildExecutable } from "../support/build.ts";
@@ -121,8 +121,8 @@ describe("a volume", () => {
     expect((await tryCli(b, "volume", "list")).stdout).toMatch(/^kept +a +16.* UNREACHABLE/m);
     // As a partition leaves it: both nodes have created the volume.
     expect(await tryCli(b, "volume", "create", "twin", "--size", "16m")).toMatchObject({ code: 0 });
-    for (const file of ["volumes/twin.ext4", "volumes/twin.json"]) {
-      await copyFile(join(b.dataDir, file), join(a.dataDir, file));
+    for (const file of ["volumes/twin.ext4.layers", "volumes/twin.json"]) {
+      await cp(join(b.dataDir, file), join(a.dataDir, file), { recursive: true });
     }
     await a.start();
     await expect
@@ -185,6 +185,8 @@ describe("a volume", () => {
     await run("reader", "bare:/data:ro");
     expect(await sh("reader", "cat /data/note")).toBe("mine\n");
     await cli("sandbox", "delete", "reader");
-    expect(await readFile(join(a.dataDir, "volumes/bare.ext4"))).toBeInstanceOf(Buffer);
+    expect(await readFile(join(a.dataDir, "volumes/bare.ext4.layers/index.json"))).toBeInstanceOf(
+      Buffer,
+    );
   });
 });

@@ -1,6 +1,7 @@
 /** The end of a sequence: everything is deleted, and files, processes and rows must be gone. */
+import { statSync } from "node:fs";
 import { cp, readdir, readFile, rm } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { basename, join, relative } from "node:path";
 import { FACT_KINDS, RECORD_KINDS, type LocalTableName } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { processesBelow } from "../support/daemon.ts";
@@ -40,7 +41,7 @@ export async function deleteEverything(runner: Runner): Promise<void> {
 /** What a node keeps on purpose after all objects are gone. */
 const KEPT: Readonly<Record<string, RegExp>> = {
   "the catalog, whose rows are compared": /^file catalog\//,
-  "base snapshots and fetched bases, for an hour": /^file (sandboxes\/\.)?bases\//,
+  "base snapshots, for an hour": /^file sandboxes\/\.bases\//,
   "results of build steps, for later builds": /^file builds\//,
   "failed operations, among the latest jobs": /^entry job op-.* FAILED$/,
   "deleted sandboxes, for a day": /^(row setting ended-sandbox|file ended)\//,
@@ -81,10 +82,21 @@ export async function readRemains({ daemons, buildBases }: Cluster): Promise<str
   const remains: string[] = [];
   for (const [node, { dataDir }] of daemons) {
     const found = await readRows(dataDir);
-    for (const entry of await readdir(dataDir, { recursive: true, withFileTypes: true })) {
-      const path = relative(dataDir, join(entry.parentPath, entry.name));
-      if (!entry.isDirectory()) found.push(`file ${path}`);
-    }
+    const entries = await readdir(dataDir, { recursive: true, withFileTypes: true });
+    const files = entries
+      .filter((entry) => !entry.isDirectory())
+      .map(({ parentPath, name }) => {
+        const path = join(parentPath, name);
+        return {
+          name: relative(dataDir, path),
+          isStored: basename(parentPath) === "content",
+          inode: statSync(path, { throwIfNoEntry: false })?.ino,
+        };
+      });
+    // Stored content with a lease is judged by the name of that lease.
+    const leased = new Set(files.flatMap(({ isStored, inode }) => (isStored ? [] : inode)));
+    for (const { name, isStored, inode } of files)
+      if (!isStored || !leased.has(inode)) found.push(`file ${name}`);
     for (const pid of await processesBelow(dataDir)) {
       found.push(`process ${(await readFile(`/proc/${pid}/cmdline`, "utf8")).replace(/\0/g, " ")}`);
     }

@@ -10,6 +10,7 @@ import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";
 import { createDriver, listExtents, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
+import { createDisks } from "./disks.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 
 export const guestDir =
@@ -135,7 +136,10 @@ export async function openDriver(
   const templatesDir = join(dataDir, "templates");
   for (const dir of [sandboxesDir, templatesDir]) mkdirSync(dir, { recursive: true });
   if (options.ownTrial !== true) await giveTrial(dataDir);
+  const { content, disks: layeredDisks, images } = createDisks(dataDir);
+  await content.load();
   const selected = await createDriver({
+    layeredDisks,
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,
     trialMs: 10_000,
@@ -157,7 +161,7 @@ export async function openDriver(
     await selected.driver.probe();
     await keepTrial(dataDir);
   }
-  return selected;
+  return { ...selected, content, images };
 }
 
 /** Sends a GET to the sandbox and retries until the response is OK or the time is up. */

@@ -8,6 +8,7 @@ import { Entries } from "../../src/daemon/control/bucket/entries.ts";
 import type { BucketEntry } from "../../src/daemon/control/bucket/layout.ts";
 import type { ObjectStore } from "../../src/daemon/control/bucket/object-store.ts";
 import type { LocalFile } from "../../src/daemon/control/bucket/upload-file.ts";
+import { hashChunks } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../src/domain/index.ts";
 import { zlibCompressor } from "../../src/gossip/index.ts";
 import { realClock } from "./real-clock.ts";
@@ -20,16 +21,20 @@ export function localFile(bytes: Uint8Array, similar?: LocalFile): LocalFile {
   const manifest = createManifest(bytes);
   return {
     digest: `sha256:${hash("sha256", encodeChunkManifest(manifest))}`,
-    similar: similar?.digest,
+    similar: [similar?.digest ?? []].flat(),
     manifest: async () => manifest,
     read: async (indexes) =>
-      indexes.map((at) => bytes.subarray(at * CHUNK_SIZE_BYTES, (at + 1) * CHUNK_SIZE_BYTES)),
+      Buffer.concat(
+        indexes.map((at) => bytes.subarray(at * CHUNK_SIZE_BYTES, (at + 1) * CHUNK_SIZE_BYTES)),
+      ),
   };
 }
 
 export class MemoryBucket {
   readonly objects = new Map<string, Uint8Array>();
   readonly requests: string[] = [];
+  /** What uploads have taken of `upload_limit`. */
+  pacedBytes = 0;
   readonly #secret = randomBytes(32);
   /** Runs before each request, which it may delay or fail. */
   before: (request: string) => unknown = () => undefined;
@@ -48,9 +53,20 @@ export class MemoryBucket {
       random,
       log,
     });
-    const base = { bucket, compress: zlibCompressor, clock, log, ownFolder: async () => folder };
+    const base = {
+      bucket,
+      compress: zlibCompressor,
+      hashChunks,
+      clock,
+      log,
+      ownFolder: async () => folder,
+    };
     const files = new BucketFiles(base);
-    const entries = new Entries({ ...base, files });
+    const entries = new Entries({
+      ...base,
+      files,
+      paceUpload: async (_, bytes) => void (this.pacedBytes += bytes),
+    });
     /** Subjects that the cluster has deleted. */
     const deleted = new Set<string>();
     const findUnused = async (own: readonly BucketEntry[]) =>

@@ -385,6 +385,7 @@ export async function startNode(
     },
   };
   const replicas = new ReplicasWorker({
+    snapshotLayers: { fetch: () => Promise.reject(new Error("this driver has no layers")) },
     queues: createQueues(clock),
     bases: { find: async () => undefined },
     chunks: noChunkStore,
@@ -408,6 +409,7 @@ export async function startNode(
     inUse: (id: string) => sandboxes.uses(id),
   });
   const worker = new SnapshotsWorker({
+    snapshotLayers: { offer: async () => undefined },
     queues: createQueues(clock),
     templateQuota: noTemplateQuota,
     catalog,

@@ -45,12 +45,17 @@ async function releasedGuestDir(): Promise<string> {
   return dir;
 }
 
+/** The step before going back. */
+export const flattenDisks = async (node: TestDaemon) =>
+  runCli(await buildExecutable(), ["--data-dir", node.dataDir, "guest", "flatten-disks"]);
+
 export class Fleet {
   readonly nodes: TestDaemon[] = [];
   readonly dir: string;
   /** An administrator's token, once the cluster requires tokens. */
   token: string | undefined;
   readonly #execDriver: string;
+  readonly #upgraded = new Set<TestDaemon>();
 
   private constructor(dir: string, execDriver: string) {
     this.#execDriver = execDriver;
@@ -102,6 +107,9 @@ export class Fleet {
       ? buildReleased(inject("release"))
       : buildExecutable());
     expect((await node.stop()).code).not.toBe("timeout");
+    if (version === "released" && this.#upgraded.delete(node)) {
+      expect(await flattenDisks(node)).toMatchObject({ code: 0 });
+    } else if (version === "present") this.#upgraded.add(node);
     const link = join(this.dir, `n${this.nodes.indexOf(node)}.js`);
     await rm(link, { force: true });
     await symlink(main, link);

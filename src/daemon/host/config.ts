@@ -162,7 +162,9 @@ export const configSchema = z.strictObject({
     .describe("seconds until a leader that is gone is replaced"),
   upload_limit: rate
     .default(0)
-    .describe("limit for sending artifacts to other members, in MiB/s; 0: no limit"),
+    .describe(
+      "limit for sending images, disks and memory to other members and the bucket, in MiB/s; 0: no limit",
+    ),
   driver: z
     .enum(["auto", "qemu", "rootfs", "exec"])
     .default("auto")

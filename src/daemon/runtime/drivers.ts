@@ -19,6 +19,7 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../domain/index.ts";
+import { LayeredDisks } from "./disk/layered-disks.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
 import type { DiskServer } from "./nbd/disk-server.ts";
@@ -64,6 +65,7 @@ export interface DriverOptions {
   readonly log: Log;
   /** Used for a snapshot's files, which are as large as the guests' memory. */
   readonly readManifest: ReadManifest;
+  readonly layeredDisks: LayeredDisks;
   /** Serves root file systems that are not here as files. */
   readonly disks?: DiskServer;
   /** The driver and the versions that this node last reported. */

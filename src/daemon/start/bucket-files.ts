@@ -40,6 +40,6 @@ export function openBucket(deps: DaemonDeps, opened: (() => Promise<void>)[]): O
     return { key: new BucketKey(secret, random), store: await openStore() };
   };
   const bucket = new EncryptedBucket({ open, random, log });
-  const files = new BucketFiles({ bucket, compress, clock, log });
+  const files = new BucketFiles({ bucket, compress, clock, log, hashChunks: deps.bulk.hashChunks });
   return { files, bucket, signal, close, log };
 }

@@ -41,7 +41,7 @@ export interface BucketWork {
 
 export function createBucketWork(
   state: State,
-  { driver, replicas, checkpointFiles: localFiles }: Runtime,
+  { driver, replicas, transfers: { files: localFiles, snapshotLayers } }: Runtime,
   { close, ...own }: OpenedBucket,
 ): BucketWork {
   const { config, metrics, catalog, records, nodes } = state;
@@ -52,6 +52,7 @@ export function createBucketWork(
     ...state,
     ...own,
     compress,
+    hashChunks: state.bulk.hashChunks,
     graceMs: config.bucket_grace_ms,
     ownFolder: () => findOwnFolder(state),
     listUsers: () => nodes.all().filter(isUser),
@@ -59,7 +60,13 @@ export function createBucketWork(
   const entries = new Entries(base);
   const shared = { ...base, entries };
   const images = new BucketImages(shared);
-  const snapshots = new BucketSnapshots({ ...shared, driver, replicas, localFiles });
+  const snapshots = new BucketSnapshots({
+    ...shared,
+    driver,
+    replicas,
+    localFiles,
+    snapshotLayers,
+  });
   let attached: Copies | undefined;
   const copies = (): Copies => {
     if (attached === undefined) throw new AppError("internal", "the bucket is not attached yet");

@@ -14,7 +14,7 @@ import type { Runtime } from "./runtime.ts";
 
 export function createDisk(
   state: State,
-  { replicas }: Pick<Runtime, "replicas">,
+  { replicas, transfers: { collector } }: Pick<Runtime, "replicas" | "transfers">,
   { cleanup, stepCache }: Pick<Work, "cleanup" | "stepCache">,
 ): { readonly orphans: Orphans; readonly evictions: Evictions } {
   const { config, metrics, meter, pins, mounts } = state;
@@ -42,9 +42,11 @@ export function createDisk(
     orphans,
     async reclaimCache(bytes) {
       await replicas.dropIdle();
-      const freed = (await stepCache?.reclaim(bytes)) ?? 0;
+      const collected = await collector.collect({ isUrgent: true });
+      const cached = (await stepCache?.reclaim(bytes - collected)) ?? 0;
+      const freed = collected + cached;
       // The root filesystems below the cached results can now be removed too.
-      if (freed > 0) await pins.refresh();
+      if (cached > 0) await Promise.all([pins.refresh(), collector.collect()]);
       return freed + (await state.chunks.reclaim(bytes - freed));
     },
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
@@ -54,7 +56,10 @@ export function createDisk(
   state.reclaimable.collect = async (sweep, removed) => {
     if (removed !== undefined) return { ...(await remove(removed)), evictions: [] };
     const found = await (sweep ? orphans.sweep() : orphans.find());
-    if (sweep) await dropSpareCopies({ ...state, cleanup });
+    if (sweep) {
+      await dropSpareCopies({ ...state, cleanup });
+      await collector.collect({ isUrgent: true });
+    }
     return { orphans: found, unusable: findUnusable(state), evictions: [...evictions.due()] };
   };
   metrics.watchOrphans(() => orphans.latest());

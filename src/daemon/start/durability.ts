@@ -12,8 +12,8 @@ export function createDurability(
   bucket: BucketWork | undefined,
 ): Durability {
   const deps = {
-    ...shared.moveDeps,
     ...shared,
+    moveDeps: shared,
     ...forModule(state, "durability"),
     copiesDir: join(state.dataDir, "copies"),
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),

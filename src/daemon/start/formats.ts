@@ -17,7 +17,7 @@ const FILES = {
 
 /** Newest known format of the files in each folder of a snapshot or sandbox. */
 const RECORDS = {
-  "snapshot.json": 2,
+  "snapshot.json": 3,
   ".templatecenter.json": 1,
   ".record.json": 1,
   "vm.json": 1,

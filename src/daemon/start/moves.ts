@@ -1,5 +1,4 @@
 /** The part of the composition root that moves sandboxes and volumes between nodes. */
-import { join } from "node:path";
 import type { MovesDeps } from "../control/ownership/moves/deps.ts";
 import { Moves } from "../control/ownership/moves/moves.ts";
 import { listStranded, rescueSnapshot } from "../control/snapshots/snapshot-copies.ts";
@@ -9,17 +8,16 @@ import type { State } from "./state.ts";
 
 export function createMoves(
   state: State,
-  { sandboxes, replicas, driver, memory, checkpointFiles, compress }: Runtime,
+  { sandboxes, replicas, driver, memory, transfers }: Runtime,
   { starts, fetchLoad }: Pick<MovesDeps, "starts" | "fetchLoad">,
 ): Moves {
-  const { config, records, store, dirs } = state;
+  const { records, store, dirs } = state;
   return new Moves({
     ...forModule(state, "moves"),
     sandboxes,
     replicas,
     driver,
-    files: checkpointFiles,
-    compress,
+    ...transfers,
     memory,
     starts,
     fetchLoad,
@@ -40,6 +38,6 @@ export function createMoves(
       rescue: (id, signal) => rescueSnapshot(state, id, signal),
     },
     sandboxesDir: dirs.sandboxes,
-    basesDir: join(config.data_dir, "bases"),
+    volumesDir: dirs.volumes,
   });
 }

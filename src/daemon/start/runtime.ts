@@ -9,10 +9,10 @@ import {
   type CheckpointFiles,
 } from "../../domain/index.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
-import { readManifest } from "../host/bulk/file-manifest.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
+import { readLayerManifest } from "../runtime/disk/layer-file.ts";
 import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
 import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
@@ -23,12 +23,13 @@ import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
 import { NodeNetworkWatcher } from "./guest-network.ts";
-import type { Closers, State } from "./state.ts";
+import type { Closers, HostState, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
 import { SharedBases } from "../control/replicas/shared-base.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
+import { createTransfers, type Transfers } from "./transfers.ts";
 
 /** The driver, and how this node describes it to others. */
 interface DriverDeps {
@@ -57,6 +58,7 @@ export interface OpenedRuntime extends DriverDeps {
   /** Runtime refs of all members. */
   readonly clusterRefs: ClusterRefs;
   readonly compatScan: CompatScanWorker;
+  readonly transfers: Transfers;
   readonly memory: MemoryAdmission;
 }
 
@@ -93,7 +95,7 @@ function createMemoryAdmission(
   return new MemoryAdmission({ nodeId, available, reserveBytes, totalBytes: totalmem(), clock });
 }
 
-export async function openRuntime(state: State, opened: Closers): Promise<OpenedRuntime> {
+export async function openRuntime(state: HostState, opened: Closers): Promise<OpenedRuntime> {
   const { config, log, clock, random, bulk } = state;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
   const nodeNetwork = new NodeNetworkWatcher({ config, catalog: state.catalog, clock });
@@ -118,12 +120,13 @@ export async function openRuntime(state: State, opened: Closers): Promise<Opened
     random,
     log: log.child({ module: "runtime" }),
     readManifest: bulk.readManifest,
+    layeredDisks: state.layeredDisks,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
   const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
-  const reading = { clock, readLarge: bulk.readManifest, readSmall: readManifest };
+  const reading = { ...bulk, readRecorded: (path: string) => readLayerManifest(bulk, path) };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
   return createRuntime(state, { ...made, ...own, ...moving });
 }
@@ -170,9 +173,11 @@ export async function createRuntime(
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
+  const transfers = createTransfers(state, driverDeps, (id) => replicas.snapshot(id));
   const replicas: ReplicasWorker = new ReplicasWorker({
     ...forModule(state, "replicas"),
     bases: new SharedBases({ ...state, driver, findReplica: (id) => replicas.made(id) }),
+    snapshotLayers: transfers.snapshotLayers,
     driver,
     nodeIp,
     templatesDir: dirs.templates,
@@ -215,13 +220,14 @@ export async function createRuntime(
     clusterRefs,
     compatScan,
     memory,
+    transfers,
   };
 }
 
 /** Created after the runtime: snapshots, commits and deliveries of sandboxes need artifacts too. */
 export function createSnapshotWork(
   state: State,
-  { driver, sandboxes, replicas, refs }: OpenedRuntime,
+  { driver, sandboxes, replicas, refs, transfers }: OpenedRuntime,
   { cleanup, files }: Pick<Work, "cleanup" | "files">,
 ): SnapshotsWorker {
   const { dirs } = state;
@@ -230,6 +236,7 @@ export function createSnapshotWork(
     driver,
     sandboxes,
     replicas,
+    snapshotLayers: transfers.snapshotLayers,
     refs,
     files,
     templatesDir: dirs.templates,

@@ -8,6 +8,7 @@ import {
   type Catalog,
   type ChunkStore,
   type Clock,
+  type ContentStore,
   type Folders,
   type ReclaimableSpace,
   type StorageService,
@@ -21,7 +22,7 @@ import {
   type ClusterOptions,
   type Swarm,
 } from "../../gossip/index.ts";
-import { createAudit, openArtifactStore } from "../../storage/index.ts";
+import { FileContentStore, createAudit, openArtifactStore } from "../../storage/index.ts";
 import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
 import { createProjects, type Projects } from "../control/access/projects.ts";
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
@@ -36,7 +37,6 @@ import { noMounts, watchMounts, type Mounts } from "../control/disk/mounts.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
 import { Volumes } from "../control/volumes/volume-store.ts";
-import { createVolumeImages } from "../images/volume-image.ts";
 import { createStorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
 import { createFindAudience } from "../control/records/event-owners.ts";
@@ -57,7 +57,10 @@ import type { HolderReport } from "../control/disk/holders.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
-import { endScratchVms } from "../runtime/drivers.ts";
+import { volumeFileSystem } from "../images/volume-image.ts";
+import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
+import { createVolumeImages } from "../runtime/disk/volume-images.ts";
+import { endScratchVms, listExtents } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
@@ -121,6 +124,7 @@ export interface ClusterState {
   readonly cluster: Cluster;
   /** Fetches artifacts from other nodes after verifying their provenance. */
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
+  readonly paceUpload: Swarm["paceUpload"];
   /** Artifacts that guests here read on demand. */
   readonly chunks: ChunkStore;
   /** What serves them. Absent on a host without chunk files. */
@@ -162,6 +166,11 @@ export interface State extends DaemonDeps, AllNodeDeps, DiskState, ClusterState 
   readonly takeReadRefs?: RefsAhead["take"];
 }
 
+/** The state of a real host, whose guests have files. */
+export interface HostState extends State {
+  readonly layeredDisks: LayeredDisks;
+}
+
 async function makeDirectories(dataDir: string): Promise<Directories> {
   const made = DIRECTORIES.map(async (name) => {
     const path = join(dataDir, name);
@@ -192,6 +201,7 @@ export interface HostDeps {
   readonly catalog: Catalog;
   readonly membership: Membership;
   readonly store: ArtifactStore;
+  readonly content: ContentStore;
   readonly folders: Folders;
   readonly meter: DiskMeter;
   /** Absent where no sandbox can have a volume. */
@@ -209,7 +219,7 @@ export interface HostDeps {
   readonly dataChannels?: ClusterOptions["dataChannels"];
 }
 
-export async function openState(deps: DaemonDeps, opened: Closers): Promise<State> {
+export async function openState(deps: DaemonDeps, opened: Closers): Promise<HostState> {
   const { config, log, clock, random, bulk } = deps;
   const dataDir = config.data_dir;
   await assertKnownFormats(dataDir);
@@ -231,6 +241,8 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
   // Everything is kept until the first refresh, which precedes the first removal.
   const pins = createPins({ catalog, dataDir, preexisting });
   await emptyWork(dirs.work, clock);
+  // 0.2.0 kept further links to base memory there. Sandboxes and checkpoints have their own.
+  await rm(join(dataDir, "bases"), { recursive: true, force: true }).catch(() => undefined);
   const store = await openArtifactStore({
     dir: dirs.artifacts,
     workDir: dirs.work,
@@ -260,7 +272,9 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     },
   });
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
-  const images = createVolumeImages(random);
+  const content = await new FileContentStore(dataDir, log).load();
+  const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, random });
+  const images = createVolumeImages(layeredDisks, volumeFileSystem);
   const volumes = new Volumes({ folders, images, dirs, clock, log });
   await volumes.load();
   const dataChannels = openDataChannels({
@@ -276,13 +290,13 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     config.bucket_url === ""
       ? undefined
       : (await import("./bucket-files.ts")).openBucket(deps, opened);
-  const own = { dirs, catalog, membership, chunkFiles, bucket, ...disk };
+  const own = { dirs, catalog, membership, chunkFiles, bucket, content, ...disk };
   const state: State = createState(
     deps,
     { ...own, compress: zlibCompressor, dataChannels },
     opened,
   );
-  return { ...state, takeReadRefs: readAhead.take };
+  return { ...state, layeredDisks, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */
@@ -348,6 +362,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     hub,
     dataDir: config.data_dir,
     store,
+    content: host.content,
     folders,
     transport,
     members,
@@ -406,6 +421,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     reclaimable,
     buildCache,
     holders: host.holders ?? {},
+    paceUpload: (receiver, bytes) => cluster.swarm.paceUpload(receiver, bytes),
     cluster,
     membership,
     inventory,

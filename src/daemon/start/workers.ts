@@ -16,6 +16,7 @@ import { lostImageWork } from "../control/templates/lost-images.ts";
 import { dropForgottenTags } from "../control/templates/tags.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
+import { startContentWork } from "./content.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
@@ -23,11 +24,12 @@ import type { Control } from "./services.ts";
 
 export async function startWorkers(
   state: State,
-  { replicas, compatScan, snapshotWork, sandboxes, driver }: Runtime,
+  runtime: Runtime,
   { artifacts, builds, cleanup, grace, durability, moves, ...control }: Work & Control,
   opened: Closers,
 ): Promise<void> {
   const { config, random, catalog, records, queues } = state;
+  const { replicas, compatScan, snapshotWork, sandboxes, driver } = runtime;
   const repairAfterMs = config.on_demand_repair_after_ms;
   const shared = { ...state, replicas, cleanup, grace, repairAfterMs };
   const awaitAtStop = (worker: Pick<WorkQueue, "stop">) => opened.push(() => worker.stop());
@@ -52,7 +54,9 @@ export async function startWorkers(
   );
   awaitAtStop(startRemovedNodes({ ...forModule(shared, "removed-nodes"), release }));
   awaitAtStop(startGc(forModule(shared, "gc")));
-  awaitAtStop(startScrub(forModule(shared, "scrub")));
+  const { scrubContent, ...contentWork } = startContentWork(state, runtime, durability);
+  awaitAtStop(contentWork);
+  awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
   opened.push(announceCluster(state));
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());

@@ -27,6 +27,9 @@ export type ReadManifest = (
   },
 ) => Promise<FileManifest>;
 
+/** Computes the hashes that a manifest has for these chunks, in another thread. */
+export type HashChunks = (bytes: Uint8Array, chunkBytes: number) => Promise<Uint8Array>;
+
 /** A part of a file that is no hole. */
 export interface Extent {
   readonly start: number;

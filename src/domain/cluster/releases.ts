@@ -9,12 +9,16 @@ export const RECORD_LEVEL = 3;
 const PREVIOUS_LEVEL = 3;
 
 /** What this release can do, and 0.2.0 cannot. Each node publishes the list in its fact. */
-export const FEATURES = ["idle_timeouts", "cube_api"] as const;
+export const FEATURES = ["idle_timeouts", "cube_api", "disk_layers"] as const;
 
 export const hasFeature = (
   { features = [] }: { readonly features?: readonly string[] | undefined },
   feature: (typeof FEATURES)[number],
 ): boolean => features.includes(feature);
+
+/** Any member may have to take a copy over, so disks travel flat while a member runs 0.2.0. */
+export const needsFlatDisks = (nodes: readonly Parameters<typeof hasFeature>[0][]): boolean =>
+  !nodes.every((node) => hasFeature(node, "disk_layers"));
 
 /** Follows the id of a node without the feature `idle_timeouts`. */
 export const NO_IDLE_TIMEOUTS = "runs 0.2.0, which has no idle timeouts";

@@ -1,5 +1,7 @@
 /** The part of a runtime driver that tells what guests take of the host's disk, and stops them. */
+import type { LeasedFile } from "../base/content-store.ts";
 import type { AppError } from "../base/errors.ts";
+import type { SandboxFile } from "./driver-moves.ts";
 
 /** A guest that can write to the host's disk now. */
 export interface WritingGuest {
@@ -34,4 +36,37 @@ export interface DriverDisks {
    * @param options.signal ends the VM at once, without the rest of the flush
    */
   stop(key: string, reason: AppError, options: { signal: AbortSignal }): Promise<void>;
+}
+
+/** Runs work that writes that many bytes. @throws AppError disk_space_low, storage_not_writable */
+export type WithSpace = <T>(bytes: number, work: () => Promise<T>) => Promise<T>;
+
+/** Looks after the layers of disks. A key is the id of a sandbox, or the path of a volume's image. */
+export interface DriverLayers {
+  /** Sets the listener for disks that may need `compact`. */
+  onChange(listener: (key: string) => void): void;
+  /**
+   * Seals what no guest writes any more, and makes the merges that are worth their cost.
+   * @returns whether to call again later, because a guest may still discard data of its layers
+   */
+  compact(key: string, options: { withSpace: WithSpace; signal: AbortSignal }): Promise<boolean>;
+  /** Lists the immutable files of all sandboxes, snapshots and templates. */
+  listLeases(): AsyncIterable<LeasedFile>;
+  /** Describes a damaged layer that the sandbox's guest has met, until the layer is repaired. */
+  findWarning(sandboxId: string): string | undefined;
+  /**
+   * Lists a snapshot's files as they are stored, for `importSnapshot` with `isLayered`.
+   * @throws AppError snapshot_not_found
+   */
+  exportSnapshot(snapshot: { readonly dir: string; readonly templateId: string }): Promise<{
+    readonly description: Readonly<Record<string, number>>;
+    readonly files: readonly SandboxFile[];
+  }>;
+}
+
+export interface SaveSize {
+  /** What the result counts in quotas. */
+  readonly bytes: number;
+  /** The part that needs new space on the disk. */
+  readonly newBytes: number;
 }

@@ -12,11 +12,21 @@ export interface SandboxFile {
   readonly series?: string;
   /** Many sandboxes share the file, so the other host may have it already. */
   readonly isBase?: boolean;
+  /** Present for a sealed layer, which has its own hashes and need not be read to be offered. */
+  readonly digest?: string;
+}
+
+export interface ExportOptions {
+  /** Each disk becomes one file, for nodes of 0.2.0, which know no layers. */
+  readonly isFlat?: boolean | undefined;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface SandboxExport {
   /** None of them changes until `release`, or until the sandbox runs again. */
   readonly files: readonly SandboxFile[];
+  /** By the path of each volume that a running guest writes to: its copy as of the same moment. */
+  readonly images?: ReadonlyMap<string, string>;
   /** What its memory needs to resume. Absent if only its disk is left. */
   readonly versions?: ComponentVersions;
   /** Digest of the artifact below its disk, which the other host must have. */
@@ -39,17 +49,17 @@ export interface DriverMoves {
    * other host fetch in advance most of what `export` will list after a pause.
    * @throws AppError as `snapshotSandbox`
    */
-  preview(sandboxId: string, options: { signal: AbortSignal }): Promise<SandboxExport>;
+  preview(sandboxId: string, options: ExportOptions): Promise<SandboxExport>;
   /**
-   * Like `preview`, but the copy can be imported as a paused sandbox. It has no volumes.
+   * Like `preview`, but the copy can be imported as a paused sandbox.
    * @throws AppError as `snapshotSandbox`
    */
-  checkpoint(sandboxId: string, options: { signal: AbortSignal }): Promise<SandboxExport>;
+  checkpoint(sandboxId: string, options: ExportOptions): Promise<SandboxExport>;
   /**
    * Lists the files of a paused or stopped sandbox, without its volumes.
    * @throws AppError sandbox_not_found, sandbox_unavailable
    */
-  export(sandboxId: string): Promise<SandboxExport>;
+  export(sandboxId: string, options?: ExportOptions): Promise<SandboxExport>;
   /** Finds the base that sandboxes of a snapshot of this host have. */
   findBase?(snapshot: {
     readonly dir: string;

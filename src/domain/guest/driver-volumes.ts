@@ -1,15 +1,10 @@
 /** The part of a runtime driver that works on a volume while a running sandbox writes to it. */
 export interface DriverVolumes {
   /**
-   * Lets the guest flush, and then calls `copy` while the guest runs on. Afterwards the file `to`
-   * has the volume as of one moment, whatever the guest has written meanwhile.
-   * @param input.copy copies the volume's image to `to`
+   * Lets the guest flush, and creates the image `to` with the volume as of that moment.
    * @throws AppError snapshot_failed, sandbox_not_found, sandbox_unavailable
    */
-  capture(
-    sandboxId: string,
-    input: { readonly name: string; readonly to: string; readonly copy: () => Promise<void> },
-  ): Promise<void>;
+  capture(sandboxId: string, input: { readonly name: string; readonly to: string }): Promise<void>;
   /**
    * Gives the guest the space by which the images of its volumes have grown. The driver also does
    * this when it starts or resumes a sandbox.

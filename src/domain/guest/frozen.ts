@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
+import { transferFileSchema } from "../base/transfer-file.ts";
 import { evaluateCompat, versionDeltas, findExtraNeed, type PublishedVersions } from "./compat.ts";
 
 export const frozenSchema = z.looseObject({
@@ -22,6 +23,11 @@ export const frozenSchema = z.looseObject({
   /** Private to the driver; see `SnapshotExport`. */
   description: z.record(shortTextSchema, z.number()),
   files: z.array(z.looseObject({ name: shortTextSchema, artifact_id: shortTextSchema })),
+  /**
+   * The files of a snapshot that travels as layers, from the content stores of its nodes. `files`
+   * then names an artifact that does not exist, so that a node of 0.2.0 publishes its own files.
+   */
+  layers: z.array(transferFileSchema).optional(),
 });
 export type Frozen = z.infer<typeof frozenSchema>;
 

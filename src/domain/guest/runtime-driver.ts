@@ -6,7 +6,7 @@ import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
-import type { DriverDisks } from "./driver-disks.ts";
+import type { DriverDisks, DriverLayers, SaveSize } from "./driver-disks.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { DriverVolumes } from "./driver-volumes.ts";
 import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
@@ -359,6 +359,7 @@ export interface RuntimeDriver {
   readonly volumes?: DriverVolumes;
   /** Absent if the driver cannot measure the disks of its guests. */
   readonly disks?: DriverDisks;
+  readonly layers?: DriverLayers;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
   paused(): Promise<readonly DriverSandbox[]>;
   /**
@@ -397,6 +398,8 @@ export interface RuntimeDriver {
       versions: ComponentVersions;
       description: SnapshotExport["description"];
       files: readonly Pick<SnapshotFile, "name" | "path">[];
+      /** The files are those of `DriverLayers.exportSnapshot`, from a member or the bucket. */
+      isLayered?: boolean;
       rootfsPath: string;
       dir: string;
     },
@@ -457,7 +460,7 @@ export interface RuntimeDriver {
    * Estimates generously how much disk a pause or snapshot of a running sandbox would take now.
    * @throws Error when the sandbox does not run
    */
-  measureSave?(sandboxId: string): Promise<number>;
+  measureSave?(sandboxId: string): Promise<SaveSize>;
   /**
    * Reads a running sandbox's traffic. `api` is what has passed between the daemon and the guest
    * since the last call. `network` counts since the start of the VM, or of its filter.

@@ -7,11 +7,7 @@ import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
-type Start = DurableSetting & Pick<SandboxInfo, "volumes" | "delete_when">;
-
-/** The memory of a running guest and a volume that it writes cannot be saved as of one moment. */
-export const writesVolumes = ({ volumes = [] }: Pick<SandboxInfo, "volumes">): boolean =>
-  volumes.some(({ read_only }) => read_only !== true);
+type Start = DurableSetting & Pick<SandboxInfo, "delete_when">;
 
 /**
  * A default gives way where it cannot apply.
@@ -28,19 +24,14 @@ export function chooseDurability(
   if (asksCheckpoints && request.durable === false) {
     refuse("checkpoint_every_s is for durable sandboxes, but durable is false");
   }
-  if (asksCheckpoints && writesVolumes(request)) {
-    refuse(
-      "a sandbox that writes to a volume is saved only when it pauses or sleeps, not at intervals",
-    );
-  }
+
   if (request.delete_when === "detached") {
     if (!asksCheckpoints && request.durable !== true) return {};
     refuse("a sandbox that ends with its client's connection cannot be durable");
   }
   const { durable, checkpoint_every_s: seconds = 0 } = durableFields(request, defaults);
   if (durable !== true && !asksCheckpoints) return {};
-  const hasInterval = seconds > 0 && !writesVolumes(request);
-  return hasInterval ? { durable: true, checkpoint_every_s: seconds } : { durable: true };
+  return seconds > 0 ? { durable: true, checkpoint_every_s: seconds } : { durable: true };
 }
 
 /**

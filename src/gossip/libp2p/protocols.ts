@@ -27,6 +27,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "move",
   "copies",
   "base",
+  "layers",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

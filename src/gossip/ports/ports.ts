@@ -70,6 +70,7 @@ export type Protocol =
   | "move"
   /** Copies of checkpoints for the loss of a node, and takeovers. */
   | "copies"
+  | "layers"
   /** Asks the node that has booted a template to publish its memory. */
   | "base"
   /** Scans and baselines of compat, which each node writes itself. */
@@ -393,6 +394,8 @@ export interface Swarm {
    * chunk from here.
    */
   onDamaged(listener: (digest: string) => void): () => void;
+  /** Resolves when `upload_limit` allows that many bytes of another transfer to the receiver. */
+  paceUpload(receiver: string, bytes: number): Promise<void>;
   views(): readonly SwarmView[];
   /** Since start: `sent_bytes`, `received_bytes`, `chunk_mismatch`, `wire_invalid`. */
   counters(): Readonly<Record<string, number>>;

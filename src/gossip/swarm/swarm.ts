@@ -205,6 +205,9 @@ class NodeSwarm implements RunningSwarm {
     for (const listener of this.#damaged) listener(digest);
   }
 
+  paceUpload = (receiver: string, bytes: number): Promise<void> =>
+    this.#upload.take(`${receiver} layers`, bytes);
+
   onDamaged(listener: (digest: string) => void): () => void {
     this.#damaged.add(listener);
     return () => this.#damaged.delete(listener);

@@ -3,8 +3,8 @@ import { shareGuests } from "../../integration/runtime/guests.ts";
 import { describeDamage } from "./damage.ts";
 
 describeDamage(shareGuests(), {
-  running: /^(vm\.json|disk\.qcow2|origin-)/,
+  running: /^(vm\.json|disk\/|origin-)/,
   paused: /^(vm\.json|paused\/)/,
-  stopped: /^vm\.json|disk\.qcow2$/,
+  stopped: /^(vm\.json|disk\/)/,
   snapshot: /./,
 });

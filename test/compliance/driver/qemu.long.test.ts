@@ -1,15 +1,14 @@
 /** The drivers' suite over real guests under QEMU. */
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { createVolumeImages } from "../../../src/daemon/images/volume-image.ts";
 import { DRIVER_CAPABILITIES, type DriverSandbox } from "../../../src/domain/index.ts";
 import { shareGuests } from "../../integration/runtime/guests.ts";
+import { createDisks } from "../../support/disks.ts";
 import { fetchState } from "../../support/guest.ts";
 import { describeDriver } from "./suite.ts";
 
 const on = Object.assign(shareGuests(), {
   note: async (sandbox: DriverSandbox, word?: string) => (await fetchState(sandbox, word)).note,
   async createVolume(path: string) {
-    await createVolumeImages(realRandom).make(path, 64 * 1_048_576);
+    await createDisks().images.make(path, 64 * 1_048_576);
   },
 });
 

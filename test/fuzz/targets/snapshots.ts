@@ -2,18 +2,17 @@
 import assert from "node:assert/strict";
 import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import type { DiskFile } from "../../../src/daemon/runtime/disk/file-reader.ts";
+import { mergeToLayer, mergeToRaw } from "../../../src/daemon/runtime/disk/merge-files.ts";
 import { CLUSTER, emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
-import {
-  applyOverlay,
-  keepBelow,
-  mergeOverlays,
-} from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { QEMU_FORMAT, ROOTFS_BACKING } from "../../../src/daemon/runtime/qemu/format.ts";
+import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
 import { readIntactSnapshot } from "../../../src/daemon/runtime/vm/folders/snapshot-record.ts";
+import { FLAT_DISK } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/snapshots/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { errorText, frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
+import { createDisks, diskIo } from "../../support/disks.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
 import {
   codes,
@@ -32,7 +31,7 @@ const START_BYTES = 128;
 /** Gives the input of an overlay with data and zeros, and with the numbers at these offsets. */
 export function overlayWith(numbers: Readonly<Record<number, bigint>> = {}): Buffer {
   const bytes = Buffer.alloc(7 * START_BYTES).fill("data", 5 * START_BYTES);
-  emptyOverlay(DISK_BYTES, ROOTFS_BACKING).copy(bytes, 0, 0, START_BYTES);
+  emptyOverlay(DISK_BYTES).copy(bytes, 0, 0, START_BYTES);
   const cluster = (index: number) => BigInt(index * CLUSTER) | (1n << 63n);
   const tables = { [L1]: cluster(4), [L2]: cluster(5), [L2 + 8]: 1n, [L2 + 32]: cluster(6) };
   for (const [at, value] of Object.entries({ ...tables, ...numbers })) {
@@ -58,12 +57,18 @@ function unusedPath(): string {
   return scratchPath("result");
 }
 
+const toInput = (path: string, kind: DiskFile["kind"] = "qcow2") => ({
+  files: [{ path, kind }],
+  sizeBytes: DISK_BYTES,
+  salt: "",
+});
+
 const BELOW = Buffer.alloc(DISK_BYTES, "below");
 
 /** Returns the disk that the overlays show, lowest first. */
 async function readDisk(...overlays: string[]): Promise<Buffer> {
   const raw = writeInputFile(BELOW, "raw");
-  for (const overlay of overlays) await applyOverlay(overlay, raw, DISK_BYTES);
+  for (const overlay of overlays) await mergeToRaw(diskIo, toInput(overlay), raw, "over");
   const disk = readFileSync(raw);
   assert.equal(disk.length, DISK_BYTES);
   return disk;
@@ -72,7 +77,7 @@ async function readDisk(...overlays: string[]): Promise<Buffer> {
 const overlay = (read: (path: string) => Promise<unknown>): Parser => ({
   samples: [overlayWith()],
   maxBytes: 16 * START_BYTES,
-  refuses: (error) => /(^|: )a layer /.test(errorText(error)),
+  refuses: (error) => / is (cut short|damaged: it )/.test(errorText(error)),
   read: ({ bytes }) => read(overlayFile(bytes)),
 });
 
@@ -80,13 +85,20 @@ export const overlays: Target = () => ({
   apply: overlay(readDisk),
   merge: overlay(async (path) => {
     const merged = unusedPath();
-    await mergeOverlays([path], merged, DISK_BYTES, ROOTFS_BACKING);
+    await mergeToLayer(diskIo, toInput(path), merged);
     assert.ok((await readDisk(merged)).equals(await readDisk(path)), "the merged disk differs");
     return true;
   }),
   keep: overlay(async (path) => {
     const kept = unusedPath();
-    await keepBelow(path, writeInputFile(BELOW, "raw"), kept, DISK_BYTES, ROOTFS_BACKING);
+    await mergeToLayer(
+      { ...diskIo, listExtents: async () => [{ start: 0, end: DISK_BYTES }] },
+      {
+        ...toInput(writeInputFile(BELOW, "raw"), "raw"),
+        mask: { ...toInput(path), keeps: "hidden" },
+      },
+      kept,
+    );
     assert.ok((await readDisk(path, kept)).equals(BELOW), "the former disk is not kept");
     return true;
   }),
@@ -115,13 +127,14 @@ export const snapshots: Target = () => {
   };
   const memory = { name: VM_FILES.memory, path: writeInputFile(Buffer.alloc(1024 ** 2), "memory") };
   const state = { name: VM_FILES.state, path: writeInputFile("state", "state") };
+  const qemu = { format: QEMU_FORMAT, layeredDisks: createDisks().disks };
   const refuses = codes("snapshot_failed");
   const intoQemu = async (description: Import["description"], disk: Buffer) => {
-    const files = [memory, state, { name: VM_FILES.disk, path: overlayFile(disk) }];
-    const snapshot = await importFiles(QEMU_FORMAT, { ...given, description, files }, undefined);
+    const files = [memory, state, { name: FLAT_DISK, path: overlayFile(disk) }];
+    const snapshot = await importFiles(qemu, { ...given, description, files }, undefined);
     await readIntactSnapshot(QEMU_FORMAT, snapshot.dir);
     // It can be passed on.
-    return copyFiles(QEMU_FORMAT, { ...given, snapshot, dir: scratchPath("copy") }, undefined);
+    return copyFiles(qemu, { ...given, snapshot, dir: scratchPath("copy") }, undefined);
   };
   const described = (sample: object, take: (found: Import["description"]) => unknown): Parser => ({
     samples: [sample],

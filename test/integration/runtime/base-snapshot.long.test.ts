@@ -3,9 +3,8 @@ import { execFileSync } from "node:child_process";
 import { copyFileSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { createVolumeImages } from "../../../src/daemon/images/volume-image.ts";
 import { toGuestSize, type DriverSnapshot, type GuestSpec } from "../../../src/domain/index.ts";
+import { createDisks } from "../../support/disks.ts";
 import { fetchState } from "../../support/guest.ts";
 import { shareGuests, shell } from "./guests.ts";
 
@@ -63,7 +62,7 @@ test("images of different sizes share one memory file, and each starts its own c
     mountPath: "/data",
     readOnly: false,
   };
-  await createVolumeImages(realRandom).make(volume.path, 64 * 1_048_576);
+  await createDisks().images.make(volume.path, 64 * 1_048_576);
   const script = "echo $WORD > /data/word; exec httpd -f -p 80 -h /srv";
   const guest = { ...plain, command: ["sh", "-c", script], args: [], env: ["WORD=early"] };
   const two = await start("two", second, guest, { volumes: [volume] });

@@ -34,7 +34,7 @@ let connections = 0;
 let bystander: ChildProcess;
 
 beforeAll(async () => {
-  for (const path of [...SHARED, ...FOREIGN, "to-write"].map(at)) {
+  for (const path of [...SHARED, ...FOREIGN, "volume/overlays/a"].map(at)) {
     fs.mkdirSync(dirname(path), { recursive: true });
     fs.writeFileSync(path, "content");
   }
@@ -59,21 +59,26 @@ afterAll(() => {
 /** @returns a function that has the probe try actions, and gives each result by its action */
 async function launch({ isolated = true, hasLandlock = true } = {}) {
   const cwd = fs.mkdtempSync(at("vm-"));
-  for (const name of ["disk.qcow2", "vm.json"]) fs.writeFileSync(join(cwd, name), "own");
+  fs.mkdirSync(join(cwd, "disk/overlays"), { recursive: true });
+  for (const name of ["disk/overlays/a", "disk/index.json", "vm.json"])
+    fs.writeFileSync(join(cwd, name), "own");
   fs.linkSync(at("template/memory"), join(cwd, "origin-memory"));
   const vm: VmOptions = {
     name: "probe",
     accelerator: "tcg",
     machine: { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] },
     memory: { path: at("template/memory"), share: false },
-    diskPath: "disk.qcow2",
-    below: [
-      { path: at("template/disk.qcow2"), format: "qcow2" },
-      { path: at("rootfs"), format: "raw" },
-    ],
+    disk: {
+      dir: "disk",
+      files: [
+        { path: "disk/overlays/a", kind: "overlay" },
+        { path: at("template/disk.qcow2"), kind: "qcow2" },
+      ],
+    },
+    rootfs: { path: at("rootfs") },
     volumes: [
-      { name: "a", path: at("to-read"), mountPath: "/a", readOnly: true },
-      { name: "b", path: at("to-write"), mountPath: "/b", readOnly: false },
+      { files: [{ path: at("to-read"), kind: "raw" }] },
+      { dir: at("volume"), files: [{ path: at("volume/overlays/a"), kind: "overlay" }] },
     ],
     guestPorts: [],
     isolated,
@@ -191,12 +196,30 @@ describe("with Landlock", () => {
     const { cwd, expectAll } = await launch();
     await expectAll("ok", ...each("read", SHARED), ...each("map-private", ["template/memory"]));
     fs.renameSync(cwd, `${cwd}-renamed`);
-    await expectAll("ok", "write disk.qcow2", ...each("write", ["to-write"]), "create scratch/new");
+    await expectAll(
+      "ok",
+      "write disk/overlays/a",
+      ...each("write", ["volume/overlays/a"]),
+      "create scratch/new",
+    );
     await expectAll("EACCES", ...each("write", SHARED), ...each("truncate", SHARED));
     await expectAll("EACCES", ...each("map-shared", ["template/memory"]), "write origin-memory");
     await expectAll("EACCES", "write vm.json", "create paused", ...each("create", ["new"]));
     await expectAll("EPERM", "link origin-memory", "symlink ../vm.json", "chmod origin-memory");
     for (const path of SHARED) expect(fs.readFileSync(at(path), "utf8")).toBe("content");
+  });
+
+  test("it reads an overlay that was sealed after its start, but no longer writes it", async () => {
+    const { cwd, expectAll } = await launch();
+    fs.renameSync(join(cwd, "disk/overlays/a"), join(cwd, "disk/sealed"));
+    fs.writeFileSync(join(cwd, "disk/overlays/b"), "");
+    await expectAll("ok", "read disk/sealed", "write disk/overlays/b");
+    await expectAll(
+      "EACCES",
+      "write disk/sealed",
+      "write disk/index.json",
+      "create disk/overlays/c",
+    );
   });
 
   test("it reads neither the daemon's files, nor other sandboxes, nor other processes", async () => {

@@ -3,10 +3,18 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect } from "vitest";
+import { linkOrCopy } from "../../../src/daemon/host/effects/file-copy.ts";
 import type { DiskServer } from "../../../src/daemon/runtime/nbd/disk-server.ts";
 import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
 import { findVms } from "../../../src/daemon/runtime/qemu/vm-process.ts";
-import type { DriverSnapshot, GuestSpec, RuntimeDriver } from "../../../src/domain/index.ts";
+import { FLAT_DISK } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import type {
+  ContentStore,
+  DriverSnapshot,
+  GuestSpec,
+  RuntimeDriver,
+  VolumeImages,
+} from "../../../src/domain/index.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { sharedFolder } from "../../support/shared.ts";
 import { recordingLog } from "../../support/source-ports.ts";
@@ -24,6 +32,8 @@ export class Guests {
   readonly consoleLines: string[] = [];
   readonly guest: GuestSpec;
   driver!: RuntimeDriver;
+  content!: ContentStore;
+  images!: VolumeImages;
   rootfsPath = "";
   /** For the next `openAgain`. */
   disks: DiskServer | undefined;
@@ -60,14 +70,16 @@ export class Guests {
       const rootfsPath = makeGuestRootfs(dir);
       const boot = { ...this.bootOf("tpl", this.guest), rootfsPath, dir: join(dir, "tpl") };
       const snapshot = await this.driver.makeSnapshot(boot);
-      const { description } = await this.driver.exportSnapshot(snapshot);
+      const { description, files, release } = await this.driver.exportSnapshot(snapshot);
+      for (const { name, path } of files) await linkOrCopy(path, join(dir, name));
+      await release?.();
       const about = { description, versions: snapshot.versions };
       writeFileSync(join(dir, "about.json"), JSON.stringify(about));
     });
     const about = JSON.parse(readFileSync(join(shared, "about.json"), "utf8")) as About;
-    const files = QEMU_FORMAT.snapshotFiles.map((file) => ({
+    const files = [...QEMU_FORMAT.stateFiles, FLAT_DISK].map((file) => ({
       name: file,
-      path: join(shared, "tpl", file),
+      path: join(shared, file),
     }));
     this.rootfsPath = join(shared, "rootfs.ext4");
     const input = { ...this.bootOf("tpl", this.guest), ...about, files };
@@ -76,7 +88,11 @@ export class Guests {
 
   /** Opens the driver again, as the next daemon would. */
   async openAgain(): Promise<void> {
-    ({ driver: this.driver } = await openDriver(this.dataDir, {
+    ({
+      driver: this.driver,
+      content: this.content,
+      images: this.images,
+    } = await openDriver(this.dataDir, {
       log: this.log,
       disks: this.disks,
     }));
@@ -102,6 +118,13 @@ export class Guests {
     const dir = this.templateDir(snapshotId);
     return this.keep(await this.driver.snapshotSandbox({ sandboxId, snapshotId, dir }));
   };
+
+  /** Does the daemon's background work for a sandbox's id or a volume's path. */
+  compact = (key: string) =>
+    this.driver.layers!.compact(key, {
+      withSpace: (_, work) => work(),
+      signal: new AbortController().signal,
+    });
 
   /** Removes the snapshot after the test. */
   keep = (snapshot: DriverSnapshot): DriverSnapshot => {

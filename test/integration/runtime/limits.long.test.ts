@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { listDiskFiles } from "../../support/disks.ts";
 import { fetchGuest, webGuest } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
 
@@ -25,8 +26,12 @@ test("a sandbox's QEMU has no privileges, and has its template's files open for 
   expect(readFileSync(`/proc/${pid}/status`, "utf8")).toMatch(/^CapEff:\s+0+$/m);
   expect(openFiles(pid!, on.dataDir)).toMatchObject({
     "templates/tpl/memory": false,
-    "templates/tpl/disk.qcow2": false,
-    "sandboxes/one/disk.qcow2": true,
+    ...Object.fromEntries(
+      listDiskFiles(on.sandboxDir("one")).map(({ name }, at) => [
+        `sandboxes/one/disk/${name}`,
+        at === 0,
+      ]),
+    ),
   });
 });
 

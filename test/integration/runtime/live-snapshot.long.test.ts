@@ -1,39 +1,30 @@
 /** Snapshots of running guests under real QEMU, and their use. */
 import { execFileSync } from "node:child_process";
-import {
-  existsSync,
-  readFileSync,
-  readdirSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  truncateSync,
-} from "node:fs";
+import { existsSync, readFileSync, readdirSync, rmSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
 import type { DriverSnapshot } from "../../../src/domain/index.ts";
+import { listDiskFiles, toQemuImage } from "../../support/disks.ts";
 import { fetchGuest, fetchState } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
 
 const on = shareGuests();
-const { guest, dataDir, short, restore, take, processes, sandboxDir, templateDir } = on;
+const { guest, dataDir, short, restore, take, processes, templateDir } = on;
 
 describe("a snapshot of a running sandbox", () => {
-  test("has only its own files, with a valid disk, and leaves no layer", async () => {
+  test("has only its own files, with a valid disk", async () => {
     const sandbox = await restore("one");
     expect((await fetchState(sandbox, "before")).note).toBe("before");
     const snapshot = await take("one", "snap-1");
     expect(snapshot).toMatchObject({ templateId: "tpl", snapshotId: "snap-1", driver: "qemu" });
     expect(readdirSync(templateDir("snap-1")).sort()).toEqual([
-      ...["disk.qcow2", "memory.base", "memory.layer", expect.stringMatching(/^memory\.pack-/)],
+      ...["disk", "memory.base", "memory.layer", expect.stringMatching(/^memory\.pack-/)],
       ...["snapshot.json", "state"],
     ]);
-    expect(readdirSync(sandboxDir("one"))).not.toContain("layer.qcow2");
-    // The header names its backing file. Only the record knows where that is.
-    symlinkSync(on.rootfsPath, join(templateDir("snap-1"), "rootfs"));
+
     await on.driver.stop("one");
-    const disk = execFileSync("qemu-img", ["check", join(templateDir("snap-1"), "disk.qcow2")]);
+    const disk = execFileSync("qemu-img", ["check", toQemuImage(listDiskFiles(snapshot.dir))]);
     expect(disk.toString()).toContain("No errors were found");
     expect(existsSync(templateDir("snap-1.new"))).toBe(false);
     await on.driver.removeSnapshot(snapshot);
@@ -53,7 +44,7 @@ describe("a snapshot that is made self-contained", () => {
     const { description, files } = await on.driver.exportSnapshot(flat);
     // Only the journal's replay has changed something.
     const disk = files.find(({ name }) => name === "disk.qcow2")!.manifest.sizeBytes;
-    const empty = emptyOverlay(statSync(to).size, { path: "rootfs", format: "raw" }).length;
+    const empty = emptyOverlay(statSync(to).size).length;
     expect(disk).toBeGreaterThan(empty);
     expect(disk).toBeLessThan(statSync(to).size / 4);
     const dir = templateDir("tpl-2");
@@ -83,7 +74,7 @@ describe("a snapshot that is made self-contained", () => {
 
 describe("a guest that must flush its file systems first", () => {
   const isOnDisk = (snapshot: DriverSnapshot, word: string) =>
-    readFileSync(join(snapshot.dir, "disk.qcow2")).includes(word);
+    listDiskFiles(snapshot.dir).some(({ path }) => readFileSync(path).includes(word));
   const takeSynced = async (sandboxId: string, snapshotId: string) => {
     const steps: string[] = [];
     const input = { sandboxId, snapshotId, dir: templateDir(snapshotId), sync: true };

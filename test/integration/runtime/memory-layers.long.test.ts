@@ -9,6 +9,7 @@ import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts
 import { errorText } from "../../../src/domain/index.ts";
 import { buildExecutable } from "../../support/build.ts";
 import { runCli } from "../../support/daemon.ts";
+import { listDiskFiles } from "../../support/disks.ts";
 import { fetchState } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
 import {
@@ -24,7 +25,9 @@ import {
 
 const on = shareGuests();
 const templateFiles = () =>
-  ["memory", "disk.qcow2", "state"].map((name) => join(on.template.dir, name));
+  ["memory", ...listDiskFiles(on.template.dir).map(({ name }) => `disk/${name}`), "state"].map(
+    (name) => join(on.template.dir, name),
+  );
 
 test("a pause writes what has changed, and forks of forks share it", async () => {
   const before = await readDigests(templateFiles());
@@ -36,7 +39,7 @@ test("a pause writes what has changed, and forks of forks share it", async () =>
 
   await resume(on, "one");
   const sum = await fillMemory(on, "one", 16);
-  const estimate = await on.driver.measureSave!("one");
+  const { bytes: estimate } = await on.driver.measureSave!("one");
   const [large] = (await pause(on, "one")).packs;
   expect(large?.bytes).toBeGreaterThan(16 * MIB);
   const { diskBytes } = await on.driver.measure!("one");
@@ -119,7 +122,7 @@ test("`guest expand-memory` turns layers into full files, and keeps a damaged la
   const stdout = `${on.sandboxDir("back")}\n`;
   expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
   for (const dir of [snapshot.dir, join(on.sandboxDir("back"), "paused")]) {
-    expect(fs.readdirSync(dir).sort()).toEqual(["disk.qcow2", "memory", "snapshot.json", "state"]);
+    expect(fs.readdirSync(dir).sort()).toEqual(["disk", "memory", "snapshot.json", "state"]);
     expect(fs.readFileSync(join(dir, "snapshot.json"), "utf8")).toContain('"format":1');
   }
   expect(await on.driver.verifySnapshot(snapshot)).toBeUndefined();

@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, readdirSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { listDiskFiles, toQemuImage } from "../../support/disks.ts";
 import { fetchGuest, fetchState, webGuest } from "../../support/guest.ts";
 import { bootGuests } from "./guests.ts";
 
@@ -31,11 +32,14 @@ describe("a template's boot", () => {
     expect(await processes()).toEqual([]);
     expect(readdirSync(join(dataDir, "templates"))).toEqual(["tpl"]);
     expect(readdirSync(templateDir("tpl")).sort()).toEqual([
-      ...["disk.qcow2", "memory", "qemu.log", "snapshot.json", "state"],
+      ...["disk", "memory", "qemu.log", "snapshot.json", "state"],
     ]);
     expect(on.template.timings["first_answer_ms"]).toBeGreaterThan(0);
     expect(on.consoleLines).toContain("templatecenter: command started");
-    const disk = execFileSync("qemu-img", ["check", join(templateDir("tpl"), "disk.qcow2")]);
+    const disk = execFileSync("qemu-img", [
+      "check",
+      toQemuImage(listDiskFiles(templateDir("tpl"))),
+    ]);
     expect(disk.toString()).toContain("No errors were found");
   });
 

@@ -4,9 +4,8 @@ import { mkdirSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { createVolumeImages } from "../../../src/daemon/images/volume-image.ts";
 import type { DriverSandbox } from "../../../src/domain/index.ts";
+import { createDisks, listDiskFiles } from "../../support/disks.ts";
 import { fetchState, webGuest } from "../../support/guest.ts";
 import { shareGuests, shell } from "./guests.ts";
 
@@ -25,7 +24,7 @@ async function lose({ sandboxId, pid }: DriverSandbox): Promise<void> {
 
 const diskSum = (sandboxId: string) =>
   createHash("sha256")
-    .update(readFileSync(join(on.sandboxDir(sandboxId), "disk.qcow2")))
+    .update(readFileSync(listDiskFiles(on.sandboxDir(sandboxId))[0]!.path))
     .digest("hex");
 const folders = () => readdirSync(join(on.dataDir, "sandboxes"));
 
@@ -70,7 +69,7 @@ test("an idle start leaves out a command that fails, and mounts the volumes agai
   const sandboxId = "two";
   const path = join(on.dataDir, "volumes/data.ext4");
   mkdirSync(join(on.dataDir, "volumes"), { recursive: true });
-  await createVolumeImages(realRandom).make(path, 64 * 1_048_576);
+  await createDisks().images.make(path, 64 * 1_048_576);
   const volumes = [{ name: "data", path, mountPath: "/data", readOnly: false }];
   const dir = on.sandboxDir(sandboxId);
   const first = await on.driver.restore({ sandboxId, snapshot: on.template, guest, dir, volumes });

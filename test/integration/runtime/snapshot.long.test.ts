@@ -30,7 +30,7 @@ describe("a snapshot of a running sandbox", () => {
       await take("often", `often-${number}`);
     }
     expect(readdirSync(sandboxDir("often")).sort()).toEqual([
-      ...["agent.sock", "disk.qcow2", "driver", "net-control.sock", "origin-disk.qcow2"],
+      ...["agent.sock", "disk", "driver", "net-control.sock"],
       ...["origin-memory", "origin-state", "qemu.log", "qmp.sock", "scratch", "vm.json"],
     ]);
     for (const number of [3, 1, 2]) {
@@ -81,7 +81,6 @@ describe("a snapshot of a running sandbox", () => {
       expect(
         readdirSync(join(dataDir, "templates")).filter((one) => one.startsWith("cut")),
       ).toEqual([]);
-      expect(readdirSync(sandboxDir("wanted"))).not.toContain("layer.qcow2");
       expect((await fetchState(sandbox, step.split(" ")[0])).note).toBe(step.split(" ")[0]);
     }
     await expect(take("nobody", "none")).rejects.toMatchObject({ code: "sandbox_not_found" });

@@ -2,15 +2,17 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { createVolumeImages } from "../../../src/daemon/images/volume-image.ts";
-import { isClean } from "../../../src/daemon/runtime/qemu/replay.ts";
+import { readDisk } from "../../../src/daemon/runtime/disk/disk-folder.ts";
+import { readSuperblock } from "../../../src/daemon/runtime/disk/superblock.ts";
+import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
 import type { DriverVolume, ProcessOutput } from "../../../src/domain/index.ts";
+import { diskIo } from "../../support/disks.ts";
 import { webGuest } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
 
 const BYTES = 64 * 1_048_576;
-const images = createVolumeImages(realRandom);
+const isClean = async (path: string) =>
+  (await readSuperblock(diskIo, readDisk(volumeDisk(path))))?.isClean;
 const guest = webGuest({ user: "1000:1000" });
 const on = shareGuests();
 
@@ -19,7 +21,7 @@ async function volume(name: string, more: Partial<DriverVolume> = {}): Promise<D
   const dir = join(on.dataDir, "volumes");
   mkdirSync(dir, { recursive: true });
   const path = join(dir, `${name}.ext4`);
-  if (!existsSync(path)) await images.make(path, BYTES);
+  if (!existsSync(volumeDisk(path).dir)) await on.images.make(path, BYTES);
   return { name, path, mountPath: "/data", readOnly: false, ...more };
 }
 
@@ -62,11 +64,11 @@ describe("a volume", () => {
     expect(await sh("second", "cat /data/inner/deep/note")).toContain("No such file");
   });
 
-  test("can be read by many sandboxes, of which none can write, and not written then", async () => {
+  test("can be read by many sandboxes, of which none can write", async () => {
     const data = await volume("shared");
     await start("writer", data);
     await sh("writer", "echo for all > /data/note");
-    // QEMU's own lock, below that of the daemon.
+    // The driver's own check, below that of the daemon.
     await expect(start("other", data)).rejects.toMatchObject({ code: "restore_failed" });
     await on.driver.stop("writer");
 
@@ -77,7 +79,7 @@ describe("a volume", () => {
       const forced = "busybox mount -o remount,rw /data; echo x > /data/note; cat /data/note";
       expect(await sh(id, forced)).toMatch(/\nfor all\n$/);
     }
-    await expect(start("writer", data)).rejects.toMatchObject({ code: "restore_failed" });
+
     expect((await on.driver.list()).map(({ sandboxId }) => sandboxId).sort()).toEqual([
       ...["reader-1", "reader-2"],
     ]);

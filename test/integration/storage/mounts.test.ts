@@ -80,7 +80,7 @@ describe("a data folder with a file from a newer release", () => {
     ["cluster.json", '{"format":2}'],
     ["identity.key", '{"version":2}'],
     ["guest/guest.json", '{"format":2}'],
-    ["templates/snap-1/snapshot.json", '{"format":3}'],
+    ["templates/snap-1/snapshot.json", '{"format":4}'],
     ["templates/snap-1/.templatecenter.json", '{"format":2}'],
     ["sandboxes/sb-1/vm.json", '{"format":2}'],
     [`artifacts/sha256/${HEX}/rfs-1.json`, '2:{"artifact":{}}'],

@@ -18,6 +18,7 @@ import {
   type Runtime,
 } from "../../../src/daemon/start/runtime.ts";
 import { storageFrom, type ClusterConfig } from "../../../src/domain/index.ts";
+import { FileContentStore } from "../../../src/storage/index.ts";
 import { openSimulatedCatalog, type OnMerge } from "../disk.ts";
 import { SimNode, type Incarnation } from "../node.ts";
 import type { Network, World } from "../world.ts";
@@ -171,6 +172,8 @@ export class DaemonNode extends SimNode {
       store,
       chunks: simChunks(machine, () => this.#peers().map((one) => (one as DaemonNode).machine)),
       volumes: this.#volumes(deps),
+      // Stays empty, because simulated guests have no layers.
+      content: new FileContentStore("/data", deps.log),
       folders: {
         async names(dir) {
           if (`${dir}/`.startsWith(COPIES)) {
@@ -202,8 +205,8 @@ export class DaemonNode extends SimNode {
     return createState(deps, hostDeps, []);
   }
 
-  #volumes({ clock, log }: Parameters<typeof createState>[0]): Volumes {
-    const files = this.machine.volumeFiles;
+  #volumes({ clock, log, random }: Parameters<typeof createState>[0]): Volumes {
+    const { volumeFiles: files, moveFiles } = this.machine;
     const write = async (path: string, text: string) => {
       await clock.sleep(5);
       files.set(path, text);
@@ -224,8 +227,16 @@ export class DaemonNode extends SimNode {
         check: async () => undefined,
         grow: async () => undefined,
         copy: (from, to) => write(to, files.get(from) ?? ""),
-        replace: (path, fill) => fill(path),
-        measure: async () => ({ sizeBytes: 1, usedBytes: 1 }),
+        link: (from, to) => write(to, files.get(from) ?? ""),
+        remove: async (path) => void files.delete(path),
+        async export(image) {
+          const path = `/exports/${random.uuid()}`;
+          if (files.has(image)) moveFiles.set(path, files.get(image) ?? "");
+          return { files: [{ name: "", path }], release: async () => void moveFiles.delete(path) };
+        },
+        import: (path, [file]) => write(path, moveFiles.get(file?.path ?? "") ?? ""),
+        listLayers: () => [],
+        measure: async () => ({ sizeBytes: 1, usedBytes: 1, flatBytes: 1 }),
       },
     });
   }

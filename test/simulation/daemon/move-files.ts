@@ -1,5 +1,5 @@
 /** The driver's part in moves, and the files of checkpoints, over a simulated host. */
-import { createHash } from "node:crypto";
+import { hashChunks, withDigest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import {
   AppError,
   type CheckpointFiles,
@@ -8,14 +8,15 @@ import {
 } from "../../../src/domain/index.ts";
 import { guestVersions } from "./driver.ts";
 import { COPIES, type Machine, type Vm } from "./machine.ts";
-import { computeDigest } from "./store.ts";
 
 /** Small, so that the few bytes of a simulated file make several chunks. */
 const CHUNK_BYTES = 64;
 
 function createFiles(machine: Machine): CheckpointFiles {
   const holder = (path: string) =>
-    path.startsWith("/volumes/") ? machine.volumeFiles : machine.moveFiles;
+    path.startsWith("/volumes/") && !path.includes("/.incoming-")
+      ? machine.volumeFiles
+      : machine.moveFiles;
   const read = (path: string): Buffer => {
     const text = holder(path).get(path);
     if (text === undefined) throw new Error(`ENOENT: ${path}`);
@@ -26,23 +27,23 @@ function createFiles(machine: Machine): CheckpointFiles {
     if (holder(path) === machine.volumeFiles) machine.unflushedVolumes.add(path);
     if (path.startsWith(COPIES)) machine.unflushedCopies.add(path);
   };
+  const manifest = async ({ path }: { path: string }) => {
+    await machine.takes(1, 20);
+    const bytes = read(path);
+    return withDigest({
+      sizeBytes: bytes.length,
+      chunkSizeBytes: CHUNK_BYTES,
+      hashes: await hashChunks(bytes, CHUNK_BYTES),
+    });
+  };
   return {
-    async manifest(path) {
-      await machine.takes(1, 20);
-      const bytes = read(path);
-      const hashes: Buffer[] = [];
-      for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
-        hashes.push(
-          createHash("sha256")
-            .update(bytes.subarray(at, at + CHUNK_BYTES))
-            .digest(),
-        );
-      }
-      const sizeBytes = bytes.length;
-      const manifest = { sizeBytes, chunkSizeBytes: CHUNK_BYTES, hashes: Buffer.concat(hashes) };
-      return { manifest, digest: computeDigest(manifest) };
-    },
-    read: async (path, start, length) => read(path).subarray(start, start + length),
+    manifest,
+    hashChunks,
+    verify: async (file) => (await manifest(file)).digest === file.digest,
+    noteIntact: async () => undefined,
+    identify: async (path) => (holder(path).has(path) ? path : undefined),
+    read: async (path, ranges) =>
+      Buffer.concat(ranges.map(({ start, length }) => read(path).subarray(start, start + length))),
     async open(path, sizeBytes) {
       await machine.takes(1, 10);
       write(path, Buffer.concat(holder(path).has(path) ? [read(path)] : [Buffer.of(0)], sizeBytes));
@@ -76,7 +77,6 @@ function createFiles(machine: Machine): CheckpointFiles {
         if (one === path || one.startsWith(`${path}/`)) machine.moveFiles.delete(one);
       }
     },
-    removeUnlinked: async () => undefined,
   };
 }
 

@@ -52,7 +52,7 @@ describe("catalog", () => {
       );
       const catalog = await openOver(database);
       expect(await database.get("00!schema")).toBe(
-        '1:"1 with projects: install the newer release again"',
+        '1:"1 with disk layers: install the newer release again, and see its guest flatten-disks"',
       );
       expect(await database.get("00!obstacle/release")).toBe('1:"projects"');
       await catalog.close();

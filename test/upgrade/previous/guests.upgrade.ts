@@ -1,8 +1,10 @@
 /** Upgrades one of two nodes with running and paused QEMU guests, and downgrades it again. */
+import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import type { Row, TestDaemon } from "../../support/daemon.ts";
+import { listDiskFiles } from "../../support/disks.ts";
 import { runShell } from "../../support/guest-shell.ts";
-import { Fleet, finished, must } from "../fleet.ts";
+import { Fleet, finished, must, flattenDisks } from "../fleet.ts";
 
 const shell = async (node: TestDaemon, id: string, script: string): Promise<string> =>
   (await runShell(node, id, script)).trim();
@@ -25,12 +27,17 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   const expectFiles = async (...ids: string[]) => {
     for (const id of ids) {
       for (const entry of [node, old]) {
-        expect(await shell(entry, id, "cat /tmp/id /data/id")).toBe(`${id}\n${id}`);
+        expect(
+          await shell(entry, id, "sync; echo 3 > /proc/sys/vm/drop_caches; cat /tmp/id /data/id"),
+        ).toBe(`${id}\n${id}`);
       }
     }
   };
   await run(node, "running");
   await run(node, "paused");
+  await run(node, "adopted");
+  await run(node, "untouched");
+  await must(node, "POST", "/v1/sandboxes", { sandbox_id: "plain", template_id });
   await run(old, "at-old");
   await must(node, "POST", "/v1/sandboxes/paused/pause", {});
 
@@ -60,20 +67,55 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   await run(node, "durable", { durable: true });
   await must(node, "POST", "/v1/sandboxes/durable/pause", {});
   await run(node, "asleep", { sleep_after_s: 10 });
-  await must(node, "POST", "/v1/sandboxes", { sandbox_id: "plain", template_id });
+  // VMs of the release get layers while they run, and then the merged layers.
+  for (const round of [1, 2, 3, 4, 5]) {
+    await shell(node, "plain", `echo ${round} >> /tmp/rounds; sync`);
+    await must(node, "POST", "/v1/sandboxes/plain/snapshots", {});
+    await shell(node, "adopted", `echo ${round} >> /data/rounds`);
+    await must(node, "POST", "/v1/volumes/adopted/snapshots", {});
+  }
+  await expect
+    .poll(() => listDiskFiles(join(node.dataDir, "sandboxes/plain")).length)
+    .toBeLessThan(6);
+  expect(
+    await shell(
+      node,
+      "plain",
+      "echo 3 > /proc/sys/vm/drop_caches; echo $(cat /tmp/rounds /www/index.html)",
+    ),
+  ).toBe("1 2 3 4 5 before");
+  expect(node.output).not.toMatch(/did not get the new layers|layer-merges/);
+  await must(node, "POST", "/v1/sandboxes/adopted/move", { node: "n1" });
   await shell(node, "plain", "echo layered > /tmp/id");
   const { snapshot_id } = await must(node, "POST", "/v1/sandboxes/plain/snapshots", {});
   await must(node, "DELETE", "/v1/sandboxes/plain");
+  await finished(
+    node,
+    await must(node, "POST", `/v1/snapshots/${String(snapshot_id)}/nodes`, { nodes: ["n1"] }),
+  );
 
   await expect.poll(() => node.get("/v1/sandboxes/asleep")).toHaveProperty("asleep_since");
+  await node.stop();
+  expect((await flattenDisks(node)).stderr).toContain(
+    "sandboxes run on layered disks: at-old, later, paused",
+  );
+  await node.start();
+  const layered = ["at-old", "later", "paused"];
+  for (const id of layered) await must(node, "POST", `/v1/sandboxes/${id}/pause`, {});
   await fleet.installGuest(node, "released");
   await fleet.restart(node, "released");
   await fleet.agree();
   await fleet.expectCompatible();
-  for (const action of ["running/resume", "durable/resume", "sized/start"]) {
+  for (const action of [
+    ...layered.map((id) => `${id}/resume`),
+    "running/resume",
+    "durable/resume",
+    "sized/start",
+  ]) {
     await must(node, "POST", `/v1/sandboxes/${action}`, {});
   }
   await expectFiles("running", "paused", "at-old", "sized", "later", "durable", "asleep");
+  await expectFiles("adopted", "untouched");
   await must(node, "POST", "/v1/sandboxes", { sandbox_id: "built", template_id: built });
   expect(await shell(node, "built", "cat /www/step.txt")).toBe("built");
   await must(node, "POST", "/v1/sandboxes", { sandbox_id: "back", template_id: snapshot_id });

@@ -62,6 +62,12 @@ export function registerGuest(program: Command, io: CliIo): void {
       const deps = { dir, log: talk(io), signal: io.interrupted, refresh, ...own };
       show(dir, await installGuestAssets(deps), options.json);
     });
+  const convertData = (name: "expandAll" | "flattenAll") => async (_: object, command: Command) => {
+    const { dataDir = io.env["TEMPLATECENTER_DATA_DIR"] ?? DEFAULT_DATA_DIR } =
+      command.optsWithGlobals<{ dataDir?: string }>();
+    const { expandAll, flattenAll } = await import("./whole-files.ts");
+    await { expandAll, flattenAll }[name](resolve(dataDir), io);
+  };
   guest
     .command("expand-memory")
     .description("turn memory layers into full files, while the daemon is stopped")
@@ -70,12 +76,16 @@ export function registerGuest(program: Command, io: CliIo): void {
       "\nStop the daemon first. Prints the folder of each snapshot and paused sandbox that it has" +
         "\nchanged. Each of them then takes as much disk as its guest has used memory.",
     )
-    .action(async (_: object, command: Command) => {
-      const { dataDir = io.env["TEMPLATECENTER_DATA_DIR"] ?? DEFAULT_DATA_DIR } =
-        command.optsWithGlobals<{ dataDir?: string }>();
-      const { expandAll } = await import("./expand-memory.ts");
-      await expandAll(resolve(dataDir), io);
-    });
+    .action(convertData("expandAll"));
+  guest
+    .command("flatten-disks")
+    .description("turn disk layers into one file for each disk, before going back to 0.2.0")
+    .addHelpText(
+      "after",
+      "\nPause or stop the sandboxes, and stop the daemon first. Prints each disk that it has" +
+        "\nchanged. Snapshots and forks then no longer share the space of their disks.",
+    )
+    .action(convertData("flattenAll"));
   guest
     .command("info")
     .description("show what is installed")

@@ -9,6 +9,7 @@ import {
   isAppError,
   type ArtifactRecord,
   type ArtifactStore,
+  type HashOptions,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -27,6 +28,8 @@ export interface ScrubDeps extends NodeDeps<"clock" | "log" | "queues" | "catalo
   readonly facts: Pick<Facts, "nodeId" | "get" | "put">;
   readonly store: Pick<ArtifactStore, "inventory" | "verify">;
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
+  /** Verifies the content store, in the same round and at the same pace. */
+  readonly scrubContent?: (options: HashOptions) => Promise<void>;
   readonly isInBucket?: (digest: string) => boolean;
 }
 
@@ -52,6 +55,7 @@ export function startScrub(deps: ScrubDeps): Pick<WorkQueue, "stop"> {
         signal.throwIfAborted();
         await store.verify(digest, { signal, pace }).catch(() => repairs.hurry(digest));
       }
+      await deps.scrubContent?.({ signal, pace });
       rounds.addAfter(PAUSE_MS);
     },
   });

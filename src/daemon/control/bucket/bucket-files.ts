@@ -1,15 +1,18 @@
 /** Finds files in the bucket by their digests, and reads their chunks. */
-import { hash } from "node:crypto";
 import {
   AppError,
-  chunkHash,
   chunkLength,
+  encodeChunkManifest,
   isAppError,
   type BucketChunks,
   type ChunkManifest,
+  type HashChunks,
 } from "../../../domain/index.ts";
 import { inflateChunk, type Compressor } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { ContentSource } from "../transfer/content-sources.ts";
+import { findMismatches } from "../transfer/fetch-file.ts";
+import { RESPONSE_BYTES } from "../transfer/transfer-rpc.ts";
 import { damagedObject, forAll, type EncryptedBucket } from "./encrypted-bucket.ts";
 import { CHUNK_ENCODINGS, FileTable, type PackRead } from "./file-table.ts";
 import { DAMAGED, FILES, fileIndexSchema, type FileIndex } from "./layout.ts";
@@ -28,6 +31,7 @@ export interface StoredFile {
 export interface BucketFilesDeps extends NodeDeps<"clock" | "log"> {
   readonly bucket: EncryptedBucket;
   readonly compress: Compressor;
+  readonly hashChunks: HashChunks;
 }
 
 const isLoss = (error: unknown): boolean =>
@@ -100,6 +104,21 @@ export class BucketFiles implements BucketChunks {
     });
   }
 
+  /** Lets one transfer read from the bucket as from a node. */
+  openSource = (): ContentSource => {
+    const encoded = new Map<string, Uint8Array>();
+    return {
+      id: "the bucket",
+      findSize: async (digest) => (await this.manifest(digest)).sizeBytes,
+      manifest: async (digest, offset) => {
+        const bytes = encoded.get(digest) ?? encodeChunkManifest(await this.manifest(digest));
+        encoded.set(digest, bytes);
+        return bytes.subarray(offset, offset + RESPONSE_BYTES);
+      },
+      chunks: async (digest, indexes) => Buffer.concat(await this.read(digest, indexes)),
+    };
+  };
+
   /** @throws AppError artifact_source_missing, artifact_corrupt, bucket_unavailable */
   async load(digest: string): Promise<StoredFile> {
     const { bucket, compress } = this.#deps;
@@ -155,10 +174,13 @@ export class BucketFiles implements BucketChunks {
         plain?.[0] === CHUNK_ENCODINGS.deflated
           ? await inflateChunk(compress, plain.subarray(1), chunkLength(table.manifest, at))
           : plain?.subarray(1);
-      const isRight =
-        chunk && hash("sha256", chunk, "buffer").equals(chunkHash(table.manifest, at));
-      if (chunk === undefined || isRight !== true) throw damagedObject(name);
+      if (chunk === undefined) throw damagedObject(name);
       into.set(at, chunk);
     }
+    // In the file's order, in which only the last chunk may be short.
+    const indexes = [...new Set(read.indexes)].sort((a, b) => a - b);
+    const all = Buffer.concat(indexes.map((at) => into.get(at) ?? new Uint8Array()));
+    if ((await findMismatches(this.#deps.hashChunks, table.manifest, indexes, all)).length > 0)
+      throw damagedObject(name);
   }
 }

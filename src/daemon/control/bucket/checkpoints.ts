@@ -1,14 +1,6 @@
 /** The bucket as a holder of the checkpoints of durable sandboxes and volumes. */
 import { z } from "zod";
-import {
-  AppError,
-  chunkLength,
-  encodeChunkManifest,
-  groupBy,
-  itemKeys,
-  type Checkpoint,
-  type ChunkManifest,
-} from "../../../domain/index.ts";
+import { AppError, groupBy, itemKeys } from "../../../domain/index.ts";
 import type { Copies } from "../ownership/copies/copies.ts";
 import {
   savedCheckpointSchema,
@@ -18,15 +10,14 @@ import {
   type SavedCheckpoint,
 } from "../ownership/copies/holder.ts";
 import type { SavedIndex } from "../inventory/saved-index.ts";
-import { fetchManifest } from "../transfer/fetch-file.ts";
 import type { Records } from "../records/records.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";
 import type { Entries } from "./entries.ts";
 import type { BucketItem, ItemSource } from "./items.ts";
 import { folderOf, type BucketEntry, type EntryKey } from "./layout.ts";
-import type { LocalFile } from "./upload-file.ts";
-import { type ChunkSource, RESPONSE_BYTES } from "../transfer/transfer-rpc.ts";
+import type { ChunkSource } from "../transfer/transfer-rpc.ts";
+import { toLocalFiles } from "./upload-file.ts";
 
 export interface CheckpointDeps {
   readonly bucket: EncryptedBucket;
@@ -58,38 +49,6 @@ const findNewest = (versions: readonly BucketEntry[]): Details | undefined =>
     .sort((a, b) => a.saved.epoch - b.saved.epoch || a.sequence - b.sequence)
     .at(-1);
 
-/** Pairs each file with its version in an earlier checkpoint. */
-function withEarlier({ files, volumes }: Checkpoint, earlier: Checkpoint | undefined) {
-  const largestFirst = earlier?.files.toSorted((a, b) => b.size_bytes - a.size_bytes);
-  const findFile = ({ name, series }: Checkpoint["files"][number]) =>
-    largestFirst?.find((one) => (series === undefined ? one.name === name : one.series === series));
-  return [
-    ...files.map((file) => ({ file, similar: findFile(file)?.digest })),
-    ...volumes.map((file) => ({
-      file,
-      similar: earlier?.volumes.find(({ name }) => name === file.name)?.digest,
-    })),
-  ];
-}
-
-function toLocalFile(
-  source: ChunkSource,
-  { file: { digest, size_bytes }, similar }: ReturnType<typeof withEarlier>[number],
-): LocalFile {
-  let fetched: Promise<ChunkManifest> | undefined;
-  const manifest = () => (fetched ??= fetchManifest({ source }, { digest, sizeBytes: size_bytes }));
-  return {
-    digest,
-    similar,
-    manifest,
-    async read(indexes) {
-      const [known, bytes] = await Promise.all([manifest(), source.chunks(digest, indexes)]);
-      let at = 0;
-      return indexes.map((index) => bytes.subarray(at, (at += chunkLength(known, index))));
-    },
-  };
-}
-
 export class BucketCheckpoints implements CheckpointHolder, ItemSource {
   readonly kind = "checkpoint";
   readonly #deps: CheckpointDeps;
@@ -111,8 +70,10 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
     const versions = await entries.listVersions(key);
     const sequences = versions.map(({ details }) => detailsSchema.parse(details).sequence);
     const details: Details = { saved, sequence: Math.max(0, ...sequences) + 1 };
-    const files = withEarlier(saved.checkpoint, findNewest(versions)?.saved.checkpoint);
-    const local = files.map((file) => toLocalFile(source, file));
+    const earlier = findNewest(versions)?.saved.checkpoint;
+    const local = (["files", "volumes"] as const).flatMap((part) =>
+      toLocalFiles(source, saved.checkpoint[part], earlier?.[part]),
+    );
     await entries.write({ ...key, details }, local, signal);
   }
 
@@ -122,16 +83,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
     if (entry === undefined) {
       throw new AppError("artifact_source_missing", "the checkpoint is not in the bucket");
     }
-    const encoded = new Map<string, Uint8Array>();
-    const source: ChunkSource = {
-      async manifest(digest, offset) {
-        const bytes = encoded.get(digest) ?? encodeChunkManifest(await files.manifest(digest));
-        encoded.set(digest, bytes);
-        return bytes.subarray(offset, offset + RESPONSE_BYTES);
-      },
-      chunks: async (digest, indexes) => Buffer.concat(await files.read(digest, indexes)),
-    };
-    return { saved: detailsSchema.parse(entry.details).saved, source };
+    return { saved: detailsSchema.parse(entry.details).saved, source: files.openSource() };
   }
 
   /** Owners upload checkpoints as they make them, so the worker only finds those that are lost. */

@@ -1,6 +1,6 @@
 /** Reads and writes the entries by which clusters say what they keep in the bucket. */
 import PQueue from "p-queue";
-import { allEnded } from "../transfer/fetch-file.ts";
+import { allEnded } from "../../../domain/index.ts";
 import { forAll, ignoreDamage } from "./encrypted-bucket.ts";
 import {
   ENTRIES,
@@ -100,9 +100,9 @@ export class Entries {
     const { bucket, ownFolder } = this.#deps;
     const folder = await ownFolder();
     const digests = [...new Set(files.map(({ digest }) => digest))];
-    const similar = files.flatMap((file) => file.similar ?? []);
+    const similar = files.flatMap((file) => file.similar);
     const upload = `${UPLOADS}${folder}/${bucket.randomName()}`;
-    await bucket.putJson(upload, { format: 1, digests: [...digests, ...similar] });
+    await bucket.putJson(upload, { format: 1, digests: [...new Set([...digests, ...similar])] });
     try {
       const queue = new PQueue({ concurrency: PARALLEL_FILES });
       const distinct = new Map(files.map((file) => [file.digest, file])).values();

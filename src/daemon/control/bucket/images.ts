@@ -89,9 +89,10 @@ export class BucketImages implements ItemSource {
       upload: (signal) => {
         const file = {
           digest,
-          similar: this.#findSimilar(artifacts),
+          similar: [this.#findSimilar(artifacts) ?? []].flat(),
           manifest: () => store.manifest(digest),
-          read: (indexes: readonly number[]) => store.readChunks(digest, indexes),
+          read: async (indexes: readonly number[]) =>
+            Buffer.concat(await store.readChunks(digest, indexes)),
         };
         return entries.write(key, [file], signal);
       },

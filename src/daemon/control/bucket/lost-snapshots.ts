@@ -1,6 +1,6 @@
 /**
- * Brings back snapshots that no node has any more. Their files in the bucket become artifacts, as
- * in a delivery, and the replica worker fetches them.
+ * Brings back snapshots that no node has any more. Their record names the files in the bucket,
+ * as in a delivery, and the replica worker fetches them.
  */
 import {
   FETCHED_FROM_BUCKET,
@@ -82,7 +82,7 @@ export class LostSnapshots {
       current && isSettled(current) ? this.#wantHere(current, frozen) : undefined,
     );
     if (wanted === undefined || !isSettled(wanted)) return;
-    for (const { name, artifact_id } of frozen.files) {
+    for (const { name, artifact_id } of frozen.layers === undefined ? frozen.files : []) {
       const digest = digests[name] ?? "";
       const file = { digest, manifest: await files.manifest(digest) };
       const about = { artifact_id, build_key: `frozen:${artifact_id}` };

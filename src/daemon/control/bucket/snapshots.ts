@@ -2,30 +2,33 @@
 import { z } from "zod";
 import {
   AppError,
-  chunkLength,
   digestSchema,
   frozenArtifactId,
   frozenSchema,
   type CheckpointFiles,
+  type Frozen,
   type RuntimeDriver,
-  type SnapshotFile,
   type TemplateRecord,
+  type TransferFile,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listReplicas, type Records } from "../records/records.ts";
-import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
+import { SnapshotLayers } from "../replicas/snapshot-layers.ts";
+import { Offer } from "../transfer/offer.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { Entries } from "./entries.ts";
 import { keptForBackups, type BucketItem, type ItemSource } from "./items.ts";
 import { DAMAGED, type BucketEntry, type EntryKey } from "./layout.ts";
-import type { LocalFile } from "./upload-file.ts";
+import { toLocalFiles } from "./upload-file.ts";
 
-export interface SnapshotDeps extends NodeDeps<"catalog"> {
+export interface SnapshotDeps extends NodeDeps<"catalog" | "content"> {
   readonly records: Pick<Records, "list" | "get">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: Pick<RuntimeDriver, "exportSnapshot">;
-  readonly localFiles: Pick<CheckpointFiles, "read">;
+  readonly localFiles: CheckpointFiles;
+  readonly snapshotLayers: Pick<SnapshotLayers, "offer">;
   readonly entries: Entries;
   readonly files: Pick<BucketFiles, "listing">;
   readonly graceMs: number;
@@ -49,10 +52,10 @@ export class BucketSnapshots implements ItemSource {
   readonly kind = "snapshot";
   readonly #deps: SnapshotDeps;
   /**
-   * By artifact id: the files of the last upload. Snapshots of one image share much of their
-   * memory.
+   * By artifact id and project: the files of the last upload. Snapshots of one image share much,
+   * but the time of an upload must say nothing about another project's files.
    */
-  readonly #latest = new Map<string, SnapshotDetails["digests"]>();
+  readonly #latest = new Map<string, readonly TransferFile[]>();
 
   constructor(deps: SnapshotDeps) {
     this.#deps = deps;
@@ -61,7 +64,7 @@ export class BucketSnapshots implements ItemSource {
   list(): BucketItem[] {
     const { catalog, records } = this.#deps;
     for (const id of this.#latest.keys()) {
-      if (records.get("artifact", id) === undefined) this.#latest.delete(id);
+      if (records.get("artifact", id.replace(/ .*/, "")) === undefined) this.#latest.delete(id);
     }
     return [...records.list("template")]
       .filter(({ kind, status }) => kind === "snapshot" && status !== "CREATING")
@@ -90,8 +93,8 @@ export class BucketSnapshots implements ItemSource {
   }
 
   async #upload(snapshot: TemplateRecord, signal: AbortSignal): Promise<void> {
-    const { replicas, driver, entries } = this.#deps;
-    const { template_id: id, generation, artifact_id: image = "" } = snapshot;
+    const { replicas, driver, snapshotLayers, content, localFiles } = this.#deps;
+    const { template_id: id, generation } = snapshot;
     const made = replicas.snapshot(id);
     if (made === undefined) {
       throw new AppError(
@@ -99,34 +102,37 @@ export class BucketSnapshots implements ItemSource {
         `the files of ${id} are not on this node`,
       );
     }
+    const layered = await snapshotLayers.offer(snapshot, made, signal);
+    if (layered !== undefined)
+      return this.#write(snapshot, { ...layered, files: layered.frozen.layers }, signal);
     const { files, description, release } = await driver.exportSnapshot(made, { signal });
     try {
       const named = files.map(({ name }) => ({ name, artifact_id: frozenArtifactId(id, name) }));
-      const of = { generation, templateId: made.templateId };
-      const details: SnapshotDetails = {
-        frozen: describeFrozen(made, of, description, named),
-        digests: Object.fromEntries(files.map(({ name, digest }) => [name, digest])),
-      };
-      const local = files.map((file) => this.#open(file, this.#latest.get(image)?.[file.name]));
-      await entries.write({ ...snapshotKey(snapshot), details }, local, signal);
-      this.#latest.set(image, details.digests);
+      const frozen = describeFrozen(
+        made,
+        { generation, templateId: made.templateId },
+        description,
+        named,
+      );
+      const offer = new Offer({ files: localFiles, content });
+      await this.#write(snapshot, { offer, frozen, files: await offer.add(files, signal) }, signal);
     } finally {
       await release?.();
     }
   }
 
-  #open({ path, digest, manifest }: SnapshotFile, similar: string | undefined): LocalFile {
-    const readChunk = (index: number) =>
-      this.#deps.localFiles.read(
-        path,
-        index * manifest.chunkSizeBytes,
-        chunkLength(manifest, index),
-      );
-    return {
-      digest,
-      similar,
-      manifest: async () => manifest,
-      read: (indexes) => Promise.all(indexes.map(readChunk)),
+  async #write(
+    snapshot: TemplateRecord,
+    { offer, frozen, files }: { offer: Offer; frozen: Frozen; files: readonly TransferFile[] },
+    signal: AbortSignal,
+  ): Promise<void> {
+    const key = [snapshot.artifact_id, snapshot.project].join(" ");
+    const details: SnapshotDetails = {
+      frozen,
+      digests: Object.fromEntries(files.map(({ name, digest }) => [name, digest])),
     };
+    const local = toLocalFiles(offer, files, this.#latest.get(key));
+    await this.#deps.entries.write({ ...snapshotKey(snapshot), details }, local, signal);
+    this.#latest.set(key, files);
   }
 }

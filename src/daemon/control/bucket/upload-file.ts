@@ -1,17 +1,22 @@
 /** Uploads a file as packs, except for the chunks that a similar file in the bucket has. */
-import { hash } from "node:crypto";
 import {
   AppError,
   SCANNED_PER_TURN,
   chunkHash,
+  findSimilarFiles,
   isAppError,
   listDataChunks,
   slices,
   slicesInTurns,
   type ChunkManifest,
   type Clock,
+  type HashChunks,
+  type TransferFile,
 } from "../../../domain/index.ts";
 import { Deflater, type Compressor } from "../../../gossip/index.ts";
+import type { TransferDeps } from "../transfer/deps.ts";
+import { fetchManifest, findMismatches } from "../transfer/fetch-file.ts";
+import type { ChunkSource } from "../transfer/transfer-rpc.ts";
 import type { BucketFiles, StoredFile } from "./bucket-files.ts";
 import type { BucketKey, ObjectCipher } from "./bucket-key.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";
@@ -28,14 +33,28 @@ const REUSED = { share: 1 / 3, bytes: 256 * 1024 } as const;
 
 export interface LocalFile {
   readonly digest: string;
-  /** The digest of a file that the bucket may have, and that probably shares many chunks. */
-  readonly similar?: string | undefined;
+  /** The digests of files that the bucket may have, and that probably share many chunks. */
+  readonly similar: readonly string[];
   manifest(): Promise<ChunkManifest>;
-  /** Asked for at most 1 MiB. */
-  read(indexes: readonly number[]): Promise<readonly Uint8Array[]>;
+  /** Returns the chunks one after the other. Asked for at most 1 MiB. */
+  read(indexes: readonly number[]): Promise<Uint8Array>;
 }
 
-export interface UploadDeps {
+/** Describes offered files for an upload. @param earlier those of the subject's last upload */
+export const toLocalFiles = (
+  source: ChunkSource,
+  files: readonly TransferFile[],
+  earlier: readonly TransferFile[] = [],
+): LocalFile[] =>
+  files.map((file) => ({
+    digest: file.digest,
+    similar: findSimilarFiles(file, files, earlier).map(({ digest }) => digest),
+    manifest: () => fetchManifest(source, file),
+    read: (indexes) => source.chunks(file.digest, indexes),
+  }));
+
+export interface UploadDeps extends Pick<TransferDeps, "paceUpload"> {
+  readonly hashChunks: HashChunks;
   readonly bucket: EncryptedBucket;
   readonly files: BucketFiles;
   readonly compress: Compressor;
@@ -92,8 +111,8 @@ class PackWriter {
   }
 }
 
-async function loadSimilar({ files }: UploadDeps, digest: string | undefined) {
-  if (digest === undefined || !(await files.checkIntact(digest))) return undefined;
+async function loadSimilar({ files }: UploadDeps, digest: string) {
+  if (!(await files.checkIntact(digest))) return undefined;
   return files.load(digest).catch((error: unknown) => {
     if (isAppError(error, "bucket_unavailable")) throw error;
     return undefined;
@@ -112,7 +131,8 @@ async function reusePacks(
     for (const at of some) {
       const own = wanted.get(hashKey(table.manifest, at));
       const place = table.get(at);
-      if (own !== undefined) byPack[place.pack]?.places.set(own, place);
+      if (own !== undefined && into.table.get(own).length === 0)
+        byPack[place.pack]?.places.set(own, place);
     }
   }
   for (const { pack, places } of byPack) {
@@ -156,23 +176,26 @@ export async function uploadFile(
     }
   }
   // The damage may be in a pack that the two files share.
-  const similar = isRepair ? undefined : await loadSimilar(deps, file.similar);
-  if (similar) await reusePacks(deps, similar, firsts, { packs: writer.packs, table });
+  for (const other of isRepair ? [] : file.similar) {
+    const similar = await loadSimilar(deps, other);
+    if (similar) await reusePacks(deps, similar, firsts, { packs: writer.packs, table });
+  }
 
   const deflater = new Deflater(compress);
   const lacking = [...firsts.values()].filter((index) => table.get(index).length === 0);
   for (const indexes of slices(lacking, Math.ceil(READ_BYTES / manifest.chunkSizeBytes))) {
     signal.throwIfAborted();
-    const chunks = await file.read(indexes);
+    const bytes = await file.read(indexes);
+    const [wrong] = await findMismatches(deps.hashChunks, manifest, indexes, bytes);
+    if (wrong !== undefined)
+      throw new AppError("chunk_mismatch", `chunk ${wrong} of ${digest} does not match its hash`);
     // Together, because each call waits for a thread.
     const deflating = indexes.map(async (index, n) => {
-      const chunk = chunks[n] ?? new Uint8Array();
-      if (!hash("sha256", chunk, "buffer").equals(chunkHash(manifest, index))) {
-        throw new AppError("chunk_mismatch", `chunk ${index} of ${digest} does not match its hash`);
-      }
+      const chunk = bytes.subarray(n * manifest.chunkSizeBytes, (n + 1) * manifest.chunkSizeBytes);
       return { index, chunk: await deflater.deflate(chunk) };
     });
     for (const { index, chunk } of await Promise.all(deflating)) {
+      await deps.paceUpload("bucket", chunk.bytes.length);
       table.set(index, await writer.add(chunk));
     }
   }

@@ -7,7 +7,7 @@ import {
   type GuestSpec,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { saveBytes, type Space } from "../disk/space.ts";
+import { estimateSave, type Space } from "../disk/space.ts";
 import { cacheHolding } from "../quotas/holdings.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { BuildDisks, BuildOwner } from "./build-disks.ts";
@@ -90,9 +90,9 @@ export class BuildGuest {
     const { driver, cache, space, quotas, owner, guest, signal } = this.#deps;
     const { project } = owner;
     const { id, dir } = cache.allocate();
-    const bytes = await saveBytes(driver, this.#id, guest);
+    const { bytes, newBytes } = await estimateSave(driver, this.#id, guest);
     return quotas.within(project, { holdings: [cacheHolding(id, bytes)] }, async () => {
-      const reservation = await space.reserve(bytes, "snapshot");
+      const reservation = await space.reserve(newBytes, "snapshot");
       try {
         const snapshot = await driver.snapshotSandbox(
           // Flush the guest's file systems: the artifact is made from the disk.

@@ -6,6 +6,7 @@ import type {
   ArtifactStore,
   Catalog,
   Clock,
+  ContentStore,
   Folders,
   Log,
   Random,
@@ -37,6 +38,7 @@ export interface AllNodeDeps {
 
   readonly dataDir: string;
   readonly store: ArtifactStore;
+  readonly content: ContentStore;
   readonly folders: Folders;
 
   readonly transport: Transport;

@@ -11,6 +11,7 @@ import {
   type GuestSpec,
   type NodeStorage,
   type RuntimeDriver,
+  type SaveSize,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "./meter.ts";
@@ -66,17 +67,30 @@ const BOOT_BYTES = 64 * 1024 ** 2;
 export const snapshotBytes = ({ memoryMib }: Pick<GuestSpec, "memoryMib">): number =>
   memoryMib * 1024 ** 2 + BOOT_BYTES;
 
+/** Runs work that writes that many bytes. @throws AppError as `Space.reserve` */
+export async function withSpace<T>(
+  space: Pick<Space, "reserve">,
+  bytes: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  const reservation = await space.reserve(bytes, "snapshot");
+  return work().finally(() => reservation.release());
+}
+
 /** Size of a pause or snapshot of a running sandbox, with its written disk. */
-export async function saveBytes(
+export async function estimateSave(
   driver: Pick<RuntimeDriver, "capabilities" | "measureSave">,
   sandboxId: string,
   guest: Pick<GuestSpec, "memoryMib">,
-): Promise<number> {
-  if (!driver.capabilities.runsGuests) return 0;
+): Promise<SaveSize> {
+  if (!driver.capabilities.runsGuests) return toSaveSize(0);
   // If the sandbox does not run, the save itself says why.
   const measured = await driver.measureSave?.(sandboxId).catch(() => undefined);
-  return measured ?? snapshotBytes(guest);
+  return measured ?? toSaveSize(snapshotBytes(guest));
 }
+
+/** For a save that shares nothing. */
+export const toSaveSize = (bytes: number): SaveSize => ({ bytes, newBytes: bytes });
 
 const reservedBytes = ({ total_bytes }: NodeStorage, what?: BigWrite): number =>
   what === "upload"

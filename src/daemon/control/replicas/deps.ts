@@ -6,6 +6,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { SharedBases } from "./shared-base.ts";
+import { SnapshotLayers } from "./snapshot-layers.ts";
 
 export interface ReplicaDeps extends NodeDeps<
   | "clock"
@@ -25,6 +26,7 @@ export interface ReplicaDeps extends NodeDeps<
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
   readonly bases: Pick<SharedBases, "find">;
+  readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
   readonly driver: RuntimeDriver;
   readonly jobLog: JobLog;
   readonly nodeIp: string;

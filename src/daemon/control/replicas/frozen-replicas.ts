@@ -18,11 +18,13 @@ import {
 import type { Swarm } from "../../../gossip/index.ts";
 import type { Records } from "../records/records.ts";
 import { isWhole, type DeliverDeps } from "./deliver-artifact.ts";
+import { SnapshotLayers } from "./snapshot-layers.ts";
 
 export interface FrozenDeps extends Pick<DeliverDeps, "store" | "facts" | "log"> {
   readonly records: Pick<Records, "get">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
+  readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
   readonly clock: Pick<Clock, "after">;
   /** Reports whether another node that is up has the whole artifact. */
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
@@ -31,26 +33,9 @@ export interface FrozenDeps extends Pick<DeliverDeps, "store" | "facts" | "log">
 /** Interval for checking that some node still has the files that are being fetched. */
 const WATCH_MS = 1_000;
 
-/** Describes the snapshot for the template's record; its files are artifacts. */
-export const describeFrozen = (
-  { driver, versions }: DriverSnapshot,
-  of: { readonly generation: number; readonly templateId: string },
-  description: Frozen["description"],
-  files: readonly { readonly name: string; readonly artifact_id: string }[],
-): Frozen => ({
-  generation: of.generation,
-  template_id: of.templateId,
-  driver,
-  guest_image_version: versions.guest_image_version,
-  agent_version: versions.agent_version,
-  kernel_version: versions.kernel_version,
-  versions_extra: { ...versions.extra },
-  description: { ...description },
-  files: files.map(({ name, artifact_id }) => ({ name, artifact_id })),
-});
-
 /** Reports whether every file of the snapshot can be fetched. */
 export const isPublished = ({ records }: Pick<FrozenDeps, "records">, frozen: Frozen): boolean =>
+  frozen.layers !== undefined ||
   frozen.files.every(({ artifact_id: id }) => records.get("artifact", id)?.status === "READY");
 
 /**
@@ -78,9 +63,13 @@ export async function deliverFrozen(
   };
   try {
     await assertFits(deps, template, frozen, signal);
-    const files = await fetchFrozen(deps, frozen, signal);
+    const layered =
+      frozen.layers && (await deps.snapshotLayers.fetch(template, frozen.layers, signal));
+    const files = layered?.files ?? (await fetchFrozen(deps, frozen, signal));
     return (rootfsPath) =>
-      putTogether(deps, template, frozen, { files, rootfsPath, dir, signal }).catch(boots);
+      putTogether(deps, template, frozen, { files, rootfsPath, dir, signal })
+        .catch(boots)
+        .finally(layered?.release);
   } catch (error) {
     return boots(error);
   }
@@ -181,6 +170,7 @@ function putTogether(
         : { templateId: id }),
       versions: { guest_image_version, agent_version, kernel_version, extra: versions_extra },
       description: frozen.description,
+      ...(frozen.layers && { isLayered: true }),
       files,
       rootfsPath,
       dir,

@@ -1,4 +1,4 @@
-/** The points in a durable sandbox's life at which control/durability has a say. */
+/** The points in a durable sandbox's life at which control/ownership has a say. */
 import { AppError, type SandboxInfo } from "../../../domain/index.ts";
 
 export interface DurabilityHooks {

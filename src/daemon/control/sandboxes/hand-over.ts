@@ -1,4 +1,4 @@
-/** The steps by which a sandbox leaves this node or joins it. control/migration decides on them. */
+/** The steps by which a sandbox leaves this node or joins it. control/ownership decides on them. */
 import {
   AppError,
   SANDBOX_STATES,

@@ -6,14 +6,15 @@ import {
   type PauseMode,
   type PauseSandboxRequest,
   type SandboxInfo,
+  type SaveSize,
 } from "../../../domain/index.ts";
-import { saveBytes } from "../disk/space.ts";
+import { estimateSave, toSaveSize } from "../disk/space.ts";
 import type { SandboxContext } from "./context.ts";
 import { wakeSandbox } from "./resume.ts";
 import type { Sandbox } from "./sandbox.ts";
 
-export const measureSave = ({ driver }: SandboxContext, sandbox: Sandbox): Promise<number> =>
-  saveBytes(driver, sandbox.id, toGuestSpec(sandbox.requireSpec()));
+export const measureSave = ({ driver }: SandboxContext, sandbox: Sandbox): Promise<SaveSize> =>
+  estimateSave(driver, sandbox.id, toGuestSpec(sandbox.requireSpec()));
 
 /** Reserves the space for a save that ends the process. @throws AppError disk_space_low */
 export async function withSaveSpace<T>(
@@ -22,7 +23,7 @@ export async function withSaveSpace<T>(
   save: () => Promise<T>,
   bytes?: number,
 ): Promise<T> {
-  bytes ??= await measureSave(context, sandbox);
+  bytes ??= (await measureSave(context, sandbox)).newBytes;
   const reservation = await context.space.reserve(bytes, "snapshot");
   try {
     await context.beforeProcessEnds(sandbox.id);
@@ -47,7 +48,8 @@ export async function pauseLocally(
   assertCapability(driver, "pause");
   if (isDiskOnly) assertCapability(driver, "restart");
   const isSaved = sandbox.state.kind === "asleep";
-  const bytes = isDiskOnly || isSaved ? 0 : await measureSave(context, sandbox);
+  const { bytes, newBytes } =
+    isDiskOnly || isSaved ? toSaveSize(0) : await measureSave(context, sandbox);
   const claim = await admission.claimPause(sandbox, bytes);
   try {
     if (isSaved) {
@@ -58,7 +60,7 @@ export async function pauseLocally(
       // The host may return with a QEMU or a processor that can use only the disk.
       const sync = context.isHostStopping && { sync: true };
       const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync }, { signal });
-      await withSaveSpace(context, sandbox, save, bytes);
+      await withSaveSpace(context, sandbox, save, newBytes);
       await sandbox.record({ type: "pause", mode });
     }
     await sandbox.measureDisk();

@@ -87,9 +87,9 @@ export class SandboxSleep implements Reclaimer {
       };
       let claim: Claim | undefined;
       try {
-        const bytes = await measureSave(this.#context, sandbox);
+        const { bytes, newBytes } = await measureSave(this.#context, sandbox);
         claim = await admission.claimPause(sandbox, bytes);
-        await withSaveSpace(this.#context, sandbox, save, bytes);
+        await withSaveSpace(this.#context, sandbox, save, newBytes);
         await sandbox.measureDisk();
       } catch (error) {
         // Without disk quota the sandbox stays awake for another idle period.

@@ -225,7 +225,10 @@ export class Sandboxes {
     const infos = this.#registry.listed(ids).map((sandbox) => {
       const { id, info } = sandbox;
       const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
-      const shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
+      let shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
+      const damage = driver.layers?.findWarning(id);
+      if (damage !== undefined)
+        shown = { ...shown, warning: [info.warning ?? [], damage].flat().join("; ") };
       return withStopNote(durability.describe(withIdleEnd(this.#context, sandbox, shown)));
     });
     return infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));

@@ -30,10 +30,10 @@ import {
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
-import { describeFrozen } from "../replicas/frozen-replicas.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { targetNodes } from "../records/nodes.ts";
+import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
 export interface CommitWorkDeps extends PublisherDeps, NodeDeps<"nodes"> {

@@ -1,6 +1,6 @@
 /**
- * Delivers a snapshot to other nodes, on a node that has its files. Publishes the files as
- * artifacts, and lists them and the wanted nodes in the snapshot's record. The replica workers of
+ * Delivers a snapshot to other nodes, on a node that has its files. Offers the files to these
+ * nodes, and lists them and the wanted nodes in the snapshot's record. The replica workers of
  * these nodes do the rest. Every step can be repeated, so after a crash the work begins again.
  */
 import {
@@ -23,7 +23,8 @@ import {
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listReplicas } from "../records/records.ts";
-import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import { describeFrozen } from "../replicas/describe-frozen.ts";
+import { SnapshotLayers } from "../replicas/snapshot-layers.ts";
 import type { CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
@@ -31,6 +32,7 @@ export interface DeliveryWorkDeps extends PublisherDeps, NodeDeps<"catalog" | "n
   readonly store: PublisherDeps["store"] & Pick<ArtifactStore, "find">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
+  readonly snapshotLayers: Pick<SnapshotLayers, "offer">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
   readonly files: KeyedLock;
 }
@@ -83,7 +85,7 @@ async function claim({ records }: DeliveryWorkDeps, job: JobRecord): Promise<Tem
   }
 }
 
-/** Publishes the snapshot's files as artifacts, if necessary. */
+/** Offers the snapshot's layers. Where there can be none, its files become artifacts. */
 async function publishFrozen(
   deps: DeliveryWorkDeps,
   snapshot: TemplateRecord,
@@ -100,6 +102,8 @@ async function publishFrozen(
   if (made === undefined) {
     throw new AppError("template_has_no_ready_replica", `the files of ${id} are not on this node`);
   }
+  const layered = await deps.snapshotLayers.offer(snapshot, made, signal);
+  if (layered !== undefined) return layered.frozen;
   const { files, description, release } = await driver.exportSnapshot(made, { signal });
   const named = files.map((file) => ({ ...file, artifact_id: frozenArtifactId(id, file.name) }));
   try {

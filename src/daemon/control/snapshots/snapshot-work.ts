@@ -25,7 +25,7 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { saveBytes, snapshotBytes, type Space } from "../disk/space.ts";
+import { estimateSave, snapshotBytes, toSaveSize, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { JobTimes, enterPhase, finishJob } from "../jobs/job-record.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
@@ -231,7 +231,7 @@ export class SnapshotsWorker {
       updated_at: at,
     };
     const dataBytes = await sandboxes.measureDisk(info);
-    const bytes = await this.#measure(job, spec);
+    const { bytes } = await this.#measure(job, spec);
     const wanted = {
       project: info.project,
       templateId: id,
@@ -269,13 +269,13 @@ export class SnapshotsWorker {
     const { driver } = this.#deps;
     const boots = snapshot_mode === "filesystem" && driver.capabilities.runsGuests;
     const guest = toGuestSpec(spec);
-    return boots ? snapshotBytes(guest) : saveBytes(driver, sandbox_id, guest);
+    return boots ? toSaveSize(snapshotBytes(guest)) : estimateSave(driver, sandbox_id, guest);
   }
 
   async #take(job: JobRecord, spec: SandboxRequest, signal: AbortSignal): Promise<DriverSnapshot> {
     const { sandboxes, space, templatesDir } = this.#deps;
     const { sandbox_id: sandboxId = "", resource_id: id, snapshot_mode } = job;
-    const reservation = await space.reserve(await this.#measure(job, spec), "snapshot");
+    const reservation = await space.reserve((await this.#measure(job, spec)).newBytes, "snapshot");
     try {
       const dir = join(templatesDir, id);
       const isDiskOnly = snapshot_mode === "filesystem";

@@ -1,60 +1,60 @@
-/** Gives a file the content of a manifest, from its earlier version and from another node. */
+/** Gives a file the content of a manifest, from similar files of this node and from a source. */
 import { hash } from "node:crypto";
+import PQueue from "p-queue";
 import {
   AppError,
   CHUNK_HASH_BYTES,
+  allEnded,
+  chunkCount,
   chunkHash,
-  chunkLength,
   decodeChunkManifest,
-  planChunks,
-  slices,
-  errorText,
-  type CheckpointFiles,
+  isHole,
+  listDataChunks,
+  slicesInTurns,
   type ChunkManifest,
-  type ChunkPlan,
+  type HashChunks,
+  type TransferFile,
   type WritableFile,
-  type Log,
 } from "../../../domain/index.ts";
-import type { Space } from "../disk/space.ts";
 import { toRuns } from "./chunk-runs.ts";
-import { MIN_CHUNK_BYTES, RESPONSE_BYTES, type ChunkSource } from "./transfer-rpc.ts";
+import type { TransferDeps } from "./deps.ts";
+import {
+  MIN_CHUNK_BYTES,
+  RESPONSE_BYTES,
+  type ChunkSource,
+  type Transfer,
+} from "./transfer-rpc.ts";
 
-export interface FetchFileDeps {
-  readonly files: CheckpointFiles;
-  readonly space: Pick<Space, "reserve">;
-  readonly source: ChunkSource;
-  readonly signal: AbortSignal;
-  readonly onProgress: (bytes: number) => void;
+/** Requests under way for one transfer, which hide the round trips. */
+const PARALLEL_REQUESTS = 4;
+/** Requests shrink and grow, so that they stay below their time limit under any `upload_limit`. */
+const REQUEST_MS = { fast: 1_000, slow: 4_000 };
+const FIRST_REQUEST_BYTES = RESPONSE_BYTES / 8;
+/** Measuring the disk for each small file would lengthen a guest's stop. */
+const UNRESERVED_BYTES = 8 * RESPONSE_BYTES;
+const CHUNKS_PER_TURN = 16_384;
+
+export interface WantedFile extends TransferFile {
+  readonly path: string;
+  /** A guest of 0.2.0 is writing to the source's file, so chunks may differ from the manifest. */
+  readonly isChanging?: boolean;
 }
 
-export interface FetchedFile {
+interface SimilarFile {
   readonly path: string;
-  /** Blank if the file has changed on the other node while it was fetched. */
-  readonly digest: string;
-  /** Describes what the file has here. */
   readonly manifest: ChunkManifest;
 }
 
-export interface WantedFile {
-  /** For messages. Default: the digest. */
-  readonly name?: string;
-  readonly digest: string;
-  readonly sizeBytes: number;
-  /** For a new file. If it is the earlier version's path, that is always changed in place. */
-  readonly path: string;
-  /** A guest is writing to the other node's file, so chunks may differ from the manifest. */
-  readonly isChanging: boolean;
-  /** The earlier version is neither changed nor removed. */
-  readonly keepsEarlier?: boolean;
+interface Output {
+  readonly wanted: WantedFile;
+  readonly manifest: ChunkManifest;
+  readonly file: WritableFile;
 }
-
-/** Requests under way for one file, which hide the round trips. */
-const PARALLEL_REQUESTS = 3;
 
 /** @throws AppError artifact_corrupt, and what the source throws */
 export async function fetchManifest(
-  { source }: Pick<FetchFileDeps, "source">,
-  { digest, sizeBytes }: Pick<WantedFile, "digest" | "sizeBytes">,
+  source: ChunkSource,
+  { digest, size_bytes: sizeBytes }: Pick<TransferFile, "digest" | "size_bytes">,
 ): Promise<ChunkManifest> {
   const parts: Uint8Array[] = [];
   const maxParts = 1 + ((sizeBytes / MIN_CHUNK_BYTES + 2) * CHUNK_HASH_BYTES) / RESPONSE_BYTES;
@@ -68,134 +68,161 @@ export async function fetchManifest(
   throw new AppError("artifact_corrupt", `the manifest of ${digest} does not match it`);
 }
 
+/** A collision costs only a request, because every chunk is verified. */
+const hashKey = ({ hashes }: ChunkManifest, index: number): number =>
+  hashes
+    .subarray(index * CHUNK_HASH_BYTES, index * CHUNK_HASH_BYTES + 6)
+    .reduce((key, byte) => key * 256 + byte, 0);
+
+/** Returns the chunks whose bytes, given one after the other, do not match the manifest. */
+export async function findMismatches(
+  hashChunks: HashChunks,
+  manifest: ChunkManifest,
+  indexes: readonly number[],
+  bytes: Uint8Array,
+): Promise<number[]> {
+  const found = { ...manifest, hashes: await hashChunks(bytes, manifest.chunkSizeBytes) };
+  return indexes.filter(
+    (index, at) => Buffer.compare(chunkHash(found, at), chunkHash(manifest, index)) !== 0,
+  );
+}
+
 /**
- * Does not flush the file. After a failure the content of both versions is unknown.
+ * Fetches the files of one transfer. Flushes nothing.
  * @throws AppError chunk_mismatch, artifact_corrupt, disk_space_low, and what the source throws
  */
-export async function fetchFile(
-  deps: FetchFileDeps,
-  wanted: WantedFile,
-  earlier: FetchedFile | undefined,
-): Promise<FetchedFile> {
-  if (earlier?.digest === wanted.digest && wanted.keepsEarlier !== true) return earlier;
-  const { files, space } = deps;
-  const manifest = await fetchManifest(deps, wanted);
-  const { keepsEarlier = false } = wanted;
-  const place = keepsEarlier ? "other" : earlier?.path === wanted.path ? "same" : undefined;
-  const plan = planChunks(manifest, earlier?.manifest, place);
-  const path = plan.isInPlace && earlier !== undefined ? earlier.path : wanted.path;
-  const bytes = (plan.fetch.length + plan.copy.length) * manifest.chunkSizeBytes;
-  // Measuring the disk for each small file would lengthen the guest's stop.
-  const reservation = bytes > 8 * RESPONSE_BYTES ? await space.reserve(bytes, "fetch") : undefined;
-  try {
-    const file = await files.open(path, manifest.sizeBytes);
-    try {
-      const [isExact] = await allEnded([
-        fetchChunks(deps, wanted, { manifest, file }, plan.fetch),
-        writeKnownChunks(deps, { manifest, file }, plan, earlier?.path ?? path),
-      ]);
-      if (earlier && earlier.path !== path && !keepsEarlier) await files.remove(earlier.path);
-      return { path, manifest, digest: isExact === true ? wanted.digest : "" };
-    } finally {
-      await file.close();
+export class FileFetcher {
+  readonly #deps: TransferDeps;
+  readonly #transfer: Transfer;
+  readonly #requests = new PQueue({ concurrency: PARALLEL_REQUESTS });
+  #requestBytes = FIRST_REQUEST_BYTES;
+
+  constructor(deps: TransferDeps, transfer: Transfer) {
+    this.#deps = deps;
+    this.#transfer = transfer;
+  }
+
+  /** Creates the file. After a failure the caller removes it. */
+  async fetch(wanted: WantedFile, similar: readonly SimilarFile[]): Promise<ChunkManifest> {
+    const { files, space } = this.#deps;
+    const manifest = await this.#requests.add(() => fetchManifest(this.#transfer.source, wanted));
+    const lacking = new Set(listDataChunks(manifest));
+    const bytes = lacking.size * manifest.chunkSizeBytes;
+    const reservation = bytes > UNRESERVED_BYTES ? await space.reserve(bytes, "fetch") : undefined;
+    await this.#write(wanted, manifest, "create", async (output) => {
+      for (const from of similar) await this.#copyChunks(output, from, lacking);
+      await this.#fetchChunks(output, [...lacking]);
+    }).finally(() => reservation?.release());
+    if (wanted.isChanging !== true)
+      await files.noteIntact(wanted.path, { digest: wanted.digest, manifest });
+    return manifest;
+  }
+
+  /**
+   * Corrects a file in place, so that all its leases and the VMs that have it open get the repair.
+   * @param present what the file has now, if it can be read
+   */
+  async repair(wanted: WantedFile, present: ChunkManifest | undefined): Promise<void> {
+    const manifest = await fetchManifest(this.#transfer.source, wanted);
+    const wrong = Array.from({ length: chunkCount(manifest) }, (_, index) => index).filter(
+      (index) =>
+        present === undefined || index >= chunkCount(present)
+          ? !isHole(manifest, index)
+          : Buffer.compare(chunkHash(present, index), chunkHash(manifest, index)) !== 0,
+    );
+    await this.#write(wanted, manifest, "repair", (output) => this.#fetchChunks(output, wrong));
+  }
+
+  async #write(
+    wanted: WantedFile,
+    manifest: ChunkManifest,
+    mode: "create" | "repair",
+    fill: (output: Output) => Promise<void>,
+  ): Promise<void> {
+    const file = await this.#deps.files.open(wanted.path, manifest.sizeBytes, mode);
+    await fill({ wanted, manifest, file }).finally(() => file.close());
+  }
+
+  /** Looks chunks up by their content, because a merge or a new page shifts all later chunks. */
+  async #copyChunks(output: Output, from: SimilarFile, lacking: Set<number>): Promise<void> {
+    const { files, clock } = this.#deps;
+    const { manifest } = output;
+    if (lacking.size === 0 || from.manifest.chunkSizeBytes !== manifest.chunkSizeBytes) return;
+    const places = new Map<number, number>();
+    for await (const some of slicesInTurns(clock, listDataChunks(from.manifest), CHUNKS_PER_TURN)) {
+      for (const index of some) places.set(hashKey(from.manifest, index), index);
     }
-  } finally {
-    reservation?.release();
+    const placeOf = (index: number): number => places.get(hashKey(manifest, index)) ?? -1;
+    const known = [...lacking].filter((index) => placeOf(index) >= 0);
+    await this.#inBatches(manifest, known, "local", async (batch) => {
+      const runs = toRuns(from.manifest, batch.map(placeOf));
+      // The source has what a damaged or collected file cannot give.
+      const bytes = await files.read(from.path, runs).catch(() => new Uint8Array());
+      const wrong = await findMismatches(files.hashChunks, manifest, batch, bytes);
+      if (wrong.length === batch.length) return;
+      await this.#store(output, batch, bytes);
+      for (const index of batch) if (!wrong.includes(index)) lacking.delete(index);
+    });
   }
-}
 
-/**
- * Hashes a file that this node has stored.
- * @returns undefined if the file is missing, unreadable or has other content, which is logged
- * @throws the signal's reason: an interrupted check says nothing about the file
- */
-export async function verifyFile(
-  { files, log }: { readonly files: CheckpointFiles; readonly log: Log },
-  { name, path, digest }: { readonly name: string; readonly path: string; readonly digest: string },
-  options: Parameters<CheckpointFiles["manifest"]>[1],
-): Promise<FetchedFile | undefined> {
-  let reason = `it does not match ${digest}`;
-  try {
-    const found = await files.manifest(path, options);
-    if (found.digest === digest) return { ...found, path };
-  } catch (error) {
-    options.signal.throwIfAborted();
-    reason = errorText(error);
+  #fetchChunks(output: Output, indexes: readonly number[]): Promise<void> {
+    const { files, clock } = this.#deps;
+    const { manifest, wanted } = output;
+    return this.#inBatches(manifest, indexes, "remote", async (batch) => {
+      const began = clock.monotonic();
+      const bytes = await this.#transfer.source.chunks(wanted.digest, batch);
+      const tookMs = clock.monotonic() - began;
+      if (tookMs < REQUEST_MS.fast) {
+        this.#requestBytes = Math.min(
+          RESPONSE_BYTES,
+          Math.max(this.#requestBytes, 4 * bytes.length),
+        );
+      } else if (tookMs > REQUEST_MS.slow) this.#requestBytes = bytes.length / 2;
+      const [wrong] =
+        wanted.isChanging === true
+          ? []
+          : await findMismatches(files.hashChunks, manifest, batch, bytes);
+      if (wrong !== undefined)
+        throw new AppError(
+          "chunk_mismatch",
+          `chunk ${wrong} of ${wanted.name} does not match its hash`,
+        );
+      await this.#store(output, batch, bytes);
+    });
   }
-  log.warn("a file of a checkpoint is damaged", { file: name, path, reason });
-  return undefined;
-}
 
-/** Like `Promise.all`, but no work is under way any more when it rejects. */
-export async function allEnded<T>(work: readonly Promise<T>[]): Promise<T[]> {
-  await Promise.allSettled(work);
-  return Promise.all(work);
-}
-
-interface Output {
-  readonly manifest: ChunkManifest;
-  readonly file: WritableFile;
-}
-
-async function writeKnownChunks(
-  { files, signal, onProgress }: FetchFileDeps,
-  { manifest, file }: Output,
-  { copy, clear }: ChunkPlan,
-  earlierPath: string,
-): Promise<undefined> {
-  const from = (at: number): number => copy[at]?.[1] ?? 0;
-  const indexes = copy.map(([index]) => index);
-  for (const run of toRuns(manifest, indexes, (at) => from(at) === from(at - 1) + 1)) {
-    signal.throwIfAborted();
-    const start = from(run.at) * manifest.chunkSizeBytes;
-    await file.write(run.start, await files.read(earlierPath, start, run.length));
-    onProgress(run.length);
-  }
-  for (const { start, length } of toRuns(manifest, clear)) {
-    await file.write(start, new Uint8Array(length));
-  }
-}
-
-/** @returns false if a chunk had changed. The manifest then has the hash of what was written. */
-async function fetchChunks(
-  { source, signal, onProgress }: FetchFileDeps,
-  { digest, name = digest, isChanging }: WantedFile,
-  { manifest, file }: Output,
-  indexes: readonly number[],
-): Promise<boolean> {
-  const batches = [...slices(indexes, Math.floor(RESPONSE_BYTES / manifest.chunkSizeBytes))];
-  let isExact = true;
-  const take = async (batch: readonly number[]): Promise<void> => {
-    const bytes = await source.chunks(digest, batch);
+  async #store(
+    { manifest, file }: Output,
+    indexes: readonly number[],
+    bytes: Uint8Array,
+  ): Promise<void> {
     let at = 0;
-    for (const index of batch) {
-      const length = chunkLength(manifest, index);
-      const chunk = bytes.subarray(at, (at += length));
-      const found = hash("sha256", chunk, "buffer");
-      if (found.equals(chunkHash(manifest, index))) continue;
-      if (!isChanging || chunk.length !== length) {
-        throw new AppError("chunk_mismatch", `chunk ${index} of ${name} does not match its hash`);
-      }
-      manifest.hashes.set(found, index * CHUNK_HASH_BYTES);
-      isExact = false;
-    }
-    at = 0;
-    for (const { start, length } of toRuns(manifest, batch)) {
+    for (const { start, length } of toRuns(manifest, indexes))
       await file.write(start, bytes.subarray(at, (at += length)));
-    }
-    onProgress(bytes.length);
-  };
-  const work = async (): Promise<void> => {
-    try {
-      for (let batch; (batch = batches.shift()) !== undefined;) {
-        signal.throwIfAborted();
-        if (batch.length > 0) await take(batch);
+    this.#transfer.onProgress();
+  }
+
+  async #inBatches(
+    { chunkSizeBytes }: ChunkManifest,
+    indexes: readonly number[],
+    from: "local" | "remote",
+    take: (batch: readonly number[]) => Promise<void>,
+  ): Promise<void> {
+    let next = 0;
+    const takeNext = async (): Promise<void> => {
+      this.#transfer.signal.throwIfAborted();
+      const bytes = from === "local" ? RESPONSE_BYTES : this.#requestBytes;
+      const batch = indexes.slice(next, (next += Math.max(1, Math.floor(bytes / chunkSizeBytes))));
+      if (batch.length > 0) await take(batch);
+    };
+    const work = async (): Promise<void> => {
+      try {
+        while (next < indexes.length) await this.#requests.add(takeNext);
+      } finally {
+        // After a failure the other workers stop as well.
+        next = indexes.length;
       }
-    } finally {
-      // After a failure the other requesters stop as well.
-      batches.length = 0;
-    }
-  };
-  await allEnded(Array.from({ length: PARALLEL_REQUESTS }, work));
-  return isExact;
+    };
+    await allEnded(Array.from({ length: PARALLEL_REQUESTS }, work));
+  }
 }

@@ -1,7 +1,8 @@
-/** What the protocols of moves and copies share: requests for chunks, and polls for long work. */
+/** What all transfers share: requests for chunks, and polls for long work. */
 import { z } from "zod";
 import { AppError, digestSchema, type Clock } from "../../../domain/index.ts";
 import { Deflater, inflateChunk, type Compressor } from "../../../gossip/index.ts";
+import type { TransferDeps } from "./deps.ts";
 
 /** Most bytes of chunks or of a manifest in one response. */
 export const RESPONSE_BYTES = 1024 * 1024;
@@ -17,6 +18,12 @@ export interface ChunkSource {
   /** Returns a part of the encoded manifest. Only the last part is shorter than the maximum. */
   manifest(digest: string, offset: number): Promise<Uint8Array>;
   chunks(digest: string, indexes: readonly number[]): Promise<Uint8Array>;
+}
+
+export interface Transfer {
+  readonly source: ChunkSource;
+  readonly signal: AbortSignal;
+  readonly onProgress: () => void;
 }
 
 /** @param ref the fields by which a request names its checkpoint */
@@ -35,20 +42,25 @@ export function defineChunkMethods<Ref extends z.ZodRawShape>(ref: Ref) {
 
 /** Creates the handlers. The first byte of a response says whether the rest is compressed. */
 export function serveChunks<Ref>(
-  compress: Compressor | undefined,
+  { compress, paceUpload }: Pick<TransferDeps, "compress" | "paceUpload">,
   find: (ref: Ref) => ChunkSource | Promise<ChunkSource>,
   onSent?: (ref: Ref, bytes: number) => void,
 ) {
-  const respond = async (ref: Ref, read: (source: ChunkSource) => Promise<Uint8Array>) => {
+  const respond = async (
+    ref: Ref,
+    peer: string | undefined,
+    read: (source: ChunkSource) => Promise<Uint8Array>,
+  ) => {
     const { bytes, deflated } = await new Deflater(compress).deflate(await read(await find(ref)));
+    if (peer !== undefined) await paceUpload(peer, bytes.length);
     onSent?.(ref, 1 + bytes.length);
     return Buffer.concat([Uint8Array.of(Number(deflated)), bytes]);
   };
   return {
-    manifest: (request: Ref & { digest: string; offset: number }) =>
-      respond(request, (source) => source.manifest(request.digest, request.offset)),
-    chunks: (request: Ref & { digest: string; indexes: number[] }) =>
-      respond(request, (source) => source.chunks(request.digest, request.indexes)),
+    manifest: (request: Ref & { digest: string; offset: number }, peer?: string) =>
+      respond(request, peer, (source) => source.manifest(request.digest, request.offset)),
+    chunks: (request: Ref & { digest: string; indexes: number[] }, peer?: string) =>
+      respond(request, peer, (source) => source.chunks(request.digest, request.indexes)),
   };
 }
 

@@ -1,4 +1,4 @@
-/** The points at which control/durability has a say about volumes that have copies. */
+/** The points at which control/ownership has a say about volumes that have copies. */
 import { AppError, type VolumeInfo } from "../../../domain/index.ts";
 import type { StoredVolume } from "./volume-record.ts";
 

@@ -13,7 +13,7 @@ import {
   type VolumeService,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Space } from "../disk/space.ts";
+import { withSpace, type Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
 import type { Quotas } from "../quotas/quotas.ts";
@@ -39,16 +39,6 @@ export type VolumeChanges = Pick<
   VolumeService,
   "resize" | "createSnapshot" | "deleteSnapshot" | "rollback" | "setCopies"
 >;
-
-/** Runs work that writes that many bytes. @throws AppError as `Space.reserve` */
-export async function withSpace<T>(
-  space: Pick<Space, "reserve">,
-  bytes: number,
-  work: () => Promise<T>,
-): Promise<T> {
-  const reservation = await space.reserve(bytes, "snapshot");
-  return work().finally(() => reservation.release());
-}
 
 /**
  * Runs work under the lock of the sandbox that has the volume to write, if there is one.
@@ -84,9 +74,9 @@ export function copyImage(
   writer: string | undefined,
   to: string,
 ): Promise<void> {
-  const copy = () => volumes.copyImage(volumeKey(volume), to);
-  if (writer === undefined || driver.volumes === undefined) return copy();
-  return driver.volumes.capture(writer, { name: volume.name, to, copy });
+  if (writer === undefined || driver.volumes === undefined)
+    return volumes.images.copy(volumes.imagePath(volumeKey(volume)), to);
+  return driver.volumes.capture(writer, { name: volume.name, to });
 }
 
 export function createVolumeChanges(
@@ -153,7 +143,9 @@ export function createVolumeChanges(
             volumes.addSnapshot(key, name, actor, (to) =>
               withWriter(sandboxes, key, (writer) => copyImage(deps, volume, writer, to)),
             );
-          await quotas.within(volume.project, demand, () => withSpace(space, used_bytes, add));
+          await quotas.within(volume.project, demand, async () =>
+            withSpace(space, await volumes.measureCopy(key), add),
+          );
         },
         (copies, key) => copies.save(key, name),
       );
@@ -178,11 +170,10 @@ export function createVolumeChanges(
       ),
     rollback: (reference, { snapshot }) =>
       change(reference, "rolled back", async (volume, key) => {
-        const { used_bytes } = findVolumeSnapshot(volume, snapshot);
+        const image = snapshotImageName(key, findVolumeSnapshot(volume, snapshot).name);
         // A guest's memory caches the volume's present state.
         assertUnused(sandboxes.list(), key, "stop or delete that first");
-        const restore = () => volumes.restore(key, snapshotImageName(key, snapshot));
-        await withSpace(space, used_bytes, restore);
+        await withSpace(space, await volumes.measureCopy(image), () => volumes.restore(key, image));
       }),
   };
 }

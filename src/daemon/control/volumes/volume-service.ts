@@ -23,9 +23,10 @@ import {
   type VolumeMount,
   type VolumeService,
 } from "../../../domain/index.ts";
+import { withSpace } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
-import { createVolumeChanges, withSpace, type VolumeChangesDeps } from "./volume-changes.ts";
+import { createVolumeChanges, type VolumeChangesDeps } from "./volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
 
@@ -180,8 +181,10 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       const created = await deps.claimName(key, async () => {
         await deps.space.assertWritable();
         const demand = { holdings: [volumeHolding({ name, size_bytes })] };
-        const made = await deps.quotas.within(caller?.project, demand, () =>
-          source === undefined ? make() : withSpace(deps.space, source.used_bytes, make),
+        const made = await deps.quotas.within(caller?.project, demand, async () =>
+          source === undefined
+            ? make()
+            : withSpace(deps.space, await volumes.measureCopy(source.image), make),
         );
         await inventory.updateVolume(made, true);
         return made;

@@ -1,17 +1,24 @@
 /**
  * The volumes on this node's disk. Each is an image, and a record beside it with what the image
  * does not say. A volume exists as long as its image: without a record it is still there. Names
- * are qualified by their project, whose files are `PROJECT.NAME.ext4`. A snapshot is a copy of the
- * image in another folder, and exists when the volume's record lists it.
+ * are qualified by their project, whose files are `PROJECT.NAME.ext4`. A snapshot is another image,
+ * with the same layers, and exists when the volume's record lists it.
  */
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import {
   AppError,
+  CONTENT_FOLDER,
+  LAYERS_SUFFIX,
+  allEnded,
+  groupImageFiles,
   timestampNow,
   splitName,
   volumeKey,
   errorText,
   type Folders,
+  type LeasedFile,
+  type SandboxFile,
+  type VolumeImages,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
@@ -26,24 +33,6 @@ import {
 
 export type { StoredVolume };
 
-/** Works on the images' files. */
-export interface VolumeImages {
-  /** Creates an empty file system. On failure there is no file. */
-  make(path: string, bytes: number): Promise<void>;
-  /** @throws Error when the file is unreadable, cut off, or has no file system */
-  check(path: string): Promise<void>;
-  /** Makes an image large enough for that much free space. Does nothing if it is already. */
-  grow(path: string, bytes: number): Promise<void>;
-  copy(from: string, to: string): Promise<void>;
-  /**
-   * Creates or replaces a file in one durable step. On failure nothing has changed.
-   * @param write creates the file under the temporary name that it gets
-   */
-  replace(path: string, write: (to: string) => Promise<void>): Promise<void>;
-  /** @throws Error when the file cannot be examined */
-  measure(path: string): Promise<{ readonly sizeBytes: number; readonly usedBytes: number }>;
-}
-
 export interface VolumeDeps extends NodeDeps<"clock" | "log"> {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** Absent where no sandbox can have a volume. */
@@ -56,6 +45,15 @@ const RECORD = ".json";
 const MOVED = "moved";
 
 const toName = (file: string): string => file.slice(0, -IMAGE.length).replace(".", "/");
+
+/** Names each image once, whether it has a folder of layers, a raw file, or both. */
+const toImageFiles = (names: readonly string[]): string[] => [
+  ...new Set(
+    names.map((name) =>
+      name.endsWith(IMAGE + LAYERS_SUFFIX) ? name.slice(0, -LAYERS_SUFFIX.length) : name,
+    ),
+  ),
+];
 
 export class Volumes {
   readonly copies = new VolumeCopies();
@@ -75,7 +73,7 @@ export class Volumes {
 
   /** Finds the volumes of earlier runs, and removes what they left unfinished. */
   async load(): Promise<void> {
-    const { folders, dirs, log } = this.#deps;
+    const { dirs, log } = this.#deps;
     const copies = await this.#listFiles(dirs["volume-snapshots"]);
     const snapshots = copies.filter((file) => file.endsWith(IMAGE)).map(toName);
     const files = new Set(await this.#listFiles(dirs.volumes));
@@ -86,7 +84,7 @@ export class Volumes {
       else if (!isRecord) {
         if (file.endsWith(RECORD))
           log.warn("a volume's record has no image, and is removed", { file });
-        await folders.remove(join(dirs.volumes, file));
+        await this.#removeFile(join(dirs.volumes, file));
       }
     }
     const listed = new Set(this.list().flatMap(imageNames));
@@ -96,7 +94,7 @@ export class Volumes {
       // mounted. It goes when a volume of that name is created.
       const isKept = listed.has(name) || !this.#known.has(name.replace(/:.*/, ""));
       if (!file.endsWith(IMAGE) || !isKept)
-        await folders.remove(join(dirs["volume-snapshots"], file));
+        await this.#removeFile(join(dirs["volume-snapshots"], file));
     }
   }
 
@@ -106,7 +104,7 @@ export class Volumes {
       throw new AppError("config_invalid", `the folder ${dir} cannot be read`, { cause });
     });
     // If the folder is a disk of its own, fsck puts recovered images there.
-    return names.filter((name) => name !== "lost+found");
+    return toImageFiles(names.filter((name) => name !== "lost+found" && name !== CONTENT_FOLDER));
   }
 
   /** @param snapshots the names of all images of snapshots */
@@ -166,7 +164,8 @@ export class Volumes {
   listDamage = () => [...this.#damage.values()];
 
   async #removeFile(path: string): Promise<void> {
-    await this.#deps.folders.remove(path);
+    const { folders, images = folders } = this.#deps;
+    await (path.endsWith(IMAGE) ? images : folders).remove(path);
     this.#damage.delete(path);
   }
 
@@ -184,6 +183,8 @@ export class Volumes {
   has = (name: string): boolean => this.#known.has(name);
   /** @param name of a volume, or one of its `imageNames` */
   imagePath = (name: string): string => this.#file(name, IMAGE);
+  findByPath = (path: string): StoredVolume | undefined => this.get(toName(basename(path)));
+
   usedBytes = async (name: string): Promise<number> => (await this.#measure(name)).used_bytes;
 
   /** @throws AppError volume_not_found */
@@ -206,8 +207,8 @@ export class Volumes {
       copies = 1,
     }: { readonly from?: string | undefined; readonly copies?: number | undefined } = {},
   ): Promise<StoredVolume> {
-    const { folders, clock } = this.#deps;
-    const images = this.#images;
+    const { clock } = this.#deps;
+    const images = this.images;
     if (this.#known.has(name) || this.#making.has(name) || this.#held.has(name)) {
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
     }
@@ -223,7 +224,7 @@ export class Volumes {
       this.#known.set(name, made);
       return made;
     } catch (error) {
-      await folders.remove(this.#file(name, RECORD)).catch(() => undefined);
+      await this.discard(name).catch(() => undefined);
       throw error;
     } finally {
       this.#making.delete(name);
@@ -235,7 +236,7 @@ export class Volumes {
     await this.assertIntact(name);
     // The record comes first, so that no volume is larger than its quota counts.
     await this.accept({ ...this.require(name), size_bytes: sizeBytes });
-    await this.#images.grow(this.imagePath(name), sizeBytes);
+    await this.images.grow(this.imagePath(name), sizeBytes);
   }
 
   /** @param write copies the volume's image to the path that it gets */
@@ -248,7 +249,7 @@ export class Volumes {
     const image = snapshotImageName(key, name);
     const created_at = timestampNow(this.#deps.clock);
     await this.assertIntact(key);
-    await this.#images.replace(this.imagePath(image), write);
+    await write(this.imagePath(image));
     const volume = this.require(key);
     const sizes = { size_bytes: volume.size_bytes, used_bytes: await this.usedBytes(image) };
     const made = { name, ...sizes, created_at, created_by: by };
@@ -266,17 +267,19 @@ export class Volumes {
   /** Replaces the volume's image by a copy of a snapshot's image. */
   restore = (name: string, from: string): Promise<void> => this.#fill(this.require(name), from);
 
-  copyImage = (name: string, to: string): Promise<void> =>
-    this.#images.copy(this.imagePath(name), to);
+  /** Returns the space that a copy of the image needs. */
+  measureCopy = (image: string): Promise<number> =>
+    this.images.measure(this.imagePath(image)).then(
+      ({ flatBytes }) => flatBytes,
+      () => 0,
+    );
 
   async #fill(volume: StoredVolume, from: string): Promise<void> {
     const path = this.imagePath(volumeKey(volume));
     try {
       await this.assertIntact(from);
-      await this.#images.replace(path, async (to) => {
-        await this.copyImage(from, to);
-        await this.#images.grow(to, volume.size_bytes);
-      });
+      await this.images.copy(this.imagePath(from), path);
+      await this.images.grow(path, volume.size_bytes);
     } catch (error) {
       if (this.list().some((one) => imageNames(one).includes(from))) throw error;
       // A new volume does not hold its source, so that several can be made at once.
@@ -353,6 +356,39 @@ export class Volumes {
     this.#known.set(key, volume);
   }
 
+  /**
+   * Creates the images of volumes that are arriving, from the verified files of a checkpoint.
+   * @throws AppError wire_invalid: only these volumes' names are reserved, and names become paths
+   */
+  async importImages(
+    volumes: readonly StoredVolume[],
+    files: readonly Pick<SandboxFile, "name" | "path">[],
+  ): Promise<void> {
+    const images = groupImageFiles(files);
+    if (volumes.flatMap(imageNames).join() !== [...images.keys()].join())
+      throw new AppError("wire_invalid", "the checkpoint has images of other volumes");
+    for (const volume of volumes) await this.discard(volumeKey(volume));
+    await allEnded(
+      [...images].map(([name, parts]) => this.images.import(this.imagePath(name), parts)),
+    );
+    // A volume may have grown since its last layer.
+    for (const volume of volumes)
+      await this.images.grow(this.imagePath(volumeKey(volume)), volume.size_bytes);
+  }
+
+  /** Leaves out images whose index cannot be read, which `assertIntact` reports. */
+  *listLeases(): Generator<LeasedFile> {
+    for (const name of this.list().flatMap(imageNames)) {
+      try {
+        yield* this.images
+          .listLayers(this.imagePath(name))
+          .map((file) => ({ ...file, owner: `volume ${name}` }));
+      } catch {
+        continue;
+      }
+    }
+  }
+
   /** Removes what a failed move has written. */
   async discard(name: string): Promise<void> {
     if (this.#known.has(name)) return;
@@ -369,14 +405,14 @@ export class Volumes {
   async #removeSnapshots(name: string): Promise<void> {
     const { folders, dirs } = this.#deps;
     const prefix = this.#file(snapshotImageName(name, ""), "");
-    for (const file of await folders.names(dirs["volume-snapshots"])) {
+    for (const file of toImageFiles(await folders.names(dirs["volume-snapshots"]))) {
       const path = join(dirs["volume-snapshots"], file);
       if (path.startsWith(prefix)) await this.#removeFile(path);
     }
   }
 
   /** @throws AppError driver_unsupported */
-  get #images(): VolumeImages {
+  get images(): VolumeImages {
     const { images } = this.#deps;
     if (images !== undefined) return images;
     throw new AppError("driver_unsupported", "this node has no volumes");

@@ -4,27 +4,31 @@
  */
 import { parentPort, type MessagePort } from "node:worker_threads";
 import type { FileManifest, ReadManifest } from "../../../domain/index.ts";
-import { readManifest } from "./file-manifest.ts";
+import { hashChunks, readManifest } from "./file-manifest.ts";
 import { sumFile } from "./file-sum.ts";
 
-/** A task, as the main thread sends it. */
-export interface Task {
+interface FileTask {
   readonly path: string;
   /** The part whose manifest is wanted; absent for the sum of the whole file. */
   readonly range?: Omit<NonNullable<Parameters<ReadManifest>[1]>, "signal">;
-  readonly port: MessagePort;
 }
 
-/** The response to a task, sent through its port. */
-export type TaskResponse = { readonly result: FileManifest | string } | { readonly error: Error };
+/** A task, as the main thread sends it along with a port. */
+export type Task = FileTask | { readonly bytes: Uint8Array; readonly chunkBytes: number };
+export type TaskResult = FileManifest | Uint8Array | string;
 
-async function carryOut({ path, range, port }: Task): Promise<void> {
+/** The response to a task, sent through its port. */
+export type TaskResponse = { readonly result: TaskResult } | { readonly error: Error };
+
+async function carryOut(task: Task, port: MessagePort): Promise<void> {
   const stop = new AbortController();
   port.once("close", () => stop.abort());
   port.start();
   const response = (message: TaskResponse, transfer: ArrayBuffer[] = []) =>
     port.postMessage(message, transfer);
   try {
+    if ("bytes" in task) return response({ result: await hashChunks(task.bytes, task.chunkBytes) });
+    const { path, range } = task;
     if (range === undefined) return response({ result: await sumFile(path, stop) });
     const result = await readManifest(path, { ...range, signal: stop.signal });
     response({ result }, [result.manifest.hashes.buffer as ArrayBuffer]);
@@ -33,4 +37,4 @@ async function carryOut({ path, range, port }: Task): Promise<void> {
   }
 }
 
-parentPort?.on("message", (task: Task) => void carryOut(task));
+parentPort?.on("message", (task: Task & { port: MessagePort }) => void carryOut(task, task.port));

@@ -7,10 +7,11 @@ import {
   AppError,
   type Clock,
   type FileManifest,
+  type HashChunks,
   type ReadManifest,
 } from "../../../domain/index.ts";
-import type { TaskResponse, Task } from "./bulk-thread.ts";
-import { readManifest } from "./file-manifest.ts";
+import type { TaskResponse, Task, TaskResult } from "./bulk-thread.ts";
+import { hashChunks, readManifest } from "./file-manifest.ts";
 import { sumFile, type SumFile } from "./file-sum.ts";
 
 /**
@@ -18,10 +19,13 @@ import { sumFile, type SumFile } from "./file-sum.ts";
  * take hours.
  */
 const IDLE_MS = 10_000;
+/** Hashing so few bytes takes less time than sending them to the thread. */
+const SMALL_BYTES = 128 * 1024;
 
 export interface Bulk {
   readonly readManifest: ReadManifest;
   readonly sumFile: SumFile;
+  readonly hashChunks: HashChunks;
 }
 
 /**
@@ -33,12 +37,16 @@ export function createBulk(
   clock: Clock,
   entry = import.meta.url.endsWith(".js") ? new URL("./bulk-thread.js", import.meta.url) : null,
 ): Bulk {
-  if (entry === null) return { readManifest, sumFile };
+  if (entry === null) return { readManifest, sumFile, hashChunks };
   const thread = new BulkThread(clock, entry);
   return {
     readManifest: async (path, { signal, ...range } = {}) =>
       (await thread.run({ path, range }, signal)) as FileManifest,
     sumFile: async (path, { signal } = {}) => (await thread.run({ path }, signal)) as string,
+    hashChunks: async (bytes, chunkBytes) =>
+      bytes.length <= SMALL_BYTES
+        ? hashChunks(bytes, chunkBytes)
+        : ((await thread.run({ bytes, chunkBytes })) as Uint8Array),
   };
 }
 
@@ -59,7 +67,7 @@ class BulkThread {
   /**
    * @throws the error of the read, the signal's reason, or AppError internal when the thread dies
    */
-  async run(task: Omit<Task, "port">, signal?: AbortSignal): Promise<FileManifest | string> {
+  async run(task: Task, signal?: AbortSignal): Promise<TaskResult> {
     signal?.throwIfAborted();
     const worker = this.#begin();
     const { port1: port, port2: theirs } = new MessageChannel();
@@ -76,7 +84,7 @@ class BulkThread {
           const cause = this.#crash;
           reject(new AppError("internal", "the thread that reads files ended early", { cause }));
         });
-        worker.postMessage({ ...task, port: theirs } satisfies Task, [theirs]);
+        worker.postMessage({ ...task, port: theirs }, [theirs]);
       });
     } finally {
       if (onAbort !== undefined) signal?.removeEventListener("abort", onAbort);

@@ -1,8 +1,14 @@
 /** Computes a file's chunk manifest, which the swarm needs to copy the file to other hosts. */
-import { createHash, hash } from "node:crypto";
+import { hash } from "node:crypto";
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Extent, ReadManifest } from "../../../domain/index.ts";
+import type {
+  ChunkManifest,
+  Extent,
+  FileManifest,
+  HashChunks,
+  ReadManifest,
+} from "../../../domain/index.ts";
 import {
   CHUNK_HASH_BYTES,
   CHUNK_SIZE_BYTES,
@@ -39,11 +45,10 @@ export const readManifest: ReadManifest = async (path, options = {}) => {
       const wanted = Math.min(BLOCK_BYTES, layout.sizeBytes - at);
       const bytesRead = readSync(file, BLOCK, 0, wanted, start + at);
       if (bytesRead < wanted) throw new Error(`${path} was truncated while it was read`);
-      hashChunks(BLOCK.subarray(0, wanted), hashes, at / chunkBytes, chunkBytes);
+      fillHashes(BLOCK.subarray(0, wanted), hashes, at / chunkBytes, chunkBytes);
     }
     const manifest = { ...layout, hashes };
-    const digest = createHash("sha256").update(encodeChunkManifest(manifest)).digest("hex");
-    return { manifest, digest: `sha256:${digest}` };
+    return withDigest(manifest);
   } finally {
     closeSync(file);
   }
@@ -58,10 +63,21 @@ function walkExtents(extents: readonly Extent[] = [{ start: 0, end: Infinity }])
   };
 }
 
-function hashChunks(bytes: Buffer, hashes: Uint8Array, first: number, chunkBytes: number): void {
+export const hashChunks: HashChunks = async ({ buffer, byteOffset, length }, chunkBytes) => {
+  const hashes = new Uint8Array(Math.ceil(length / chunkBytes) * CHUNK_HASH_BYTES);
+  fillHashes(Buffer.from(buffer, byteOffset, length), hashes, 0, chunkBytes);
+  return hashes;
+};
+
+function fillHashes(bytes: Buffer, hashes: Uint8Array, first: number, chunkBytes: number): void {
   for (let at = 0; at < bytes.length; at += chunkBytes) {
     const chunk = bytes.subarray(at, at + chunkBytes);
     if (chunk.equals(ZEROS.subarray(0, chunk.length))) continue;
     hashes.set(hash("sha256", chunk, "buffer"), (first + at / chunkBytes) * CHUNK_HASH_BYTES);
   }
 }
+
+export const withDigest = (manifest: ChunkManifest): FileManifest => ({
+  manifest,
+  digest: `sha256:${hash("sha256", encodeChunkManifest(manifest))}`,
+});

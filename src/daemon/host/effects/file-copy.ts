@@ -1,7 +1,7 @@
 /** Copies large files with as little extra disk space as the filesystem allows. */
-import { constants } from "node:fs";
-import { copyFile, link } from "node:fs/promises";
+import { chown, link, rm, stat } from "node:fs/promises";
 import { execa } from "execa";
+import { commitFile } from "../../../storage/durable.ts";
 
 /**
  * Shares blocks where the filesystem supports reflinks, and keeps holes.
@@ -12,13 +12,26 @@ export async function copySparse(from: string, to: string, signal?: AbortSignal)
   await execa("cp", ["--reflink=auto", "--sparse=always", from, to], options);
 }
 
-/**
- * Creates a hard link, or a copy when the target is on another filesystem or links are unsupported.
- */
+/** Creates a hard link, or a flushed copy if the file system cannot link the two paths. */
 export async function linkOrCopy(from: string, to: string): Promise<void> {
   try {
     await link(from, to);
-  } catch {
-    await copyFile(from, to, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+  } catch (error) {
+    const { code = "" } = error as NodeJS.ErrnoException;
+    if (!["EXDEV", "EMLINK", "EPERM", "ENOTSUP", "ENOSYS"].includes(code)) throw error;
+    // The name must never mean a part of the file.
+    const scratch = `${to}.new`;
+    try {
+      await copySparse(from, scratch);
+      await commitFile(scratch, to);
+    } finally {
+      await rm(scratch, { force: true });
+    }
   }
+}
+
+/** Gives a new file the owner of a folder: an operator may work as root in the daemon's folders. */
+export async function keepOwner(dir: string, path: string): Promise<void> {
+  const { uid, gid } = await stat(dir);
+  if (uid !== process.getuid?.()) await chown(path, uid, gid);
 }

@@ -6,30 +6,28 @@ import { writeFile } from "node:fs/promises";
 
 const CLUSTER_BITS = 16;
 export const CLUSTER = 1 << CLUSTER_BITS;
+export const L2_ENTRIES = CLUSTER / 8;
 /** Bytes of disk covered by one second-level table. */
-export const L2_BYTES = CLUSTER * (CLUSTER / 8);
+export const L2_BYTES = CLUSTER * L2_ENTRIES;
 
 /**
  * Contains a header, the refcount table, one refcount block and an empty first-level table: four
  * clusters.
- * @param backing path of the backing file as QEMU opens it (relative to the overlay's folder)
  * @throws RangeError when the first-level table would exceed one cluster (disks above 4 TiB)
  */
-export function emptyOverlay(
-  sizeBytes: number,
-  backing: { path: string; format: "raw" | "qcow2" },
-): Buffer {
+export function emptyOverlay(sizeBytes: number): Buffer {
   const l1Size = Math.ceil(sizeBytes / L2_BYTES);
   if (l1Size * 8 > CLUSTER) throw new RangeError(`a disk of ${sizeBytes} bytes is too large`);
-  const name = Buffer.from(backing.path);
-  const format = Buffer.from(backing.format);
+  // The command line gives QEMU the real files below, so these names are never used.
+  const name = Buffer.from("rootfs");
+  const format = Buffer.from("raw");
   const image = Buffer.alloc(3 * CLUSTER + l1Size * 8);
   image.write("QFI\xfb", 0, "latin1");
   image.writeUInt32BE(3, 4);
   const extensions = 104;
   const padded = (format.length + 7) & ~7;
   const nameAt = extensions + 8 + padded + 8;
-  if (nameAt + name.length > 1_024) throw new RangeError("the backing file's path is too long");
+
   image.writeBigUInt64BE(BigInt(nameAt), 8);
   image.writeUInt32BE(name.length, 16);
   image.writeUInt32BE(CLUSTER_BITS, 20);
@@ -49,8 +47,5 @@ export function emptyOverlay(
   return image;
 }
 
-export const writeOverlay = (
-  path: string,
-  sizeBytes: number,
-  backing: { path: string; format: "raw" | "qcow2" },
-): Promise<void> => writeFile(path, emptyOverlay(sizeBytes, backing), { mode: 0o640 });
+export const writeOverlay = (path: string, sizeBytes: number): Promise<void> =>
+  writeFile(path, emptyOverlay(sizeBytes), { mode: 0o640 });

@@ -3,10 +3,10 @@
  * from the base. It links the packs of an earlier layer that are worth keeping, and writes one new
  * pack.
  */
-import { link, open, rename, rm } from "node:fs/promises";
+import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { copySparse } from "../../host/effects/file-copy.ts";
+import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
 import { BATCH_PAGES, inBatches, withPages, type ReadPages } from "./page-reader.ts";
 import { IN_BASE, toLocation, toPageTable, toRuns, type PageTable } from "./page-table.ts";
@@ -157,10 +157,10 @@ async function compose(input: Composition): Promise<MemoryLayer> {
   const used = [...new Set(runs.map(({ pack }) => names.indexOf(names[pack] ?? "")))];
   for (const position of used) {
     const [source, target] = [reused.packPaths[position], join(to, names[position] ?? "")];
-    await (source === undefined ? rename(path, target) : share(source, target));
+    await (source === undefined ? rename(path, target) : linkOrCopy(source, target));
   }
   await rm(path, { force: true });
-  await share(from.basePath, join(to, MEMORY_FILES.base));
+  await linkOrCopy(from.basePath, join(to, MEMORY_FILES.base));
   const positions = names.map((name) => used.indexOf(names.indexOf(name)));
   const layer: MemoryLayer = {
     ...base,
@@ -172,14 +172,6 @@ async function compose(input: Composition): Promise<MemoryLayer> {
   await writeIndex(to, layer);
   return layer;
 }
-
-/** Links a file, or copies it to another filesystem or when it has as many links as it can have. */
-const share = (from: string, to: string): Promise<void> =>
-  link(from, to).catch((error: unknown) => {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code !== "EXDEV" && code !== "EMLINK") throw error;
-    return copySparse(from, to);
-  });
 
 /**
  * Writes the candidates that differ from the pages beneath them, and enters all into `table`.

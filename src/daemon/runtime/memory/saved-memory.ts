@@ -9,7 +9,13 @@ import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { DamagedFile, isNoFile, toDamagedFile } from "../../../domain/index.ts";
+import {
+  DamagedFile,
+  isNoFile,
+  toDamagedFile,
+  type SandboxFile,
+  type StoredFile,
+} from "../../../domain/index.ts";
 
 export const PAGE_BYTES = 4_096;
 /** As many as QEMU's launcher passes on. */
@@ -145,3 +151,21 @@ export const layerFiles = ({ packs }: MemoryLayer): string[] => [
 
 export const memoryFiles = ({ layer }: SavedMemory): string[] =>
   layer === undefined ? [MEMORY_FILES.full] : [MEMORY_FILES.base, ...layerFiles(layer)];
+
+/** Lists the files whose digests a layer records: its base, and then its packs. */
+export const listMemoryContent = ({ basePath, layer, packPaths }: SavedMemory): StoredFile[] =>
+  layer === undefined
+    ? []
+    : [
+        { path: basePath, digest: layer.baseDigest },
+        ...layer.packs.map(({ digest }, at) => ({ path: packPaths[at] ?? "", digest })),
+      ];
+
+/** Says how a file of a saved state travels best. */
+export const describeStateFile = (dir: string, name: string, prefix = ""): SandboxFile => ({
+  name: prefix + name,
+  path: join(dir, name),
+  // A guest that has booted has left a full file, which no other node is known to have.
+  isBase: name === MEMORY_FILES.base,
+  ...(isPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
+});

@@ -1,12 +1,13 @@
 /** What the QEMU of one VM needs from its host, and so all that it gets. */
+import { join } from "node:path";
 import type { GuestSpec } from "../../../domain/index.ts";
+import { OVERLAYS } from "../disk/disk-folder.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
 import type { VmResources } from "../vm/cgroups/cgroup-settings.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { onlineSize } from "../vm/guests/machine-size.ts";
 import { CODE_CACHE_MIB, VM_FILES, type Accelerator, type VmOptions } from "./command.ts";
 import type { Access } from "./launcher.ts";
-import { findOnDemand } from "./on-demand.ts";
 
 /**
  * The VM's folder as a whole is not included: it has links to files that other sandboxes share, and
@@ -14,22 +15,27 @@ import { findOnDemand } from "./on-demand.ts";
  * @param statePath the state file, for a restore
  */
 export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
-  const { memory, start, volumes = [], packs = [] } = vm;
-  const volumePaths = (readOnly: boolean) =>
-    volumes.filter((volume) => volume.readOnly === readOnly).map(({ path }) => path);
+  const { memory, start, rootfs, volumes = [], packs = [] } = vm;
+  const drives = [vm.disk, ...volumes];
+  const folders = drives.flatMap(({ dir }) => dir ?? []);
   return {
     read: [
-      ...vm.below.filter((layer) => layer.onDemand === undefined).map(({ path }) => path),
-      ...volumePaths(true),
+      ...(rootfs === undefined || rootfs.onDemand !== undefined ? [] : [rootfs.path]),
+      ...drives
+        .flatMap(({ dir, files }) => files.slice(dir === undefined ? 0 : 1))
+        .map(({ path }) => path),
       ...(start === "incoming" ? [] : [start.boot.kernel, start.boot.initrd]),
       ...[statePath, vm.firmware].filter((path) => path !== undefined),
     ],
-    write: [vm.diskPath, ...volumePaths(false), ...(memory.share ? [memory.path] : [])],
+    write: memory.share ? [memory.path] : [],
+    // By folder and not by file, so that the right to write ends when an overlay is sealed.
+    readIn: folders,
+    writeIn: folders.map((dir) => join(dir, OVERLAYS)),
     // Only a restored VM is saved while it runs.
     ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
     ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),
     listen: [VM_FILES.qmp, VM_FILES.agent],
-    ...(findOnDemand(vm) === undefined ? {} : { disk: DISK_SOCKET }),
+    ...(rootfs?.onDemand === undefined ? {} : { disk: DISK_SOCKET }),
     usesKvm: vm.accelerator === "kvm",
     isOnline: !vm.isolated,
   };

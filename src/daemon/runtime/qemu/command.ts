@@ -3,13 +3,14 @@
  * saved state does not fit. They differ only in the paths of memory, disk and state. Paths are
  * passed as JSON where QEMU accepts it, so that a comma in a folder's name cannot add an option.
  */
-import { MIN_GUEST_MEMORY_MIB, type DriverVolume, type GuestSpec } from "../../../domain/index.ts";
+import { MIN_GUEST_MEMORY_MIB, type GuestSpec } from "../../../domain/index.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
+import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./block-nodes.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
-import { ON_DEMAND_NODE, errorPolicy, onDemandArguments } from "./on-demand.ts";
+import { toRootfsNode, type RootfsFile } from "./rootfs-node.ts";
 import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";
 
 export type Accelerator = "kvm" | "tcg";
@@ -20,15 +21,9 @@ export const VM_FILES = {
   /** How the memory layer is mapped, and which of its pages the balloon has given back since. */
   plan: "memory-plan",
   dropped: "scratch/dropped",
-  disk: "disk.qcow2",
-  layer: "layer.qcow2",
-  /** The only folder in which QEMU may create files, and open those that come after its start. */
+
+  /** The only folder in which QEMU may create files. */
   scratch: "scratch",
-  /** QEMU's name for `layer`: a second link to that file. */
-  layerLink: "scratch/layer.qcow2",
-  /** A volume's clusters as they were when its snapshot began, and QEMU's name for that file. */
-  saved: "saved-clusters.qcow2",
-  savedLink: "scratch/saved-clusters.qcow2",
   devices: "scratch/devices",
   state: "state",
   /** The initial root of a guest that boots with offline memory. */
@@ -45,7 +40,6 @@ export const VM_FILES = {
  * Files of the snapshot that a sandbox was started from, linked into its folder under these names.
  */
 export const BACKING_FILES = {
-  disk: backingFile(VM_FILES.disk),
   state: backingFile(VM_FILES.state),
 } as const;
 
@@ -62,13 +56,6 @@ export const toMachineConfig = (guest: GuestSpec, cpu: string): MachineConfig =>
 /** Recorded in a replica's versions, because memory snapshots depend on it. */
 export const MACHINE = "microvm";
 
-export interface DiskLayer {
-  readonly path: string;
-  readonly format: "raw" | "qcow2";
-  /** The artifact's digest, if the file is not there and the disk server gives its content. */
-  readonly onDemand?: string;
-}
-
 export interface VmOptions extends VmNetwork {
   readonly name: string;
   readonly accelerator: Accelerator;
@@ -81,16 +68,13 @@ export interface VmOptions extends VmNetwork {
   readonly memory: { readonly path: string; readonly share: boolean };
   /** The files of the memory layer over that file, in the order of the plan in the VM's folder. */
   readonly packs?: readonly string[];
-  /**
-   * The writable overlay and the layers below it, topmost first. QEMU never uses the backing file
-   * named in a header.
-   */
-  readonly diskPath: string;
-  readonly below: readonly DiskLayer[];
+  readonly disk: Drive;
+  /** What lies below the disk's files. Absent for the disk of a volume. */
+  readonly rootfs?: RootfsFile | undefined;
   /** The guest's syncs reach the host's disk. A booted disk is flushed when it is complete. */
   readonly syncsDisk?: boolean;
   /** At most as many as the machine has drives for them. */
-  readonly volumes?: readonly DriverVolume[];
+  readonly volumes?: readonly Drive[];
   readonly start:
     | {
         readonly boot: {
@@ -148,26 +132,11 @@ export const kernelCommandLine = (
     .concat(tscKhz === undefined ? [] : [`tsc_early_khz=${tscKhz}`], more)
     .join(" ");
 
-/** Block node of the guest's disk, or of the disk below a temporary layer. */
-export const DISK_NODE = "disk";
-
 /**
  * Is never inflated: the guest only reports its free pages, and QEMU drops its copies of them. Such
  * a page then reads as in the shared memory file, so the guest must not count on its contents.
  */
 const BALLOON = "virtio-balloon-device,free-page-reporting=on,page-poison=off";
-
-function toBackingNode([top, ...below]: readonly DiskLayer[]): unknown {
-  if (top === undefined) return null;
-  if (top.onDemand !== undefined) return ON_DEMAND_NODE;
-  return {
-    driver: top.format,
-    "read-only": true,
-    // Nobody writes to it. With locks, one QEMU could keep all others from opening it.
-    file: { driver: "file", filename: top.path, locking: "off" },
-    ...(top.format === "raw" ? {} : { backing: toBackingNode(below) }),
-  };
-}
 
 /** Arguments for a process whose working directory is the VM's own folder. */
 export function vmArguments(vm: VmOptions): string[] {
@@ -180,26 +149,20 @@ export function vmArguments(vm: VmOptions): string[] {
     // Linux refuses to reserve more than the host has, although most of it stays offline.
     ...(vm.machine.online === undefined ? {} : { reserve: false }),
   };
-  const disk = {
-    driver: "qcow2",
-    "node-name": DISK_NODE,
-    discard: "unmap",
-    cache: { direct: false, "no-flush": vm.syncsDisk !== true },
-    file: { driver: "file", filename: vm.diskPath },
-    backing: toBackingNode(vm.below),
-  };
+  const { rootfs, syncsDisk = false } = vm;
+  const disk = toDriveNode(ROOT_DRIVE, vm.disk, rootfs ? ROOTFS_NODE : null, syncsDisk);
   return [
     ...["-name", `guest=templatecenter-${vm.name}`],
     ...machineArguments(vm.accelerator, vm.cpu ?? vm.machine.cpu, ",memory-backend=ram"),
     ...(vm.firmware === undefined ? [] : ["-bios", vm.firmware]),
     ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
-    ...onDemandArguments(vm),
+    ...(rootfs ? ["-blockdev", JSON.stringify(toRootfsNode(rootfs))] : []),
     ...["-object", JSON.stringify(memory), "-blockdev", JSON.stringify(disk)],
     // The first control channel ends with the daemon. The second one is for the next daemon.
     ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
     ...["-chardev", `socket,id=next,fd=${VM_FDS.qmpListener},server=on,wait=off`],
     ...["-qmp", "chardev:next"],
-    ...["-device", `virtio-blk-device,drive=${DISK_NODE}${errorPolicy(vm)}`],
+    ...["-device", `virtio-blk-device,drive=${disk["node-name"]}`],
     ...networkArguments(vm),
     ...["-device", "virtio-rng-device", "-device", "virtio-serial-device"],
     ...["-chardev", `socket,id=agent,fd=${VM_FDS.agentListener},server=on,wait=off`],

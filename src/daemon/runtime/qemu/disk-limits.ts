@@ -5,7 +5,7 @@
 import type { SandboxLimits } from "../../../domain/index.ts";
 import type { Qmp } from "./qmp.ts";
 
-/** The limits belong to the guest's drives, so they also hold for the layer of a snapshot. */
+/** The limits belong to the guest's drives, so they also hold for later overlays. */
 export async function limitDisks(qmp: Qmp, limits: SandboxLimits = {}): Promise<void> {
   const { disk_bytes_per_s: bps = 0, disk_iops: iops = 0 } = limits;
   if (bps === 0 && iops === 0) return;

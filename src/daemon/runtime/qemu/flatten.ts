@@ -1,10 +1,10 @@
 /**
  * Makes a snapshot independent of other files: writes its disk to one raw file and replays the
  * filesystem's journal there. The saved guest must resume with its disk unchanged, because its
- * kernel has parts of the disk in memory. So the earlier content of replayed blocks is kept in an
- * overlay above the raw file. The memory becomes one full file.
+ * kernel has parts of the disk in memory. So the earlier content of replayed blocks is kept in a
+ * layer above the raw file. The memory becomes one full file.
  */
-import { rename, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   explainFailure,
@@ -13,15 +13,16 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
-import { writeOverlay } from "../disk/qcow2.ts";
+import { toLayerEntry, type DiskEntry } from "../disk/disk-folder.ts";
+import { mergeToLayer, mergeToRaw } from "../disk/merge-files.ts";
 import { copyRootfs } from "../disk/rootfs-file.ts";
+import { readSuperblock } from "../disk/superblock.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
+import { snapshotDisk } from "../vm/folders/vm-folder.ts";
 import { expandMemory } from "../vm/snapshots/expand-memory.ts";
 import { completeSnapshot, readCompleteSnapshot } from "../vm/folders/snapshot-record.ts";
-import { VM_FILES } from "./command.ts";
-import { QEMU_FORMAT, ROOTFS_BACKING } from "./format.ts";
-import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
+import { QEMU_FORMAT } from "./format.ts";
+import { replayJournal, type ReplayDeps } from "./replay.ts";
 
 /** @throws AppError snapshot_not_found, snapshot_failed, or the signal's reason */
 export async function flattenDisk(
@@ -36,28 +37,40 @@ export async function flattenDisk(
   signal: AbortSignal,
 ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
   const record = await readCompleteSnapshot(QEMU_FORMAT, snapshot);
-  const { diskBytes, rootfsPath } = record;
-  const disk = join(snapshot.dir, VM_FILES.disk);
+  const { diskBytes: sizeBytes, rootfsPath } = record;
+  const { layeredDisks: disks } = deps;
+  const [io, location] = [disks.deps, snapshotDisk(snapshot.dir)];
   const dir = join(snapshot.dir, "replay");
+  const raw = { files: [{ path: to, kind: "raw" }], sizeBytes, signal } as const;
+  const isClean = async () => (await readSuperblock(io, raw))?.isClean === true;
   try {
+    await disks.check(location);
     await copyRootfs(rootfsPath, to, deps.chunks, signal);
-    await applyOverlay(disk, to, diskBytes, { signal });
-    await rm(`${disk}.new`, { force: true });
-    if (await isClean(to)) {
-      if (!deps.keep) await writeOverlay(`${disk}.new`, diskBytes, ROOTFS_BACKING);
-    } else {
-      const played = await replayJournal(deps, { rootfsPath: to, diskBytes, dir }, signal);
+    await disks.read(location, ({ files }) => mergeToRaw(io, { ...raw, files }, to, "over"));
+    const kept: DiskEntry[] = [];
+    if (!(await isClean())) {
+      const { files } = await replayJournal(
+        deps,
+        { disk: { sizeBytes, files: [] }, rootfs: { path: to }, dir },
+        signal,
+      );
       if (!deps.keep) {
-        await keepBelow(played, to, `${disk}.new`, diskBytes, ROOTFS_BACKING, { signal });
+        const path = join(dir, "replaced");
+        const input = { ...raw, mask: { files, keeps: "hidden" }, salt: disks.newId() } as const;
+        kept.push(toLayerEntry(path, await mergeToLayer(io, input, path)));
       }
-      await applyOverlay(played, to, diskBytes, { signal });
-      if (!(await isClean(to)))
+      await mergeToRaw(io, { ...raw, files }, to, "over");
+      if (!(await isClean()))
         throw new Error("the filesystem is damaged: the kernel recorded errors in it");
     }
     if (deps.keep) return { snapshot, rootfs: await deps.readManifest(to, { signal }) };
-    await rename(`${disk}.new`, disk);
+    await disks.replace(location, { sizeBytes, files: kept });
     await expandMemory(snapshot.dir, deps.digests, signal);
-    const bytes = await completeSnapshot(QEMU_FORMAT, snapshot.dir, { ...record, rootfsPath: to });
+    const bytes = await completeSnapshot(
+      { format: QEMU_FORMAT, layeredDisks: disks },
+      snapshot.dir,
+      { ...record, rootfsPath: to },
+    );
     return { snapshot: { ...snapshot, bytes }, rootfs: await deps.readManifest(to, { signal }) };
   } catch (cause) {
     await rm(to, { force: true });

@@ -1,6 +1,6 @@
 /**
  * Saves a running guest to files with a short pause. The guest is paused while the pages it has
- * written are read, its devices' state is saved and a layer is put on its disk. The memory layer is
+ * written are read, its devices' state is saved and its disks get new overlays. The memory layer is
  * written after the guest has resumed.
  */
 import { readFile, rm, writeFile } from "node:fs/promises";
@@ -13,7 +13,6 @@ import { backingFile } from "../vm/folders/vm-folder.ts";
 import type { SaveTimings } from "../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { joinStates } from "./device-state.ts";
-import { prepareLayer, putLayer } from "./disk-layer.ts";
 import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
 import { readDroppedPages } from "./layer-plan.ts";
 import { MonitorMemory } from "./monitor-memory.ts";
@@ -29,9 +28,8 @@ export interface Freeze {
   readonly pid: number;
   readonly vmDir: string;
   readonly digests: MemoryDigests;
-  readonly diskBytes: number;
-  /** Called right before the pause, while the guest still runs. */
-  readonly beforePause: () => Promise<void>;
+  /** Called right before the pause. Its result is called in the pause, to switch the disks. */
+  readonly beforePause: () => Promise<() => Promise<unknown>>;
   /** Folder for memory and state. */
   readonly to: string;
   readonly clock: Clock;
@@ -41,20 +39,18 @@ export interface Freeze {
 }
 
 /**
- * When this settles, successfully or not, the guest is running again, unless `staySuspended`. Its
- * disk then has the layer, except after an early failure.
+ * When this settles, successfully or not, the guest is running again, unless `staySuspended`.
  * @throws Error, or the signal's reason
  */
 export async function freeze(frozen: Freeze): Promise<SaveTimings> {
-  const { qmp, vmDir, to, digests, clock, signal } = frozen;
+  const { vmDir, to, digests, clock, signal } = frozen;
   const began = clock.monotonic();
   const from = await readSavedMemory(vmDir, backingFile);
   // The first layer over a base needs its digest, which takes a while.
   await digests.describeBase(from);
   // The new layer may link the packs, and could not be loaded with a damaged pack.
   await digests.verify(from);
-  await frozen.beforePause();
-  await prepareLayer(qmp, vmDir, frozen.diskBytes);
+  const switchDisks = await frozen.beforePause();
   await rm(join(vmDir, VM_FILES.devices), { force: true });
   const pages = await WrittenPages.open(frozen.pid, from);
   let memory: MemoryReader | undefined;
@@ -65,7 +61,7 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
     const dropped = await readDroppedPages(vmDir, from);
     signal.throwIfAborted();
     const liveMs = clock.monotonic() - began;
-    const { pauseMs, written } = await pause(frozen, reader);
+    const { pauseMs, written } = await pause(frozen, reader, switchDisks);
     await writeLayer({ from, written, dropped, to, digests, signal });
     await writeState(vmDir, to);
     return { pauseMs, liveMs };
@@ -91,12 +87,16 @@ async function openMemory(
  * Captures memory, disk and devices at one moment. QEMU handles disk and devices one by one while
  * the pages are read.
  */
-async function pause({ qmp, clock, staySuspended }: Freeze, memory: MemoryReader) {
+async function pause(
+  { qmp, clock, staySuspended }: Freeze,
+  memory: MemoryReader,
+  switchDisks: () => Promise<unknown>,
+) {
   const stood = listenForPause(qmp);
   try {
     await suspendGuest(qmp, clock);
     const saved = [
-      putLayer(qmp),
+      switchDisks(),
       // Despite its name, this works with every hypervisor. No other command saves devices without
       // memory.
       qmp.execute("xen-save-devices-state", { filename: VM_FILES.devices, live: false }),

@@ -12,7 +12,8 @@ import {
   type ReadManifest,
 } from "../../../domain/index.ts";
 import { isDeadSocket } from "../agent/unix-socket.ts";
-import { writeOverlay } from "../disk/qcow2.ts";
+import { createDiskFolder, type DiskEntry, type DiskLocation } from "../disk/disk-folder.ts";
+import { LayeredDisks } from "../disk/layered-disks.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import { MemoryDigests } from "../memory/memory-digests.ts";
@@ -22,6 +23,7 @@ import { NodeRules } from "../network/node-rules.ts";
 import { canPing } from "../network/ping.ts";
 import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
+import { snapshotDisk, vmDisk } from "../vm/folders/vm-folder.ts";
 import { hasOfflineMemory, withRoomFor } from "../vm/guests/machine-size.ts";
 import type {
   BootConfig,
@@ -34,7 +36,7 @@ import type {
   VmProcess,
 } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
-import { createBootDisk, toRootfsLayer } from "./boot-disk.ts";
+import { toRootDrive, type Drive } from "./block-nodes.ts";
 import { toMachineConfig, VM_FILES, type Accelerator } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
@@ -47,9 +49,11 @@ import { toVmNetwork } from "./network.ts";
 import { offlineParameters, writeInitrd } from "./offline-memory.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
+import { toRootfsFile } from "./rootfs-node.ts";
 import { measureSave } from "./save-size.ts";
 import { findVms } from "./vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
+import { withVolumeDrives } from "./volume-drives.ts";
 
 export interface QemuDeps extends HostDeps {
   readonly readManifest: ReadManifest;
@@ -57,6 +61,7 @@ export interface QemuDeps extends HostDeps {
   readonly cgroups: VmCgroups;
   readonly kernel: KernelSupport;
   readonly disks?: DiskServer;
+  readonly layeredDisks: LayeredDisks;
 }
 
 export class QemuHypervisor implements Hypervisor {
@@ -67,6 +72,7 @@ export class QemuHypervisor implements Hypervisor {
   readonly explain = withQemuLog;
   readonly measureSave = measureSave;
   readonly memoryDigests: MemoryDigests;
+  readonly layeredDisks: LayeredDisks;
   readonly #deps: QemuDeps;
   readonly #host: QemuHost;
   readonly #nodeRules: NodeRules;
@@ -76,6 +82,7 @@ export class QemuHypervisor implements Hypervisor {
   /** @param found QEMU and the guest assets, or why no guest can be started now */
   constructor(deps: QemuDeps, found: FoundQemu | AppError) {
     this.#deps = deps;
+    this.layeredDisks = deps.layeredDisks;
     this.memoryDigests = new MemoryDigests(deps.readManifest, deps.clock);
     this.#nodeRules = new NodeRules(deps.nodeNetwork);
     this.#host = new QemuHost(deps, found, this.#closing.signal);
@@ -121,7 +128,7 @@ export class QemuHypervisor implements Hypervisor {
     const { clock, cpu } = this.#deps;
     if (versions.bootProblem !== undefined)
       throw new AppError("driver_unavailable", versions.bootProblem);
-    const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
+    const disk = await this.#createDisk(dir, config.disk, config.diskBytes, false);
     const machine = withRoomFor(
       { ...toMachineConfig(guest, cpu), hasBalloon: true },
       config.maxSize,
@@ -142,15 +149,15 @@ export class QemuHypervisor implements Hypervisor {
       cgroup: this.#deps.cgroups.reserve(resources),
       ...toVmNetwork(guest, this.#nodeRules.text),
       memory: { path: VM_FILES.memory, share: true },
-      diskPath: VM_FILES.disk,
-      below,
+      disk,
+      rootfs: await toRootfsFile(config.rootfsPath),
       disks: this.#deps.disks,
       guestPorts: config.guestPorts,
       start: { boot: { kernel: assets.kernel, initrd, tscKhz: chosen.tscKhz, parameters } },
     };
     const started = await startMachine(program, options, dir, undefined, clock, signal);
     this.#own(started.process);
-    return new OwnQemuVm(started, options.machine, await this.#connectFilter(started), clock);
+    return new OwnQemuVm(started, options.machine, await this.#connectFilter(started), this.#deps);
   }
 
   async #prepare(
@@ -165,11 +172,16 @@ export class QemuHypervisor implements Hypervisor {
     const memory = await readSavedMemory(snapshot.dir);
     await Promise.all([
       this.memoryDigests.verify(memory),
-      this.format.assertHeaders(snapshot.dir, record),
+      this.format.assertHeaders(snapshot.dir),
+      this.layeredDisks.check(snapshotDisk(snapshot.dir)),
     ]);
     if (memory.layer !== undefined) await writePlan(dir, memory.layer.runs);
-    const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
-    await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
+    const disk = await this.#createDisk(
+      dir,
+      snapshotDisk(snapshot.dir),
+      record.diskBytes,
+      config.isOwnState !== true,
+    );
     const resources = toResources(chosen.accelerator, record.machine, config.resources);
     const options: MachineOptions = {
       name: snapshot.templateId,
@@ -185,23 +197,62 @@ export class QemuHypervisor implements Hypervisor {
       ...toVmNetwork(config.network, this.#nodeRules.text),
       memory: { path: memory.basePath, share: false },
       packs: memory.packPaths,
-      diskPath: VM_FILES.disk,
-      below: [backing, await toRootfsLayer(record.rootfsPath)],
+      disk,
+      rootfs: await toRootfsFile(record.rootfsPath),
       disks: this.#deps.disks,
       guestPorts: config.guestPorts,
-      volumes: config.volumes,
+
       start: "incoming",
     };
     const state = join(snapshot.dir, VM_FILES.state);
-    const started = await startMachine(program, options, dir, state, clock);
-    this.#own(started.process);
-    await assertLayerMapped(started.process.id.pid, memory).catch(async (error: unknown) => {
-      await killMachine(started, clock);
+    const started = await withVolumeDrives(
+      this.layeredDisks,
+      config.volumes,
+      async (volumes, written) => {
+        const machine = await startMachine(program, { ...options, volumes }, dir, state, clock);
+        this.#own(machine.process);
+        try {
+          await assertLayerMapped(machine.process.id.pid, memory);
+          for (const volume of written)
+            await this.layeredDisks.noteWriter(volume, machine.process.id);
+          return machine;
+        } catch (error) {
+          await killMachine(machine, clock);
+          throw error;
+        }
+      },
+    ).catch((error: unknown) => {
+      options.cgroup?.release();
       throw error;
     });
-    const vm = new OwnQemuVm(started, record.machine, await this.#connectFilter(started), clock);
+    const vm = new OwnQemuVm(
+      started,
+      record.machine,
+      await this.#connectFilter(started),
+      this.#deps,
+    );
     vm.onLoad = (isLoaded) => loads.note(saved["qemu_version"], isLoaded);
     return vm;
+  }
+
+  /** Gives the VM in `dir` a new overlay over links to the files of another disk. */
+  async #createDisk(
+    dir: string,
+    from: DiskLocation | undefined,
+    sizeBytes: number,
+    isInherited: boolean,
+  ): Promise<Drive> {
+    const create = async (below: readonly DiskEntry[]) => {
+      const files = below.map((file) => ({ ...file, isInherited }));
+      return createDiskFolder(
+        vmDisk(dir).dir,
+        await this.layeredDisks.withOverlay({ sizeBytes, files }),
+      );
+    };
+    return toRootDrive(
+      dir,
+      await (from ? this.layeredDisks.read(from, ({ files }) => create(files)) : create([])),
+    );
   }
 
   async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {
@@ -211,7 +262,7 @@ export class QemuHypervisor implements Hypervisor {
       throw isDeadSocket(error) ? toDamagedFile(path, error) : error;
     });
     qmp.closed.addEventListener("abort", () => this.#deps.cgroups.sweepSoon());
-    return new QemuVm(vm, qmp, await this.#connectFilter({ qmp, dir: vm.dir }), clock);
+    return new QemuVm(vm, qmp, await this.#connectFilter({ qmp, dir: vm.dir }), this.#deps);
   }
 
   async #connectFilter({ qmp, dir }: { qmp: Qmp; dir: string }): Promise<VmFilter> {
@@ -251,8 +302,8 @@ export class QemuHypervisor implements Hypervisor {
     const { program, chosen } = await this.#host.chosen();
     const assets = await this.#host.assets();
     const onProcess = (process: VmProcess) => this.#own(process);
-    const { clock, cgroups } = this.#deps;
-    return { program, chosen, assets, clock, cgroups, onProcess };
+    const { clock, cgroups, layeredDisks } = this.#deps;
+    return { program, chosen, assets, clock, cgroups, layeredDisks, onProcess };
   }
 
   flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {
@@ -262,7 +313,7 @@ export class QemuHypervisor implements Hypervisor {
   };
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {
-    return repairImage(path, () => this.#replayDeps(), signal);
+    return repairImage(this.layeredDisks, path, () => this.#replayDeps(), signal);
   }
 
   async close(reason: Error): Promise<void> {

@@ -23,7 +23,6 @@ import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./disk-limits.ts";
 import { writeFirmware } from "./firmware.ts";
 import { withFilter } from "./network.ts";
-import { findOnDemand } from "./on-demand.ts";
 import { Qmp } from "./qmp.ts";
 import { assertReadOnly } from "./shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
@@ -41,7 +40,7 @@ export interface Machine {
 export interface MachineOptions extends VmOptions {
   readonly cgroup: VmCgroup | undefined;
   readonly limits?: SandboxLimits | undefined;
-  /** Serves a layer that is `onDemand`. */
+  /** Serves a root file system that is `onDemand`. */
   readonly disks?: Pick<DiskServer, "attach"> | undefined;
 }
 
@@ -100,7 +99,7 @@ export async function startMachine(
       stateFd: state?.fd,
     });
     const qmp = new Qmp(started.qmp, clock);
-    const digest = findOnDemand(vm);
+    const digest = vm.rootfs?.onDemand;
     if (digest !== undefined) await vm.disks?.attach(started.id, digest);
     await Promise.all([
       qmp.execute("qmp_capabilities", {}, signal === undefined ? {} : { signal }),

@@ -3,20 +3,25 @@
  * this and nothing else, so that the host never parses a disk that a sandbox's programs may have
  * manipulated.
  */
-import { mkdir, open, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
+import { createDiskFolder, type Disk } from "../disk/disk-folder.ts";
+import { LayeredDisks } from "../disk/layered-disks.ts";
+import { readSuperblock } from "../disk/superblock.ts";
+import { scratchImage, volumeDisk } from "../disk/volume-images.ts";
 import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { GUEST_MODULES } from "../guest/guest-init.ts";
-import { applyOverlay } from "../disk/qcow2-merge.ts";
-import { writeOverlay } from "../disk/qcow2.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
+import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
+import { toRootDrive } from "./block-nodes.ts";
 import { VM_FILES } from "./command.ts";
 import { readConsole } from "../vm/guests/console.ts";
 import { killMachine, startMachine } from "./machine.ts";
+import type { RootfsFile } from "./rootfs-node.ts";
 import type { Chosen } from "./trial.ts";
 
 export interface ReplayDeps {
@@ -25,6 +30,7 @@ export interface ReplayDeps {
   readonly assets: GuestAssets;
   readonly clock: Clock;
   readonly cgroups: VmCgroups;
+  readonly layeredDisks: LayeredDisks;
   /** Called when the process starts, so that it is not mistaken for a leftover. */
   readonly onProcess: (process: VmProcess) => void;
 }
@@ -49,42 +55,22 @@ mount -t ext4 -o rw,noatime /dev/vda /image && umount /image && echo "${PLAYED_M
 poweroff -f
 `;
 
-/** Superblock flag: the journal has data that is not in its place yet. */
-const NEEDS_RECOVERY = 0x4;
-const CLEAN = 1;
-
-/** Whether the journal is empty, no file is half removed, and the kernel recorded no error. */
-export async function isClean(path: string): Promise<boolean> {
-  const file = await open(path, "r");
-  try {
-    const block = Buffer.alloc(1_024);
-    await file.read(block, 0, block.length, 1_024);
-    if (block.readUInt16LE(56) !== 0xef53) return false;
-    const isPlayed = (block.readUInt32LE(96) & NEEDS_RECOVERY) === 0;
-    return isPlayed && block.readUInt16LE(58) === CLEAN && block.readUInt32LE(232) === 0;
-  } finally {
-    await file.close();
-  }
-}
-
 /**
- * Replays the journal of the filesystem in `rootfsPath` without changing that file.
- * @param dir folder to create for the guest; the caller removes it
- * @returns an overlay in `dir` over `rootfsPath` that contains the changes
+ * Replays the journal of the filesystem on a disk without changing the disk's files.
+ * @param input.dir folder to create for the guest; the caller removes it
+ * @returns a disk in `dir` that has the given files below an overlay with the changes
  * @throws Error when the kernel does not mount the filesystem or takes too long; the signal's
  *   reason
  */
 export async function replayJournal(
   deps: ReplayDeps,
-  input: { readonly rootfsPath: string; readonly diskBytes: number; readonly dir: string },
+  input: { readonly disk: Disk; readonly rootfs?: RootfsFile; readonly dir: string },
   signal: AbortSignal,
-): Promise<string> {
-  const { program, chosen, assets, clock } = deps;
-  const { rootfsPath, diskBytes, dir } = input;
+): Promise<Disk> {
+  const { program, chosen, assets, clock, layeredDisks } = deps;
+  const { rootfs, dir } = input;
   await mkdir(dir, { mode: 0o750 });
-  const below = { path: rootfsPath, format: "raw" } as const;
-  const overlay = join(dir, VM_FILES.disk);
-  await writeOverlay(overlay, diskBytes, below);
+  const disk = await createDiskFolder(vmDisk(dir).dir, await layeredDisks.withOverlay(input.disk));
   const init = { path: "init", mode: FILE_TYPE.file | 0o755, content: Buffer.from(SCRIPT) };
   // If the archives contain a file twice, the later one counts.
   const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio([init])]);
@@ -99,8 +85,8 @@ export async function replayJournal(
       isolated: true,
       rules: undefined,
       memory: { path: VM_FILES.memory, share: true },
-      diskPath: VM_FILES.disk,
-      below: [below],
+      disk: toRootDrive(dir, disk),
+      rootfs,
       guestPorts: [],
       start: { boot: { kernel: assets.kernel, initrd: INITRD, tscKhz: chosen.tscKhz } },
     },
@@ -122,7 +108,7 @@ export async function replayJournal(
       await clock.sleep(POLL_MS, { signal });
     }
     await clock.sleep(isPlayed ? 0 : 20);
-    if (isPlayed && !started.process.alive()) return overlay;
+    if (isPlayed && !started.process.alive()) return disk;
     throw new Error(`the filesystem could not be mounted: ${console.tail().slice(-3).join("; ")}`);
   } finally {
     await killMachine(started, clock);
@@ -130,19 +116,24 @@ export async function replayJournal(
   }
 }
 
-/** Replays the journal of the filesystem in `path` in place, unless that is clean. */
+/** Replays the journal of a volume into a new overlay, unless its filesystem is clean. */
 export async function repairImage(
+  disks: LayeredDisks,
   path: string,
   deps: () => Promise<ReplayDeps>,
   signal: AbortSignal,
 ): Promise<void> {
-  if (await isClean(path)) return;
-  const dir = `${path}.replay`;
-  await rm(dir, { recursive: true, force: true });
+  const [volume, dir] = [volumeDisk(path), scratchImage(disks, path)];
   try {
-    const diskBytes = (await stat(path)).size;
-    const input = { rootfsPath: path, diskBytes, dir };
-    await applyOverlay(await replayJournal(await deps(), input, signal), path, diskBytes, {});
+    const played = await disks.read(volume, async (disk) => {
+      if ((await readSuperblock(disks.deps, disk))?.isClean === true) return [];
+      return (await replayJournal(await deps(), { disk, dir }, signal)).files.slice(0, 1);
+    });
+    if (played.length === 0) return;
+    await disks.update(volume, ({ sizeBytes, files }) => ({
+      sizeBytes,
+      files: [...played, ...files],
+    }));
   } finally {
     await rm(dir, { recursive: true, force: true });
   }

@@ -1,11 +1,11 @@
 /** The operations on one VM, over its QMP connection. */
-import { access, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { DamagedFile, type Clock, type GuestTraffic } from "../../../domain/index.ts";
-import { assertWholeOverlay, mergeOverlays } from "../disk/qcow2-merge.ts";
+import type { ProcessId } from "../../host/process-id.ts";
+import { LayeredDisks } from "../disk/layered-disks.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
-import { roundTiming } from "../vm/folders/snapshot-folders.ts";
 import type {
   BootedVm,
   FoundVm,
@@ -16,16 +16,15 @@ import type {
   SaveOptions,
   SaveTimings,
   Vm,
+  VmDrives,
   VmProcess,
   VmStatus,
-  VolumeCapture,
 } from "../vm/hypervisor.ts";
 import { connectAgent, isAgentListening, unblockOutput } from "./agent-channel.ts";
-import { BACKING_FILES, VM_FILES } from "./command.ts";
-import { foldLayer } from "./disk-layer.ts";
+import { VM_FILES } from "./command.ts";
 import type { VmFilter } from "./filter.ts";
-import { ROOTFS_BACKING } from "./format.ts";
 import { freeze } from "./freeze.ts";
+import { LiveDrives } from "./live-drives.ts";
 import {
   addForwards,
   claimForwards,
@@ -39,7 +38,6 @@ import {
 } from "./machine.ts";
 import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
-import { captureVolume, endCapture } from "./volume-capture.ts";
 import { driveName } from "./volume-drives.ts";
 
 /** If the disk is still full, a resumed guest stops again within this time. */
@@ -51,23 +49,35 @@ const STATES: Readonly<Record<string, VmStatus["state"]>> = {
   "io-error": "disk_full",
 };
 
+interface QemuVmDeps {
+  readonly clock: Clock;
+  readonly layeredDisks: LayeredDisks;
+}
+
 export class QemuVm implements Vm {
   dir: string;
   isDiskFull = false;
   readonly closed: AbortSignal;
   protected readonly qmp: Qmp;
   protected readonly clock: Clock;
-  readonly #pid: number;
+  readonly id: ProcessId;
+  readonly drives: VmDrives;
   readonly #filter: VmFilter;
   #isSaving = false;
 
-  constructor({ id, dir }: FoundVm, qmp: Qmp, filter: VmFilter, clock: Clock) {
+  constructor(
+    { id, dir }: FoundVm,
+    qmp: Qmp,
+    filter: VmFilter,
+    { clock, layeredDisks }: QemuVmDeps,
+  ) {
     this.#filter = filter;
     this.dir = dir;
     this.closed = qmp.closed;
     this.qmp = qmp;
     this.clock = clock;
-    this.#pid = id.pid;
+    this.id = id;
+    this.drives = new LiveDrives({ qmp, vm: this, disks: layeredDisks, clock });
     qmp.onEvent(({ event, data }) => {
       if (event === "BLOCK_IO_ERROR" && data["action"] === "stop") this.isDiskFull = true;
     });
@@ -103,6 +113,12 @@ export class QemuVm implements Vm {
     });
   }
 
+  onDiskError(listener: () => void): void {
+    this.qmp.onEvent(({ event, data }) => {
+      if (event === "BLOCK_IO_ERROR" && data["action"] === "report") listener();
+    });
+  }
+
   onShutdown(listener: (isByGuest: boolean) => void): void {
     this.qmp.onEvent(({ event, data }) => {
       if (event === "SHUTDOWN") listener(String(data["reason"]).startsWith("guest"));
@@ -110,50 +126,26 @@ export class QemuVm implements Vm {
   }
 
   async save(options: SaveOptions): Promise<SaveTimings> {
-    const { to, backing, signal, onStep } = options;
-    const { diskBytes } = backing;
+    const { to, signal, onStep } = options;
     // After a restart of the daemon, a save can come before the first connection to the agent.
     await unblockOutput(this.qmp, this.dir);
-    await this.settleDisk();
+
     onStep("saving the pages that the guest has changed");
-    const timings = await freeze({
+    return freeze({
       qmp: this.qmp,
-      pid: this.#pid,
+      pid: this.id.pid,
       vmDir: this.dir,
       digests: options.digests,
-      diskBytes,
       beforePause: async () => {
         await options.beforeSuspend();
         this.#isSaving = true;
+        return this.drives.prepareSwitch(options.disks);
       },
       to,
       clock: this.clock,
       signal,
       staySuspended: options.staySuspended,
     }).finally(() => (this.#isSaving = false));
-    onStep(`the guest was paused for ${roundTiming(timings.pauseMs)} ms; copying its disk`);
-    const layers = [VM_FILES.disk, BACKING_FILES.disk].map((name) => join(this.dir, name));
-    for (const layer of layers) await assertWholeOverlay(layer, diskBytes);
-    await mergeOverlays(layers, join(to, VM_FILES.disk), diskBytes, ROOTFS_BACKING, { signal });
-    return timings;
-  }
-
-  async settleDisk(): Promise<void> {
-    await foldLayer(this.qmp, this.dir, this.clock);
-    if (await this.hasCapture()) await endCapture(this.qmp, this.dir, this.clock);
-  }
-
-  hasCapture = (): Promise<boolean> =>
-    access(join(this.dir, VM_FILES.saved)).then(
-      () => true,
-      () => false,
-    );
-
-  captureVolume = (capture: VolumeCapture): Promise<void> =>
-    captureVolume(this.qmp, this.dir, this.clock, capture);
-
-  async resizeVolume(slot: number, size: number): Promise<void> {
-    await this.qmp.execute("block_resize", { "node-name": driveName(slot), size });
   }
 
   connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir, () => this.#isSaving);
@@ -188,9 +180,9 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
     { dir, process, qmp }: Machine,
     machine: MachineConfig,
     filter: VmFilter,
-    clock: Clock,
+    deps: QemuVmDeps,
   ) {
-    super({ id: process.id, dir }, qmp, filter, clock);
+    super({ id: process.id, dir }, qmp, filter, deps);
     this.process = process;
     this.machine = machine;
     this.driveSerials = machine.volumeDrives.map((_, slot) => driveName(slot));

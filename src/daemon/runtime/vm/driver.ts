@@ -9,6 +9,7 @@ import { endLeftovers } from "./folders/leftovers.ts";
 import { hasSavedMemory, isPaused, requireVmRecord } from "./folders/vm-folder.ts";
 import type { Hypervisor } from "./hypervisor.ts";
 import { forkGuest } from "./operations/fork.ts";
+import { createDriverLayers } from "./operations/layers.ts";
 import { createLiveVolumes } from "./operations/live-volumes.ts";
 import { createVmMoves } from "./operations/moves.ts";
 import { pauseDisk, pauseGuest, pauseSandbox } from "./operations/pause.ts";
@@ -42,6 +43,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     moves: createVmMoves(vms),
     volumes: createLiveVolumes(vms),
     disks: vms.disks,
+    layers: createDriverLayers(vms),
 
     restore: starts.restore,
     tryLoad: (snapshot) => tryLoad(vms, snapshot),

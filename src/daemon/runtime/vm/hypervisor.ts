@@ -1,5 +1,5 @@
 /**
- * What the driver needs from a hypervisor. Disk formats, the network and the agent's channel stay
+ * What the driver needs from a hypervisor. Block devices, the network and the agent's channel stay
  * behind these interfaces; folders, records, locks and crash recovery are the driver's.
  */
 import type { Duplex } from "node:stream";
@@ -19,7 +19,10 @@ import {
   type Log,
   type RuntimeDriver,
   type Random,
+  type SaveSize,
 } from "../../../domain/index.ts";
+import type { DiskLocation } from "../disk/disk-folder.ts";
+import { LayeredDisks } from "../disk/layered-disks.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import type { ProcessId } from "../../host/process-id.ts";
@@ -53,18 +56,13 @@ export interface SnapshotRecord {
 /** The hypervisor's files in the folders of snapshots and VMs. Needs no installed hypervisor. */
 export interface VmFormat {
   readonly driver: RuntimeDriver["name"];
-  /** Files that a restore needs, where the memory is one full file. See `listSnapshotFiles`. */
-  readonly snapshotFiles: readonly string[];
-  /** The writable disk. Has this name in both kinds of folder. */
-  readonly diskFile: string;
-  /** The files of a sandbox's disk above its root filesystem, topmost first. */
-  readonly diskLayers: readonly { readonly name: string; readonly isOptional: boolean }[];
+  /** Files that a restore needs besides the disk, where the memory is one full file. */
+  readonly stateFiles: readonly string[];
   /** The hypervisor's own output. */
   readonly logFile: string;
-  /** Creates a `diskFile` that has no changes to the root filesystem. */
-  createDisk(path: string, diskBytes: number): Promise<void>;
+
   /** @throws DamagedFile when a file of the snapshot in `dir` does not begin as its kind does */
-  assertHeaders(dir: string, record: SnapshotRecord): Promise<void>;
+  assertHeaders(dir: string): Promise<void>;
   /** @throws Error when the files from another host in `dir` do not match their description */
   verifyImport(dir: string, record: SnapshotRecord): Promise<void>;
   /** Finds the name of the CPU model in a snapshot's versions. */
@@ -84,6 +82,7 @@ export interface Hypervisor {
   readonly capabilities: DriverCapabilities;
   readonly format: VmFormat;
   readonly memoryDigests: MemoryDigests;
+  readonly layeredDisks: LayeredDisks;
   probe(): Promise<DriverProbe>;
   versions(): Promise<ComponentVersions>;
   isolation(): HostIsolation;
@@ -135,7 +134,7 @@ export interface Hypervisor {
     signal: AbortSignal,
   ): ReturnType<RuntimeDriver["flattenSnapshot"]>;
   /** Implements `RuntimeDriver.measureSave`. */
-  measureSave(pid: number, dir: string): Promise<number>;
+  measureSave(pid: number, dir: string): Promise<SaveSize>;
   /** Replays the journal of a volume's image, if a guest has left it open. */
   repairVolume(path: string, signal: AbortSignal): Promise<void>;
   /** Ends background work, and waits for it. Leaves VMs running. */
@@ -155,11 +154,8 @@ export interface BootConfig {
   readonly guest: GuestSpec;
   readonly assets: GuestAssets;
   readonly rootfsPath: string;
-  /**
-   * The files of a stopped sandbox's `diskLayers`, which are never changed. With `copy` the VM's
-   * disk gets their content, so that it can be saved; with `read` the VM depends on them.
-   */
-  readonly overlays?: { readonly paths: readonly string[]; readonly mode: "copy" | "read" };
+  /** A disk to begin with. The VM gets links to its files, and does not change their content. */
+  readonly disk?: DiskLocation | undefined;
   readonly diskBytes: number;
   readonly guestPorts: readonly number[];
   /** Size to which the guest can grow. By default it cannot. */
@@ -177,6 +173,8 @@ export type WatchBoot = (dir: string, abort: (reason: AppError) => void) => () =
 export interface RestoreConfig {
   readonly snapshot: DriverSnapshot;
   readonly record: SnapshotRecord;
+  /** The snapshot is the sandbox's own saved state, so all of its disk counts for the sandbox. */
+  readonly isOwnState?: boolean;
   readonly network: NetworkPolicy;
   readonly resources: Pick<GuestSpec, "cpuMillis" | "limits" | "skipsDiskSync">;
   /** Forwarded from free ports of the host. */
@@ -210,8 +208,8 @@ export const DISK_FULL_NOTE = `its guest is paused: ${DISK_FULL}`;
 export interface SaveOptions {
   /** Existing folder for the snapshot's files. */
   readonly to: string;
-  /** Of the snapshot that the VM was started from. Its files are in the VM's folder. */
-  readonly backing: SnapshotRecord;
+  /** The disks that get new overlays at the moment of the save. */
+  readonly disks: readonly WrittenDisk[];
   readonly digests: MemoryDigests;
   /** Leaves the guest suspended once its state is captured. */
   readonly staySuspended: boolean;
@@ -228,11 +226,25 @@ export interface SaveTimings {
   readonly liveMs: number;
 }
 
-export interface VolumeCapture {
-  /** The volume's place among those of the sandbox. */
-  readonly slot: number;
-  readonly to: string;
-  readonly copy: () => Promise<void>;
+/** A disk that a running guest writes to. */
+export interface WrittenDisk extends DiskLocation {
+  /** A volume's place among those of the sandbox. Absent for the sandbox's own disk. */
+  readonly slot?: number;
+}
+
+export interface VmDrives {
+  /**
+   * Adds new overlays to the disks. Call `settle` afterwards, also after a failure.
+   * @returns the function that makes the guest write to them, and flushes the earlier overlays
+   */
+  prepareSwitch(disks: readonly WrittenDisk[]): Promise<() => Promise<unknown>>;
+  /**
+   * Makes the disk's topmost file the one that the guest writes to. The VM then reads the files
+   * that the disk has now, and closes those that were sealed or merged.
+   */
+  settle(disk: WrittenDisk): Promise<void>;
+  /** Tells the guest that the drive has that many bytes now. */
+  resize(disk: WrittenDisk, bytes: number): Promise<void>;
 }
 
 /** A connection to a VM. Methods reject with `driver_unavailable` when it does not respond. */
@@ -253,19 +265,14 @@ export interface Vm {
   onSuspend(listener: () => void): void;
   /** Reports that the process is about to exit, and whether the guest has caused that. */
   onShutdown(listener: (isByGuest: boolean) => void): void;
+  /** Reports that the guest has got an error from one of its drives. */
+  onDiskError(listener: () => void): void;
   /**
-   * Saves memory, devices and disk of a restored guest as of one moment. Call `settleDisk` after
-   * it, also after a failure, unless the VM is killed.
+   * Saves memory and devices of a restored guest, and switches its overlays, as of one moment. Call
+   * `drives.settle` after it, also after a failure, unless the VM is killed.
    */
   save(options: SaveOptions): Promise<SaveTimings>;
-  /** Undoes what `save`, or an interrupted `captureVolume`, has done to the guest's disks. */
-  settleDisk(): Promise<void>;
-  /** As `DriverVolumes.capture`, without the flush. Call `settleDisk` before it. */
-  captureVolume(capture: VolumeCapture): Promise<void>;
-  /** Whether a `captureVolume` has not ended, perhaps that of an earlier daemon. */
-  hasCapture(): Promise<boolean>;
-  /** Tells the guest that the drive of a volume has that many bytes now. */
-  resizeVolume(slot: number, bytes: number): Promise<void>;
+  readonly drives: VmDrives;
   /** Opens a new channel to the guest's agent. */
   connectAgent(): Promise<Duplex>;
   /** Whether a program in the guest has opened the agent's channel. */

@@ -31,7 +31,6 @@ describe("a new sandbox", () => {
     [{ durable: false }, EVERY, {}],
     [{ checkpoint_every_s: 60 }, { durable: false }, EVERY],
     [{ checkpoint_every_s: 0 }, EVERY, { durable: true }],
-    [WRITTEN, EVERY, { durable: true }],
     [{ delete_when: "detached" as const }, EVERY, {}],
   ])("with %j and the defaults %j gets %j", (request, defaults, chosen) => {
     expect(chooseDurability(request, defaults)).toEqual(chosen);
@@ -39,7 +38,6 @@ describe("a new sandbox", () => {
 
   it.each([
     [{ durable: false, checkpoint_every_s: 60 }, /durable is false/],
-    [{ ...WRITTEN, checkpoint_every_s: 60 }, /writes to a volume/],
     [{ durable: true, delete_when: "detached" as const }, /cannot be durable/],
   ])("is refused with %j", (request, why) => {
     expect(() => chooseDurability(request, undefined)).toThrow(why);

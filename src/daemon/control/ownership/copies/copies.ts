@@ -10,18 +10,19 @@ import {
   errorText,
   isNodeHolder,
   needsCheckpoint,
+  needsFlatDisks,
   timestampNow,
   withoutHolder,
   type OwnerClaim,
-  type SandboxExport,
   type SavedMark,
 } from "../../../../domain/index.ts";
-import { CheckpointOffer } from "../../transfer/checkpoint-offer.ts";
-import { describeCheckpoint } from "../moves/describe-checkpoint.ts";
+import { Offer } from "../../transfer/offer.ts";
 import type { MoveSubject } from "../moves/move-rpc.ts";
 import { identify, type Identity } from "../moves/move-subject.ts";
+import { offerCheckpoint, type Captured } from "../moves/offer-checkpoint.ts";
 import type { CopyDeps } from "./deps.ts";
 import {
+  LAYERED,
   digestRows,
   toMark,
   type CheckpointHolder,
@@ -35,16 +36,12 @@ import { imageNames } from "../../volumes/volume-record.ts";
 /** Nodes that are tried for one save besides the wanted number. */
 const MAX_SPARES = 3;
 
-export interface SaveOrder {
-  readonly subject: MoveSubject;
+export interface SaveOrder extends Omit<Captured, "signal"> {
   /** How many other nodes should have it. */
   readonly copies: number;
   /** Nothing will change the subject without a call of `beforeChange`. */
   readonly isCurrent: boolean;
-  /** The driver's files. The caller releases them afterwards. */
-  readonly exported?: SandboxExport | undefined;
-  /** Where to read an image of a volume. Default: the image itself. */
-  readonly imagePath?: (name: string) => string;
+
   /** The space that the files take, which is less than their size if they have holes. */
   readonly diskBytes?: number | undefined;
   /** When the state was captured. Default: now. */
@@ -70,9 +67,14 @@ export class Copies {
   /** Returns the files of a checkpoint that is being saved. */
   findSource = (checkpointId: string): ChunkSource | undefined => this.#sources.get(checkpointId);
 
-  /** Reports whether the latest checkpoint has the subject's rows as they are now. */
-  hasRows = (subject: MoveSubject): boolean =>
-    this.find(identify(subject).record_id)?.rows === digestRows(subject);
+  /**
+   * Reports whether the latest checkpoint has the subject's rows as they are now, and is in a form
+   * that every member can take over.
+   */
+  hasRows(subject: MoveSubject): boolean {
+    const [saved, rows] = [this.find(identify(subject).record_id)?.rows, digestRows(subject)];
+    return saved === rows || (saved === rows + LAYERED && !needsFlatDisks(this.#deps.nodes.all()));
+  }
 
   /** Reports whether a new save would give the checkpoint more holders that last. */
   needsRepair(subject: MoveSubject, copies: number): boolean {
@@ -173,20 +175,20 @@ export class Copies {
     identity: Identity,
     order: SaveOrder & { readonly takenAt: string; readonly signal: AbortSignal },
   ): Promise<SavedMark> {
-    const { owners, random, files, volumes } = this.#deps;
+    const { owners, random, volumes } = this.#deps;
     const { record_id, epoch, label } = identity;
     const { subject, signal } = order;
     const checkpoint_id = random.uuid();
     await owners.update(record_id, (now) => beginSave(now, this.#toClaim(identity), checkpoint_id));
     // A damaged image must not replace its intact copies.
     for (const image of subject.volumes.flatMap(imageNames)) await volumes.assertIntact(image);
-    const source = new CheckpointOffer(files);
-    const checkpoint = await describeCheckpoint(this.#deps, source, order);
+    const { checkpoint, offer: source, release } = await offerCheckpoint(this.#deps, order);
     const saved = { record_id, checkpoint_id, epoch, taken_at: order.takenAt, subject, checkpoint };
     this.#sources.set(checkpoint_id, source);
-    const holders = await this.#distribute(saved, source, order.copies, signal).finally(() =>
-      this.#sources.delete(checkpoint_id),
-    );
+    const holders = await this.#distribute(saved, source, order.copies, signal).finally(() => {
+      this.#sources.delete(checkpoint_id);
+      return release();
+    });
     const mark = toMark(saved, holders, order.isCurrent);
     if (mark.size_bytes !== undefined)
       mark.size_bytes = Math.min(mark.size_bytes, order.diskBytes ?? Infinity);
@@ -198,7 +200,7 @@ export class Copies {
   /** @returns the ids of the holders that have it @throws AppError not_durable if there is none */
   async #distribute(
     saved: SavedCheckpoint,
-    source: ChunkSource,
+    source: Offer,
     copies: number,
     signal: AbortSignal,
   ): Promise<string[]> {
@@ -219,6 +221,7 @@ export class Copies {
         holders.push(holder.id);
         return true;
       } catch (error) {
+        source.noteFailure(error);
         failures.push(`${holder.id}: ${errorText(error)}`);
         return false;
       }

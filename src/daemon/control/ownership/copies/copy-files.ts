@@ -7,16 +7,16 @@
 import { hash } from "node:crypto";
 import { join } from "node:path";
 import {
-  AppError,
   CHUNK_SIZE_BYTES,
-  type CheckpointFile,
+  allEnded,
+  type TransferFile,
   type SandboxFile,
 } from "../../../../domain/index.ts";
-import { CheckpointOffer } from "../../transfer/checkpoint-offer.ts";
-import { allEnded, fetchFile, verifyFile, type FetchedFile } from "../../transfer/fetch-file.ts";
+import { Offer } from "../../transfer/offer.ts";
+import type { Transfer } from "../../transfer/transfer-rpc.ts";
+import { listOwnReplicas } from "../moves/move-subject.ts";
 import type { DurabilityDeps } from "./deps.ts";
-import type { SavedCheckpoint, Transfer } from "./holder.ts";
-import type { ChunkSource } from "../../transfer/transfer-rpc.ts";
+import type { SavedCheckpoint } from "./holder.ts";
 
 /** A checkpoint whose files are all flushed. */
 export interface HeldCopy {
@@ -26,22 +26,22 @@ export interface HeldCopy {
 }
 
 /** The prefix keeps the names of volumes apart from those of the driver's files. */
-const listFiles = ({ checkpoint }: SavedCheckpoint): CheckpointFile[] => [
+const listFiles = ({ checkpoint }: SavedCheckpoint): TransferFile[] => [
   ...checkpoint.files,
   ...checkpoint.volumes.map(toVolumeFile),
 ];
 
-const toVolumeFile = (volume: CheckpointFile): CheckpointFile => ({
+const toVolumeFile = (volume: TransferFile): TransferFile => ({
   ...volume,
   name: `volume ${volume.name}`,
 });
 
 /** Equal files with different names stay apart: after a takeover a guest writes to them. */
-const toFileName = ({ name, digest }: CheckpointFile): string => hash("sha256", name + digest);
+const toFileName = ({ name, digest }: TransferFile): string => hash("sha256", name + digest);
 
 type CopyFileDeps = Pick<
   DurabilityDeps,
-  "bases" | "closing" | "copiesDir" | "files" | "folders" | "log" | "replicas" | "space"
+  "closing" | "content" | "copiesDir" | "files" | "folders" | "receiver" | "replicas"
 >;
 
 export class CopyFiles {
@@ -73,34 +73,41 @@ export class CopyFiles {
     earlier: readonly HeldCopy[],
     transfer: Transfer,
   ): Promise<HeldCopy> {
-    const chunk_bytes: Record<string, number> = {};
-    const fetchOne = async (file: CheckpointFile): Promise<void> => {
-      if (file.is_base === true) return this.#fetchBase(saved, file, earlier, transfer);
-      const { chunkSizeBytes } = (await this.#fetchOwn(file, earlier, transfer)).manifest;
-      if (chunkSizeBytes !== CHUNK_SIZE_BYTES) chunk_bytes[file.digest] = chunkSizeBytes;
+    const { files, receiver } = this.#deps;
+    // `keepOnly` removes what a failure leaves.
+    const wanted = listFiles(saved).map((file) => ({ ...file, path: `${this.#path(file)}.part` }));
+    await allEnded(wanted.map(({ path }) => files.remove(path)));
+    const known = {
+      earlier: earlier.flatMap((copy) => this.list(copy)),
+      replicas: listOwnReplicas(this.#deps, saved.subject),
     };
-    await allEnded(listFiles(saved).map(fetchOne));
+    const received = await receiver.receive(wanted, { ...transfer, ...known });
+    const chunk_bytes: Record<string, number> = {};
+    await allEnded(
+      received.map(async (file) => {
+        const { path: scratch, digest, chunkBytes = CHUNK_SIZE_BYTES } = file;
+        if (chunkBytes !== CHUNK_SIZE_BYTES) chunk_bytes[digest] = chunkBytes;
+        if (scratch !== this.#path(file)) await files.replace(scratch, this.#path(file));
+      }),
+    );
     return { saved, chunk_bytes };
   }
 
-  /** Hashes and serves the files. @throws AppError artifact_corrupt, artifact_source_missing */
-  async open(copy: HeldCopy): Promise<ChunkSource> {
-    const { files, closing } = this.#deps;
-    const wanted = listFiles(copy.saved);
-    const own = wanted.map((file) => ({
-      name: file.name,
+  list = ({ saved, chunk_bytes }: HeldCopy) =>
+    listFiles(saved).map((file) => ({
+      ...file,
       path: this.#path(file),
-      chunkBytes: copy.chunk_bytes[file.digest] ?? CHUNK_SIZE_BYTES,
-      isBase: file.is_base === true,
+      chunkBytes: chunk_bytes[file.digest] ?? CHUNK_SIZE_BYTES,
     }));
-    const offer = new CheckpointOffer(files);
-    const found = await offer.replace(own, [], closing);
-    const damaged = wanted.find(({ digest }, at) => found.files[at]?.digest !== digest);
-    if (damaged === undefined) return offer;
-    throw new AppError(
-      "artifact_corrupt",
-      `the copy of ${damaged.name} in ${this.#dir} is damaged`,
+
+  /** Serves the files. @throws AppError artifact_corrupt, artifact_source_missing */
+  async open(copy: HeldCopy): Promise<Offer> {
+    const offer = new Offer(this.#deps);
+    await offer.add(
+      this.list(copy).map(({ series: _series, ...file }) => file),
+      this.#deps.closing,
     );
+    return offer;
   }
 
   /** Removes the files that none of the checkpoints has. */
@@ -113,64 +120,5 @@ export class CopyFiles {
     }
   }
 
-  #path = (file: CheckpointFile): string => join(this.#dir, toFileName(file));
-
-  async #fetchOwn(
-    file: CheckpointFile,
-    earlier: readonly HeldCopy[],
-    transfer: Transfer,
-  ): Promise<Pick<FetchedFile, "manifest">> {
-    const known = await this.#findEarlier(file, earlier, transfer.signal);
-    if (known?.path === this.#path(file)) return known;
-    const { name, digest, size_bytes: sizeBytes } = file;
-    const wanted = { name, digest, sizeBytes, isChanging: false, keepsEarlier: true };
-    return this.#replace(file, (path) =>
-      fetchFile({ ...this.#deps, ...transfer }, { ...wanted, path }, known),
-    );
-  }
-
-  /** `keepOnly` removes what a failure leaves. @param write creates the file at a temporary path */
-  async #replace<T>(file: CheckpointFile, write: (path: string) => Promise<T>): Promise<T> {
-    const { files } = this.#deps;
-    const scratch = `${this.#path(file)}.part`;
-    await files.remove(scratch);
-    const written = await write(scratch);
-    await files.replace(scratch, this.#path(file));
-    return written;
-  }
-
-  /** Finds the file itself, or else its latest version, and verifies it. */
-  async #findEarlier(
-    file: CheckpointFile,
-    earlier: readonly HeldCopy[],
-    signal: AbortSignal,
-  ): Promise<FetchedFile | undefined> {
-    const all = earlier.flatMap((copy) => listFiles(copy.saved).map((one) => ({ copy, one })));
-    const series = all.filter(({ one }) => one.series !== undefined && one.series === file.series);
-    const found =
-      all.find(({ one }) => one.name === file.name && one.digest === file.digest) ??
-      all.find(({ one }) => one.name === file.name) ??
-      series.sort((a, b) => b.one.size_bytes - a.one.size_bytes)[0];
-    if (found === undefined) return undefined;
-    const path = this.#path(found.one);
-    const chunkBytes = found.copy.chunk_bytes[found.one.digest] ?? CHUNK_SIZE_BYTES;
-    const options = { chunkBytes, isConstant: file.is_base === true, signal };
-    return verifyFile(this.#deps, { ...found.one, path }, options);
-  }
-
-  async #fetchBase(
-    { subject }: SavedCheckpoint,
-    file: CheckpointFile,
-    earlier: readonly HeldCopy[],
-    transfer: Transfer,
-  ): Promise<void> {
-    const { bases, replicas } = this.#deps;
-    const known = await this.#findEarlier(file, earlier, transfer.signal);
-    if (known?.path === this.#path(file)) return;
-    const { template_id = "", snapshot_id = "" } = subject.sandbox?.info ?? {};
-    const own = [snapshot_id, template_id].flatMap((id) => replicas.snapshot(id) ?? []);
-    await this.#replace(file, (path) =>
-      bases.provide({ ...this.#deps, ...transfer }, file, path, own),
-    );
-  }
+  #path = (file: TransferFile): string => join(this.#dir, toFileName(file));
 }

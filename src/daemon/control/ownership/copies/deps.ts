@@ -2,7 +2,6 @@
 import type { Folders } from "../../../../domain/index.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { SideDeps } from "../moves/deps.ts";
-import type { KeptBases } from "../../transfer/kept-bases.ts";
 import type { Quotas } from "../../quotas/quotas.ts";
 import type { WorkQueues } from "../../work/work-queues.ts";
 import type { CopyClient } from "./copy-rpc.ts";
@@ -12,7 +11,7 @@ import type { Outages } from "./outages.ts";
 export interface DurabilityDeps extends Omit<SideDeps, "client" | "inventory"> {
   /** The same objects as the moves have. A takeover is a move without a source. */
   readonly moveDeps: SideDeps;
-  readonly bases: KeptBases;
+
   readonly inventory: Pick<Inventory, "saved" | "updateVolume" | "findSandboxes" | "findVolumes">;
   readonly folders: Pick<Folders, "names">;
   readonly queues: WorkQueues;

@@ -5,6 +5,7 @@ import {
   type EventService,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
+import type { ScrubbedFile } from "../../content/content-scrub.ts";
 import { sandboxRecordId } from "../moves/move-subject.ts";
 import type { RpcHandlers } from "../../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
@@ -21,7 +22,7 @@ import { LostSandboxes } from "./lost-sandboxes.ts";
 import { LostVolumes } from "./lost-volumes.ts";
 import { Outages } from "./outages.ts";
 import { findSubjectProject } from "./own-subjects.ts";
-import { Polls } from "./polls.ts";
+import { Polls } from "../../transfer/polls.ts";
 import { StaleCopies } from "./stale-copies.ts";
 import { takeOverHere } from "./take-over.ts";
 import { Takeovers } from "./takeovers.ts";
@@ -69,6 +70,15 @@ export class Durability {
   /** Call this before the sandboxes are recovered. */
   load = (): Promise<void> => this.#held.load();
 
+  /** Lists the files of the held checkpoints. While its owner is down, a damaged copy stays. */
+  listLeases(): Iterable<ScrubbedFile> {
+    const { inventory, outages, nodes } = this.#deps;
+    return this.#held.listLeases(async (ref) => {
+      if (outages.isUp(inventory.saved.get(ref.record_id)?.node_id ?? ""))
+        await this.copies.forgetHolder(ref, nodes.self);
+    });
+  }
+
   /** Call this when the node knows its sandboxes and volumes. */
   start(): void {
     this.#isStarted = true;
@@ -100,7 +110,7 @@ export class Durability {
     return queue;
   }
 
-  #createHandlers({ compress }: DurabilityDeps): RpcHandlers<typeof copyProtocol.methods> {
+  #createHandlers(deps: DurabilityDeps): RpcHandlers<typeof copyProtocol.methods> {
     const findSource = async (ref: CheckpointRef) =>
       this.copies.findSource(ref.checkpoint_id) ?? this.#started().open(ref);
     return {
@@ -111,7 +121,7 @@ export class Durability {
       verify: (ref) =>
         this.#polls.poll(`verify ${ref.checkpoint_id}`, async () => this.#started().open(ref)),
       open: (ref) => ({ saved: this.#started().get(ref).saved }),
-      ...serveChunks(compress, findSource),
+      ...serveChunks(deps, findSource),
       collect: async ({ record_id }) => {
         await this.#started().run(record_id);
         return {};

@@ -7,18 +7,19 @@ import {
   assertCapability,
   errorText,
   isAppError,
+  needsFlatDisks,
   timestampNow,
   toGuestSpec,
   unsupportedError,
   volumeKey,
   withoutUndefined,
-  writesVolumes,
   hasProcess,
   templateScope,
   whyBoundToNode,
+  type ExportOptions,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
-import { saveBytes } from "../../disk/space.ts";
+import { estimateSave, toSaveSize } from "../../disk/space.ts";
 import type { MoveSubject } from "../moves/move-rpc.ts";
 import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../moves/move-subject.ts";
 import type { Claim } from "../../quotas/claims.ts";
@@ -133,7 +134,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
         mark?.is_current !== staysCurrent(subject) || !this.#copies.hasRows(subject);
       return isOutdated || needsRepair();
     }
-    if (writesVolumes(info)) return false;
+
     const ageMs = clock.now() - Date.parse(mark?.taken_at ?? info.created_at);
     if (ageMs >= (info.checkpoint_every_s ?? Infinity) * 1_000) return true;
     // The files of the earlier checkpoint are gone, so only a new one can replace a lost copy.
@@ -158,24 +159,27 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
 
   /** The caller holds the sandbox's lock until this has resolved. */
   async #begin(id: string, signal: AbortSignal): Promise<{ readonly saved: Promise<unknown> }> {
-    const { driver, sandboxes, clock } = this.#deps;
+    const { driver, sandboxes, nodes, clock } = this.#deps;
     const subject = readSubject(this.#deps, id);
     const { sandbox } = subject;
     if (sandbox === undefined) throw new AppError("internal", `sandbox ${id} has no row`);
     const isRunning = hasProcess(sandbox.info);
-    const bytes = isRunning
-      ? await saveBytes(driver, id, toGuestSpec(sandbox.spec))
-      : await sandboxes.measureDisk(sandbox.info);
+    const isFlat = needsFlatDisks(nodes.all());
+    const { bytes, newBytes } = isRunning
+      ? await estimateSave(driver, id, toGuestSpec(sandbox.spec))
+      : toSaveSize(await sandboxes.measureDisk(sandbox.info));
     const claim = await this.#claim(sandbox.info, bytes);
     const takenAt = timestampNow(clock);
-    const exported = await this.#export(id, isRunning ? bytes : undefined, signal).catch(
-      (error: unknown) => {
-        claim.cancel();
-        throw error;
-      },
-    );
+    const savedBytes = isFlat ? bytes : newBytes;
+    const exported = await this.#export(id, isRunning ? savedBytes : undefined, {
+      isFlat,
+      signal,
+    }).catch((error: unknown) => {
+      claim.cancel();
+      throw error;
+    });
     const diskBytes = isRunning ? undefined : bytes;
-    const order = { subject, exported, takenAt, diskBytes, signal, copies: COPIES };
+    const order = { subject, exported, isFlat, takenAt, diskBytes, signal, copies: COPIES };
     const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
     // From now on the checkpoint counts by the owner record, if it was saved.
     const saved = saving.finally(() => claim.done()).finally(() => exported.release());
@@ -200,11 +204,11 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
   }
 
   /** @param savedBytes the space that a running sandbox needs for its copy; undefined for others */
-  async #export(id: string, savedBytes: number | undefined, signal: AbortSignal) {
+  async #export(id: string, savedBytes: number | undefined, options: ExportOptions) {
     const { driver, space } = this.#deps;
     if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
-    if (savedBytes === undefined) return driver.moves.export(id);
+    if (savedBytes === undefined) return driver.moves.export(id, options);
     const reservation = await space.reserve(savedBytes, "snapshot");
-    return driver.moves.checkpoint(id, { signal }).finally(() => reservation.release());
+    return driver.moves.checkpoint(id, options).finally(() => reservation.release());
   }
 }

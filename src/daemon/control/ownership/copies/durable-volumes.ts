@@ -8,6 +8,7 @@ import {
   assertCapability,
   errorText,
   isSandboxSummary,
+  needsFlatDisks,
   qualifiedName,
   timestampNow,
   toUnreachableVolume,
@@ -15,9 +16,10 @@ import {
   type SandboxInfo,
   type VolumeInfo,
 } from "../../../../domain/index.ts";
+import { withSpace } from "../../disk/space.ts";
 import { identify, identifySandbox, volumeRecordId } from "../moves/move-subject.ts";
 import type { VolumeCopyHooks } from "../../volumes/copy-hooks.ts";
-import { copyImage, withSpace, withWriter } from "../../volumes/volume-changes.ts";
+import { copyImage, withWriter } from "../../volumes/volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "../../volumes/volume-record.ts";
 import { volumeUsers } from "../../volumes/volume-use.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
@@ -108,7 +110,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
       mark?.is_current !== staysCurrent(having, key) ||
       !this.#copies.hasRows(subject) ||
       this.#copies.needsRepair(subject, countOthers(volume));
-    // Copying an image that is in use takes too long to do it in vain.
+    // Each attempt gives a volume that is in use another layer.
     const hasHolder = () =>
       orderHolders(this.#deps, subject).nodeIds.length > 0 ||
       externalHolders().some((one) => one.isUp());
@@ -136,7 +138,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     this.#deps.sandboxes.list().filter((one) => volumeUsers([one], key).length > 0);
 
   async #save(key: string, snapshot?: string): Promise<void> {
-    const { sandboxes, volumes, files, random } = this.#deps;
+    const { sandboxes, volumes, random } = this.#deps;
     const entry = { key };
     this.#saving.add(entry);
     // The next start removes it, if the daemon dies.
@@ -149,7 +151,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
       ).saved;
     } finally {
       this.#saving.delete(entry);
-      await files.remove(scratch);
+      await volumes.images.remove(scratch);
     }
   }
 
@@ -158,14 +160,17 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     const { volumes, clock, space } = this.#deps;
     const isWritten = volumeUsers(this.#findSandboxes(key), key).some((user) => !user.read_only);
     const before = volumes.require(key);
-    let frozen: Pick<SaveOrder, "imagePath" | "takenAt"> = {};
+    let frozen: Pick<SaveOrder, "images" | "takenAt"> = {};
     if (isWritten) {
       const taken = before.snapshots?.find(({ name }) => name === snapshot);
       const path = taken ? volumes.imagePath(snapshotImageName(key, taken.name)) : scratch;
-      const imagePath = (name: string): string => (name === key ? path : volumes.imagePath(name));
-      frozen = { imagePath, takenAt: taken?.created_at ?? timestampNow(clock) };
+
+      frozen = {
+        images: new Map([[volumes.imagePath(key), path]]),
+        takenAt: taken?.created_at ?? timestampNow(clock),
+      };
       const copy = () => copyImage(this.#deps, before, running, scratch);
-      if (taken === undefined) await withSpace(space, await volumes.usedBytes(key), copy);
+      if (taken === undefined) await withSpace(space, await volumes.measureCopy(key), copy);
     }
     // Nothing is awaited from here on, so the volume is still as it was found.
     volumes.assertNotHeld(key);
@@ -173,7 +178,11 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     if (volume !== before) throw new AppError("volume_busy", `volume ${key} has just changed`);
     const isCurrent = !isWritten && staysCurrent(this.#findSandboxes(key), key);
     const order = { subject: toSubject(volume), copies: countOthers(volume), isCurrent };
-    const saved = this.#copies.save({ ...order, ...frozen });
+    const saved = this.#copies.save({
+      ...order,
+      ...frozen,
+      isFlat: needsFlatDisks(this.#deps.nodes.all()),
+    });
     // The caller awaits it only after it has left the lock.
     saved.catch(() => undefined);
     return { saved };

@@ -2,13 +2,21 @@
  * The holder's side: keeps checkpoints of other nodes' subjects, and the templates below them,
  * until a quorum says that they are no longer needed.
  */
-import { AppError, KeyedLock, needsCheckpoint, withoutHolder } from "../../../../domain/index.ts";
+import {
+  AppError,
+  KeyedLock,
+  isSharedContent,
+  needsCheckpoint,
+  parseOwnerRecordId,
+  withoutHolder,
+} from "../../../../domain/index.ts";
+import type { ScrubbedFile } from "../../content/content-scrub.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
 import type { CopyDeps } from "./deps.ts";
-import type { CheckpointRef, SavedCheckpoint, Transfer } from "./holder.ts";
+import type { CheckpointRef, SavedCheckpoint } from "./holder.ts";
 import { toNodeSource } from "./holders.ts";
-import type { ChunkSource } from "../../transfer/transfer-rpc.ts";
+import type { ChunkSource, Transfer } from "../../transfer/transfer-rpc.ts";
 
 const PREFIX = "copies/";
 /** For how long the manifests of a served checkpoint are kept. */
@@ -121,9 +129,22 @@ export class HeldCopies implements WorkKind {
   async keepOnly(recordId: string, kept: readonly HeldCopy[]): Promise<void> {
     await this.#write(recordId, kept);
     await new CopyFiles(this.#deps, recordId).keepOnly(kept);
+    this.#deps.content.noteRelease();
     if (kept.length > 0) return;
     await this.#deps.sandboxes.handOver.releaseCopy(recordId);
     this.#held.delete(recordId);
+  }
+
+  /** @param replace makes the owner save a checkpoint again, of which this copy is damaged */
+  *listLeases(replace: (ref: CheckpointRef) => Promise<void>): Generator<ScrubbedFile> {
+    for (const [recordId, copies] of [...this.#held]) {
+      const owner = `the checkpoint of ${parseOwnerRecordId(recordId)}`;
+      for (const copy of copies) {
+        const onLost = () => replace(copy.saved);
+        for (const file of new CopyFiles(this.#deps, recordId).list(copy))
+          yield { ...file, owner, onLost, isPrivate: !isSharedContent(file) };
+      }
+    }
   }
 
   /** Also lists the records that take this node for a holder: its disk may have been replaced. */

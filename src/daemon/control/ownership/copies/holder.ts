@@ -31,12 +31,6 @@ export const savedCheckpointSchema = checkpointRefSchema.extend({
 });
 export type SavedCheckpoint = z.infer<typeof savedCheckpointSchema>;
 
-export interface Transfer {
-  readonly source: ChunkSource;
-  readonly signal: AbortSignal;
-  readonly onProgress: () => void;
-}
-
 export interface OpenedCheckpoint {
   readonly saved: SavedCheckpoint;
   readonly source: ChunkSource;
@@ -56,6 +50,9 @@ export interface CheckpointHolder {
 export const digestRows = (subject: MoveSubject): string =>
   hash("sha256", JSON.stringify(sortKeys(subject)), "base64url").slice(0, 16);
 
+/** Follows the digest of the rows in the mark of a checkpoint that 0.2.0 cannot read. */
+export const LAYERED = "+layers";
+
 /** Describes the checkpoint for its owner record. */
 export function toMark(
   { checkpoint_id, epoch, taken_at, subject, checkpoint }: SavedCheckpoint,
@@ -67,7 +64,14 @@ export function toMark(
     ? summarizeSandbox(sandbox.info)
     : volumes[0] && summarizeVolume(volumes[0], "");
   if (item === undefined) throw new AppError("wire_invalid", "a checkpoint has no subject");
-  const contents = { item, volumes: volumes.map(volumeKey), rows: digestRows(subject) };
+  const isLayered = [...checkpoint.files, ...checkpoint.volumes].some(
+    ({ series }) => series === "layer",
+  );
+  const contents = {
+    item,
+    volumes: volumes.map(volumeKey),
+    rows: digestRows(subject) + (isLayered ? LAYERED : ""),
+  };
   const own = checkpoint.files.filter(({ is_base }) => is_base !== true);
   const size = sandbox && { size_bytes: own.reduce((sum, { size_bytes }) => sum + size_bytes, 0) };
   return {

@@ -179,7 +179,7 @@ export class StaleCopies implements WorkKind {
   }
 
   async #renameVolume(volume: StoredVolume, epoch: number): Promise<void> {
-    const { volumes, inventory, files } = this.#deps;
+    const { volumes, inventory } = this.#deps;
     const { size_bytes, created_at, created_by, snapshots } = volume;
     const key = qualifiedName(volume.project, toStaleName(volume.name, epoch));
     const kept = { ...splitName(key), size_bytes, created_at, created_by, snapshots };
@@ -189,8 +189,7 @@ export class StaleCopies implements WorkKind {
     }
     const targets = imageNames(kept).map(volumes.imagePath);
     for (const [at, name] of imageNames(volume).entries()) {
-      const to = targets[at] ?? "";
-      if (await files.link(volumes.imagePath(name), to)) await files.flush(to);
+      await volumes.images.link(volumes.imagePath(name), targets[at] ?? "");
     }
     await volumes.accept(kept);
     await inventory.updateVolume(kept, true);

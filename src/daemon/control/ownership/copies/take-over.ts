@@ -8,7 +8,6 @@ import {
   isAppError,
   timestampNow,
   unsupportedError,
-  volumeKey,
   hasProcess,
   baseSnapshotId,
   toSandboxModel,
@@ -17,17 +16,16 @@ import {
   type MoveTicket,
   type OwnerRecord,
 } from "../../../../domain/index.ts";
+import type { Transfer } from "../../transfer/transfer-rpc.ts";
 import { Arrival } from "../moves/arrival.ts";
-import { allEnded } from "../../transfer/fetch-file.ts";
 import { writeRow } from "../moves/move-rows.ts";
 import type { MoveSubject } from "../moves/move-rpc.ts";
 import { afterMove } from "../moves/move-subject.ts";
-import { imageNames } from "../../volumes/volume-record.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
 import type { TakeoverOrder } from "./copy-rpc.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { HeldCopies } from "./held-copies.ts";
-import type { SavedCheckpoint, Transfer } from "./holder.ts";
+import type { SavedCheckpoint } from "./holder.ts";
 import { withAnyHolder } from "./holders.ts";
 
 const overtakenError = (): AppError =>
@@ -140,24 +138,10 @@ async function arrive(
 
 /** Links the copy's files into their places. Nothing changes them before the commit. */
 async function install(deps: CopyDeps, copy: HeldCopy): Promise<void> {
-  const { files, volumes, driver, sandboxes } = deps;
+  const { volumes, driver, sandboxes } = deps;
   const { record_id, subject } = copy.saved;
   const located = new CopyFiles(deps, record_id).locate(copy);
-  // Only these names are reserved, and the checkpoint's names become paths.
-  if (
-    subject.volumes.flatMap(imageNames).join() !== located.images.map(({ name }) => name).join()
-  ) {
-    throw new AppError("wire_invalid", "the checkpoint has images of other volumes");
-  }
-  for (const volume of subject.volumes) await volumes.discard(volumeKey(volume));
-  const linkImage = async ({ name, path }: { name: string; path: string }): Promise<void> => {
-    const to = volumes.imagePath(name);
-    if (!(await files.link(path, to))) {
-      throw new AppError("artifact_source_missing", `the copy of volume ${name} is gone: ${path}`);
-    }
-    await files.flush(to);
-  };
-  await allEnded(located.images.map(linkImage));
+  await volumes.importImages(subject.volumes, located.images);
   if (subject.sandbox === undefined) return;
   if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
   const { info } = subject.sandbox;

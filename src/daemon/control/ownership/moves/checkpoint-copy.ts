@@ -1,104 +1,63 @@
-/** This node's copy of another node's checkpoint. Each update fetches only what has changed. */
+/** The files that a move has brought so far. Each round fetches only what has changed. */
 import { join } from "node:path";
-import type {
-  Checkpoint,
-  CheckpointFile,
-  DriverSnapshot,
-  SandboxFile,
-} from "../../../../domain/index.ts";
-import {
-  allEnded,
-  fetchFile,
-  type FetchedFile,
-  type FetchFileDeps,
-} from "../../transfer/fetch-file.ts";
-import type { KeptBases } from "../../transfer/kept-bases.ts";
+import { allEnded, isSharedContent, type MoveTicket } from "../../../../domain/index.ts";
+import type { ReceivedFile } from "../../transfer/receiver.ts";
+import type { Transfer } from "../../transfer/transfer-rpc.ts";
+import type { MovesDeps } from "./deps.ts";
+import type { Round } from "./move-rpc.ts";
+import { listOwnReplicas } from "./move-subject.ts";
 
-export interface CopyDeps extends FetchFileDeps {
-  readonly bases: KeptBases;
-  /** Folder for the driver's files. */
-  readonly dir: string;
-  readonly imagePath: (volume: string) => string;
-}
+type Part = "files" | "volumes";
 
 export class CheckpointCopy {
-  readonly #deps: CopyDeps;
-  /** The driver's files and the images of volumes, by name. */
-  readonly #files = new Map<string, FetchedFile & Pick<CheckpointFile, "series">>();
-  readonly #volumes = new Map<string, FetchedFile>();
-  /** Paths by digest. */
-  readonly #bases = new Map<string, string>();
+  readonly #deps: MovesDeps;
+  readonly #transfer: Transfer;
+  /** Beside the final places, to which the files are linked. The next start removes leftovers. */
+  readonly #dirs: Record<Part, string>;
+  readonly #received: Record<Part, readonly ReceivedFile[]> = { files: [], volumes: [] };
   #count = 0;
 
-  constructor(deps: CopyDeps) {
+  constructor(deps: MovesDeps, { move_id }: MoveTicket, transfer: Transfer) {
     this.#deps = deps;
+    this.#transfer = transfer;
+    const name = `.incoming-${move_id}`;
+    this.#dirs = { files: join(deps.sandboxesDir, name), volumes: join(deps.volumesDir, name) };
   }
 
-  /**
-   * Flushes nothing.
-   * @param options.isChanging a guest still writes to the volumes
-   * @param options.replicas where a base may be found on this node
-   * @returns the driver's files
-   */
-  async update(
-    { files, volumes }: Checkpoint,
-    options: { readonly isChanging: boolean; readonly replicas: readonly DriverSnapshot[] },
-  ): Promise<Pick<SandboxFile, "name" | "path">[]> {
-    const { isChanging, replicas } = options;
-    this.#follow(files);
-    const own = files.map(async (file) => {
-      const path = await (file.is_base === true ? this.#base(file, replicas) : this.#file(file));
-      return [{ name: file.name, path }];
-    });
-    const images = volumes.map(async ({ name, digest, size_bytes: sizeBytes }) => {
-      const wanted = { name, digest, sizeBytes, path: this.#deps.imagePath(name), isChanging };
-      this.#volumes.set(name, await fetchFile(this.#deps, wanted, this.#volumes.get(name)));
-      return [];
-    });
-    return (await allEnded([...own, ...images])).flat();
+  /** Flushes the files of a preview, so that little is left to flush while the guest waits. */
+  async update({
+    move,
+    subject,
+    checkpoint,
+    is_final,
+  }: Round): Promise<Record<Part, readonly ReceivedFile[]>> {
+    const { receiver, collector, files } = this.#deps;
+    const kept =
+      this.#count > 0 ? [] : receiver.findStored(await collector.listKept(move.record_id));
+    const replicas = listOwnReplicas(this.#deps, subject);
+    const updatePart = async (part: Part): Promise<void> => {
+      const before = this.#received[part];
+      const wanted = checkpoint[part].map((file) => ({
+        ...file,
+        path: join(this.#dirs[part], String(this.#count++)),
+        isChanging: part === "volumes" && !is_final && !isSharedContent(file),
+      }));
+      this.#received[part] = await receiver.receive(wanted, {
+        ...this.#transfer,
+        earlier: [...before, ...kept],
+        replicas,
+      });
+      if (is_final) return;
+      const paths = this.#received[part].map(({ path }) => path);
+      for (const { path } of before) if (!paths.includes(path)) await files.remove(path);
+      await allEnded(paths.map((path) => files.flush(path)));
+    };
+    await allEnded([updatePart("files"), updatePart("volumes")]);
+    return this.#received;
   }
 
-  flushFiles = (): Promise<void> => this.#flush(this.#files);
-  flushVolumes = (): Promise<void> => this.#flush(this.#volumes);
-
-  /** Leaves the images of the volumes, which are in their final places. */
-  remove = (): Promise<void> => this.#deps.files.remove(this.#deps.dir);
-
-  async #flush(fetched: ReadonlyMap<string, FetchedFile>): Promise<void> {
-    await allEnded([...fetched.values()].map(({ path }) => this.#deps.files.flush(path)));
-  }
-
-  /** Lets a new file reuse the chunks of the largest file of its series that is gone. */
-  #follow(files: readonly CheckpointFile[]): void {
-    const left = [...this.#files]
-      .filter(([name]) => !files.some((file) => file.name === name))
-      .sort(([, a], [, b]) => b.manifest.sizeBytes - a.manifest.sizeBytes);
-    for (const [name, earlier] of left) {
-      this.#files.delete(name);
-      const isNext = ({ name, series }: CheckpointFile): boolean =>
-        series !== undefined && series === earlier.series && !this.#files.has(name);
-      const next = files.find(isNext);
-      if (next !== undefined) this.#files.set(next.name, earlier);
-    }
-  }
-
-  #wanted({ name, digest, size_bytes: sizeBytes }: CheckpointFile) {
-    const path = join(this.#deps.dir, String(this.#count++));
-    return { name, digest, sizeBytes, path, isChanging: false };
-  }
-
-  async #file(file: CheckpointFile): Promise<string> {
-    const fetched = await fetchFile(this.#deps, this.#wanted(file), this.#files.get(file.name));
-    this.#files.set(file.name, { ...fetched, series: file.series });
-    return fetched.path;
-  }
-
-  async #base(file: CheckpointFile, replicas: readonly DriverSnapshot[]): Promise<string> {
-    const known = this.#bases.get(file.digest);
-    if (known !== undefined) return known;
-    const { path } = this.#wanted(file);
-    await this.#deps.bases.provide(this.#deps, file, path, replicas);
-    this.#bases.set(file.digest, path);
-    return path;
+  async remove(): Promise<void> {
+    for (const dir of Object.values(this.#dirs)) await this.#deps.files.remove(dir);
+    this.#deps.content.noteRelease();
   }
 }

@@ -1,34 +1,30 @@
 /** What both sides of a move work with. */
-import type {
-  ArtifactRecord,
-  ArtifactStore,
-  CheckpointFiles,
-  NodeLoad,
-  RuntimeDriver,
-} from "../../../../domain/index.ts";
-import type { Compressor } from "../../../../gossip/index.ts";
+import type { ArtifactRecord, NodeLoad, RuntimeDriver } from "../../../../domain/index.ts";
+import { ContentCollector } from "../../content/collector.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import type { Space } from "../../disk/space.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { ReplicasWorker } from "../../replicas/replicas.ts";
 import type { MemoryAdmission } from "../../sandboxes/memory-admission.ts";
 import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
 import type { LocalStarts } from "../../scheduler/local-starts.ts";
+import type { TransferDeps } from "../../transfer/deps.ts";
+import { Receiver } from "../../transfer/receiver.ts";
 import type { Volumes } from "../../volumes/volume-store.ts";
 import type { MoveClient } from "./move-rpc.ts";
 import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
 
 export interface MovesDeps
-  extends Omit<OwnerDeps, "closing">, NodeDeps<"random" | "transport" | "members" | "nodes"> {
+  extends
+    Omit<OwnerDeps, "closing">,
+    TransferDeps,
+    NodeDeps<"random" | "transport" | "members" | "nodes"> {
   readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover" | "measureDisk">;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
-  readonly store: Pick<ArtifactStore, "findDigest" | "isSuspect">;
-  readonly files: CheckpointFiles;
-  readonly compress: Compressor | undefined;
-  readonly space: Pick<Space, "reserve">;
+  readonly receiver: Receiver;
+  readonly collector: Pick<ContentCollector, "keep" | "listKept">;
   readonly memory: Pick<MemoryAdmission, "reserve" | "expectedBytes">;
   readonly starts: Pick<LocalStarts, "admit" | "pending">;
   readonly fetchLoad: (nodeId: string, templateId: string) => Promise<NodeLoad>;
@@ -43,7 +39,7 @@ export interface MovesDeps
     rescue(id: string, signal: AbortSignal): Promise<undefined>;
   };
   readonly sandboxesDir: string;
-  readonly basesDir: string;
+  readonly volumesDir: string;
 }
 
 export interface SideDeps extends MovesDeps, Pick<OwnerDeps, "closing"> {

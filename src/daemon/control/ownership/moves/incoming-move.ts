@@ -2,26 +2,25 @@
  * The target's side of a move. It fetches the source's checkpoints. After the final one it loads
  * the guest, and commits the move only when all that is left is to let the guest run.
  */
-import { join } from "node:path";
 import {
   AppError,
+  allEnded,
+  groupImageFiles,
   isAppError,
   misfit,
   hasProcess,
   baseSnapshotId,
   type Checkpoint,
   type DriverMoves,
-  type SandboxFile,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
 import { toReplicaVersions } from "../../replicas/publish-replica.ts";
 import type { MemoryReservation } from "../../sandboxes/memory-admission.ts";
+import type { ReceivedFile } from "../../transfer/receiver.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
 import { Arrival } from "./arrival.ts";
 import { CheckpointCopy } from "./checkpoint-copy.ts";
 import type { SideDeps } from "./deps.ts";
-import { allEnded } from "../../transfer/fetch-file.ts";
-import type { KeptBases } from "../../transfer/kept-bases.ts";
 import { writeRow } from "./move-rows.ts";
 import type { Round, RoundProgress } from "./move-rpc.ts";
 import { toRemoteSource, withinPoll, POLL_MS } from "../../transfer/transfer-rpc.ts";
@@ -36,7 +35,6 @@ const MAX_UNANSWERED = 4;
 
 export interface IncomingDeps extends SideDeps {
   readonly moves: DriverMoves;
-  readonly bases: KeptBases;
 }
 
 type Outcome = Pick<RoundProgress, "sandbox"> & { readonly runningSince?: number };
@@ -68,11 +66,8 @@ export class IncomingMove {
     const signal = (this.#signal = AbortSignal.any([this.#abort.signal, deps.closing]));
     const { client, compress } = deps;
     const { move_id, from } = move;
-    this.#copy = new CheckpointCopy({
-      ...deps,
+    this.#copy = new CheckpointCopy(deps, move, {
       signal,
-      dir: join(deps.sandboxesDir, `.incoming-${move_id}`),
-      imagePath: deps.volumes.imagePath,
       onProgress: () => this.#progress++,
       source: toRemoteSource(compress, (method, request) =>
         client.call(from, method, { move_id, ...request }, { signal }),
@@ -132,8 +127,8 @@ export class IncomingMove {
   }
 
   async #receive(round: Round): Promise<Outcome> {
-    const { catalog, replicas } = this.#deps;
-    const { move, subject, checkpoint, is_final } = round;
+    const { catalog } = this.#deps;
+    const { move, subject } = round;
     this.#signal.throwIfAborted();
     assertSameVolumes(this.#arrival.row.subject.volumes.flatMap(imageNames), round);
     this.#arrival.row = { move, subject };
@@ -143,11 +138,9 @@ export class IncomingMove {
       // The first row must be durable before there are files that only it explains.
       if (this.#prepared === "") await written;
       await this.#prepare(round);
-      const { template_id = "", snapshot_id = "" } = subject.sandbox?.info ?? {};
-      const own = [snapshot_id, template_id].flatMap((id) => replicas.snapshot(id) ?? []);
-      const files = await this.#copy.update(checkpoint, { isChanging: !is_final, replicas: own });
-      if (is_final) return await this.#takeOver(round, files, written);
-      await allEnded([this.#copy.flushFiles(), this.#copy.flushVolumes(), written]);
+      const received = await this.#copy.update(round);
+      if (round.is_final) return await this.#takeOver(round, received, written);
+      await written;
       return {};
     } finally {
       // A late write would bring back the row of a move that has ended.
@@ -199,15 +192,18 @@ export class IncomingMove {
   }
 
   async #takeOver(
-    { move, subject: { sandbox } }: Round,
-    files: readonly Pick<SandboxFile, "name" | "path">[],
+    { move, subject: { sandbox, volumes } }: Round,
+    received: Record<"files" | "volumes", readonly ReceivedFile[]>,
     written: Promise<void>,
   ): Promise<Outcome> {
     const { moves, owners, sandboxes, clock } = this.#deps;
     const id = sandbox?.info.sandbox_id;
     this.#arrival.closeGate();
-    if (id !== undefined) await moves.import(id, files);
-    const flushes = [written, this.#copy.flushVolumes(), ...(id ? [moves.flush(id)] : [])];
+    await allEnded([
+      this.#deps.volumes.importImages(volumes, received.volumes),
+      ...(id ? [moves.import(id, received.files)] : []),
+    ]);
+    const flushes = [written, ...(id ? [moves.flush(id)] : [])];
     const durable = allEnded(flushes);
     durable.catch(() => undefined);
     const commit = async (): Promise<void> => {
@@ -235,7 +231,10 @@ export class IncomingMove {
  * The names were reserved, and the checkpoint's names become paths. @throws AppError wire_invalid
  */
 function assertSameVolumes(reserved: readonly string[], { subject, checkpoint }: Round): void {
-  const lists = [subject.volumes.flatMap(imageNames), checkpoint.volumes.map(({ name }) => name)];
+  const lists = [
+    subject.volumes.flatMap(imageNames),
+    [...groupImageFiles(checkpoint.volumes).keys()],
+  ];
   if (lists.every((names) => names.join() === reserved.join())) return;
   throw new AppError("wire_invalid", "a round of a move names other volumes");
 }

@@ -4,6 +4,7 @@ import {
   ownerRecordId,
   qualifiedName,
   volumeKey,
+  type DriverSnapshot,
   type MoveTicket,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
@@ -77,4 +78,13 @@ export function afterMove({ sandbox, volumes }: MoveSubject, move: MoveTicket): 
     sandbox: sandbox && { ...sandbox, info: { ...sandbox.info, ...changes } },
     volumes: volumes.map((one) => ({ ...one, move_count: (one.move_count ?? 0) + 1 })),
   };
+}
+
+/** Lists this node's snapshots that the subject's sandbox may have begun with. */
+export function listOwnReplicas(
+  { replicas }: Pick<MovesDeps, "replicas">,
+  { sandbox }: MoveSubject,
+): DriverSnapshot[] {
+  const { template_id = "", snapshot_id = "" } = sandbox?.info ?? {};
+  return [snapshot_id, template_id].flatMap((id) => replicas.snapshot(id) ?? []);
 }

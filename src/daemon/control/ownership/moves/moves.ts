@@ -20,7 +20,6 @@ import { Departure } from "./departure.ts";
 import type { MovesDeps, SideDeps } from "./deps.ts";
 import { Evacuator } from "./evacuation.ts";
 import { IncomingMove } from "./incoming-move.ts";
-import { KeptBases } from "../../transfer/kept-bases.ts";
 import { readRows, type MoveRow } from "./move-rows.ts";
 import { moveProtocol, type MoveSubject, type Round } from "./move-rpc.ts";
 import {
@@ -44,7 +43,7 @@ export class Moves {
   readonly #outgoing = new Set<OutgoingMove>();
   /** By move id. */
   readonly #incoming = new Map<string, IncomingMove>();
-  readonly #bases: KeptBases;
+
   readonly #evacuator: Evacuator;
   #isStarted = false;
 
@@ -67,7 +66,7 @@ export class Moves {
         is_active: [...this.#outgoing].some(({ move }) => move?.move_id === move_id),
       }),
       ...serveChunks<{ move_id: string }>(
-        given.compress,
+        given,
         ({ move_id }) => this.#findOutgoing(move_id).offer,
         ({ move_id }, bytes) => (this.#findOutgoing(move_id).sentBytes += bytes),
       ),
@@ -81,7 +80,7 @@ export class Moves {
       owners: new OwnerRecords({ ...given, closing }),
       background: (work) => this.#background(work),
     };
-    this.#bases = new KeptBases({ ...given, dir: given.basesDir });
+
     this.#evacuator = new Evacuator({
       isDrained: () => members.isDrained(nodes.self),
       pending: () => given.starts.pending,
@@ -146,20 +145,19 @@ export class Moves {
   }
 
   /** What a takeover shares with moves, so that neither begins while the other is unsettled. */
-  get shared() {
-    return { moveDeps: this.#deps, bases: this.#bases };
+  get shared(): SideDeps {
+    return this.#deps;
   }
 
   evacuation = (): Evacuation | undefined => this.#evacuator.status();
 
   /** Call this regularly. */
   async sweep(): Promise<void> {
-    const { owners, sandboxes, volumes, driver } = this.#deps;
+    const { owners, sandboxes, volumes } = this.#deps;
     await owners.sweep(
       () =>
         new Set([...sandboxes.list().map(sandboxRecordId), ...volumes.list().map(volumeRecordId)]),
     );
-    if (driver.capabilities.move) await this.#bases.sweep();
   }
 
   /** Interrupts all moves. The next daemon settles those that have a row. */
@@ -210,7 +208,7 @@ export class Moves {
     if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
     // This node has restarted since the first round, and has removed what had come.
     if (round.is_final) throw new AppError("move_failed", `${nodes.self} has given up the move`);
-    const deps = { ...this.#deps, moves: driver.moves, bases: this.#bases };
+    const deps = { ...this.#deps, moves: driver.moves };
     return new Promise<Awaited<ReturnType<IncomingMove["poll"]>>>((resolve, reject) => {
       const work = async (): Promise<void> => {
         const incoming = new IncomingMove(deps, round);

@@ -7,6 +7,7 @@ import {
   AppError,
   errorText,
   isAppError,
+  needsFlatDisks,
   noTargetError,
   sandboxKeys,
   toErrorCode,
@@ -16,16 +17,16 @@ import {
   type MoveTicket,
   type SandboxExport,
 } from "../../../../domain/index.ts";
+import { Offer } from "../../transfer/offer.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
-import { CheckpointOffer } from "../../transfer/checkpoint-offer.ts";
 import { filterNodes, orderNodes, type MoveOrder } from "./choose-target.ts";
 import { Departure } from "./departure.ts";
 import type { SideDeps } from "./deps.ts";
-import { describeCheckpoint } from "./describe-checkpoint.ts";
 import { writeRow } from "./move-rows.ts";
 import type { MoveSubject, Round, RoundProgress } from "./move-rpc.ts";
 import { afterMove, identify } from "./move-subject.ts";
 import { pollUntilDone } from "../../transfer/transfer-rpc.ts";
+import { offerCheckpoint, type OfferedCheckpoint } from "./offer-checkpoint.ts";
 
 /** Rounds while the guest runs. Another one follows if a round has taken long to send. */
 const MAX_PREVIEWS = 3;
@@ -42,7 +43,6 @@ export interface MoveResult extends MoveReport {
 }
 
 export class OutgoingMove {
-  readonly offer: CheckpointOffer;
   /** Bytes of all responses with chunks so far. */
   sentBytes = 0;
   /** The attempt with the current target. */
@@ -53,6 +53,8 @@ export class OutgoingMove {
   readonly #began: number;
   #round = 0;
   #exported: SandboxExport | undefined;
+  #offered: OfferedCheckpoint | undefined;
+  readonly #isFlat: boolean;
 
   /** @param read describes the subject as it is now, or throws if it cannot move */
   constructor(deps: SideDeps, read: () => MoveSubject) {
@@ -60,7 +62,18 @@ export class OutgoingMove {
     this.#read = read;
     this.#first = read();
     this.#began = deps.clock.monotonic();
-    this.offer = new CheckpointOffer(deps.files);
+    this.#isFlat = needsFlatDisks(deps.nodes.all());
+  }
+
+  /** Serves the files of the latest round. */
+  get offer(): Offer {
+    return this.#offered?.offer ?? new Offer(this.#deps);
+  }
+
+  async #release(): Promise<void> {
+    const held = [this.#offered, this.#exported];
+    this.#offered = this.#exported = undefined;
+    for (const one of held) await one?.release();
   }
 
   async run(order: MoveOrder): Promise<MoveResult> {
@@ -78,7 +91,7 @@ export class OutgoingMove {
       if (to && move_id) client.call(to, "cancel", { move_id }).catch(() => undefined);
       throw error;
     } finally {
-      await this.#exported?.release();
+      await this.#release();
     }
   }
 
@@ -155,17 +168,23 @@ export class OutgoingMove {
 
   async #export({ sandbox }: MoveSubject, isRunning: boolean): Promise<void> {
     const { driver, closing: signal } = this.#deps;
-    await this.#exported?.release();
-    this.#exported = undefined;
+    await this.#release();
     if (sandbox === undefined) return;
     const { sandbox_id: id } = sandbox.info;
     const { moves } = driver;
-    this.#exported = await (isRunning ? moves?.preview(id, { signal }) : moves?.export(id));
+    const options = { isFlat: this.#isFlat, signal };
+    this.#exported = await (isRunning ? moves?.preview(id, options) : moves?.export(id, options));
   }
 
-  #describe(subject: MoveSubject): Promise<Checkpoint> {
-    const captured = { subject, exported: this.#exported, signal: this.#deps.closing };
-    return describeCheckpoint(this.#deps, this.offer, captured);
+  async #describe(subject: MoveSubject): Promise<Checkpoint> {
+    const captured = {
+      subject,
+      exported: this.#exported,
+      isFlat: this.#isFlat,
+      signal: this.#deps.closing,
+    };
+    this.#offered = await offerCheckpoint(this.#deps, captured);
+    return this.#offered.checkpoint;
   }
 
   /** Resolves when the target has the checkpoint, and after the final round also the subject. */
@@ -175,15 +194,17 @@ export class OutgoingMove {
     const maxMs = is_final ? STALLED_MS.final : STALLED_MS.preview;
     const stalled = (text: string) => new AppError("move_failed", `${move.to} has made ${text}`);
     const poll = () => client.call(move.to, "round", round, { signal });
-    return pollUntilDone(clock, poll, maxMs, stalled);
+    return pollUntilDone(clock, poll, maxMs, stalled).catch((error: unknown) => {
+      this.offer.noteFailure(error);
+      throw error;
+    });
   }
 
   async #switch(move: MoveTicket): Promise<MoveResult> {
     const { sandboxes, catalog, closing } = this.#deps;
     const { sandbox } = this.#first;
     // Removing the preview is no work for the time in which the guest stands still.
-    await this.#exported?.release();
-    this.#exported = undefined;
+    await this.#release();
     // Requests are not held back while an earlier operation, such as a checkpoint, has the lock.
     await this.#locked(() => Promise.resolve());
     const gate = sandboxes.gate.close(sandbox === undefined ? [] : sandboxKeys(sandbox.info));
@@ -229,6 +250,9 @@ export class OutgoingMove {
     const offered = { subject, checkpoint: await this.#describe(subject), memory_bytes: 0 };
     departure.mayBeCommitted = true;
     const { sandbox: info, running_ms } = await this.#send(move, offered, true);
+    const { files, volumes } = offered.checkpoint;
+    // Only shortens a move back, so requests for the sandbox do not wait for it.
+    this.#deps.collector.keep(move, [...files, ...volumes]).catch(() => undefined);
     const moved = afterMove(subject, move);
     const arrived = sandbox && info ? { ...moved, sandbox: { ...sandbox, info } } : moved;
     return this.#report(move, arrived, departure, running_ms);

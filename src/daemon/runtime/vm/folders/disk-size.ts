@@ -2,10 +2,17 @@
 import { statSync, type Stats } from "node:fs";
 import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";
+import type { ContentStore } from "../../../../domain/index.ts";
+import {
+  DISK_INDEX,
+  isLayer,
+  readDisk,
+  type DiskEntry,
+  type DiskLocation,
+} from "../../disk/disk-folder.ts";
 import { isPackName } from "../../memory/saved-memory.ts";
-import type { VmFormat } from "../hypervisor.ts";
 import { OWN_ORIGIN } from "./earlier-releases.ts";
-import { backingFile, PAUSED } from "./vm-folder.ts";
+import { DISK_FOLDER, FLAT_DISK, backingFile, PAUSED, vmDisk } from "./vm-folder.ts";
 
 const BLOCK_BYTES = 512;
 const BACKING_PREFIX = backingFile("");
@@ -34,17 +41,35 @@ const isPackBelow = (prefix: string, name: string): boolean =>
 
 export interface DiskSize {
   readonly bytes: number;
-  /** The size includes a part of files that other sandboxes have too. */
-  readonly hasShares: boolean;
+  /** One of the files of which the size includes a part, because other sandboxes have them too. */
+  readonly sharedPath?: string | undefined;
+}
+
+/** Without its index, all files of a disk count. */
+function tryReadDisk(location: DiskLocation): readonly DiskEntry[] {
+  try {
+    return readDisk(location).files;
+  } catch {
+    return [];
+  }
 }
 
 /**
  * Links to the files of a template or snapshot take no space of their own. Forks divide the state
- * that they were started from. The packs of a paused sandbox count in full, because those who share
- * them now may go at any time.
+ * that they were started from. What a sandbox has written or saved counts in full, because those
+ * who share it now may go at any time.
  */
-export async function measureFolder(format: VmFormat, vmDir: string): Promise<DiskSize> {
+export async function measureFolder(
+  content: Pick<ContentStore, "countLeases">,
+  vmDir: string,
+): Promise<DiskSize> {
   const files = await listFiles(vmDir);
+  const inherited = [
+    backingFile(FLAT_DISK),
+    ...tryReadDisk(vmDisk(vmDir)).flatMap(({ name, isInherited }) =>
+      isInherited === true ? join(DISK_FOLDER, name) : [],
+    ),
+  ];
   const hasOwnOrigin = files.some(({ name }) => name === OWN_ORIGIN);
   const inodes = new Map<number, { readonly stats: Stats; readonly names: string[] }>();
   for (const { name, stats } of files) {
@@ -53,18 +78,21 @@ export async function measureFolder(format: VmFormat, vmDir: string): Promise<Di
     inodes.set(stats.ino, inode);
   }
   const isOwnState = (name: string): boolean =>
-    hasOwnOrigin && (name === backingFile(format.diskFile) || isPackBelow(BACKING_PREFIX, name));
-  let [bytes, hasShares] = [0, false];
+    hasOwnOrigin && (inherited.includes(name) || isPackBelow(BACKING_PREFIX, name));
+  const countsInFull = (name: string): boolean =>
+    isPackBelow(`${PAUSED}/`, name) ||
+    (name.split("/").includes(DISK_FOLDER) && !inherited.includes(name));
+  let bytes = 0;
+  let largest = { size: 0, path: undefined as string | undefined };
   for (const { stats, names } of inodes.values()) {
-    const size = stats.blocks * BLOCK_BYTES;
-    if (stats.nlink <= names.length || names.some((name) => isPackBelow(`${PAUSED}/`, name))) {
-      bytes += size;
-    } else if (names.some(isOwnState)) {
-      bytes += Math.round((size * names.length) / stats.nlink);
-      hasShares = true;
+    const [size, leases] = [stats.blocks * BLOCK_BYTES, content.countLeases(stats)];
+    if (leases <= names.length || names.some(countsInFull)) bytes += size;
+    else if (names.some(isOwnState)) {
+      bytes += Math.round((size * names.length) / leases);
+      if (size > largest.size) largest = { size, path: join(vmDir, names[0] ?? "") };
     }
   }
-  return { bytes, hasShares };
+  return { bytes, sharedPath: largest.path };
 }
 
 /** Synchronous, because that costs a tenth, and the inodes of open files are always cached. */
@@ -77,13 +105,38 @@ function statOpenFile(path: string): Stats | undefined {
 }
 
 /** Sums up the space of files that a VM has open. A missing file takes none. */
-export const measureOpenFiles = (paths: readonly string[]): number =>
-  paths.reduce((sum, path) => sum + (statOpenFile(path)?.blocks ?? 0) * BLOCK_BYTES, 0);
+const measureOpenFiles = (files: readonly DiskEntry[]): number =>
+  files.reduce((sum, { path }) => sum + (statOpenFile(path)?.blocks ?? 0) * BLOCK_BYTES, 0);
 
-/** Lists the files to which a VM writes its guest's disk. */
-export const listWritableFiles = ({ diskLayers }: VmFormat, vmDir: string): string[] =>
-  diskLayers.flatMap(({ name }) => (name.startsWith(BACKING_PREFIX) ? [] : join(vmDir, name)));
+export const countSharers = ({ sharedPath }: DiskSize): number =>
+  sharedPath === undefined ? 0 : (statOpenFile(sharedPath)?.nlink ?? 0);
 
-/** Counts the folders that share the state from which the VM was started. */
-export const countSharers = (format: VmFormat, vmDir: string): number =>
-  statOpenFile(join(vmDir, backingFile(format.diskFile)))?.nlink ?? 0;
+/** Measures a disk that a guest writes to, and reads its index only when that has changed. */
+export class WrittenDiskSize {
+  readonly #location: DiskLocation;
+  readonly #initialBytes: number;
+  #known: { version: string; layerBytes: number; others: readonly DiskEntry[] } | undefined;
+
+  /** @param isNew the topmost file was empty at the start of the VM; otherwise it counts from now */
+  constructor(location: DiskLocation, isNew = false) {
+    this.#location = location;
+    this.#initialBytes = measureOpenFiles(tryReadDisk(location).slice(Number(isNew)));
+  }
+
+  measureGrowth(): number {
+    const index = statOpenFile(join(this.#location.dir, DISK_INDEX));
+    const version = [index?.ino, index?.size, index?.ctimeMs].join();
+    if (this.#known?.version !== version) {
+      const files = tryReadDisk(this.#location);
+      // The guest goes on writing to the known files when the index is damaged.
+      if (files.length > 0)
+        this.#known = {
+          version,
+          layerBytes: measureOpenFiles(files.filter(isLayer)),
+          others: files.filter((file) => !isLayer(file)),
+        };
+    }
+    const { layerBytes = 0, others = [] } = this.#known ?? {};
+    return layerBytes + measureOpenFiles(others) - this.#initialBytes;
+  }
+}

@@ -4,6 +4,7 @@
  */
 import { rm } from "node:fs/promises";
 import { join, relative, sep } from "node:path";
+import { CONTENT_FOLDER } from "../../../../domain/index.ts";
 import type { VmDeps } from "../hypervisor.ts";
 import { endProcess } from "../../../host/process-id.ts";
 import { foldersIn, isLeftover } from "./sandbox-folders.ts";
@@ -37,7 +38,7 @@ export async function endLeftovers(deps: LeftoverDeps): Promise<readonly number[
   }
   for (const name of await foldersIn(sandboxesDir)) {
     const dir = join(sandboxesDir, name);
-    if (sandboxes.has(name) || isOwnFolder(dir)) continue;
+    if (name === CONTENT_FOLDER || sandboxes.has(name) || isOwnFolder(dir)) continue;
     if (!(await isLeftover(dir, hypervisor.format.driver))) continue;
     await rm(dir, { recursive: true, force: true });
   }

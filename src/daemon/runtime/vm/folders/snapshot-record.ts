@@ -3,9 +3,19 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import type { DriverSnapshot } from "../../../../domain/index.ts";
+import { replaceFile } from "../../../../storage/durable.ts";
+import { keepOwner } from "../../../host/effects/file-copy.ts";
+import { DISK_INDEX, listLayers, measureFiles, readDisk } from "../../disk/disk-folder.ts";
+import { flattenInPlace } from "../../disk/disk-transfer.ts";
+import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
-import { MEMORY_FILES, memoryFiles, readSavedMemory } from "../../memory/saved-memory.ts";
-import { assertSizes, readRecord, rootfsFrom } from "./data-paths.ts";
+import {
+  MEMORY_FILES,
+  listMemoryContent,
+  memoryFiles,
+  readSavedMemory,
+} from "../../memory/saved-memory.ts";
+import { assertSizes, readRecord, rootfsFrom, type ExpectedFile } from "./data-paths.ts";
 import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import {
   completeFolder,
@@ -14,12 +24,12 @@ import {
   publishFolder,
   SNAPSHOT_RECORD,
 } from "./snapshot-folders.ts";
-import { PAUSED } from "./vm-folder.ts";
-import type { SnapshotRecord, VmFormat } from "../hypervisor.ts";
+import { DISK_FOLDER, FLAT_DISK, PAUSED, snapshotDisk } from "./vm-folder.ts";
+import type { Hypervisor, SnapshotRecord, VmFormat } from "../hypervisor.ts";
 
 const recordSchema = z.object({
-  /** 2 with a memory layer, 1 with one full file. */
-  format: z.literal([1, 2]),
+  /** 3 with a layered disk. With a flat disk: 2 with a memory layer, 1 with one full file. */
+  format: z.literal([1, 2, 3]),
   /** Digest of the base below the memory layer. */
   memory_base: z.string().exactOptional(),
   memory_mib: z.number(),
@@ -38,14 +48,15 @@ const recordSchema = z.object({
 });
 
 type Stored = z.infer<typeof recordSchema>;
+type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
 
 /**
- * Lists the files that a restore needs from the snapshot in `dir`.
+ * Lists the files that a restore needs from the snapshot in `dir` besides its disk.
  * @throws Error when the index of its memory layer is damaged
  */
-export async function listSnapshotFiles({ snapshotFiles }: VmFormat, dir: string) {
+export async function listStateFiles({ stateFiles }: VmFormat, dir: string) {
   const memory = await readSavedMemory(dir);
-  const names = snapshotFiles.flatMap((name) =>
+  const names = stateFiles.flatMap((name) =>
     name === MEMORY_FILES.full ? memoryFiles(memory) : name,
   );
   return { names, memory };
@@ -56,23 +67,30 @@ export async function listSnapshotFiles({ snapshotFiles }: VmFormat, dir: string
  * @returns the disk space used, in bytes, not counting holes or a base that others have too
  */
 export async function completeSnapshot(
-  format: VmFormat,
+  { format, layeredDisks }: Owner,
   dir: string,
   { machine, diskBytes, rootfsPath, awaitsImage }: SnapshotRecord,
 ): Promise<number> {
-  const { names, memory } = await listSnapshotFiles(format, dir);
+  const { names, memory } = await listStateFiles(format, dir);
   const { layer } = memory;
-  let bytes = 0;
-  await completeFolder(dir, names, SNAPSHOT_RECORD, async () => {
+  const { content } = layeredDisks.deps;
+  const disk = readDisk(snapshotDisk(dir));
+  let bytes = measureFiles(disk.files);
+  const diskFiles = [...disk.files.map(({ name }) => name), DISK_INDEX, "."].map((name) =>
+    join(DISK_FOLDER, name),
+  );
+  await completeFolder(dir, [...names, ...diskFiles], SNAPSHOT_RECORD, async () => {
     const sizes: Record<string, number> = {};
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
       // With two links, only the sandbox shares the base: it has booted by itself.
-      if (name !== MEMORY_FILES.base || found.nlink <= 2) bytes += found.blocks * 512;
+      if (name !== MEMORY_FILES.base || content.countLeases(found) <= 2)
+        bytes += found.blocks * 512;
     }
     return {
-      ...(layer === undefined ? { format: 1 } : { format: 2, memory_base: layer.baseDigest }),
+      format: 3,
+      ...(layer && { memory_base: layer.baseDigest }),
       memory_mib: machine.memoryMib,
       cpus: machine.cpus,
       cpu: machine.cpu,
@@ -86,6 +104,9 @@ export async function completeSnapshot(
       sizes,
     } satisfies Stored;
   });
+  await Promise.all(
+    [...listLayers(disk), ...listMemoryContent(memory)].map((file) => content.add(file)),
+  );
   return bytes;
 }
 
@@ -95,12 +116,12 @@ export async function completeSnapshot(
  * @returns the disk space used, in bytes
  */
 export async function publishSnapshot(
-  format: VmFormat,
+  owner: Owner,
   workDir: string,
   dir: string,
   record: SnapshotRecord,
 ): Promise<number> {
-  const bytes = await completeSnapshot(format, workDir, record);
+  const bytes = await completeSnapshot(owner, workDir, record);
   await publishFolder(workDir, dir);
   return bytes;
 }
@@ -128,7 +149,7 @@ function fromStored(record: Stored): SnapshotRecord {
 /** @throws AppError snapshot_not_found when a file is missing or has changed its size */
 export async function readCompleteSnapshot(
   format: VmFormat,
-  snapshot: DriverSnapshot,
+  snapshot: Pick<DriverSnapshot, "dir" | "templateId" | "snapshotId">,
 ): Promise<SnapshotRecord> {
   return readIntactSnapshot(format, snapshot.dir).catch((cause: unknown) => {
     throw incompleteSnapshot(snapshot, cause);
@@ -140,11 +161,35 @@ const parse = async (dir: string, mayBlock = false) => {
   return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 };
 
-const listExpected = ({ snapshotFiles }: VmFormat, dir: string, { format, sizes }: Stored) =>
-  (format === 1 ? snapshotFiles : Object.keys(sizes)).map((name) => ({
-    path: join(dir, name),
-    bytes: sizes[name],
-  }));
+function listExpected(
+  { stateFiles }: VmFormat,
+  dir: string,
+  { format, sizes }: Stored,
+): ExpectedFile[] {
+  const names = format === 1 ? [...stateFiles, FLAT_DISK] : Object.keys(sizes);
+  const disk = format === 3 ? readDisk(snapshotDisk(dir)).files : [];
+  return [
+    ...names.map((name) => ({ path: join(dir, name), bytes: sizes[name] })),
+    ...disk.flatMap(({ path, bytes }) => (bytes === undefined ? [] : { path, bytes })),
+  ];
+}
+
+/** Gives a snapshot or a paused state the form that 0.2.0 reads. May be repeated. */
+export function flattenSnapshotFolder(
+  disks: LayeredDisks,
+  dir: string,
+  signal?: AbortSignal,
+): Promise<void> {
+  const path = join(dir, SNAPSHOT_RECORD);
+  const beforeRemoval = async () => {
+    const record = await readRecord(path, recordSchema);
+    const sizes = { ...record.sizes, [FLAT_DISK]: (await stat(join(dir, FLAT_DISK))).size };
+    const flat: Stored = { ...record, format: record.memory_base === undefined ? 1 : 2, sizes };
+    await replaceFile(path, `${JSON.stringify(flat)}\n`, { mode: 0o640, flush: "file-and-folder" });
+    await keepOwner(dir, path);
+  };
+  return flattenInPlace(disks, snapshotDisk(dir), { signal, beforeRemoval });
+}
 
 /** @throws DamagedFile when a file or the root filesystem is missing or has changed its size */
 export async function readIntactSnapshot(

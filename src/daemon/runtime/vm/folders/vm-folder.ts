@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { z } from "zod";
 import type { Clock, ComponentVersions, DriverSandbox } from "../../../../domain/index.ts";
 import { replaceFile } from "../../../../storage/durable.ts";
+import { flushDisk, type DiskLocation } from "../../disk/disk-folder.ts";
 import type { Hypervisor, MachineConfig, SnapshotRecord, VmFormat } from "../hypervisor.ts";
 import { bootMark, endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import { readRecord, rootfsFrom } from "./data-paths.ts";
@@ -25,6 +26,29 @@ export const PAUSED_DISK = "paused-disk";
 
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
+export const DISK_FOLDER = "disk";
+/** The one file of a snapshot's disk in bundles, backups and earlier releases. */
+export const FLAT_DISK = "disk.qcow2";
+
+export const snapshotDisk = (dir: string): DiskLocation => ({
+  dir: join(dir, DISK_FOLDER),
+  flatFiles: [{ path: join(dir, FLAT_DISK), kind: "qcow2" }],
+});
+
+export const vmDisk = (dir: string): DiskLocation => ({
+  dir: join(dir, DISK_FOLDER),
+  flatFiles: [
+    // Left by a VM that ended during a snapshot.
+    { path: join(dir, "layer.qcow2"), kind: "qcow2", isOptional: true },
+    { path: join(dir, FLAT_DISK), kind: "qcow2" },
+    { path: join(dir, backingFile(FLAT_DISK)), kind: "qcow2" },
+  ],
+});
+
+/** Finds the disk of a sandbox in any state. */
+export const findSandboxDisk = async (dir: string): Promise<DiskLocation> =>
+  (await hasSavedMemory(dir)) ? snapshotDisk(join(dir, PAUSED)) : vmDisk(dir);
+
 export const isCommandLog = (name: string): boolean => /^command-(\d+\.log|offset)$/.test(name);
 
 const recordSchema = z.object({
@@ -93,11 +117,12 @@ export async function writeVmRecord(
 }
 
 /** Flushes what the next daemon needs to find the sandbox's disk after a power cut. */
-export async function flushVmFolder({ diskFile }: VmFormat, dir: string): Promise<void> {
+export async function flushVmFolder(dir: string): Promise<void> {
   // Together, so that the file system commits its journal once.
-  await Promise.all(
-    [VM_RECORD, DRIVER_FILE, diskFile, ".", ".."].map((name) => flush(join(dir, name))),
-  );
+  await Promise.all([
+    flushDisk(vmDisk(dir), false),
+    ...[VM_RECORD, DRIVER_FILE, ".", ".."].map((name) => flush(join(dir, name))),
+  ]);
 }
 
 /** Undefined when the record is missing or invalid. A process may be running all the same. */

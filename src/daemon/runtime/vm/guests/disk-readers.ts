@@ -157,7 +157,7 @@ export class DiskReaders {
       guest: READER,
       assets: await hypervisor.assets(),
       rootfsPath,
-      overlays: { paths: disk.overlays, mode: "read" },
+      disk: disk.location,
       diskBytes,
       guestPorts: [],
     } as const;

@@ -11,8 +11,10 @@ import {
 } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { closeVolumes } from "../../agent/guest-volumes.ts";
+import { volumeDisk } from "../../disk/volume-images.ts";
+import { volumesFrom } from "../folders/data-paths.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
-import type { Hypervisor } from "../hypervisor.ts";
+import type { Hypervisor, WrittenDisk } from "../hypervisor.ts";
 import { isAlive } from "../../../host/process-id.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
@@ -108,3 +110,11 @@ export function assertDrives(
         "snapshot again from a new sandbox";
   throw new AppError("template_stale_needs_redo", what);
 }
+
+export type WrittenVolume = WrittenDisk & DriverVolume;
+
+/** Lists the volumes that the sandbox in `dir` may write to. */
+export const listWrittenVolumes = (dir: string, { volumes }: DriverSandbox): WrittenVolume[] =>
+  volumesFrom(dir, volumes).flatMap((volume, slot) =>
+    volume.readOnly ? [] : { ...volume, ...volumeDisk(volume.path), slot },
+  );

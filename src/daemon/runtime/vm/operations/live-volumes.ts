@@ -1,9 +1,13 @@
 /** Copies and grows the volumes of running sandboxes. */
-import { open } from "node:fs/promises";
-import { AppError, errorText, untilAborted, type DriverVolumes } from "../../../../domain/index.ts";
+import { AppError, errorText, type DriverVolumes } from "../../../../domain/index.ts";
 import { growFileSystem } from "../../agent/guest-volumes.ts";
-import { volumesFrom } from "../folders/data-paths.ts";
+import { LayeredDisks } from "../../disk/layered-disks.ts";
+import { readSuperblock } from "../../disk/superblock.ts";
+import { volumeDisk } from "../../disk/volume-images.ts";
 import { syncGuest } from "../guests/guest-sync.ts";
+import { listWrittenVolumes } from "../guests/volumes.ts";
+import type { WrittenDisk } from "../hypervisor.ts";
+import { settleDisks } from "../snapshots/live-snapshot.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 import { within } from "../within.ts";
 
@@ -11,25 +15,26 @@ const BLOCK_BYTES = 4_096;
 /** Under emulation on a busy host, 200 GiB take many seconds. */
 const GROW_MS = 120_000;
 
-/** @returns the image's size, unless its file system is known to fill it */
-async function findGrownSize(path: string): Promise<number | undefined> {
-  const file = await open(path, "r");
-  try {
-    // The superblock's count of blocks. Its upper half is 0 below 16 TiB.
-    const { buffer } = await file.read(Buffer.alloc(4), 0, 4, 1_024 + 4);
-    const { size } = await file.stat();
-    return buffer.readUInt32LE() * BLOCK_BYTES < size ? size : undefined;
-  } finally {
-    await file.close();
-  }
-}
+/** @returns the disk's size, unless its file system is known to fill it */
+const findGrownSize = (disks: LayeredDisks, volume: WrittenDisk): Promise<number | undefined> =>
+  disks.read(volume, async (disk) => {
+    const used = (await readSuperblock(disks.deps, disk))?.sizeBytes ?? 0;
+    return used < disk.sizeBytes ? disk.sizeBytes : undefined;
+  });
 
 /** @throws AppError sandbox_unavailable, driver_unavailable */
-async function growVolumes({ record, vm, connect, clock, signal }: LiveSandbox): Promise<void> {
-  for (const [slot, volume] of volumesFrom(vm.dir, record.sandbox.volumes).entries()) {
-    const bytes = volume.readOnly ? undefined : await findGrownSize(volume.path);
+async function growVolumes({
+  record,
+  vm,
+  hypervisor,
+  connect,
+  clock,
+  signal,
+}: LiveSandbox): Promise<void> {
+  for (const volume of listWrittenVolumes(vm.dir, record.sandbox)) {
+    const bytes = await findGrownSize(hypervisor.layeredDisks, volume);
     if (bytes === undefined) continue;
-    await vm.resizeVolume(slot, bytes);
+    await vm.drives.resize(volume, bytes);
     const blocks = Math.floor(bytes / BLOCK_BYTES);
     const growing = connect().then((agent) => growFileSystem(agent, volume, blocks));
     const what = `grow the volume ${volume.name}`;
@@ -44,18 +49,34 @@ export const growOrWarn = (live: LiveSandbox): Promise<void> =>
     live.log.warn("a sandbox did not get the new size of a volume", fields);
   });
 
+/** Seals all that the guest has written to a disk so far. The guest is not suspended for that. */
+export async function sealWritten(
+  live: LiveSandbox,
+  disk: WrittenDisk,
+  { keepsFlatFiles = false } = {},
+): Promise<void> {
+  const { vm, hypervisor, signal } = live;
+  try {
+    const switchOverlay = await vm.drives.prepareSwitch([disk]);
+    await switchOverlay();
+    await hypervisor.layeredDisks.seal(disk, { isWritten: true, keepsFlatFiles, signal });
+  } finally {
+    await settleDisks(live, [disk]);
+  }
+}
+
 export const createLiveVolumes = (vms: Supervisor): DriverVolumes => ({
   grow: (sandboxId) => vms.withLive(sandboxId, growVolumes),
-  capture: (sandboxId, { name, to, copy }) =>
+  capture: (sandboxId, { name, to }) =>
     vms.withLive(sandboxId, async (live) => {
       const { record, vm, signal } = live;
       try {
-        const slot = (record.sandbox.volumes ?? []).findIndex((one) => one.name === name);
-        if (slot < 0) throw new Error("it does not have the volume");
+        const volume = listWrittenVolumes(vm.dir, record.sandbox).find((one) => one.name === name);
+        if (volume === undefined) throw new Error("it does not have the volume");
         const unsynced = await syncGuest(live);
         if (unsynced !== "") throw new Error(unsynced);
-        await vm.settleDisk();
-        await vm.captureVolume({ slot, to, copy: () => untilAborted(copy(), signal) });
+        await sealWritten(live, volume);
+        await live.hypervisor.layeredDisks.copySealed(volume, volumeDisk(to));
       } catch (error) {
         signal.throwIfAborted();
         const what = `volume ${name} could not be copied from sandbox ${sandboxId}`;

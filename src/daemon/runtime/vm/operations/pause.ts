@@ -5,17 +5,22 @@
 import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { explainFailure, type DriverSandbox } from "../../../../domain/index.ts";
+import { flushDisk, isOverlay, readDisk } from "../../disk/disk-folder.ts";
 import { flush, workFolder } from "../folders/snapshot-folders.ts";
-import { findOverlays } from "../folders/stopped-disk.ts";
+import { checkSandboxDisk } from "../folders/stopped-disk.ts";
 import {
   PAUSED,
   PAUSED_DISK,
+  findSandboxDisk,
   tidyPaused,
   toSnapshotRecord,
   VM_RECORD,
+  vmDisk,
 } from "../folders/vm-folder.ts";
 import { endProcess } from "../../../host/process-id.ts";
-import { flushGuest, saveVm, settleDisk } from "../snapshots/live-snapshot.ts";
+import { listWrittenVolumes } from "../guests/volumes.ts";
+import type { WrittenDisk } from "../hypervisor.ts";
+import { flushGuest, saveVm, settleDisks } from "../snapshots/live-snapshot.ts";
 import { completeSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
@@ -41,10 +46,19 @@ export function pauseSandbox(
       const fields = { sandbox_id: sandboxId, err: error };
       log.warn("files that a paused sandbox does not need could not be removed", fields);
     });
+    await sealPaused(live);
     const { pid: _exited, ...sandbox } = record.sandbox;
     return { ...sandbox, timings: { pausing_ms: Math.round(clock.monotonic() - began) } };
   };
   return vms.withLive(sandboxId, pause, { signal });
+}
+
+/** Seals the overlay that a pause without memory leaves. After a failure, `compact` does that. */
+async function sealPaused({ vm, hypervisor, signal, noteDiskChange }: LiveSandbox): Promise<void> {
+  await findSandboxDisk(vm.dir)
+    .then((disk) => hypervisor.layeredDisks.seal(disk, { signal, keepsFlatFiles: true }))
+    .catch(() => undefined);
+  noteDiskChange();
 }
 
 /**
@@ -65,14 +79,19 @@ export async function pauseGuest(
   const work = workFolder(dir);
   // Its volumes must have everything that was written, even if it is never resumed.
   const sync = options.sync === true || (record.sandbox.volumes ?? []).length > 0;
+  let volumes: WrittenDisk[] = [];
   let release: (() => void | Promise<void>) | undefined;
   const beforeSuspend = async () => void (release = await hold());
   try {
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
     signal.throwIfAborted();
-    await saveVm(live, backing, { to: work, sync, staySuspended: true, beforeSuspend });
-    await completeSnapshot(live.hypervisor.format, work, toSnapshotRecord(backing));
+    // Only a switch reports whether an overlay's tables are written. A raw file has no tables.
+    volumes = listWrittenVolumes(vm.dir, record.sandbox).filter((one) =>
+      readDisk(one).files.some(isOverlay),
+    );
+    await saveVm(live, backing, { to: work, sync, volumes, staySuspended: true, beforeSuspend });
+    await completeSnapshot(live.hypervisor, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
     await beforeCommit?.();
     signal.throwIfAborted();
@@ -81,7 +100,7 @@ export async function pauseGuest(
     await rm(work, { recursive: true, force: true }).catch(() => undefined);
     await release?.();
     await vm.resume();
-    await settleDisk(live);
+    await settleDisks(live, [vmDisk(vm.dir), ...volumes]);
     if (signal.aborted) throw signal.reason;
     const what = `sandbox ${sandboxId} could not be paused, and runs on`;
     throw explainFailure("snapshot_failed", what, cause);
@@ -102,12 +121,8 @@ export async function pauseDisk(live: LiveSandbox): Promise<void> {
   try {
     const unsynced = await flushGuest(live, record.origin.versions.agent_version);
     if (unsynced !== "") throw new Error(unsynced);
-    for (const path of [
-      join(vm.dir, VM_RECORD),
-      ...(await findOverlays(hypervisor.format, vm.dir, record)),
-    ]) {
-      await flush(path);
-    }
+    await checkSandboxDisk(hypervisor.layeredDisks, vm.dir, record);
+    await Promise.all([flush(join(vm.dir, VM_RECORD)), flushDisk(vmDisk(vm.dir))]);
     signal.throwIfAborted();
     await writeFile(marker, "", { mode: 0o640 });
     await flush(vm.dir);

@@ -1,5 +1,5 @@
 /**
- * Starts a stopped sandbox from its disk. A copy of the disk is booted as a template is, and the
+ * Starts a stopped sandbox from its disk. The disk is booted as a template is, and the
  * sandbox resumes from the resulting snapshot. So it can be paused, snapshotted and forked like any
  * other, and a failure at any point leaves its disk as it was.
  */
@@ -68,6 +68,7 @@ export async function restartSandbox(
     const { vm, sandbox, drives } = started;
     vms.register(sandboxId, started);
     await vms.removeReplaced(sandboxId, swap.dirs);
+    vms.noteDiskChange(sandbox);
     if (volumes.length === 0) return sandbox;
     const live = vms.live({ record: { ...disk.record, sandbox }, vm, agent: undefined, signal });
     try {
@@ -120,7 +121,7 @@ async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal, watchDisk 
       ...deps,
       templateId: sandbox.templateId,
       rootfsPath: origin.rootfsPath,
-      overlays: { paths: disk.overlays, mode: "copy" },
+      disk: disk.location,
       guest: isIdle ? toIdleGuest(sized) : sized,
       maxSize: roomToGrow(origin),
       dir: bootDir,

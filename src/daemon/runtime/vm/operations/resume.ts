@@ -60,6 +60,7 @@ export function resumeSandbox(
     });
     vms.register(sandboxId, resumed);
     await vms.removeReplaced(sandboxId, swap.dirs);
+    vms.noteDiskChange(resumed.sandbox);
     await growOrWarn(vms.live({ record, vm: resumed.vm, agent: undefined, signal }));
     return resumed.sandbox;
   });
@@ -91,6 +92,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
       timings: {},
     },
     record: toSnapshotRecord(record.origin),
+    isOwnState: true,
     network: guest,
     resources: guest,
     guestPorts: [],
@@ -118,7 +120,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
     await writeVmRecord(dirs.next, { process: id, sandbox, origin });
     // The earlier folder goes next, and after a power cut the disk is of no use without the record.
-    await Promise.all([flushVmFolder(deps.hypervisor.format, dirs.next), resume.beforeRun?.()]);
+    await Promise.all([flushVmFolder(dirs.next), resume.beforeRun?.()]);
     await swapAndResume(resume, vm, sandbox);
     vm.dir = dirs.own;
     const running_ms = roundTiming(deps.clock.monotonic() - began);

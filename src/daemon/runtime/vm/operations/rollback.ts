@@ -108,7 +108,7 @@ async function takeOver(rollback: Rollback, vm: PreparedVm, began: number): Prom
       timings: { running_ms: roundTiming(ran - began), switch_ms: roundTiming(ran - stopped) },
     };
     await writeVmRecord(dirs.next, { process, sandbox, origin });
-    await flushVmFolder(deps.hypervisor.format, dirs.next);
+    await flushVmFolder(dirs.next);
     const switched = rollback.onSwitch(sandbox);
     try {
       await swapFolders(dirs);

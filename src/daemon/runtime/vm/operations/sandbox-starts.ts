@@ -132,7 +132,7 @@ export class SandboxStarts {
       try {
         signal?.throwIfAborted();
         await writeVmRecord(dir, record);
-        if (guest.skipsDiskSync !== true) await flushVmFolder(deps.hypervisor.format, dir);
+        if (guest.skipsDiskSync !== true) await flushVmFolder(dir);
       } catch (error) {
         await vm.kill();
         await rm(dir, { recursive: true, force: true });
@@ -195,6 +195,7 @@ export class SandboxStarts {
       if (volumes.length > 0) {
         await mountVolumes(await connect(), volumes, drives, guest.user ?? "");
         await growOrWarn(live);
+        live.noteDiskChange();
       }
       if (awaitsImage) {
         const agent = await this.#vms.agents.get(sandboxId);

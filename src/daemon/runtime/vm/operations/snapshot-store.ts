@@ -48,14 +48,15 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
     async removeSnapshot({ dir }) {
       await pool.drop(dir);
       await rm(dir, { recursive: true, force: true });
+      hypervisor.layeredDisks.deps.content.noteRelease();
     },
     verifySnapshot: ({ dir }, mayBlock) => findProblem(readIntactSnapshot(format, dir, mayBlock)),
     flattenSnapshot: ({ snapshot, to, keep = false }, { signal } = {}) =>
       hypervisor.flatten({ snapshot, to, keep }, vms.until(signal)),
     exportSnapshot: (snapshot, options = {}) => exportFiles(vms, snapshot, options),
     copySnapshot: (input, { signal } = {}) =>
-      write(input.dir, () => copyFiles(format, input, signal)),
+      write(input.dir, () => copyFiles(hypervisor, input, signal)),
     importSnapshot: (input, { signal } = {}) =>
-      write(input.dir, () => importFiles(format, input, signal)),
+      write(input.dir, () => importFiles(hypervisor, input, signal)),
   } satisfies Partial<RuntimeDriver>;
 }

@@ -8,6 +8,7 @@ import {
   type RuntimeDriver,
 } from "../../../../domain/index.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
+import { snapshotDisk } from "../folders/vm-folder.ts";
 import { roomToGrow } from "../guests/machine-size.ts";
 import { refuseVolumes } from "../guests/volumes.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
@@ -29,7 +30,7 @@ export function snapshotSandbox(
         if (guest !== undefined) {
           const watchDisk = vms.disks.watchBoot({ sandboxId });
           const wanted = { snapshotId, dir, takenDir, guest, watchDisk };
-          return await snapshotDisk(await vms.restoreDeps(), live, wanted);
+          return await snapshotFiles(await vms.restoreDeps(), live, wanted);
         }
         // The snapshot's versions are known only when VMs can be started.
         await vms.deps.hypervisor.launcher();
@@ -57,7 +58,7 @@ interface DiskSnapshot {
  * others.
  * @throws AppError snapshot_failed, or the signal's reason
  */
-async function snapshotDisk(
+async function snapshotFiles(
   deps: RestoreDeps,
   live: LiveSandbox,
   { snapshotId, dir, takenDir, guest, watchDisk }: DiskSnapshot,
@@ -71,7 +72,7 @@ async function snapshotDisk(
       ...deps,
       templateId: taken.templateId,
       rootfsPath: (await readSnapshot(taken)).rootfsPath,
-      overlays: { paths: [join(takenDir, hypervisor.format.diskFile)], mode: "copy" },
+      disk: snapshotDisk(takenDir),
       guest,
       maxSize: roomToGrow(live.record.origin),
       dir,

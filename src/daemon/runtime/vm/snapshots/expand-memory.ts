@@ -1,8 +1,9 @@
 /** Turns the memory layers of snapshots and paused sandboxes into full files, in place. */
-import { chown, rename, rm, stat } from "node:fs/promises";
+import { rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { replaceFile } from "../../../../storage/durable.ts";
+import { keepOwner } from "../../../host/effects/file-copy.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
 import type { MemoryDigests } from "../../memory/memory-digests.ts";
 import { isPackName, MEMORY_FILES, readSavedMemory } from "../../memory/saved-memory.ts";
@@ -53,15 +54,10 @@ async function recordFullMemory(dir: string, bytes: number): Promise<void> {
   const { memory_base: _base, sizes, ...record } = await readRecord(path, recordSchema);
   const others = Object.entries(sizes).filter(([name]) => !isLayerFile(name));
   const full = { ...Object.fromEntries(others), [MEMORY_FILES.full]: bytes };
-  const text = `${JSON.stringify({ ...record, format: 1, sizes: full })}\n`;
+  const format = record["format"] === 2 ? 1 : record["format"];
+  const text = `${JSON.stringify({ ...record, format, sizes: full })}\n`;
   await replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" });
   await keepOwner(dir, path);
-}
-
-/** An operator may do this as root in the folder of the daemon's user. */
-async function keepOwner(dir: string, path: string): Promise<void> {
-  const { uid, gid } = await stat(dir);
-  if (uid !== process.getuid?.()) await chown(path, uid, gid);
 }
 
 /**

@@ -1,11 +1,18 @@
 /** Turns a running sandbox into a snapshot: saves its VM, and publishes the files. */
 import { rm } from "node:fs/promises";
 import { explainFailure, type DriverSnapshot } from "../../../../domain/index.ts";
+import { createDiskFolder } from "../../disk/disk-folder.ts";
+import { toSealedPart } from "../../disk/layered-disks.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
-import { toSnapshotRecord, type BackingSnapshot } from "../folders/vm-folder.ts";
+import {
+  snapshotDisk,
+  toSnapshotRecord,
+  vmDisk,
+  type BackingSnapshot,
+} from "../folders/vm-folder.ts";
 import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
-import type { SaveTimings } from "../hypervisor.ts";
+import type { SaveTimings, WrittenDisk } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
 
@@ -17,7 +24,12 @@ import { publishSnapshot } from "../folders/snapshot-record.ts";
  */
 export async function snapshotLive(
   live: LiveSandbox,
-  { snapshotId, dir, sync }: { snapshotId: string; dir: string; sync: boolean },
+  {
+    snapshotId,
+    dir,
+    sync,
+    volumes = [],
+  }: { snapshotId: string; dir: string } & Pick<SaveOptions, "sync" | "volumes">,
 ): Promise<DriverSnapshot> {
   const { record, clock, signal, hypervisor } = live;
   const { origin: backing } = record;
@@ -26,9 +38,9 @@ export async function snapshotLive(
   await resetFolder(work);
   try {
     signal.throwIfAborted();
-    const saved = await saveVm(live, backing, { to: work, sync, staySuspended: false });
+    const saved = await saveVm(live, backing, { to: work, sync, volumes, staySuspended: false });
     signal.throwIfAborted();
-    const bytes = await publishSnapshot(hypervisor.format, work, dir, toSnapshotRecord(backing));
+    const bytes = await publishSnapshot(hypervisor, work, dir, toSnapshotRecord(backing));
     return {
       templateId: record.sandbox.templateId,
       snapshotId,
@@ -49,7 +61,7 @@ export async function snapshotLive(
     const what = `sandbox ${record.sandbox.sandboxId} could not be snapshotted`;
     throw explainFailure("snapshot_failed", what, cause);
   } finally {
-    await settleDisk(live);
+    await settleDisks(live, [vmDisk(live.vm.dir), ...volumes]);
   }
 }
 
@@ -63,6 +75,8 @@ interface SaveOptions {
   readonly to: string;
   readonly sync: boolean;
   readonly staySuspended: boolean;
+  /** Volumes that get new overlays at the same moment. The caller may seal them. */
+  readonly volumes?: readonly WrittenDisk[];
   /** Called after the guest has flushed. */
   readonly beforeSuspend?: () => Promise<void>;
 }
@@ -71,12 +85,15 @@ interface SaveOptions {
 export async function saveVm(
   live: LiveSandbox,
   backing: BackingSnapshot,
-  { to, sync, staySuspended, beforeSuspend }: SaveOptions,
+  { to, sync, staySuspended, beforeSuspend, volumes = [] }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
+  const [disks, disk] = [live.hypervisor.layeredDisks, vmDisk(live.vm.dir)];
+  // A state with a disk that cannot be opened would be of no use.
+  await disks.check(disk);
   let unsynced = "";
   const timings = await live.vm.save({
     to,
-    backing: toSnapshotRecord(backing),
+    disks: [disk, ...volumes],
     digests: live.hypervisor.memoryDigests,
     staySuspended,
     async beforeSuspend() {
@@ -86,15 +103,24 @@ export async function saveVm(
     signal: live.signal,
     onStep: live.onStep,
   });
+  live.onStep(`the guest was paused for ${roundTiming(timings.pauseMs)} ms; sealing its disk`);
+  await disks.seal(disk, { isWritten: true, signal: live.signal });
+  await disks.read(disk, (sealed) => createDiskFolder(snapshotDisk(to).dir, toSealedPart(sealed)));
   return { ...timings, unsynced };
 }
 
-/** A failure is only logged: the next snapshot settles the disk first. */
-export async function settleDisk({ vm, record, log }: LiveSandbox): Promise<void> {
-  await vm.settleDisk().catch((error: unknown) => {
-    const fields = { sandbox_id: record.sandbox.sandboxId, err: error };
-    log.warn("a sandbox's disk layer could not be merged", fields);
-  });
+/** A failure is only logged: the guest has its data all the same, and `compact` tries again. */
+export async function settleDisks(
+  { vm, record, log, noteDiskChange }: LiveSandbox,
+  disks: readonly WrittenDisk[],
+): Promise<void> {
+  for (const disk of disks) {
+    await vm.drives.settle(disk).catch((error: unknown) => {
+      const fields = { sandbox_id: record.sandbox.sandboxId, err: error };
+      log.warn("a sandbox's VM did not get the new layers of a disk", fields);
+    });
+  }
+  noteDiskChange();
 }
 
 /** Returns a blank, or the reason why the guest did not flush. */

@@ -22,6 +22,7 @@ import { awaitReady, describeProbe, probeHttp } from "../../agent/readiness.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
+import { snapshotDisk } from "../folders/vm-folder.ts";
 import { readConsole } from "../guests/console.ts";
 import type { BootConfig, BootedVm, PortMap, RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
@@ -30,8 +31,7 @@ import { publishSnapshot } from "../folders/snapshot-record.ts";
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
 
-export interface TemplateBoot
-  extends RestoreDeps, Pick<BootConfig, "overlays" | "maxSize" | "isBase"> {
+export interface TemplateBoot extends RestoreDeps, Pick<BootConfig, "disk" | "maxSize" | "isBase"> {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
@@ -86,8 +86,8 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
       maxSize,
       isBase,
     };
-    const overlays = boot.overlays === undefined ? {} : { overlays: boot.overlays };
-    vm = await boot.launcher.boot({ ...config, ...overlays }, dir, boot.signal);
+
+    vm = await boot.launcher.boot({ ...config, disk: boot.disk }, dir, boot.signal);
     endWatch = boot.watchDisk?.(dir, (reason) => stopped.abort(reason));
     const following = follow(boot, vm, (tail) => (console_tail = tail));
     const ports = await vm.forwardedPorts(guestPorts);
@@ -108,9 +108,10 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
     await vm.kill();
     await vm.removeRuntimeFiles();
     boot.signal.throwIfAborted();
-    const { format } = boot.hypervisor;
+    const { format, layeredDisks } = boot.hypervisor;
+    await layeredDisks.seal(snapshotDisk(dir), { signal: boot.signal });
     const record = { machine: { ...vm.machine, volumeDrives }, diskBytes, rootfsPath };
-    const bytes = await publishSnapshot(format, dir, boot.dir, record);
+    const bytes = await publishSnapshot(boot.hypervisor, dir, boot.dir, record);
     const flushed = boot.clock.monotonic();
     const timings = {
       command_started_ms: Math.round(started - began),

@@ -12,20 +12,29 @@ import {
   type SnapshotExport,
 } from "../../../../domain/index.ts";
 import { linkOrCopy } from "../../../host/effects/file-copy.ts";
+import { createDiskFolder, isFlatFile, readDisk } from "../../disk/disk-folder.ts";
+import {
+  describeLayers,
+  parseFlatLayer,
+  parseLayers,
+  writeFlatLayer,
+} from "../../disk/disk-transfer.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
-import { MEMORY_FILES, readSavedMemory } from "../../memory/saved-memory.ts";
+import { MEMORY_FILES, describeStateFile, readSavedMemory } from "../../memory/saved-memory.ts";
 import {
   flush,
   importError,
+  incompleteSnapshot,
   resetFolder,
   snapshotIds,
   workFolder,
 } from "../folders/snapshot-folders.ts";
-import type { SnapshotRecord, VmFormat } from "../hypervisor.ts";
+import { FLAT_DISK, snapshotDisk } from "../folders/vm-folder.ts";
+import type { Hypervisor, SnapshotRecord } from "../hypervisor.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import {
-  listSnapshotFiles,
+  listStateFiles,
   publishSnapshot,
   readCompleteSnapshot,
   readIntactSnapshot,
@@ -84,7 +93,7 @@ const describe = async ({ machine, diskBytes, rootfsPath, awaitsImage }: Snapsho
 });
 
 /**
- * A memory layer is exported as one full file: other hosts lack its base.
+ * Exports the memory and the disk as one file each, which every release and cluster can use.
  * @throws AppError snapshot_not_found when the snapshot is incomplete; snapshot_failed
  */
 export async function exportFiles(
@@ -92,8 +101,8 @@ export async function exportFiles(
   snapshot: DriverSnapshot,
   options: { signal?: AbortSignal },
 ): Promise<SnapshotExport> {
-  const { format, memoryDigests } = deps.hypervisor;
-  // Holds the full memory file until the export is released.
+  const { format, memoryDigests, layeredDisks } = deps.hypervisor;
+  // Holds these files until the export is released.
   const scratchDir = join(deps.sandboxesDir, `.export-${deps.random.uuid()}`);
   const description = await describe(await readCompleteSnapshot(format, snapshot));
   const endUse = work.use([scratchDir]);
@@ -104,18 +113,26 @@ export async function exportFiles(
   };
   try {
     const memory = await readSavedMemory(snapshot.dir);
+    await resetFolder(scratchDir);
     const files = [];
-    for (const name of format.snapshotFiles) {
+    for (const name of format.stateFiles) {
       const isLayered = name === MEMORY_FILES.full && memory.layer !== undefined;
       const path = join(isLayered ? scratchDir : snapshot.dir, name);
       if (isLayered) {
-        await resetFolder(scratchDir);
         await writeFullMemory(memory, path, memoryDigests, options.signal);
         // The caller may link it into the store of artifacts.
         await flush(path);
       }
       files.push({ name, path, ...(await deps.readManifest(path, options)) });
     }
+    const [disk, path] = [snapshotDisk(snapshot.dir), join(scratchDir, FLAT_DISK)];
+    await layeredDisks.check(disk);
+    // Bundles have always had the disk after the memory.
+    files.splice(1, 0, {
+      name: FLAT_DISK,
+      path,
+      ...(await writeFlatLayer(layeredDisks, disk, path, options.signal)),
+    });
     return { description, files, release };
   } catch (cause) {
     await release();
@@ -125,6 +142,28 @@ export async function exportFiles(
   }
 }
 
+/** Implements `DriverLayers.exportSnapshot`. */
+export async function exportLayers(
+  { format, memoryDigests }: Hypervisor,
+  snapshot: Pick<DriverSnapshot, "dir" | "templateId">,
+) {
+  const { dir } = snapshot;
+  const description = await describe(await readCompleteSnapshot(format, snapshot));
+  const { names, memory } = await listStateFiles(format, dir);
+  // Damaged memory would travel under a new digest.
+  await memoryDigests.verify(memory).catch((cause: unknown) => {
+    throw incompleteSnapshot(snapshot, cause);
+  });
+  const disk = readDisk(snapshotDisk(dir));
+  const files = [
+    ...names.map((name) => describeStateFile(dir, name)),
+    ...describeLayers(disk),
+    ...disk.files.filter(isFlatFile).map(({ path }) => ({ name: FLAT_DISK, path })),
+  ];
+  return { description, files };
+}
+
+type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
 type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
 
 /**
@@ -132,20 +171,22 @@ type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
  * @throws AppError snapshot_failed, or the signal's reason
  */
 export async function copyFiles(
-  format: VmFormat,
+  hypervisor: Owner,
   { snapshot, templateId, dir }: Parameters<RuntimeDriver["copySnapshot"]>[0],
   signal: AbortSignal | undefined,
 ): Promise<DriverSnapshot> {
+  const { format } = hypervisor;
   const work = workFolder(dir);
   await resetFolder(work);
   try {
     // The copy's record would vouch for the sizes of damaged files.
     const record = await readIntactSnapshot(format, snapshot.dir);
-    for (const name of (await listSnapshotFiles(format, snapshot.dir)).names) {
+    for (const name of (await listStateFiles(format, snapshot.dir)).names) {
       signal?.throwIfAborted();
       await linkOrCopy(join(snapshot.dir, name), join(work, name));
     }
-    const bytes = await publishSnapshot(format, work, dir, record);
+    await createDiskFolder(snapshotDisk(work).dir, readDisk(snapshotDisk(snapshot.dir)));
+    const bytes = await publishSnapshot(hypervisor, work, dir, record);
     const { versions } = snapshot;
     return { templateId, driver: format.driver, dir, versions, bytes, timings: {} };
   } catch (cause) {
@@ -155,15 +196,41 @@ export async function copyFiles(
   }
 }
 
+async function linkReceived(
+  { format, layeredDisks }: Owner,
+  { files, isLayered = false }: Import,
+  work: string,
+  sizeBytes: number,
+): Promise<void> {
+  const find = (part: string) => {
+    const file = files.find(({ name }) => name === part);
+    if (file === undefined) throw new Error(`${part} is missing from the files`);
+    return file;
+  };
+  const has = (part: string) => files.some(({ name }) => name === part);
+  const add = (part: string) => linkOrCopy(find(part).path, join(work, part));
+  // The index of a memory layer says which other files belong to the snapshot.
+  if (isLayered && has(MEMORY_FILES.index)) await add(MEMORY_FILES.index);
+  for (const name of (await listStateFiles(format, work)).names)
+    if (name !== MEMORY_FILES.index) await add(name);
+  const { deps } = layeredDisks;
+  const disk =
+    isLayered && !has(FLAT_DISK)
+      ? await parseLayers(deps, files)
+      : [await parseFlatLayer(deps, find(FLAT_DISK), sizeBytes)];
+  await createDiskFolder(snapshotDisk(work).dir, { sizeBytes, files: disk });
+}
+
 /**
  * Leaves nothing behind on failure.
  * @throws AppError snapshot_failed, or the signal's reason
  */
 export async function importFiles(
-  format: VmFormat,
+  hypervisor: Owner,
   input: Import,
   signal: AbortSignal | undefined,
 ): Promise<DriverSnapshot> {
+  const { format } = hypervisor;
   const { dir, rootfsPath } = input;
   const work = workFolder(dir);
   await resetFolder(work);
@@ -172,12 +239,8 @@ export async function importFiles(
     if ((await findRootfs(rootfsPath)).sizeBytes !== description.rootfs_bytes) {
       throw new Error("the root filesystem is not the one that the snapshot is based on");
     }
-    for (const part of format.snapshotFiles) {
-      signal?.throwIfAborted();
-      const file = input.files.find(({ name }) => name === part);
-      if (file === undefined) throw new Error(`${part} is missing from the files`);
-      await linkOrCopy(file.path, join(work, part));
-    }
+    await linkReceived(hypervisor, input, work, description.disk_bytes);
+    signal?.throwIfAborted();
     const { versions } = input;
     const machine = {
       memoryMib: description.memory_mib,
@@ -191,7 +254,7 @@ export async function importFiles(
     const stage = description.awaits_image === undefined ? {} : { awaitsImage: true as const };
     const record = { machine, diskBytes: description.disk_bytes, rootfsPath, ...stage };
     await format.verifyImport(work, record);
-    const bytes = await publishSnapshot(format, work, dir, record);
+    const bytes = await publishSnapshot(hypervisor, work, dir, record);
     return { ...snapshotIds(input), driver: format.driver, dir, versions, bytes, timings: {} };
   } catch (cause) {
     await rm(work, { recursive: true, force: true });

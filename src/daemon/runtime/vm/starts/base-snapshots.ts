@@ -23,11 +23,13 @@ import {
   type GuestSpec,
 } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
+import { DISK_INDEX, createDiskFolder } from "../../disk/disk-folder.ts";
 import { canBootBase } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { findProblem } from "../folders/data-paths.ts";
 import { exists, foldersIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
+import { snapshotDisk } from "../folders/vm-folder.ts";
 import { countBlocks } from "../guests/machine-size.ts";
 import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
@@ -162,18 +164,16 @@ export class BaseSnapshots {
     const work = workFolder(dir);
     await resetFolder(work);
     try {
-      for (const name of format.snapshotFiles) {
-        if (name !== format.diskFile) await link(join(base.dir, name), join(work, name));
-      }
-      await format.createDisk(join(work, format.diskFile), diskBytes);
+      for (const name of format.stateFiles) await link(join(base.dir, name), join(work, name));
+      await createDiskFolder(snapshotDisk(work).dir, { sizeBytes: diskBytes, files: [] });
       const { machine } = await readSnapshot(base);
-      await publishSnapshot(format, work, dir, {
+      await publishSnapshot(this.#deps.hypervisor, work, dir, {
         machine,
         diskBytes,
         rootfsPath,
         awaitsImage: true,
       });
-      return (await stat(join(dir, format.diskFile))).blocks * 512;
+      return (await stat(join(snapshotDisk(dir).dir, DISK_INDEX))).blocks * 512;
     } catch (cause) {
       await rm(work, { recursive: true, force: true });
       throw explainFailure("snapshot_failed", "the base snapshot could not be linked", cause);
@@ -228,7 +228,7 @@ export class BaseSnapshots {
     };
     const { format } = hypervisor;
     const problem = await findProblem(
-      readIntactSnapshot(format, dir).then((record) => format.assertHeaders(dir, record)),
+      readIntactSnapshot(format, dir).then(() => format.assertHeaders(dir)),
     );
     if (problem === undefined) return found;
     // A base holds nobody's data, and those who use it have links of their own.
@@ -273,12 +273,14 @@ export class BaseSnapshots {
   async #removeUnused(): Promise<void> {
     const { dir, hypervisor, clock } = this.#deps;
     if (this.#users > 0 || this.#preparing.size > 0) return this.#schedule();
+    const { content } = hypervisor.layeredDisks.deps;
     const names = await foldersIn(dir);
     for (const name of names) {
-      const uses = hypervisor.format.snapshotFiles.map((file) =>
+      const uses = hypervisor.format.stateFiles.map((file) =>
         stat(join(dir, name, file)).then(
           // A new link, and the removal of a link, both set this time.
-          ({ nlink, ctimeMs }) => nlink > 1 || Math.abs(clock.now() - ctimeMs) < UNUSED_MS,
+          (found) =>
+            content.countLeases(found) > 1 || Math.abs(clock.now() - found.ctimeMs) < UNUSED_MS,
           (error: unknown) => !isNoFile(error),
         ),
       );

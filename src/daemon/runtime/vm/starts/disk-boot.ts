@@ -1,5 +1,4 @@
 /** Makes a snapshot for one start, in place of a snapshot whose memory is not to be used. */
-import { join } from "node:path";
 import {
   AppError,
   errorText,
@@ -10,6 +9,7 @@ import {
 import { snapshotIds } from "../folders/snapshot-folders.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { toIdleGuest } from "../folders/stopped-disk.ts";
+import { snapshotDisk } from "../folders/vm-folder.ts";
 import { roomToGrow } from "../guests/machine-size.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
@@ -42,11 +42,12 @@ export async function replaceMemory(
       if (!isAppError(error, "size_unavailable")) throw error;
     }
     const began = deps.clock.monotonic();
-    const paths = [join(snapshot.dir, deps.hypervisor.format.diskFile)];
+    const disk = from === "disk" ? snapshotDisk(snapshot.dir) : undefined;
+    if (disk !== undefined) await deps.hypervisor.layeredDisks.check(disk);
     const booted = await bootTemplate({
       ...deps,
       ...image,
-      ...(from === "disk" && { overlays: { paths, mode: "copy" } }),
+      disk,
       guest: isIdle === true ? toIdleGuest(guest) : guest,
       maxSize: sizing?.max ?? roomToGrow(machine),
       assets,

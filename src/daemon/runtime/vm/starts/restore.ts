@@ -16,7 +16,7 @@ import {
   type Initialization,
 } from "../guests/initialization.ts";
 import type { PreparedVm, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
-import { listSnapshotFiles, readIntactSnapshot } from "../folders/snapshot-record.ts";
+import { listStateFiles, readIntactSnapshot } from "../folders/snapshot-record.ts";
 import { within } from "../within.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
 
@@ -55,7 +55,7 @@ export async function fillFolder(
   { snapshot, record }: RestoreConfig,
   dir: string,
 ): Promise<BackingSnapshot> {
-  const { names } = await listSnapshotFiles(format, snapshot.dir);
+  const { names } = await listStateFiles(format, snapshot.dir);
   const writes = [
     markSandboxFolder(dir, format.driver),
     ...names.map((name) => link(join(snapshot.dir, name), join(dir, backingFile(name)))),

@@ -5,15 +5,15 @@ import {
   type DriverDisks,
   type WritingGuest,
 } from "../../../../domain/index.ts";
+import { volumeDisk } from "../../disk/volume-images.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import {
+  WrittenDiskSize,
   countSharers,
-  listWritableFiles,
   measureFolder,
-  measureOpenFiles,
   type DiskSize,
 } from "../folders/disk-size.ts";
-import { readVmRecord, requireVmRecord } from "../folders/vm-folder.ts";
+import { readVmRecord, requireVmRecord, vmDisk } from "../folders/vm-folder.ts";
 import type { AgentConnections } from "../guests/agent-connections.ts";
 import type { VmDeps, WatchBoot } from "../hypervisor.ts";
 import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
@@ -33,34 +33,20 @@ export interface GuestDiskDeps extends VmDeps {
   readonly exits: SandboxExits;
 }
 
-/** The files of a VM that its guest writes to. */
-class WritableFiles {
-  readonly #paths: readonly string[];
-  readonly #initialBytes: number;
-
-  /** @param isNew the files were empty at the start of the VM; otherwise they count from now on */
-  constructor(paths: readonly string[], isNew = false) {
-    this.#paths = paths;
-    this.#initialBytes = isNew ? 0 : measureOpenFiles(paths);
-  }
-
-  measureGrowth = (): number => measureOpenFiles(this.#paths) - this.#initialBytes;
-}
-
 /** What is known about the present VM of a sandbox. */
 interface RunningDisk {
   readonly key: string;
   readonly pid: number;
-  readonly files: WritableFiles;
+  readonly files: WrittenDiskSize;
   /** Absent until the VM's record is read. */
-  volumes?: WritableFiles;
+  volumes?: readonly WrittenDiskSize[];
   /** The last measurement, which holds while the written bytes and the sharers stay. */
   size?: DiskSize & { readonly written: number; readonly sharers: number; readonly at: number };
 }
 
 interface Boot {
   readonly owner: Pick<WritingGuest, "sandboxId" | "templateId">;
-  readonly files: WritableFiles;
+  readonly files: WrittenDiskSize;
   readonly abort: (reason: AppError) => void;
 }
 
@@ -79,7 +65,7 @@ export class GuestDisks implements DriverDisks {
   /** Returns the function by which a boot makes its guest known. */
   watchBoot(owner: Boot["owner"]): WatchBoot {
     return (dir, abort) => {
-      const files = new WritableFiles(listWritableFiles(this.#deps.hypervisor.format, dir));
+      const files = new WrittenDiskSize(vmDisk(dir));
       this.#boots.set(dir, { owner, files, abort });
       return () => void this.#boots.delete(dir);
     };
@@ -87,21 +73,23 @@ export class GuestDisks implements DriverDisks {
 
   async measure(sandboxId: string): Promise<number> {
     const { hypervisor, running, clock } = this.#deps;
+    const { content } = hypervisor.layeredDisks.deps;
     const [dir, disk] = [running.folder(sandboxId), this.#find(sandboxId)];
-    if (disk === undefined) return (await measureFolder(hypervisor.format, dir)).bytes;
+    if (disk === undefined) return (await measureFolder(content, dir)).bytes;
     const [last, written, at] = [disk.size, disk.files.measureGrowth(), clock.monotonic()];
-    // The temporary files of an operation, such as the copy that a pause makes, do not count.
+    // The temporary files of an operation, such as the memory that a pause saves, do not count.
     if (last !== undefined && running.isBusy(sandboxId)) {
       return Math.max(0, last.bytes + written - last.written);
     }
-    const sharers = last?.hasShares === false ? 0 : countSharers(hypervisor.format, dir);
+
     const isValid =
       last?.written === written &&
-      (!last.hasShares || last.sharers === sharers) &&
+      last.sharers === countSharers(last) &&
       at - last.at < MAX_SIZE_AGE_MS;
     if (isValid) return last.bytes;
-    const size = await measureFolder(hypervisor.format, dir);
-    if (!running.isBusy(sandboxId)) disk.size = { ...size, written, sharers, at };
+    const size = await measureFolder(content, dir);
+    if (!running.isBusy(sandboxId))
+      disk.size = { ...size, written, sharers: countSharers(size), at };
     return size.bytes;
   }
 
@@ -124,7 +112,7 @@ export class GuestDisks implements DriverDisks {
         isBoot: false,
         isSuspended: this.#deps.running.connectedVm(sandboxId)?.isDiskFull === true,
         diskBytes: files.measureGrowth(),
-        volumeBytes: volumes?.measureGrowth() ?? 0,
+        volumeBytes: volumes?.reduce((sum, one) => sum + one.measureGrowth(), 0) ?? 0,
       });
     }
     for (const [key, { owner, files }] of this.#boots) {
@@ -169,20 +157,17 @@ export class GuestDisks implements DriverDisks {
 
   /** Undefined for a sandbox without a VM. */
   #find(sandboxId: string): RunningDisk | undefined {
-    const { hypervisor, running } = this.#deps;
+    const { running } = this.#deps;
     const [vm, known] = [running.get(sandboxId), this.#running.get(sandboxId)];
     if (vm === undefined) return undefined;
     if (known?.pid === vm.pid) return known;
     const dir = running.folder(sandboxId);
-    const files = new WritableFiles(
-      listWritableFiles(hypervisor.format, dir),
-      vm.own !== undefined,
-    );
+    const files = new WrittenDiskSize(vmDisk(dir), vm.own !== undefined);
     const disk: RunningDisk = { key: `${sandboxId}/${vm.pid}`, pid: vm.pid, files };
     this.#running.set(sandboxId, disk);
     void readVmRecord(dir).then((record) => {
       const volumes = volumesFrom(dir, record?.sandbox.volumes).filter((one) => !one.readOnly);
-      disk.volumes = new WritableFiles(volumes.map(({ path }) => path));
+      disk.volumes = volumes.map(({ path }) => new WrittenDiskSize(volumeDisk(path)));
     });
     return disk;
   }

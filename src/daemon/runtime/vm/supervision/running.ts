@@ -138,7 +138,7 @@ export class RunningSandboxes {
     signal: AbortSignal,
     work: (control: Control) => Promise<T>,
   ): Promise<T> {
-    const locked = (either: AbortSignal) => this.#withControl(sandboxId, either, work);
+    const locked = (either: AbortSignal) => this.withControl(sandboxId, either, work);
     return this.withFolderLock(sandboxId, signal, locked);
   }
 
@@ -163,7 +163,8 @@ export class RunningSandboxes {
     return this.#lock.interrupt(sandboxId, reason);
   }
 
-  async #withControl<T>(
+  /** The second half of `withLock`, for a caller that holds the lock. */
+  async withControl<T>(
     sandboxId: string,
     signal: AbortSignal,
     use: (control: Control) => Promise<T>,

@@ -15,9 +15,10 @@ import type {
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { readCommandLog } from "../../agent/command-log.ts";
 import { writeKernelLog } from "../../agent/kernel-log.ts";
+import { volumesFrom } from "../folders/data-paths.ts";
 import { beingStopped, findSandboxFolder } from "../folders/sandbox-folders.ts";
 import { flush } from "../folders/snapshot-folders.ts";
-import { endVm, toSwapFolders, type SwapFolders } from "../folders/vm-folder.ts";
+import { endVm, readVmRecord, toSwapFolders, type SwapFolders } from "../folders/vm-folder.ts";
 import { WorkFolders } from "../folders/work-folders.ts";
 import { AgentConnections } from "../guests/agent-connections.ts";
 import { GuestClocks } from "../guests/guest-clocks.ts";
@@ -49,6 +50,8 @@ export interface LiveSandbox extends Control, VmDeps {
   readonly connect: () => Promise<AgentConnection>;
   readonly random: Random;
   readonly onStep: (step: string) => void;
+  /** Call this when the disks have got other files. */
+  readonly noteDiskChange: () => void;
 }
 
 export interface OperationOptions {
@@ -80,6 +83,11 @@ export class Supervisor {
   readonly closing = new AbortController();
   /** Called for a sandbox that is being deleted, when its operations have ended. */
   onStop: (sandboxId: string) => void = ignore;
+  onDiskError: (sandboxId: string) => void = ignore;
+  /** Gets the keys of `DriverLayers`. */
+  onDiskChange: (key: string) => void = ignore;
+  /** Sandboxes that are being deleted, which happens without their lock. */
+  readonly stopping = new Set<{ readonly sandboxId: string }>();
 
   constructor(deps: VmDriverDeps & VmDeps) {
     const { sandboxesDir, clock, random, log } = deps;
@@ -92,7 +100,7 @@ export class Supervisor {
         this.exits.adopt(id, process, vm);
         this.#logRefusals(id, vm);
         this.memory.follow(id);
-        this.#endCapture(id, vm).catch(ignore);
+        vm.onDiskError(() => this.onDiskError(id));
         // This connects to the agent, which reports the command's exit status.
         this.clocks.soon(id);
       },
@@ -174,12 +182,6 @@ export class Supervisor {
     }
   }
 
-  /** After a daemon has died in a volume's snapshot, the VM would go on saving clusters. */
-  async #endCapture(sandboxId: string, vm: Vm): Promise<void> {
-    if (!(await vm.hasCapture())) return;
-    await this.withLive(sandboxId, (now) => now.vm.settleDisk());
-  }
-
   /** Makes a VM that has just begun to run the sandbox's VM. */
   register(sandboxId: string, started: Initialization & { readonly vm: OwnVm }): void {
     const { vm, agent, confirmed } = started;
@@ -188,6 +190,7 @@ export class Supervisor {
     this.exits.watch(sandboxId, vm.process.id.pid, vm.process.exited, vm);
     this.agents.set(sandboxId, agent);
     this.#logRefusals(sandboxId, vm);
+    vm.onDiskError(() => this.onDiskError(sandboxId));
     this.memory.follow(sandboxId);
     this.clocks.soon(sandboxId);
     warnUnlessInitialized(sandboxId, vm, confirmed, this.deps);
@@ -195,7 +198,8 @@ export class Supervisor {
 
   live(control: Control, onStep: LiveSandbox["onStep"] = ignore): LiveSandbox {
     const connect = () => this.connect(control.record.sandbox.sandboxId);
-    return { ...this.deps, ...control, connect, onStep };
+    const noteDiskChange = () => this.noteDiskChange(control.record.sandbox);
+    return { ...this.deps, ...control, connect, onStep, noteDiskChange };
   }
 
   /** A guest without a responding agent has no log that could take the message. */
@@ -209,7 +213,21 @@ export class Supervisor {
     });
   }
 
-  stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
+  /** Call this when a sandbox's disks have got other files, or have lost their writer. */
+  noteDiskChange({ sandboxId, volumes }: DriverSandbox): void {
+    this.onDiskChange(sandboxId);
+    for (const { path } of volumesFrom(this.running.folder(sandboxId), volumes))
+      this.onDiskChange(path);
+    this.deps.hypervisor.layeredDisks.deps.content.noteRelease();
+  }
+
+  stop: RuntimeDriver["stop"] = async (sandboxId, options) => {
+    const entry = { sandboxId };
+    this.stopping.add(entry);
+    await this.#stop(sandboxId, options).finally(() => this.stopping.delete(entry));
+  };
+
+  #stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
     const { sandboxesDir, clock } = this.deps;
     const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
@@ -224,8 +242,10 @@ export class Supervisor {
     await this.agents.close(sandboxId);
     await running?.own?.kill();
     await endVm(this.deps.hypervisor, dir, clock);
+    const record = await readVmRecord(dir);
     await onLog?.(await readCommandLog(dir));
     await rm(dir, { recursive: true, force: true });
+    if (record !== undefined) this.noteDiskChange(record.sandbox);
   };
 
   async close(reason: Error, keepSandboxes: boolean): Promise<void> {

@@ -79,8 +79,13 @@ it.each([
   expect(bytes.equals((await reader.read(file.digest, [0]))[0]!)).toBe(true);
 });
 
+it("counts an upload against `upload_limit`", async () => {
+  await store.node().upload("image", localFile(randomBytes(3 * CHUNK)));
+  expect(store.pacedBytes).toBe(3 * CHUNK);
+});
+
 it("publishes nothing of a file that is damaged on the holder's disk", async () => {
-  const file = { ...localFile(randomBytes(CHUNK)), read: async () => [randomBytes(CHUNK)] };
+  const file = { ...localFile(randomBytes(CHUNK)), read: async () => randomBytes(CHUNK) };
   await expect(store.node().upload("image", file)).rejects.toMatchObject({
     code: "chunk_mismatch",
   });

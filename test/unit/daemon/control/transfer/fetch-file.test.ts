@@ -2,21 +2,16 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { CheckpointOffer } from "../../../../../src/daemon/control/transfer/checkpoint-offer.ts";
+import { Offer } from "../../../../../src/daemon/control/transfer/offer.ts";
 import {
-  fetchFile,
-  type FetchedFile,
-} from "../../../../../src/daemon/control/transfer/fetch-file.ts";
-import { readManifest } from "../../../../../src/daemon/host/bulk/file-manifest.ts";
-import { createCheckpointFiles } from "../../../../../src/daemon/host/effects/checkpoint-files.ts";
+  Receiver,
+  type ReceivedFile,
+} from "../../../../../src/daemon/control/transfer/receiver.ts";
+import { createTransferDeps } from "../../../../support/disks.ts";
 
 const PAGE = 4_096;
 const { signal } = new AbortController();
-const files = createCheckpointFiles({
-  clock: Date,
-  readLarge: readManifest,
-  readSmall: readManifest,
-});
+
 let dir = "";
 let count = 0;
 beforeEach(async () => void (dir = await mkdtemp(join(tmpdir(), "tc-fetch-file-"))));
@@ -27,7 +22,7 @@ const toPages = (text: string): Buffer =>
   Buffer.concat(text.split("").map((letter) => Buffer.alloc(PAGE, letter === "." ? 0 : letter)));
 
 interface Options {
-  readonly earlier?: FetchedFile;
+  readonly earlier?: ReceivedFile;
   /** What the file becomes after it has been hashed. */
   readonly changed?: string;
   readonly isChanging?: boolean;
@@ -36,8 +31,9 @@ interface Options {
 async function send(text: string, { earlier, changed = text, isChanging = false }: Options = {}) {
   const path = join(dir, "source");
   await writeFile(path, toPages(text));
-  const offer = new CheckpointOffer(files);
-  const offered = await offer.replace([{ name: "file", path, chunkBytes: PAGE }], [], signal);
+  const deps = createTransferDeps(dir);
+  const offer = new Offer(deps);
+  const [offered] = await offer.add([{ name: "file", path, chunkBytes: PAGE }], signal);
   await writeFile(path, toPages(changed));
   const fetched: number[] = [];
   const source = {
@@ -47,13 +43,9 @@ async function send(text: string, { earlier, changed = text, isChanging = false 
       return offer.chunks(digest, indexes);
     },
   };
-  const space = { reserve: () => Promise.reject(new Error("not for small files")) };
-  const digest = offered.files[0]?.digest ?? "";
-  const file = await fetchFile(
-    { files, space, source, signal, onProgress: () => undefined },
-    { digest, sizeBytes: text.length * PAGE, path: join(dir, String(count++)), isChanging },
-    earlier,
-  );
+  const wanted = { ...offered!, path: join(dir, String(count++)), isChanging };
+  const options = { source, signal, onProgress: () => undefined, earlier: [earlier ?? []].flat() };
+  const file = (await new Receiver(deps).receive([wanted], options))[0]!;
   expect((await readFile(file.path)).equals(toPages(changed))).toBe(true);
   return { file, fetched };
 }
@@ -76,4 +68,10 @@ it("refuses a chunk that differs from the manifest", async () => {
 it("repairs a chunk that a running guest has changed and then changed back", async () => {
   const { file: earlier } = await send("ab", { changed: "ax", isChanging: true });
   expect((await send("ab", { earlier })).fetched).toEqual([1]);
+});
+
+it("fetches only the damaged chunk of an earlier file", async () => {
+  const { file: earlier } = await send("abc");
+  await writeFile(earlier.path, toPages("axc"));
+  expect((await send("abc", { earlier })).fetched).toEqual([1]);
 });

@@ -1,29 +1,34 @@
 /** Snapshots and resizing of volumes that no guest writes to, with real images. */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { open, readdir, rm, stat, writeFile, readlink } from "node:fs/promises";
+import { readdir, rm, writeFile, readlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, describe } from "vitest";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
-import {
-  Volumes,
-  type VolumeImages,
-} from "../../../../../src/daemon/control/volumes/volume-store.ts";
+import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import {
   takeVolumes,
   beforeMounting,
 } from "../../../../../src/daemon/control/volumes/volume-use.ts";
 import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
-import { realRandom } from "../../../../../src/daemon/host/effects/random.ts";
-import { createVolumeImages } from "../../../../../src/daemon/images/volume-image.ts";
-import { AppError, toCapabilities, type SandboxInfo } from "../../../../../src/domain/index.ts";
+import { readDisk } from "../../../../../src/daemon/runtime/disk/disk-folder.ts";
+import { flattenInPlace } from "../../../../../src/daemon/runtime/disk/disk-transfer.ts";
+import { readFirstCluster } from "../../../../../src/daemon/runtime/disk/merge-files.ts";
+import { volumeDisk } from "../../../../../src/daemon/runtime/disk/volume-images.ts";
+import {
+  AppError,
+  toCapabilities,
+  type SandboxInfo,
+  type VolumeImages,
+} from "../../../../../src/domain/index.ts";
+import { createDisks, diskIo, writeToDisk } from "../../../../support/disks.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
 import { DAMAGES, makeUnreadable } from "../../../../support/file-damage.ts";
 
 const MIB = 1024 ** 2;
 const context = { requestId: "r", actor: "socket" };
-const realImages = createVolumeImages(realRandom);
+const { disks, images: realImages } = createDisks();
 
 let dir: string;
 let limits: { quota: number; free: number };
@@ -79,30 +84,38 @@ const snapshotFiles = () => readdir(join(dir, "snapshots"));
 
 /** Uses the boot sector, which the file system leaves alone. */
 async function mark(name: string, text?: string): Promise<string> {
-  const file = await open(image(name), "r+");
-  if (text !== undefined) await file.write(text, 0);
-  const { buffer } = await file.read(Buffer.alloc(3), 0, 3, 0).finally(() => file.close());
-  return buffer.toString();
+  const disk = volumeDisk(image(name));
+  if (text !== undefined)
+    await writeToDisk(
+      disks,
+      disk,
+      ...[...Buffer.from(text)].map((byte, at) => `write -P ${byte} ${at} 1`),
+    );
+  return (await readFirstCluster(diskIo, readDisk(disk))).toString("utf8", 0, 3);
 }
 
 test("a snapshot gives its files to a rollback and to a new volume, also after a restart", async () => {
   const { service: first } = await start();
   await mark("data", "old");
+  limits.free = 0;
   expect(await first.createSnapshot("data", {}, context)).toMatchObject({ name: "snapshot-1" });
   await mark("data", "new");
   await first.createSnapshot("data", {}, context);
   await first.resize("data", { size_bytes: 500 * MIB }, context);
-  const { size } = await stat(image("data"));
+  const { sizeBytes: size } = await realImages.measure(image("data"));
   const { service } = await start();
   expect(await service.rollback("data", { snapshot: "snapshot-1" }, context)).toMatchObject({
     size_bytes: 500 * MIB,
     snapshots: [{ name: "snapshot-1", size_bytes: 16 * MIB }, { name: "snapshot-2" }],
   });
-  expect([await mark("data"), (await stat(image("data"))).size]).toEqual(["old", size]);
+  expect([await mark("data"), (await realImages.measure(image("data"))).sizeBytes]).toEqual([
+    "old",
+    size,
+  ]);
   const copy = await service.create({ name: "copy", from: "data:snapshot-2" }, context);
   expect([copy.size_bytes, copy.snapshots]).toEqual([16 * MIB, undefined]);
   await service.deleteSnapshot("data", "snapshot-2", context);
-  expect(await snapshotFiles()).toEqual(["data:snapshot-1.ext4"]);
+  expect(await snapshotFiles()).toEqual(["data:snapshot-1.ext4.layers"]);
   await service.delete("data", context);
   expect([await snapshotFiles(), await mark("copy")]).toEqual([[], "new"]);
 });
@@ -128,6 +141,9 @@ test("a refused request changes nothing, and says why", async () => {
   limits = { quota: 64 * MIB + used_bytes, free: Infinity };
   await expect(snapshot("two")).rejects.toMatchObject({ code: "quota_exceeded" });
   await expect(resize(64 * MIB + 1)).rejects.toMatchObject({ code: "quota_exceeded" });
+  // Only the raw images of 0.2.0 need space for a copy.
+  for (const path of [image("data"), join(dir, "snapshots/data:one.ext4")])
+    await flattenInPlace(disks, volumeDisk(path));
   limits = { quota: Infinity, free: 0 };
   for (const request of [() => snapshot("two"), () => rollback("one"), () => copy("data:one")]) {
     await expect(request()).rejects.toMatchObject({ code: "disk_space_low" });
@@ -138,7 +154,7 @@ test("a refused request changes nothing, and says why", async () => {
   sandboxes = [{ ...user, status: "STARTING" }];
   await expect(resize(128 * MIB)).rejects.toThrow("sandbox box is starting with the volume");
   sandboxes = [];
-  expect(await service.list()).toEqual({ items: [before] });
+  expect(await service.list()).toEqual({ items: [{ ...before, used_bytes: expect.any(Number) }] });
 });
 
 test("a snapshot that is deleted while a volume is made from it does not count as damaged", async () => {
@@ -176,9 +192,9 @@ test("a start completes a resize, and removes copies, that a crash has interrupt
   const leftovers = ["snapshots/data:a.ext4.new", "snapshots/data:b.ext4", "volumes/data.ext4.new"];
   for (const file of [...leftovers, "volumes/gone.json"]) await writeFile(join(dir, file), "half");
   await start();
-  expect((await stat(image("data"))).size).toBeGreaterThan(200 * MIB);
-  expect([await mark("data"), await snapshotFiles()]).toEqual(["now", ["data:kept.ext4"]]);
-  expect(await readdir(join(dir, "volumes"))).toEqual(["data.ext4", "data.json"]);
+  expect((await realImages.measure(image("data"))).sizeBytes).toBeGreaterThan(200 * MIB);
+  expect([await mark("data"), await snapshotFiles()]).toEqual(["now", ["data:kept.ext4.layers"]]);
+  expect(await readdir(join(dir, "volumes"))).toEqual(["data.ext4.layers", "data.json"]);
 });
 
 test("snapshots outlive the loss of their volume's record", async () => {
@@ -191,13 +207,13 @@ test("snapshots outlive the loss of their volume's record", async () => {
 test("a start does not change the image of a volume that was never resized", async () => {
   for (const mib of [16, 17, 1_000, 1_024, 2_040, 10_240]) {
     await realImages.make(image("any"), mib * MIB);
-    const { size } = await stat(image("any"));
+    const { sizeBytes: size } = await realImages.measure(image("any"));
     await realImages.grow(image("any"), mib * MIB);
-    expect((await stat(image("any"))).size).toBe(size);
+    expect((await realImages.measure(image("any"))).sizeBytes).toBe(size);
   }
 });
 
-describe.each(DAMAGES)("a file that is %s", (how, damage) => {
+describe.each(DAMAGES)("a file that is %s", (_, damage) => {
   const mount = (volumes: Volumes, name: string) =>
     beforeMounting({ volumes: [{ name, path: "/data" }] } as SandboxInfo, volumes);
   const naming = (path: string) => ({
@@ -212,7 +228,10 @@ describe.each(DAMAGES)("a file that is %s", (how, damage) => {
     await node.service.createSnapshot("own", { name: "one" }, context);
     await mark("own", "new");
     const path = join(dir, file);
-    await damage(path);
+    // The volume and its snapshot each get a layer that the other lacks.
+    await writeToDisk(disks, volumeDisk(join(dir, "snapshots/own:one.ext4")), "write 0 1");
+    if (file.endsWith(".ext4")) await disks.seal(volumeDisk(path));
+    await damage(file.endsWith(".ext4") ? readDisk(volumeDisk(path)).files[0]!.path : path);
     return { ...node, path };
   }
 
@@ -220,8 +239,8 @@ describe.each(DAMAGES)("a file that is %s", (how, damage) => {
     const { service, volumes, path } = await startDamaged("volumes/own.ext4");
     const { volumes: restarted } = await start();
     await mount(restarted, "data");
-    // A volume exists as long as its image.
-    expect(restarted.listDamage()).toMatchObject(how === "missing" ? [] : [{ volume: "own" }]);
+
+    expect(restarted.listDamage()).toMatchObject([{ volume: "own" }]);
     await expect(mount(volumes, "own")).rejects.toMatchObject(naming(path));
     await expect(service.createSnapshot("own", {}, context)).rejects.toMatchObject(naming(path));
     await expect(service.resize("own", { size_bytes: 64 * MIB }, context)).rejects.toMatchObject(

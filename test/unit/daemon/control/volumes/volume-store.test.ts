@@ -1,13 +1,10 @@
 /** Volumes of a node and their users. */
 import { mkdtempSync, rmSync } from "node:fs";
-import { copyFile, readdir, writeFile } from "node:fs/promises";
+import { readdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import {
-  Volumes,
-  type VolumeImages,
-} from "../../../../../src/daemon/control/volumes/volume-store.ts";
+import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
 import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
@@ -16,8 +13,10 @@ import {
   toCapabilities,
   type RuntimeDriver,
   type SandboxInfo,
+  type VolumeImages,
   type VolumeInfo,
 } from "../../../../../src/domain/index.ts";
+import { createDisks } from "../../../../support/disks.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
 
 let dir: string;
@@ -25,12 +24,10 @@ beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "tc-volumes-"))));
 afterEach(() => rmSync(dir, { recursive: true }));
 
 const images: VolumeImages = {
+  ...createDisks().images,
   make: (path) => writeFile(path, "image", { flag: "wx" }),
   check: () => Promise.resolve(),
   grow: () => Promise.resolve(),
-  copy: copyFile,
-  replace: (path, write) => write(path),
-  measure: () => Promise.resolve({ sizeBytes: 7, usedBytes: 5 }),
 };
 const open = async (more: Partial<ConstructorParameters<typeof Volumes>[0]> = {}) => {
   const log = recordingLog();

@@ -39,11 +39,14 @@ describe("a guest", () => {
       accelerator: "tcg",
       machine: toMachineConfig(guest, "max"),
       memory: { path: "/data,share=on/memory", share: false },
-      diskPath: "/data,x/disk",
-      below: [
-        { path: "/data,x/tpl", format: "qcow2" },
-        { path: "/data,x/root", format: "raw" },
-      ],
+      disk: {
+        dir: "/data,x",
+        files: [
+          { path: "/data,x/disk", kind: "overlay" },
+          { path: "/data,x/tpl", kind: "layer" },
+        ],
+      },
+      rootfs: { path: "/data,x/root" },
       guestPorts: [80, 443],
       isolated: true,
       rules: undefined,
@@ -51,7 +54,11 @@ describe("a guest", () => {
     });
     const memory = JSON.parse(args[args.indexOf("-object") + 1] ?? "") as Record<string, unknown>;
     expect(memory).toMatchObject({ "mem-path": "/data,share=on/memory", share: false });
-    expect(args.filter((arg) => arg.includes("/data,"))).toHaveLength(2);
+    expect(args.filter((arg) => arg.includes("/data,")).map((arg) => arg[0])).toEqual([
+      "{",
+      "{",
+      "{",
+    ]);
     expect(args).toContain(
       "user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:0-:80,hostfwd=tcp:127.0.0.1:0-:443",
     );

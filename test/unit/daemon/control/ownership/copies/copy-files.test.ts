@@ -1,25 +1,23 @@
-/** Held copies, moves and kept bases on real files: interrupted checks, and damage to each file. */
+/** Held copies, moves and stored bases on real files: interrupted checks, and damage to each file. */
 import { randomBytes } from "node:crypto";
 import { mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import {
   CopyFiles,
   type HeldCopy,
 } from "../../../../../../src/daemon/control/ownership/copies/copy-files.ts";
 import { HeldCopies } from "../../../../../../src/daemon/control/ownership/copies/held-copies.ts";
-import { CheckpointCopy } from "../../../../../../src/daemon/control/ownership/moves/checkpoint-copy.ts";
-import { CheckpointOffer } from "../../../../../../src/daemon/control/transfer/checkpoint-offer.ts";
-import { KeptBases } from "../../../../../../src/daemon/control/transfer/kept-bases.ts";
-import { readManifest } from "../../../../../../src/daemon/host/bulk/file-manifest.ts";
-import { createCheckpointFiles } from "../../../../../../src/daemon/host/effects/checkpoint-files.ts";
+import { Offer } from "../../../../../../src/daemon/control/transfer/offer.ts";
+import { Receiver } from "../../../../../../src/daemon/control/transfer/receiver.ts";
 import { realFolders } from "../../../../../../src/daemon/host/effects/folders.ts";
-import type { ReadManifest } from "../../../../../../src/domain/index.ts";
+import type { CheckpointFiles } from "../../../../../../src/domain/index.ts";
 import { openCatalog } from "../../../../../../src/storage/index.ts";
 import { TABLE_SPACES, spaceKey } from "../../../../../../src/storage/spaces.ts";
+import { createTransferDeps } from "../../../../../support/disks.ts";
 import { DAMAGES } from "../../../../../support/file-damage.ts";
-import { memoryDatabase, realClock, recordedLog } from "../../../../../support/storage.ts";
+import { memoryDatabase, realClock } from "../../../../../support/storage.ts";
 
 const NAMES = ["state", "pack", "memory", "data"];
 const { signal } = new AbortController();
@@ -31,17 +29,22 @@ async function setUp() {
   const dir = await mkdtemp(join(tmpdir(), "tc-copies-"));
   onTestFinished(() => rm(dir, { recursive: true }));
   const hooks: { beforeHashing?: (() => void) | undefined; storedBase?: string } = {};
-  const read: ReadManifest = (...input) => {
-    hooks.beforeHashing?.();
-    return readManifest(...input);
+  const node = createTransferDeps(dir);
+  const files: CheckpointFiles = {
+    ...node.files,
+    verify(...input) {
+      hooks.beforeHashing?.();
+      return node.files.verify(...input);
+    },
   };
-  const files = createCheckpointFiles({ clock: Date, readLarge: read, readSmall: read });
   const own = (name: string) => ({ name, path: join(dir, name) });
   for (const name of NAMES) await writeFile(own(name).path, randomBytes(10_000));
-  const source = new CheckpointOffer(files);
+  const source = new Offer(createTransferDeps("/nonexistent"));
   const pack = { ...own("pack"), series: "pack", chunkBytes: 4_096 };
-  const offer = () =>
-    source.replace([own("state"), pack, { ...own("memory"), isBase: true }], [own("data")], signal);
+  const offer = async () => ({
+    files: await source.add([own("state"), pack, { ...own("memory"), isBase: true }], signal),
+    volumes: await source.add([own("data")], signal),
+  });
   const checkpoint = await offer();
   const saved = {
     record_id: "owner-a",
@@ -51,21 +54,18 @@ async function setUp() {
     subject: { volumes: [] },
     checkpoint,
   };
-  const log = recordedLog();
+
   const store = {
-    isSuspect: () => false,
     findDigest: () => (hooks.storedBase && { path: hooks.storedBase }) as never,
   };
   const deps = {
+    ...node,
     files,
-    log,
-    bases: new KeptBases({ files, store, driver: {}, dir: join(dir, "bases"), log }),
+    receiver: new Receiver({ ...node, files, store }),
     folders: realFolders,
     copiesDir: join(dir, "copies"),
     closing: signal,
     replicas: { snapshot: () => undefined },
-    // Files of this size reserve no space.
-    space: {} as never,
   };
   const transfer = { source, signal, onProgress: () => undefined };
   const held = new CopyFiles(deps, saved.record_id);
@@ -126,8 +126,8 @@ describe.each(DAMAGES)("a file that is %s", (how, damage) => {
   });
 
   it.each(NAMES)("is named, kept, and repaired by the next save: %s of a copy", async (name) => {
-    const { dir, deps, held, copy, saved, transfer, pathOf } = await setUp();
-    await rm(join(dir, "bases"), { recursive: true });
+    const { deps, held, copy, saved, transfer, pathOf } = await setUp();
+    for (const { digest } of deps.content.list()) await deps.content.drop(digest);
     await damage(pathOf(name));
     const list = () => readdir(join(deps.copiesDir, saved.record_id));
     const before = await list();
@@ -143,7 +143,7 @@ describe.each(DAMAGES)("a file that is %s", (how, damage) => {
 
   it.each(NAMES)("is not taken from a node that has offered it intact: %s", async (name) => {
     const { dir, deps, offer, saved, transfer } = await setUp();
-    await rm(join(dir, "bases"), { recursive: true });
+    for (const { digest } of deps.content.list()) await deps.content.drop(digest);
     await damage(join(dir, name));
     await expect(new CopyFiles(deps, "owner-b").fetch(saved, [], transfer)).rejects.toMatchObject({
       ...naming(name),
@@ -154,23 +154,31 @@ describe.each(DAMAGES)("a file that is %s", (how, damage) => {
 
   it.each(["kept", "shared"])("does not reach a sandbox that arrives: a %s base", async (kind) => {
     const { dir, deps, hooks, saved, transfer, pathOf } = await setUp();
-    const kept = join(dir, "bases", ...(await readdir(join(dir, "bases"))));
+    const kept = deps.content.find(saved.checkpoint.files[2]!.digest)!.path;
     if (kind === "shared") {
       hooks.storedBase = pathOf("memory");
       await rm(kept);
     }
     await damage(hooks.storedBase ?? kept);
-    await deps.bases.sweep();
-    const move = new CheckpointCopy({
-      ...deps,
-      ...transfer,
-      dir: join(dir, "incoming"),
-      imagePath: (name) => join(dir, "volumes", name),
-    });
-    const arrived = await move.update(saved.checkpoint, { isChanging: false, replicas: [] });
+    const wanted = saved.checkpoint.files.map((file) => ({
+      ...file,
+      path: join(dir, "incoming", file.name),
+    }));
+    const arrived = await deps.receiver.receive(wanted, { ...transfer, earlier: [] });
     for (const { name, path } of [...arrived, { name: "memory", path: kept }]) {
       expect(await readFile(path, "hex")).toBe(await readFile(join(dir, name), "hex"));
     }
     expect(JSON.stringify(deps.log).includes(hooks.storedBase ?? kept)).toBe(how !== "missing");
   });
+});
+
+it("shares memory between subjects, but no file whose content a project could guess", async () => {
+  const { deps, saved, transfer } = await setUp();
+  const requests = vi.spyOn(transfer.source, "chunks");
+  await new CopyFiles(deps, "owner-b").fetch(saved, [], transfer);
+  const { files, volumes } = saved.checkpoint;
+  const sent = [...files, ...volumes].filter((file) =>
+    requests.mock.calls.some(([digest]) => digest === file.digest),
+  );
+  expect(sent.map(({ name }) => name)).toEqual(["state", "data"]);
 });

@@ -1,24 +1,41 @@
 import { randomBytes } from "node:crypto";
-import { link, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import {
+  createDiskFolder,
+  listLayers,
+} from "../../../../../../src/daemon/runtime/disk/disk-folder.ts";
 import { measureFolder } from "../../../../../../src/daemon/runtime/vm/folders/disk-size.ts";
 import { markOwnOrigin } from "../../../../../../src/daemon/runtime/vm/folders/earlier-releases.ts";
-import type { VmFormat } from "../../../../../../src/daemon/runtime/vm/hypervisor.ts";
+import { vmDisk } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { createDisks } from "../../../../../support/disks.ts";
 
 const MIB = 1024 ** 2;
-const FORMAT = { diskFile: "disk.qcow2" } as VmFormat;
 
 test("a template's disk is free for its sandboxes, and forks divide their common disk", async () => {
   const root = await mkdtemp(join(tmpdir(), "tc-disk-size-"));
   onTestFinished(() => rm(root, { recursive: true }));
   const [first, second] = [join(root, "first"), join(root, "second")];
-  const measureMib = async () => Math.round((await measureFolder(FORMAT, first)).bytes / MIB);
+  const { content } = createDisks(root);
+  const measureMib = async () => Math.round((await measureFolder(content, first)).bytes / MIB);
   await Promise.all([mkdir(first), mkdir(second)]);
-  await writeFile(join(first, "disk.qcow2"), randomBytes(MIB));
-  await writeFile(join(first, "origin-disk.qcow2"), randomBytes(4 * MIB));
-  await link(join(first, "origin-disk.qcow2"), join(second, "origin-disk.qcow2"));
+  const files = [1, 4].map(
+    (mib) =>
+      ({
+        name: `${mib}`.repeat(64) + ".layer",
+        kind: "layer",
+        path: join(second, `${mib}`),
+        isInherited: mib === 4,
+        bytes: mib * MIB,
+      }) as const,
+  );
+  for (const { path, bytes } of files) await writeFile(path, randomBytes(bytes));
+  for (const layer of listLayers(
+    await createDiskFolder(vmDisk(first).dir, { sizeBytes: 0, files }),
+  ))
+    await content.add(layer);
   expect(await measureMib()).toBe(1);
   await markOwnOrigin(first);
   expect(await measureMib()).toBe(3);

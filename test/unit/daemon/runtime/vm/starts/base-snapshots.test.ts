@@ -4,11 +4,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { realRandom as random } from "../../../../../../src/daemon/host/effects/random.ts";
+import { createDiskFolder } from "../../../../../../src/daemon/runtime/disk/disk-folder.ts";
 import { agentVersion } from "../../../../../../src/daemon/runtime/guest/guest-agent.ts";
 import { QEMU_FORMAT as format } from "../../../../../../src/daemon/runtime/qemu/format.ts";
+import { snapshotDisk } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { BaseSnapshots } from "../../../../../../src/daemon/runtime/vm/starts/base-snapshots.ts";
 import type { Hypervisor } from "../../../../../../src/daemon/runtime/vm/hypervisor.ts";
 import { completeSnapshot } from "../../../../../../src/daemon/runtime/vm/folders/snapshot-record.ts";
+import { createDisks } from "../../../../../support/disks.ts";
 import { realClock, manualClock, recordedLog } from "../../../../../support/storage.ts";
 
 const HOUR_MS = 3_600_000;
@@ -26,6 +29,7 @@ async function withBase() {
   };
   const hypervisor = {
     format,
+    layeredDisks: createDisks().disks,
     launcher: async () => ({
       accelerator: "tcg",
       boot,
@@ -58,10 +62,10 @@ async function withBase() {
   await Promise.allSettled([link("a"), link("b")]);
   const [dir = ""] = host.boots;
   mkdirSync(dir);
-  for (const name of format.snapshotFiles) writeFileSync(join(dir, name), "QEVM");
-  await format.createDisk(join(dir, format.diskFile), 4_096);
+  for (const name of format.stateFiles) writeFileSync(join(dir, name), "QEVM");
+  await createDiskFolder(snapshotDisk(dir).dir, { sizeBytes: 4_096, files: [] });
   const machine = { cpus: 4, memoryMib: 4_096, cpu: "max", volumeDrives: [] };
-  await completeSnapshot(format, dir, { machine, diskBytes: 4_096, rootfsPath });
+  await completeSnapshot(hypervisor, dir, { machine, diskBytes: 4_096, rootfsPath });
   return { host, clock, bases, link, dir, log };
 }
 
@@ -99,7 +103,7 @@ test("a base stays while a snapshot links it, and for an hour after that", async
   expect([await isKeptAfter(HOUR_MS / 2), await isKeptAfter(2 * HOUR_MS)]).toEqual([true, false]);
 });
 
-test.each(["state", "disk.qcow2", "snapshot.json"])(
+test.each(["state", "disk/index.json", "snapshot.json"])(
   "a base whose %s is garbage is reported and booted again",
   async (name) => {
     const { host, link, dir, log } = await withBase();

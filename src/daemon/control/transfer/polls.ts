@@ -2,12 +2,16 @@
  * Long work that another node asks for again and again until it is done. So each request is short,
  * and either side soon notices that the other one is gone.
  */
-import { AppError } from "../../../../domain/index.ts";
-import type { DurabilityDeps } from "./deps.ts";
-import type { Transfer } from "./holder.ts";
-import { POLL_TIMEOUT_MS, withinPoll, type Progress } from "../../transfer/transfer-rpc.ts";
+import { AppError } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { POLL_TIMEOUT_MS, withinPoll, type Progress, type Transfer } from "./transfer-rpc.ts";
 
 type PolledWork = (options: Omit<Transfer, "source">) => Promise<unknown>;
+
+interface PollDeps extends NodeDeps<"clock"> {
+  readonly closing: AbortSignal;
+  readonly background: (work: Promise<unknown>) => void;
+}
 
 interface Entry {
   readonly abort: AbortController;
@@ -16,10 +20,10 @@ interface Entry {
 }
 
 export class Polls {
-  readonly #deps: Pick<DurabilityDeps, "clock" | "closing" | "background">;
+  readonly #deps: PollDeps;
   readonly #entries = new Map<string, Entry>();
 
-  constructor(deps: Pick<DurabilityDeps, "clock" | "closing" | "background">) {
+  constructor(deps: PollDeps) {
     this.#deps = deps;
   }
 

@@ -1,0 +1,88 @@
+/** `templatecenter guest expand-memory` and `flatten-disks`: turn layers into whole files. */
+import { access, readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { AppError, errorText } from "../../../domain/index.ts";
+import {
+  FileContentStore,
+  allowPreviousRelease,
+  findLockHolder,
+  listContentFolders,
+} from "../../../storage/index.ts";
+import { hashChunks, readManifest } from "../../host/bulk/file-manifest.ts";
+import { keepOwner } from "../../host/effects/file-copy.ts";
+import { realRandom } from "../../host/effects/random.ts";
+import { LayeredDisks } from "../../runtime/disk/layered-disks.ts";
+import { listExtents } from "../../runtime/drivers.ts";
+import { MemoryDigests } from "../../runtime/memory/memory-digests.ts";
+import { expandDataFolder } from "../../runtime/vm/snapshots/expand-memory.ts";
+import { flattenDataFolder, listLayeredVms } from "../../runtime/vm/snapshots/flatten-disks.ts";
+import { ExitCode, type CliIo } from "../kit/io.ts";
+import { SILENT_LOG } from "../kit/silent-log.ts";
+
+/** @throws AppError invalid_request, catalog_locked */
+async function findUnusedCatalog(dataDir: string): Promise<string> {
+  const catalog = join(dataDir, "catalog");
+  await access(catalog).catch((cause: unknown) => {
+    const what = `${dataDir} is no data folder that this user can read; name it with --data-dir`;
+    throw new AppError("invalid_request", what, { cause });
+  });
+  const holder = await findLockHolder(catalog);
+  if (holder !== undefined) {
+    const what = `process ${holder.pid} uses ${dataDir}; stop the daemon first`;
+    throw new AppError("catalog_locked", what);
+  }
+  return catalog;
+}
+
+/** @throws ExitCode when a layer is left */
+async function report(
+  results: AsyncIterable<{ dir: string; error?: unknown }>,
+  io: CliIo,
+): Promise<void> {
+  let failures = 0;
+  for await (const { dir, error } of results) {
+    if (error === undefined) io.out(`${dir}\n`);
+    else {
+      failures++;
+      io.err(`${dir} still has a layer: ${errorText(error)}\n`);
+    }
+  }
+  if (failures > 0) throw new ExitCode(1);
+}
+
+export async function expandAll(dataDir: string, io: CliIo): Promise<void> {
+  await findUnusedCatalog(dataDir);
+  await report(
+    expandDataFolder(dataDir, new MemoryDigests(readManifest, io.clock), io.interrupted),
+    io,
+  );
+}
+
+export async function flattenAll(dataDir: string, io: CliIo): Promise<void> {
+  const catalog = await findUnusedCatalog(dataDir);
+  const running = await listLayeredVms(dataDir);
+  if (running.length > 0) {
+    const hint = "start the daemon, pause or stop these sandboxes, and stop the daemon again";
+    throw new AppError("wrong_status", `sandboxes run on layered disks: ${running.join(", ")}`, {
+      meta: { hint },
+    });
+  }
+  try {
+    await allowPreviousRelease(catalog, async () => {
+      // The store's links would keep the space of all layers. The owners have links of their own.
+      for (const dir of listContentFolders(dataDir))
+        await rm(dir, { recursive: true, force: true });
+      const content = new FileContentStore(dataDir, SILENT_LOG);
+      const disks = new LayeredDisks({
+        readManifest,
+        hashChunks,
+        listExtents,
+        content,
+        random: realRandom,
+      });
+      await report(flattenDataFolder(disks, dataDir, io.interrupted), io);
+    });
+  } finally {
+    for (const name of await readdir(catalog)) await keepOwner(catalog, join(catalog, name));
+  }
+}

@@ -1,0 +1,123 @@
+/** Merges layers of a disk. The disk may be in use, and may even change its folder meanwhile. */
+import { hash } from "node:crypto";
+import { link } from "node:fs/promises";
+import { join } from "node:path";
+import type { WithSpace } from "../../../domain/index.ts";
+import {
+  createDiskFolder,
+  isLayer,
+  isOverlay,
+  toLayerEntry,
+  type Disk,
+  type DiskEntry,
+  type DiskLocation,
+} from "./disk-folder.ts";
+import { parseLayerName } from "./layer-file.ts";
+import { LayeredDisks, type DiskDeps } from "./layered-disks.ts";
+import { mergeToLayer } from "./merge-files.ts";
+import { MIN_FREED_BYTES, isWorthRewriting, measureUse, planMerge } from "./merge-plan.ts";
+
+export interface PreparedMerge {
+  /** The names of the layers that it replaces. */
+  readonly replaced: readonly string[];
+  /** The names of the layers right above those, without which the result lacks clusters. */
+  readonly above: readonly string[];
+  readonly result: DiskEntry;
+}
+
+export interface MergeOptions {
+  /** A new folder on the disk's file system, which the caller removes after `commitMerge`. */
+  readonly scratchDir: string;
+  readonly withSpace: WithSpace;
+  readonly signal: AbortSignal;
+}
+
+const toNames = (files: readonly DiskEntry[]): string[] => files.map(({ name }) => name);
+
+/** Equal layers give an equal result, on every node. */
+export const deriveSalt = (files: readonly DiskEntry[]): string =>
+  hash("sha256", toNames(files).join());
+
+/** The topmost adjacent layers. A damaged layer keeps its digest, by which it can be repaired. */
+function findMergeable({ deps }: LayeredDisks, { files }: Disk): DiskEntry[] {
+  const isUsable = (file: DiskEntry) =>
+    isLayer(file) && !deps.content.isSuspect(parseLayerName(file.name));
+  const rest = files.slice(Math.max(0, files.findIndex(isUsable)));
+  const end = rest.findIndex((file) => !isUsable(file));
+  return end < 0 ? rest : rest.slice(0, end);
+}
+
+/** Reports whether sealing the overlay of a running guest would let a merge free space. */
+export function hidesMuch(disks: LayeredDisks, location: DiskLocation): Promise<boolean> {
+  return disks.read(location, async (disk) => {
+    const files = [...disk.files.filter(isOverlay), ...findMergeable(disks, disk)];
+    if (!files.some(({ bytes = 0 }) => bytes > MIN_FREED_BYTES)) return false;
+    const uses = await measureUse(disks.deps, { ...disk, files });
+    return uses.some((use) => !use.isShared && isWorthRewriting(use));
+  });
+}
+
+/**
+ * Writes the layer of the next merge that is worth its cost. Does not change the disk.
+ * @throws DamagedFile, errors of the disk, or the signal's reason
+ */
+export async function prepareMerge(
+  disks: LayeredDisks,
+  location: DiskLocation,
+  { scratchDir, withSpace, signal }: MergeOptions,
+): Promise<PreparedMerge | undefined> {
+  const plan = await disks.read(location, async (disk) => {
+    const [files, { sizeBytes }] = [findMergeable(disks, disk), disk];
+    const found =
+      files.length < 2 ? undefined : planMerge(await measureUse(disks.deps, { sizeBytes, files }));
+    if (found !== undefined) await createDiskFolder(scratchDir, { sizeBytes, files });
+    return found;
+  });
+  if (plan === undefined) return undefined;
+  return disks.read({ dir: scratchDir, flatFiles: [] }, async ({ sizeBytes, files: all }) => {
+    const files = all.slice(plan.start, plan.end);
+    const mask = {
+      files: plan.freesSpace ? all.slice(0, plan.start) : [],
+      keeps: "visible",
+    } as const;
+    const path = join(scratchDir, "merged");
+    const input = { files, sizeBytes, mask, salt: deriveSalt(files), signal };
+    const layer = await withSpace(plan.bytes, () => mergeToLayer(disks.deps, input, path));
+    const stored = await leaseIntact(disks.deps, layer.digest, join(scratchDir, "stored"), signal);
+    const isInherited = files.every((file) => file.isInherited === true);
+    return {
+      replaced: toNames(files),
+      above: toNames(mask.files),
+      result: { ...toLayerEntry(stored ?? path, layer), isInherited },
+    };
+  });
+}
+
+/** Another fork may have made the layer already. */
+async function leaseIntact(
+  { content, readManifest }: DiskDeps,
+  digest: string,
+  to: string,
+  signal: AbortSignal,
+) {
+  const stored = content.find(digest);
+  if (stored === undefined) return undefined;
+  const found = await link(stored.path, to)
+    .then(() => readManifest(to, { signal }))
+    .catch(() => undefined);
+  return found?.digest === digest ? to : undefined;
+}
+
+/** Does nothing if the disk no longer has the layers, as after a rollback. */
+export async function commitMerge(
+  disks: LayeredDisks,
+  location: DiskLocation,
+  { replaced, above, result }: PreparedMerge,
+): Promise<void> {
+  const needed = [...above, ...replaced];
+  await disks.update(location, ({ sizeBytes, files }) => {
+    const start = files.findIndex(({ name }) => name === needed[0]);
+    if (needed.some((name, at) => files[start + at]?.name !== name)) return undefined;
+    return { sizeBytes, files: files.toSpliced(start + above.length, replaced.length, result) };
+  });
+}

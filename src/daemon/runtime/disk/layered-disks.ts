@@ -1,0 +1,312 @@
+/**
+ * Reads and changes the disks of a node: those of sandboxes, snapshots and volumes. A change holds
+ * the disk's lock, and removes no file while a reader may still open it. Hashing and copying happen
+ * outside of that lock, so that they delay no start.
+ */
+import { readFile, rm, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { z } from "zod";
+import {
+  AppError,
+  KeyedLock,
+  allEnded,
+  noneIfMissing,
+  readingFile,
+  type ContentStore,
+  type Random,
+} from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
+import { bootMark, isAlive, type ProcessId } from "../../host/process-id.ts";
+import {
+  OVERLAYS,
+  WRITER,
+  commitDisk,
+  isFlatFile,
+  isLayer,
+  isOverlay,
+  listLayers,
+  readDisk,
+  removeDiskFolder,
+  removeUnlisted,
+  toLayerEntry,
+  type Disk,
+  type DiskEntry,
+  type DiskLocation,
+} from "./disk-folder.ts";
+import { FileReader } from "./file-reader.ts";
+import { DamagedLayer, parseLayerName, readLayerManifest, type DiskIo } from "./layer-file.ts";
+import { mergeToLayer } from "./merge-files.ts";
+import { sealOverlay } from "./seal-overlay.ts";
+
+/** Layers whose check is remembered. */
+const MAX_CHECKED = 16_384;
+
+export interface DiskDeps extends DiskIo {
+  readonly content: ContentStore;
+  readonly random: Random;
+}
+
+export interface SealOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** The caller knows that a VM writes to the topmost file, and to no other. */
+  readonly isWritten?: boolean;
+  /** Leaves the files of earlier releases, whose conversion needs space for a copy. */
+  readonly keepsFlatFiles?: boolean;
+}
+
+/** A disk whose files stay until `release`. */
+export interface OpenedDisk extends Disk {
+  readonly release: () => void;
+}
+
+const writerSchema = z.object({ pid: z.int(), startTicks: z.string(), boot: z.string() });
+
+export class LayeredDisks {
+  readonly deps: DiskDeps;
+  /** By folder. */
+  readonly #lock = new KeyedLock();
+  /** By folder, and by the name of an overlay, which two folders have while a stopped disk boots. */
+  readonly #sealing = new KeyedLock();
+  readonly #readers = new Set<{
+    readonly dir: string;
+    readonly isWriter: boolean;
+    readonly done: Promise<void>;
+  }>();
+  /** The versions of files whose hashes and header were found intact. */
+  readonly #checked = new Set<string>();
+
+  constructor(deps: DiskDeps) {
+    this.deps = deps;
+  }
+
+  newId = (): string => Buffer.from(this.deps.random.bytes(10)).toString("hex");
+
+  /** Puts a new overlay on the disk. Its file is created when the disk is written. */
+  async withOverlay({ sizeBytes, files }: Disk): Promise<Disk> {
+    const overlay = {
+      path: "",
+      kind: "overlay",
+      name: join(OVERLAYS, this.newId()),
+      boot: await bootMark(),
+    } as const;
+    return { sizeBytes, files: [overlay, ...files] };
+  }
+
+  /** The caller must not change the disk before it has released the result. @throws DamagedFile */
+  open(location: DiskLocation, isWriter = false): OpenedDisk {
+    const disk = readDisk(location);
+    let onDone = (): void => undefined;
+    const reader = {
+      dir: location.dir,
+      isWriter,
+      done: new Promise<void>((resolve) => (onDone = resolve)),
+    };
+    this.#readers.add(reader);
+    const release = (): void => {
+      this.#readers.delete(reader);
+      onDone();
+    };
+    return { ...disk, release };
+  }
+
+  /** Runs work on the disk's files. The scrub learns of a layer that turns out to be damaged. */
+  async read<T>(location: DiskLocation, work: (disk: Disk) => T | Promise<T>): Promise<T> {
+    const { release, ...disk } = this.open(location);
+    try {
+      return await work(disk);
+    } catch (error) {
+      if (error instanceof DamagedLayer) this.deps.content.setSuspect(error.digest, true);
+      throw error;
+    } finally {
+      release();
+    }
+  }
+
+  /**
+   * Checks headers, sizes, and the hashes against which the chunks of layers will be verified.
+   * @param options.mayBeCut a VM of an earlier release may have lost its last writes
+   * @throws DamagedFile
+   */
+  check(location: DiskLocation, { mayBeCut = false } = {}): Promise<void> {
+    return this.read(location, async ({ files, sizeBytes }) => {
+      await allEnded(
+        files.map((file) => this.#checkFile(file, sizeBytes, mayBeCut && isFlatFile(file))),
+      );
+    });
+  }
+
+  async #checkFile(file: DiskEntry, sizeBytes: number, mayBeCut = false): Promise<void> {
+    const { path, name, boot } = file;
+    if (!isLayer(file)) {
+      const isWhole = !mayBeCut && (boot === undefined || boot === (await bootMark()));
+      return FileReader.withOne(this.deps, file, sizeBytes, (reader) =>
+        isWhole ? reader.assertWhole() : undefined,
+      );
+    }
+    const { ino, size, mtimeNs } = await readingFile(path, () => stat(path, { bigint: true }));
+    const version = [name, ino, size, mtimeNs].join();
+    if (this.#checked.has(version)) return;
+    const found = await FileReader.withOne(this.deps, file, sizeBytes, () =>
+      readLayerManifest(this.deps, path),
+    );
+    if (found?.digest !== parseLayerName(name)) throw new DamagedLayer(path);
+    if (this.#checked.size >= MAX_CHECKED) this.#checked.clear();
+    this.#checked.add(version);
+  }
+
+  /** Changes the disk in one durable step. `change` returns undefined to leave it as it is. */
+  update(
+    location: DiskLocation,
+    change: (disk: Disk) => Disk | undefined | Promise<Disk>,
+  ): Promise<Disk> {
+    return this.#lock.run(location.dir, async () =>
+      this.#commit(location, await change(readDisk(location))),
+    );
+  }
+
+  /** Creates the disk, or replaces it even if it is damaged. @throws AppError volume_busy */
+  replace(location: DiskLocation, disk: Disk): Promise<Disk> {
+    return this.#lock.run(location.dir, async () => {
+      await this.#assertNoWriter(location);
+      return this.#commit(location, disk);
+    });
+  }
+
+  remove({ dir, flatFiles }: DiskLocation): Promise<void> {
+    return this.#lock.run(dir, async () => {
+      // These go first, or they would be taken for the disk's present content.
+      for (const { path } of flatFiles) await rm(path, { recursive: true, force: true });
+      await removeDiskFolder(dir);
+      this.deps.content.noteRelease();
+    });
+  }
+
+  async #commit(location: DiskLocation, disk: Disk | undefined): Promise<Disk> {
+    const { content } = this.deps;
+    try {
+      if (disk !== undefined) await commitDisk(location.dir, disk);
+    } finally {
+      await Promise.all(
+        [...this.#readers].filter(({ dir }) => dir === location.dir).map(({ done }) => done),
+      );
+      // The next change removes what is left.
+      await removeUnlisted(location).catch(() => undefined);
+    }
+    const committed = readDisk(location);
+    if (disk === undefined) return committed;
+    await Promise.all(listLayers(committed).map((layer) => content.add(layer)));
+    content.noteRelease();
+    return committed;
+  }
+
+  /**
+   * Gives a volume a new overlay for a VM that is about to start. `noteWriter` must precede the
+   * release. No overlay serves two VMs, because a killed QEMU leaves wrong reference counts.
+   * @throws AppError volume_busy
+   */
+  openToWrite(location: DiskLocation): Promise<OpenedDisk> {
+    return this.#lock.run(location.dir, async () => {
+      await this.#assertNoWriter(location);
+      await this.#commit(location, await this.withOverlay(readDisk(location)));
+      return this.open(location, true);
+    });
+  }
+
+  /** Not flushed, because no process outlives a power cut. */
+  async noteWriter({ dir }: DiskLocation, process: ProcessId): Promise<void> {
+    const text = JSON.stringify({ ...process, boot: await bootMark() });
+    await replaceFile(join(dir, WRITER), text, {
+      mode: 0o640,
+      flush: "none",
+      scratch: join(dir, `.${WRITER}`),
+    });
+  }
+
+  /** Returns the pid of the VM that writes to a volume, or 0 while that VM starts. */
+  async findWriter({ dir }: DiskLocation): Promise<number | undefined> {
+    if ([...this.#readers].some((one) => one.dir === dir && one.isWriter)) return 0;
+    const text = await readFile(join(dir, WRITER), "utf8").catch(noneIfMissing);
+    const writer = parseWriter(String(text));
+    return writer?.boot === (await bootMark()) && (await isAlive(writer)) ? writer.pid : undefined;
+  }
+
+  async #assertNoWriter(location: DiskLocation): Promise<void> {
+    if ((await this.findWriter(location)) === undefined) return;
+    throw new AppError("volume_busy", "a sandbox is writing to the volume: try again");
+  }
+
+  /**
+   * Turns the disk's files into layers, and drops empty overlays. The content stays as it is, also
+   * after a failure.
+   * @throws DamagedFile, AppError volume_busy, errors of the disk, or the signal's reason
+   */
+  seal(location: DiskLocation, options: SealOptions = {}): Promise<void> {
+    const { signal } = options;
+    return this.#sealing.run(
+      location.dir,
+      () => this.#seal(location, options),
+      signal && { signal },
+    );
+  }
+
+  async #seal(
+    location: DiskLocation,
+    { signal, isWritten = false, keepsFlatFiles = false }: SealOptions,
+  ) {
+    const { sizeBytes, files } = await this.#lock.run(location.dir, async () => {
+      if (!isWritten) await this.#assertNoWriter(location);
+      return readDisk(location);
+    });
+    const closed = files.slice(Number(isWritten));
+    /** By name: what takes a file's place. */
+    const results = new Map<string, DiskEntry[]>();
+    for (const file of closed.filter(isOverlay)) {
+      await this.#checkFile(file, sizeBytes);
+      const layer = await this.#sealing.run(file.name, () =>
+        sealOverlay(this.deps, file, sizeBytes, signal),
+      );
+      results.set(file.name, layer === undefined ? [] : [toLayerEntry(file.path, layer)]);
+    }
+    const flat = keepsFlatFiles ? [] : closed.filter(isFlatFile);
+    const scratch = `${location.dir}.converted`;
+    try {
+      if (flat.length > 0) {
+        await rm(scratch, { force: true });
+        const layer = await mergeToLayer(
+          this.deps,
+          { files: flat, sizeBytes, salt: this.newId(), signal },
+          scratch,
+        );
+        for (const [at, { name }] of flat.entries())
+          results.set(name, at === 0 ? [toLayerEntry(scratch, layer)] : []);
+      }
+      if (results.size === 0) return;
+      await this.update(location, (now) => ({
+        sizeBytes: now.sizeBytes,
+        files: now.files.flatMap((file) => results.get(file.name) ?? file),
+      }));
+    } finally {
+      if (flat.length > 0) await rm(scratch, { force: true });
+    }
+  }
+
+  /** Gives `to` the disk's content as of its last `seal`, in one durable step. Copies no data. */
+  async copySealed(from: DiskLocation, to: DiskLocation): Promise<void> {
+    await this.read(from, (disk) => this.replace(to, toSealedPart(disk)));
+  }
+}
+
+/** Returns a disk that was just sealed, without the overlays that have been put on it since. */
+export const toSealedPart = ({ sizeBytes, files }: Disk): Disk => ({
+  sizeBytes,
+  files: files.filter(isLayer).map((file) => ({ ...file, isInherited: undefined })),
+});
+
+/** A power cut may leave anything in the file. */
+function parseWriter(text: string) {
+  try {
+    return writerSchema.parse(JSON.parse(text));
+  } catch {
+    return undefined;
+  }
+}

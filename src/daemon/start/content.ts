@@ -1,0 +1,41 @@
+/** Starts the work on stored content: collection, merges and repairs. */
+import { isAbsolute } from "node:path";
+import { volumeKey, type HashOptions } from "../../domain/index.ts";
+import { ContentScrub } from "../control/content/content-scrub.ts";
+import { startMerges } from "../control/content/merges.ts";
+import { Durability } from "../control/ownership/copies/durability.ts";
+import { stopAll } from "../control/work/work-queues.ts";
+import { forModule } from "./deps.ts";
+import type { Runtime } from "./runtime.ts";
+import type { State } from "./state.ts";
+
+export function startContentWork(
+  state: State,
+  { driver: { layers }, sandboxes, transfers }: Runtime,
+  durability: Durability,
+) {
+  const { volumes } = state;
+  const scrub = new ContentScrub({
+    ...forModule(state, "scrub"),
+    ...transfers,
+    async *listLeases() {
+      yield* layers?.listLeases() ?? [];
+      yield* volumes.listLeases();
+      yield* durability.listLeases();
+    },
+  });
+  const queues = [transfers.collector.start(), scrub.repairs.start()];
+  if (layers !== undefined) {
+    const list = () => [
+      ...sandboxes.list().map(({ sandbox_id }) => sandbox_id),
+      ...volumes.list().map(volumeKey).map(volumes.imagePath),
+    ];
+    const findProject = (key: string) =>
+      isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
+    queues.push(startMerges({ ...state, layers, list, findProject }));
+  }
+  return {
+    scrubContent: (options: HashOptions) => scrub.round(options),
+    stop: () => stopAll(queues),
+  };
+}

@@ -1,0 +1,49 @@
+/** The part of the composition root that stores, sends and receives the files of saved guests. */
+import type { CheckpointFiles, RuntimeDriver } from "../../domain/index.ts";
+import type { Compressor } from "../../gossip/index.ts";
+import { ContentCollector } from "../control/content/collector.ts";
+import { SnapshotLayers, type SnapshotLayerDeps } from "../control/replicas/snapshot-layers.ts";
+import { ContentSources } from "../control/transfer/content-sources.ts";
+import type { TransferDeps } from "../control/transfer/deps.ts";
+import { Receiver } from "../control/transfer/receiver.ts";
+import { forModule } from "./deps.ts";
+import type { State } from "./state.ts";
+
+export interface Transfers extends Pick<TransferDeps, "files" | "compress"> {
+  readonly receiver: Receiver;
+  readonly sources: ContentSources;
+  readonly collector: ContentCollector;
+  readonly snapshotLayers: SnapshotLayers;
+}
+
+export function createTransfers(
+  state: State,
+  {
+    driver,
+    checkpointFiles: files,
+    compress,
+  }: { driver: RuntimeDriver; checkpointFiles: CheckpointFiles; compress?: Compressor },
+  findReplica: SnapshotLayerDeps["findReplica"],
+): Transfers {
+  const deps = { ...forModule(state, "transfer"), driver, files, compress };
+  const receiver = new Receiver(deps);
+  const sources = new ContentSources({
+    ...deps,
+    openBucketSource: state.openedBucket?.files.openSource,
+  });
+  const snapshotLayers = new SnapshotLayers({
+    ...deps,
+    receiver,
+    sources,
+    sandboxesDir: state.dirs.sandboxes,
+    findReplica,
+  });
+  return {
+    files,
+    compress,
+    receiver,
+    sources,
+    snapshotLayers,
+    collector: new ContentCollector(deps),
+  };
+}

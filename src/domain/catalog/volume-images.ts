@@ -1,0 +1,34 @@
+/** The port through which the disks of volumes and of their snapshots are stored. */
+import type { StoredFile } from "../base/content-store.ts";
+import type { ExportOptions, SandboxExport, SandboxFile } from "../guest/driver-moves.ts";
+
+/**
+ * An image is known by the path at which earlier releases had its raw file. With this suffix, the
+ * path is that of its folder of layers.
+ */
+export const LAYERS_SUFFIX = ".layers";
+
+/** Each change is one durable step. Work that needs a volume without a writer throws `volume_busy`. */
+export interface VolumeImages {
+  /** Creates an empty file system with that much free space. */
+  make(path: string, bytes: number): Promise<void>;
+  /** @throws Error when a file is unreadable or cut off, or there is no file system */
+  check(path: string): Promise<void>;
+  /** Makes an image large enough for that much free space. Does nothing if it is already. */
+  grow(path: string, bytes: number): Promise<void>;
+  /** Creates or replaces an image, which shares its layers with the original. */
+  copy(from: string, to: string): Promise<void>;
+  /** Like `copy`, for an original that is about to be removed. Reads and converts no data. */
+  link(from: string, to: string): Promise<void>;
+  remove(path: string): Promise<void>;
+  /**
+   * `flatBytes` is the part that an earlier release has written, and that the first copy converts.
+   * @throws Error when the image cannot be examined
+   */
+  measure(path: string): Promise<Record<"sizeBytes" | "usedBytes" | "flatBytes", number>>;
+  /** Lists files with the image's present content. One raw file has a blank name. */
+  export(path: string, options: ExportOptions): Promise<Pick<SandboxExport, "files" | "release">>;
+  /** Creates an image from the verified files of an export, which must not change afterwards. */
+  import(path: string, files: readonly Pick<SandboxFile, "name" | "path">[]): Promise<void>;
+  listLayers(path: string): readonly StoredFile[];
+}

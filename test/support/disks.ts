@@ -1,0 +1,87 @@
+/** Layered disks and transfers over real files, without a daemon. */
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { open, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { hashChunks, readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
+import { createCheckpointFiles } from "../../src/daemon/host/effects/checkpoint-files.ts";
+import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
+import {
+  readDisk,
+  type DiskEntry,
+  type DiskLocation,
+} from "../../src/daemon/runtime/disk/disk-folder.ts";
+import type { DiskFile } from "../../src/daemon/runtime/disk/file-reader.ts";
+import { readLayerManifest, type DiskIo } from "../../src/daemon/runtime/disk/layer-file.ts";
+import { LayeredDisks } from "../../src/daemon/runtime/disk/layered-disks.ts";
+import { createVolumeImages } from "../../src/daemon/runtime/disk/volume-images.ts";
+import { toReadOnlyNode } from "../../src/daemon/runtime/qemu/block-nodes.ts";
+import { listExtents } from "../../src/daemon/runtime/qemu/launcher.ts";
+import { snapshotDisk } from "../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { FileContentStore } from "../../src/storage/index.ts";
+import { recordedLog } from "./storage.ts";
+
+export const diskIo: DiskIo = {
+  readManifest: skipHoles(readManifest, listExtents),
+  hashChunks,
+  listExtents,
+};
+
+/** @param dataDir its content store gets only the files below it */
+export function createDisks(dataDir = "/nonexistent") {
+  const content = new FileContentStore(dataDir, recordedLog());
+  const disks = new LayeredDisks({ ...diskIo, content, random: realRandom });
+  return { content, disks, images: createVolumeImages(disks, volumeFileSystem) };
+}
+
+export const createTransferDeps = (dataDir: string) => ({
+  content: createDisks(dataDir).content,
+  files: createCheckpointFiles({
+    ...diskIo,
+    readRecorded: (path) => readLayerManifest(diskIo, path),
+  }),
+  clock: realClock,
+  log: recordedLog(),
+  space: { reserve: async () => ({ wrote: () => undefined, release: () => undefined }) },
+  paceUpload: async () => undefined,
+  store: { findDigest: () => undefined },
+  driver: {},
+});
+
+/** Names a disk's files, from the top, for QEMU's tools. */
+export function toQemuImage([top, ...below]: readonly DiskFile[]): string {
+  const file = { driver: "file", filename: top?.path };
+  return `json:${JSON.stringify({ driver: "qcow2", file, backing: toReadOnlyNode(below, null) })}`;
+}
+
+/** Lets qemu-io run commands on a new overlay of the disk, as a guest would. */
+export async function writeToDisk(
+  disks: LayeredDisks,
+  location: DiskLocation,
+  ...commands: string[]
+): Promise<void> {
+  const { files } = await disks.update(location, (disk) => disks.withOverlay(disk));
+  execFileSync("qemu-io", [...commands.flatMap((one) => ["-c", one]), toQemuImage(files)]);
+}
+
+/** Lists the files of a disk, from the top. @param dir that of a sandbox or snapshot */
+export const listDiskFiles = (dir: string): readonly DiskEntry[] =>
+  readDisk(snapshotDisk(existsSync(join(dir, "paused")) ? join(dir, "paused") : dir)).files;
+
+/** Changes a byte of the first of the files that has the text. @returns that file's path */
+export async function damageText(
+  files: readonly { readonly path: string }[],
+  text: string,
+): Promise<string> {
+  for (const { path } of files) {
+    const at = (await readFile(path)).indexOf(text);
+    if (at < 0) continue;
+    const file = await open(path, "r+");
+    await file.write("#", at).finally(() => file.close());
+    return path;
+  }
+  throw new Error(`no file has ${text}`);
+}
