@@ -20,6 +20,7 @@ const parts = {
   transfers: async () => (await import("./bench/transfers.mjs")).benchTransfers(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
   "disk-sync": async () => (await import("./bench/disk-sync.mjs")).benchDiskSync(),
+  "disk-layers": async () => (await import("./bench/disk-layers.mjs")).benchDiskLayers(),
   density: async () => (await import("./bench/density.mjs")).benchDensity(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
   guest: async () => (await import("./bench/guest.mjs")).benchGuest(),

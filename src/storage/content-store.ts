@@ -5,7 +5,7 @@
  */
 import type { Stats } from "node:fs";
 import { link, lstat, readdir, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
 import {
   CHUNK_SIZE_BYTES,
   CONTENT_FOLDER,
@@ -44,6 +44,7 @@ export const listContentFolders = (dataDir: string): string[] => [
 
 export class FileContentStore implements ContentStore {
   readonly #folders: readonly string[];
+  readonly #dataDir: string;
   readonly #log: Log;
   readonly #entries = new Map<string, Entry>();
   /** A file has one entry for each size of chunks by which it was hashed. */
@@ -55,6 +56,7 @@ export class FileContentStore implements ContentStore {
 
   constructor(dataDir: string, log: Log) {
     this.#folders = listContentFolders(dataDir);
+    this.#dataDir = dataDir;
     this.#log = log;
   }
 
@@ -112,7 +114,13 @@ export class FileContentStore implements ContentStore {
     const known = this.#inodes.get(toInode(await lstat(lease))) ?? [];
     if (known.some((one) => one.chunkBytes === chunkBytes)) return;
     const name = digestToHex(digest) + (chunkBytes === undefined ? "" : `.${chunkBytes}`);
-    for (const dir of this.#folders.filter((one) => lease.startsWith(`${dirname(one)}/`))) {
+    // Sandboxes link the files of these folders, so all are on one file system.
+    const place = relative(this.#dataDir, lease).replace(
+      /^(templates|snapshots|builds)\//,
+      "sandboxes/",
+    );
+    const isAbove = (dir: string) => join(this.#dataDir, place).startsWith(`${dirname(dir)}/`);
+    for (const dir of this.#folders.filter(isAbove)) {
       const path = join(dir, name);
       try {
         await makeFolders(dir, 0o750);

@@ -135,6 +135,7 @@ describe("a sandbox whose other side stays down", () => {
     await expectIntact();
     await target.start();
     await expectOneOwner();
+    await expectMovable();
   });
 
   it("runs at the target if the source is killed after the commit", async () => {
@@ -143,6 +144,7 @@ describe("a sandbox whose other side stays down", () => {
     await expectIntact();
     await source.start();
     await expectOneOwner();
+    await expectMovable();
   });
 });
 

@@ -4,6 +4,7 @@ import { volumeKey, type HashOptions } from "../../domain/index.ts";
 import { ContentScrub } from "../control/content/content-scrub.ts";
 import { startMerges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
+import { Moves } from "../control/ownership/moves/moves.ts";
 import { stopAll } from "../control/work/work-queues.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
@@ -12,7 +13,7 @@ import type { State } from "./state.ts";
 export function startContentWork(
   state: State,
   { driver: { layers }, sandboxes, transfers }: Runtime,
-  durability: Durability,
+  { durability, moves: { isMoving } }: { durability: Durability; moves: Moves },
 ) {
   const { volumes } = state;
   const scrub = new ContentScrub({
@@ -32,7 +33,7 @@ export function startContentWork(
     ];
     const findProject = (key: string) =>
       isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
-    queues.push(startMerges({ ...state, layers, list, findProject }));
+    queues.push(startMerges({ ...state, layers, list, findProject, isMoving }));
   }
   return {
     scrubContent: (options: HashOptions) => scrub.round(options),

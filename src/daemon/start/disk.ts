@@ -42,11 +42,13 @@ export function createDisk(
     orphans,
     async reclaimCache(bytes) {
       await replicas.dropIdle();
-      const collected = await collector.collect({ isUrgent: true });
+      // The collector's own queue reports a failure.
+      const collect = () => collector.collect({ isUrgent: true }).catch(() => 0);
+      const collected = await collect();
       const cached = (await stepCache?.reclaim(bytes - collected)) ?? 0;
       const freed = collected + cached;
       // The root filesystems below the cached results can now be removed too.
-      if (cached > 0) await Promise.all([pins.refresh(), collector.collect()]);
+      if (cached > 0) await Promise.all([pins.refresh(), collect()]);
       return freed + (await state.chunks.reclaim(bytes - freed));
     },
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),

@@ -54,7 +54,7 @@ export async function startWorkers(
   );
   awaitAtStop(startRemovedNodes({ ...forModule(shared, "removed-nodes"), release }));
   awaitAtStop(startGc(forModule(shared, "gc")));
-  const { scrubContent, ...contentWork } = startContentWork(state, runtime, durability);
+  const { scrubContent, ...contentWork } = startContentWork(state, runtime, { durability, moves });
   awaitAtStop(contentWork);
   awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
   opened.push(announceCluster(state));

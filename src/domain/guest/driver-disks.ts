@@ -47,9 +47,13 @@ export interface DriverLayers {
   onChange(listener: (key: string) => void): void;
   /**
    * Seals what no guest writes any more, and makes the merges that are worth their cost.
+   * @param options.sealsDiscards also frees what a running guest has discarded since its last save
    * @returns whether to call again later, because a guest may still discard data of its layers
    */
-  compact(key: string, options: { withSpace: WithSpace; signal: AbortSignal }): Promise<boolean>;
+  compact(
+    key: string,
+    options: { sealsDiscards?: boolean; withSpace: WithSpace; signal: AbortSignal },
+  ): Promise<boolean>;
   /** Lists the immutable files of all sandboxes, snapshots and templates. */
   listLeases(): AsyncIterable<LeasedFile>;
   /** Describes a damaged layer that the sandbox's guest has met, until the layer is repaired. */

@@ -75,7 +75,7 @@ test("a guest gets an error for a changed layer, and a layer that is cut short i
   const path = await damageText(files("two"), "#ARKER");
   truncateSync(path, intact.length - 65_536);
   await expect(on.driver.resume({ sandboxId: "two", guest })).rejects.toThrow(
-    `${basename(path)} has`,
+    `${basename(path)} is cut short`,
   );
   writeFileSync(path, intact);
   await on.driver.resume({ sandboxId: "two", guest });

@@ -122,6 +122,7 @@ export class Guests {
   /** Does the daemon's background work for a sandbox's id or a volume's path. */
   compact = (key: string) =>
     this.driver.layers!.compact(key, {
+      sealsDiscards: true,
       withSpace: (_, work) => work(),
       signal: new AbortController().signal,
     });
@@ -139,6 +140,7 @@ export class Guests {
     for (const { sandboxId } of await this.driver.list()) await this.driver.stop(sandboxId);
     for (const snapshot of this.taken.values()) await this.driver.removeSnapshot(snapshot);
     this.taken.clear();
+    await this.content.collect();
   }
 
   async end(): Promise<void> {

@@ -35,6 +35,8 @@ test("a layer does not grow along 100 pauses and 20 forks of forks", SLOW, async
     const { bytes, packs } = await pause(on, id);
     expect(packs.length).toBeLessThanOrEqual(4);
     sizes.push(bytes);
+    await on.compact(id);
+    await on.content.collect();
     await resume(on, id);
     if (round % 5 !== 0) continue;
     expect(await shell(on, id, `echo ${round}`)).toBe(`${round}\n`);
@@ -70,6 +72,7 @@ test("a kill of the daemon within a pause, resume or fork loses no sandbox", SLO
       await on.driver.list();
       await on.driver.stop("copy");
       await on.driver.reap();
+      await on.content.collect();
       if ((await on.driver.paused()).length > 0) await resume(on, "survivor");
       expect(await sumMemory(on, "survivor"), `${share} of the ${step}`).toBe(sum);
       expect(await on.processes()).toHaveLength(1);

@@ -1,5 +1,5 @@
 /** Has the driver seal and merge the layers of each disk that has changed. */
-import { isAppError, type DriverLayers, type WithSpace } from "../../../domain/index.ts";
+import { AppError, isAppError, type DriverLayers, type WithSpace } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { withSpace, type Space } from "../disk/space.ts";
 import { NOT_YET, RETRY, WorkQueue } from "../work/work-queue.ts";
@@ -9,26 +9,56 @@ const SETTLE_MS = 500;
 /** Period in which disks are examined for data that their running guests have discarded. */
 const RUNNING_MS = 60_000;
 /** A nearly full disk needs the small merges that free space, so these reserve none. */
-const UNRESERVED_BYTES = 16 * 1024 ** 2;
+const SMALL_BYTES = 16 * 1024 ** 2;
 const PASSING = [
   "sandbox_not_found",
   "sandbox_unavailable",
   "volume_busy",
+  "move_in_progress",
   "disk_space_low",
   "storage_not_writable",
 ] as const;
 
-interface MergeDeps extends NodeDeps<"queues"> {
+interface MergeDeps extends NodeDeps<"queues" | "clock"> {
   readonly layers: DriverLayers;
   readonly space: Pick<Space, "reserve">;
   /** Lists the keys of all disks, for the work that the last daemon has left. */
   readonly list: () => string[];
+  readonly isMoving: (key: string) => boolean;
   readonly findProject: (key: string) => string | undefined;
 }
 
-export function startMerges({ queues, layers, space, list, findProject }: MergeDeps): WorkQueue {
-  const reserve: WithSpace = (bytes, work) =>
-    bytes <= UNRESERVED_BYTES ? work() : withSpace(space, bytes, work);
+export function startMerges({
+  queues,
+  clock,
+  layers,
+  space,
+  list,
+  findProject,
+  isMoving,
+}: MergeDeps): WorkQueue {
+  /** By key: when the disk of a running guest is next examined for discards. */
+  const discardsDue = new Map<string, number>();
+
+  async function compact(key: string, signal: AbortSignal): Promise<void> {
+    // The target of a move would have to put a merged layer together while the guest is stopped.
+    const assertStaying = () => {
+      if (isMoving(key)) throw new AppError("move_in_progress");
+    };
+    const reserve: WithSpace = async (bytes, work) => {
+      if (bytes <= SMALL_BYTES) return work();
+      assertStaying();
+      return withSpace(space, bytes, work).finally(assertStaying);
+    };
+    const dueAt = discardsDue.get(key) ?? Infinity;
+    const sealsDiscards = clock.monotonic() >= dueAt;
+    discardsDue.delete(key);
+    if (!(await layers.compact(key, { sealsDiscards, withSpace: reserve, signal }))) return;
+    const waitMs = sealsDiscards ? RUNNING_MS : Math.min(RUNNING_MS, dueAt - clock.monotonic());
+    discardsDue.set(key, clock.monotonic() + waitMs);
+    queue.addAfter(Math.max(0, waitMs) + SETTLE_MS, key);
+  }
+
   const queue: WorkQueue = queues.start({
     name: "layer-merges",
     concurrency: 2,
@@ -37,8 +67,7 @@ export function startMerges({ queues, layers, space, list, findProject }: MergeD
     findProject,
     async run(key, signal) {
       try {
-        if (await layers.compact(key, { withSpace: reserve, signal }))
-          queue.addAfter(RUNNING_MS, key);
+        await compact(key, signal);
         return undefined;
       } catch (error) {
         if (PASSING.some((code) => isAppError(error, code))) return NOT_YET;

@@ -47,11 +47,14 @@ function findMergeable({ deps }: LayeredDisks, { files }: Disk): DiskEntry[] {
   return end < 0 ? rest : rest.slice(0, end);
 }
 
+export const hasLargeLayer = ({ files }: Disk): boolean =>
+  files.some(({ bytes = 0 }) => bytes > MIN_FREED_BYTES);
+
 /** Reports whether sealing the overlay of a running guest would let a merge free space. */
-export function hidesMuch(disks: LayeredDisks, location: DiskLocation): Promise<boolean> {
+export function hasDiscardedMuch(disks: LayeredDisks, location: DiskLocation): Promise<boolean> {
   return disks.read(location, async (disk) => {
     const files = [...disk.files.filter(isOverlay), ...findMergeable(disks, disk)];
-    if (!files.some(({ bytes = 0 }) => bytes > MIN_FREED_BYTES)) return false;
+
     const uses = await measureUse(disks.deps, { ...disk, files });
     return uses.some((use) => !use.isShared && isWorthRewriting(use));
   });

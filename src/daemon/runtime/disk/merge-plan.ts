@@ -1,7 +1,7 @@
 /** Decides which layers of a disk are worth merging. */
 import { stat } from "node:fs/promises";
 import type { ContentStore } from "../../../domain/index.ts";
-import { FileReader, countTables } from "./file-reader.ts";
+import { ABSENT, FileReader, countTables } from "./file-reader.ts";
 import type { DiskIo } from "./layer-file.ts";
 import { findTopmost, readTables, type MergeInput } from "./merge-files.ts";
 import { CLUSTER } from "./qcow2.ts";
@@ -86,7 +86,10 @@ export function measureUse(
       isShared: io.content.countLeases(file) > 1,
     }));
     for (let index = 0; index < countTables(sizeBytes); index++) {
-      const tables = await readTables(readers, index);
+      // Of an overlay only the discards count: what its guest has replaced, it may replace again.
+      const tables = (await readTables(readers, index)).map((table, at) =>
+        files[at]?.kind === "overlay" ? table?.map((place) => Math.min(place, ABSENT)) : table,
+      );
       for (const [position, use] of uses.entries()) {
         tables[position]?.forEach((place, entry) => {
           if (place < 0) return;

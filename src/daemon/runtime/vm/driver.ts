@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { AppError, assertCapability, type RuntimeDriver } from "../../../domain/index.ts";
 import { volumesFrom } from "./folders/data-paths.ts";
 import { endLeftovers } from "./folders/leftovers.ts";
-import { hasSavedMemory, isPaused, requireVmRecord } from "./folders/vm-folder.ts";
+import { hasSavedMemory, isPaused, readVmRecord, requireVmRecord } from "./folders/vm-folder.ts";
 import type { Hypervisor } from "./hypervisor.ts";
 import { forkGuest } from "./operations/fork.ts";
 import { createDriverLayers } from "./operations/layers.ts";
@@ -89,7 +89,14 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     commandLog: (id, options) => agents.commandLog(id, options),
     stoppedFiles: (id) => readers.files(id),
     clockOffset: vms.clocks.offset,
-    watchExits: (listener) => void (exits.listener = listener),
+    watchExits(listener) {
+      exits.listener = (id, pid) => {
+        listener(id, pid);
+        void readVmRecord(running.folder(id)).then(
+          (record) => record && vms.noteDiskChange(record.sandbox),
+        );
+      };
+    },
     exitStatus: (id) => exits.status(id),
 
     async list() {

@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  CONTENT_FOLDER,
   KeyedLock,
   isSharedContent,
   needsCheckpoint,
@@ -47,6 +48,7 @@ export class HeldCopies implements WorkKind {
     // is only unreadable. If the folders cannot be listed, none is collected.
     const unread = new Set(catalog.quarantinedRows().map(({ id }) => id));
     for (const name of await folders.names(copiesDir).catch(() => [])) {
+      if (name === CONTENT_FOLDER) continue;
       if (!this.#held.has(name) && !unread.has(PREFIX + name)) this.#held.set(name, []);
     }
   }

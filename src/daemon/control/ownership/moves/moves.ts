@@ -149,6 +149,8 @@ export class Moves {
     return this.#deps;
   }
 
+  isMoving = (disk: string): boolean => [...this.#outgoing].some((one) => one.hasDisk(disk));
+
   evacuation = (): Evacuation | undefined => this.#evacuator.status();
 
   /** Call this regularly. */

@@ -12,6 +12,7 @@ import {
   sandboxKeys,
   toErrorCode,
   hasProcess,
+  volumeKey,
   type Checkpoint,
   type MoveReport,
   type MoveTicket,
@@ -63,6 +64,15 @@ export class OutgoingMove {
     this.#first = read();
     this.#began = deps.clock.monotonic();
     this.#isFlat = needsFlatDisks(deps.nodes.all());
+  }
+
+  /** @param key a sandbox's id, or the path of a volume's image */
+  hasDisk(key: string): boolean {
+    const { sandbox, volumes } = this.#first;
+    return (
+      sandbox?.info.sandbox_id === key ||
+      volumes.some((one) => this.#deps.volumes.imagePath(volumeKey(one)) === key)
+    );
   }
 
   /** Serves the files of the latest round. */

@@ -2,30 +2,32 @@
  * Seals and merges the layers of sandboxes and volumes in the background. A merge is written without
  * the sandbox's lock, and takes it only to put the result in place.
  */
+import { statSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { isAbsolute, join } from "node:path";
+import { dirname, isAbsolute, join } from "node:path";
 import { AppError, type DriverLayers } from "../../../../domain/index.ts";
+import { isAlive } from "../../../host/process-id.ts";
 import { isOverlay, measureFiles, readDisk, type DiskLocation } from "../../disk/disk-folder.ts";
 import {
   commitMerge,
-  hidesMuch,
+  hasDiscardedMuch,
+  hasLargeLayer,
   prepareMerge,
-  type PreparedMerge,
 } from "../../disk/layer-merges.ts";
+import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { scratchImage, volumeDisk } from "../../disk/volume-images.ts";
-import { exists, unavailable } from "../folders/sandbox-folders.ts";
-import { findSandboxDisk, findVmProcesses, vmDisk } from "../folders/vm-folder.ts";
+import { unavailable } from "../folders/sandbox-folders.ts";
+import { findSandboxDisk, findVmProcesses, readVmRecord, vmDisk } from "../folders/vm-folder.ts";
 import { listWrittenVolumes } from "../guests/volumes.ts";
 import type { WrittenDisk } from "../hypervisor.ts";
 import { Supervisor, type LiveSandbox } from "../supervision/supervisor.ts";
 import { sealWritten } from "./live-volumes.ts";
 
 type Options = Parameters<DriverLayers["compact"]>[1];
-type DiskWork = (disk: WrittenDisk, live?: LiveSandbox) => Promise<void>;
+type DiskWork = (disk: WrittenDisk, signal: AbortSignal, live?: LiveSandbox) => Promise<void>;
 
 interface Target {
-  /** Undefined when the disk is gone. */
-  find(): Promise<DiskLocation | undefined>;
+  find(): Promise<DiskLocation>;
   /** Returns a new path on the disk's file system. */
   scratch(): string;
   /** Runs work that changes the disk. The work gets the VM that writes to it, if there is one. */
@@ -43,18 +45,15 @@ function toSandboxTarget(vms: Supervisor, id: string, signal: AbortSignal): Targ
   const dir = vms.running.folder(id);
   return {
     // With the lock, because a resume or a rollback replaces the sandbox's folder.
-    find: () =>
-      vms.running.withFolderLock(id, signal, async () =>
-        (await exists(dir)) ? findSandboxDisk(dir) : undefined,
-      ),
+    find: () => vms.running.withFolderLock(id, signal, () => findSandboxDisk(dir)),
     scratch: () => join(sandboxesDir, `.merge-${random.uuid()}`),
     change: (work) =>
       vms.running.withFolderLock(id, signal, async (either) => {
         if (isLeftAlone(vms, id)) throw busyError(id);
         if ((await findVmProcesses(hypervisor, dir)).length === 0)
-          return work(await findSandboxDisk(dir));
+          return work(await findSandboxDisk(dir), either);
         return vms.running.withControl(id, either, (control) =>
-          work(vmDisk(dir), vms.live(control)),
+          work(vmDisk(dir), either, vms.live(control)),
         );
       }),
   };
@@ -69,109 +68,112 @@ function toVolumeTarget(vms: Supervisor, path: string, signal: AbortSignal): Tar
     scratch: () => scratchImage(disks, path),
     async change(work) {
       const pid = await disks.findWriter(location);
-      if (pid === undefined) return work(location);
+      if (pid === undefined) return work(location, signal);
       const id = running.known().find((one) => running.get(one)?.pid === pid);
       if (id === undefined) throw new AppError("volume_busy", "a sandbox is starting with it");
-      return toSandboxTarget(vms, id, signal).change(async (_, live) => {
+      return toSandboxTarget(vms, id, signal).change(async (_, either, live) => {
         const volumes =
           live === undefined ? [] : listWrittenVolumes(live.vm.dir, live.record.sandbox);
         const volume = volumes.find((one) => one.path === path);
         if (volume === undefined) throw busyError(id);
-        await work(volume, live);
+        await work(volume, either, live);
       });
     },
   };
 }
 
-export class DiskCompactor {
+/** One call of `DriverLayers.compact`. */
+class Compaction {
   readonly #vms: Supervisor;
-  /** By key, for disks that guests write to: the files that their VMs are known to have opened. */
-  readonly #settled = new Map<string, string>();
+  readonly #disks: LayeredDisks;
+  readonly #target: Target;
+  readonly #options: Options;
+  #isWritten = false;
 
-  constructor(vms: Supervisor) {
+  constructor(vms: Supervisor, key: string, options: Options) {
+    const signal = vms.until(options.signal);
     this.#vms = vms;
+    this.#disks = vms.deps.hypervisor.layeredDisks;
+    this.#target = (isAbsolute(key) ? toVolumeTarget : toSandboxTarget)(vms, key, signal);
+    this.#options = { ...options, signal };
   }
 
-  /** Implements `DriverLayers.compact`. */
-  async compact(key: string, options: Options): Promise<boolean> {
-    const signal = this.#vms.until(options.signal);
-    const target = (isAbsolute(key) ? toVolumeTarget : toSandboxTarget)(this.#vms, key, signal);
-    const find = async () => {
-      const location = await target.find();
-      return location !== undefined && (await exists(location.dir)) ? location : undefined;
-    };
-    let isWritten = false;
-    let location = await find();
-    try {
-      while (location !== undefined) {
-        isWritten = await this.#seal(key, target, location, { ...options, signal });
-        if (!(await this.#merge(target, location, { ...options, signal }))) break;
-      }
-    } catch (error) {
-      // Whatever has moved or removed the disk reports that change, too.
-      if ((await find())?.dir === location?.dir) throw error;
-      location = undefined;
-    } finally {
-      if (!isWritten || location === undefined) this.#settled.delete(key);
-    }
-    return isWritten;
-  }
-
-  /** @returns whether a guest writes to the disk */
-  async #seal(
-    key: string,
-    target: Target,
-    location: DiskLocation,
-    { withSpace, signal }: Options,
-  ): Promise<boolean> {
-    const { layeredDisks: disks } = this.#vms.deps.hypervisor;
-    // Without an overlay, a VM of an earlier release may be writing to a flat file.
-    if (!readDisk(location).files.some(isOverlay)) {
-      // Removes what a crash has left.
-      await target.change(async (disk) => void (await disks.update(disk, () => undefined)));
-      return false;
-    }
-    let isWritten = false;
-    await target.change(async (disk, live) => {
-      isWritten = live !== undefined;
-      const settle = async () => {
-        const describe = () =>
-          readDisk(disk)
-            .files.map(({ name }) => name)
-            .join();
-        if (live === undefined || this.#settled.get(key) === describe()) return;
-        await live.vm.drives.settle(disk);
-        await disks.update(disk, () => undefined);
-        this.#settled.set(key, describe());
-      };
-      await settle();
-      const options = { isWritten, signal: live?.signal ?? signal, keepsFlatFiles: true };
-      await disks.seal(disk, options);
-      if (live !== undefined && (await hidesMuch(disks, disk)))
-        await sealWritten(live, disk, options);
-      await settle();
-      // The raw file of a volume keeps its space, whatever the layers above it replace.
-      const bytes = measureFiles(readDisk(disk).files.filter(({ kind }) => kind === "raw"));
-      if (live === undefined && bytes > 0)
-        await withSpace(bytes, () => disks.seal(disk, { signal }));
-    });
-    return isWritten;
-  }
-
-  /** The VM gets the result with the next `#seal`. @returns whether there was a merge to make */
-  #merge(target: Target, location: DiskLocation, options: Options): Promise<boolean> {
-    const { layeredDisks: disks } = this.#vms.deps.hypervisor;
-    const scratchDir = target.scratch();
-    return this.#vms.work.during([scratchDir], async () => {
-      let merge: PreparedMerge | undefined;
+  async run(): Promise<boolean> {
+    let { sealsDiscards = false } = this.#options;
+    for (let found; (found = await this.#find()) !== undefined;) {
+      const { location, inode } = found;
       try {
-        const made = (merge = await prepareMerge(disks, location, { ...options, scratchDir }));
-        if (made !== undefined) await target.change((disk) => commitMerge(disks, disk, made));
-        return made !== undefined;
+        if (await this.#isUnsaved(location)) return false;
+        await this.#seal();
+        if (await this.#merge(location)) continue;
+        if (!this.#isWritten || !hasLargeLayer(readDisk(location))) return false;
+        if (!sealsDiscards || !(await hasDiscardedMuch(this.#disks, location))) return true;
+        sealsDiscards = false;
+        await this.#target.change(
+          async (disk, _, live) => live && sealWritten(live, disk, { keepsFlatFiles: true }),
+        );
+      } catch (error) {
+        // A pause, resume or deletion may have taken the folder away.
+        if ((await this.#find())?.inode === inode) throw error;
+      }
+    }
+    return false;
+  }
+
+  /** A disk that an earlier release has left stays as it is until it is used. */
+  async #find() {
+    const location = await this.#target.find();
+    const folder = statSync(location.dir, { throwIfNoEntry: false });
+    return folder && { location, inode: `${location.dir} ${folder.ino}` };
+  }
+
+  /** Most running sandboxes were never saved, and their VMs need not be asked. */
+  async #isUnsaved(location: DiskLocation): Promise<boolean> {
+    if (
+      !readDisk(location)
+        .files.slice(1)
+        .every(({ isInherited }) => isInherited)
+    )
+      return false;
+    const record = await readVmRecord(dirname(location.dir));
+    return record !== undefined && isAlive(record.process);
+  }
+
+  /** Also gives a VM the result of the last merge, and removes what a crash has left. */
+  #seal(): Promise<void> {
+    const disks = this.#disks;
+    return this.#target.change(async (disk, signal, live) => {
+      const isWritten = (this.#isWritten = live !== undefined);
+      await live?.vm.drives.settle(disk);
+      const { files } = await disks.update(disk, () => undefined);
+      if (files.slice(Number(isWritten)).some(isOverlay)) {
+        await disks.seal(disk, { isWritten, signal, keepsFlatFiles: true });
+        await live?.vm.drives.settle(disk);
+      }
+      // The raw file of a volume keeps its space, whatever the layers above it replace. While it is
+      // the topmost file, a VM of an earlier release may be writing to it.
+      const bytes = measureFiles(files.slice(1).filter(({ kind }) => kind === "raw"));
+      if (!isWritten && bytes > 0)
+        await this.#options.withSpace(bytes, () => disks.seal(disk, { signal }));
+    });
+  }
+
+  /** @returns whether there was a merge to make */
+  #merge(location: DiskLocation): Promise<boolean> {
+    const [disks, scratchDir] = [this.#disks, this.#target.scratch()];
+    return this.#vms.work.during([scratchDir], async () => {
+      try {
+        const merge = await prepareMerge(disks, location, { ...this.#options, scratchDir });
+        if (merge !== undefined)
+          await this.#target.change((disk) => commitMerge(disks, disk, merge));
+        return merge !== undefined;
       } finally {
         await rm(scratchDir, { recursive: true, force: true });
-        if (merge !== undefined) disks.deps.content.noteRelease();
+        disks.deps.content.noteRelease();
       }
     });
   }
 }
+
+export const compactDisk = (vms: Supervisor, key: string, options: Options): Promise<boolean> =>
+  new Compaction(vms, key, options).run();

@@ -19,7 +19,7 @@ import {
 import type { Hypervisor } from "../hypervisor.ts";
 import { exportLayers } from "../snapshots/transfer.ts";
 import { Supervisor } from "../supervision/supervisor.ts";
-import { DiskCompactor } from "./compact.ts";
+import { compactDisk } from "./compact.ts";
 
 /** A guest may repeat a failed read without end, and each report has all its layers hashed. */
 const REPORT_PAUSE_MS = 60_000;
@@ -74,7 +74,7 @@ async function* listLeases({ deps }: Supervisor): AsyncGenerator<LeasedFile> {
 export function createDriverLayers(vms: Supervisor): DriverLayers {
   const { hypervisor, clock } = vms.deps;
   const { content } = hypervisor.layeredDisks.deps;
-  const compactor = new DiskCompactor(vms);
+
   /** By sandbox id: the layers that its guest had at its last error. */
   const errors = new Map<string, { readonly at: number; digests: readonly string[] }>();
   const isRecent = ({ at }: { at: number }) => clock.monotonic() - at < REPORT_PAUSE_MS;
@@ -97,7 +97,7 @@ export function createDriverLayers(vms: Supervisor): DriverLayers {
 
   return {
     onChange: (listener) => void (vms.onDiskChange = listener),
-    compact: (key, options) => compactor.compact(key, options),
+    compact: (key, options) => compactDisk(vms, key, options),
     listLeases: () => listLeases(vms),
     findWarning: (id) => (isSuspect(id) ? WARNING : undefined),
     exportSnapshot: (snapshot) => exportLayers(hypervisor, snapshot),

@@ -9,6 +9,7 @@ import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
+import { checkSandboxDisk } from "../folders/stopped-disk.ts";
 import {
   isCommandLog,
   PAUSED,
@@ -52,7 +53,12 @@ export function resumeSandbox(
       dir: join(swap.dirs.own, PAUSED),
       failure: "could not be resumed, and is still paused",
       parked,
-      prepare: () => assertPausedState(vms.deps.hypervisor.format, swap.dirs.own),
+      async prepare() {
+        const { layeredDisks, format } = vms.deps.hypervisor;
+        // This check comes first, because it has a damaged layer repaired.
+        await checkSandboxDisk(layeredDisks, swap.dirs.own, record);
+        await assertPausedState(format, swap.dirs.own);
+      },
     };
     const resumed = await resumeFrom({ ...resume, ...swap }, state).catch((error: unknown) => {
       parked?.close();

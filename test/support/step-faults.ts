@@ -1,0 +1,60 @@
+/**
+ * Makes work fail from one of its steps on. A step is a change of a file, or a command to QEMU.
+ * After a `kill` no step has any effect, so files and VMs are left as by a daemon that has died.
+ */
+import { AsyncLocalStorage } from "node:async_hooks";
+import fs from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
+import { Qmp } from "../../src/daemon/runtime/qemu/qmp.ts";
+
+export type Fault = "kill" | "full disk";
+type Methods = Record<string, (...input: unknown[]) => Promise<unknown>>;
+
+const current = new AsyncLocalStorage<{ readonly fault: Fault; left: number }>();
+
+function intercept(target: object, names: readonly string[], needsSpace: boolean): void {
+  for (const name of names) {
+    const real = (target as Methods)[name]!;
+    (target as Methods)[name] = async function (this: unknown, ...input) {
+      const run = current.getStore();
+      const isStep =
+        run !== undefined &&
+        (needsSpace || run.fault === "kill") &&
+        !/^(x-)?query-/.test(name === "execute" ? String(input[0]) : "");
+      if (!isStep || run.left-- > 0) return real.apply(this, input);
+      // The first write that fails gets half of its bytes to the disk.
+      if (name === "write" && run.left === -1)
+        await real.call(this, input[0], input[1], Number(input[2]) >> 1, input[3]);
+      throw Object.assign(new Error("ENOSPC: no space left on device"), { code: "ENOSPC" });
+    };
+  }
+}
+
+/** For a test file with a process of its own. */
+export async function interceptSteps(): Promise<void> {
+  const file = await fs.open(import.meta.filename);
+  await file.close();
+  const handle = Object.getPrototypeOf(file) as object;
+  intercept(fs, ["mkdir", "link", "rename", "writeFile"], true);
+  intercept(handle, ["write", "writeFile", "appendFile", "sync"], true);
+  intercept(handle, ["truncate"], false);
+  intercept(fs, ["rm"], false);
+  intercept(Qmp.prototype, ["execute"], false);
+  syncBuiltinESMExports();
+}
+
+/** @returns false if the work has ended before that step */
+export async function failAtStep(
+  fault: Fault,
+  step: number,
+  work: () => Promise<unknown>,
+): Promise<boolean> {
+  const run = { fault, left: step };
+  await current.run(run, work).catch((error: unknown) => {
+    if (run.left >= 0) throw error;
+  });
+  const hasFailed = run.left < 0;
+  // Timers that the work has started keep its context.
+  run.left = Infinity;
+  return hasFailed;
+}
