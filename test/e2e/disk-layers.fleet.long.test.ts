@@ -22,7 +22,10 @@ beforeAll(async () => {
   await rm(join(b.dataDir, "volumes"), { recursive: true });
   await symlink(volumeDisk.path, join(b.dataDir, "volumes"));
   await b.start();
-  await cli(a, "tpl redo web --node b --node c --wait");
+  await vi.waitFor(() => cli(a, "tpl redo web --node b --node c --wait"), {
+    timeout: 120_000,
+    interval: 1_000,
+  });
 });
 afterAll(async () => {
   await Promise.all([a, b, c].map((node) => node.remove()));
@@ -49,6 +52,9 @@ async function measureData(node: TestDaemon): Promise<number> {
 }
 
 test("a move obeys `upload_limit`, and neither its stop nor a move back sends the disks again", async () => {
+  // The first move to b also brings the memory base of a.
+  await cli(a, "sandbox run web --id first --node a");
+  await move("first", "b");
   await cli(a, "volume create data --size 64MiB");
   await cli(a, "sandbox run web --id mover --volume data:/data");
   const sums = await shell(
@@ -68,6 +74,7 @@ test("a move obeys `upload_limit`, and neither its stop nor a move back sends th
   const before = await measureData(b);
   await cli(a, "sandbox delete mover");
   await expect.poll(() => measureData(b), { timeout: 120_000 }).toBeLessThan(before - 32 * MIB);
+  await cli(a, "sandbox delete first");
 });
 
 test("copies of snapshots share their layers, and repair a layer below a running guest", async () => {

@@ -3,9 +3,9 @@
  * QEMU uses it, so no write is lost in a crash. Only QEMU knows which overlay the guest writes to.
  */
 import { existsSync } from "node:fs";
-import { link, rm, writeFile } from "node:fs/promises";
+import { link, readdir, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { DamagedFile, allEnded, type Clock } from "../../../domain/index.ts";
+import { DamagedFile, type Clock } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { DISK_INDEX, isFlatFile, isLayer, isOverlay, readDisk } from "../disk/disk-folder.ts";
 import type { DiskFile } from "../disk/file-reader.ts";
@@ -31,6 +31,8 @@ const FLUSHING = { timeoutMs: 300_000 };
 const POLL_MS = 5;
 /** Marks a VM of an earlier release, which may open new files only in its scratch folder. */
 const EARLIER_VM = "earlier-vm";
+/** The links to overlays and layers in that folder. */
+const LINK_NAME = /^[0-9a-f]{20}$|\.layer$/;
 /** That release's node and files for the snapshot of a volume, and its link to `layer.qcow2`. */
 const EARLIER_NODE = "saved-clusters";
 const EARLIER_FILES = [
@@ -82,14 +84,10 @@ export class LiveDrives implements VmDrives {
       // QEMU would flush the earlier overlay while the guest is suspended.
       if (syncs) await flush(file.path);
       const { files } = await disks.update(disk, (now) => disks.withOverlay(now));
-      await this.#withAccess(files.slice(0, 1), async ([{ path } = file]) => {
-        const overlay = overlayNode(toName(disk), { path });
-        await qmp.execute("blockdev-add", {
-          ...toWritableNode(overlay, path, syncs),
-          backing: null,
-        });
-        actions.push({ type: "blockdev-snapshot", data: { node, overlay } });
-      });
+      const { path } = await this.#giveAccess(files[0] ?? file);
+      const overlay = overlayNode(toName(disk), { path });
+      await qmp.execute("blockdev-add", { ...toWritableNode(overlay, path, syncs), backing: null });
+      actions.push({ type: "blockdev-snapshot", data: { node, overlay } });
     }
     return () => qmp.execute("transaction", { actions }, FLUSHING);
   }
@@ -104,9 +102,8 @@ export class LiveDrives implements VmDrives {
       const bottom = disk.slot === undefined ? findRootfsNode(before) : null;
       const head = `${toName(disk)}-${disks.newId()}`;
       if (below.length > 0) {
-        await this.#withAccess(below, (files) =>
-          qmp.execute("blockdev-add", toDriveNode(head, { files }, bottom, syncs)),
-        );
+        const files = await Promise.all(below.map((one) => this.#giveAccess(one)));
+        await qmp.execute("blockdev-add", toDriveNode(head, { files }, bottom, syncs));
       }
       const changed = {
         ...toWritableNode(node, "", syncs),
@@ -120,6 +117,7 @@ export class LiveDrives implements VmDrives {
     await this.#closeUnused(
       before.map((one) => one["node-name"]).filter((name) => isOwn(name) && name !== node),
     );
+    await this.#removeLinks();
   }
 
   async resize(disk: WrittenDisk, size: number): Promise<void> {
@@ -131,8 +129,8 @@ export class LiveDrives implements VmDrives {
 
   /** Drops the overlays of an interrupted switch, so that the guest writes to the topmost file. */
   async #findActive(disk: WrittenDisk) {
-    const { qmp, disks } = this.#deps;
-    const devices = (await qmp.execute("query-block", {}, FLUSHING)) as { inserted?: BlockNode }[];
+    const { disks } = this.#deps;
+    const devices = await this.#listDevices();
     for (const [position, file] of readDisk(disk).files.entries()) {
       if (isLayer(file)) break;
       const node = toNodeName(disk, file);
@@ -149,6 +147,9 @@ export class LiveDrives implements VmDrives {
     }
     throw new DamagedFile(join(disk.dir, DISK_INDEX), "lacks the file that the guest writes to");
   }
+
+  #listDevices = async () =>
+    (await this.#deps.qmp.execute("query-block", {}, FLUSHING)) as { inserted?: BlockNode }[];
 
   #listNodes = async () =>
     (await this.#deps.qmp.execute("query-named-block-nodes", { flat: true })) as BlockNode[];
@@ -180,33 +181,27 @@ export class LiveDrives implements VmDrives {
     await writeFile(join(vm.dir, EARLIER_VM), "", { mode: 0o640 });
   }
 
-  /** Gives `use` the paths by which QEMU can open the files. */
-  async #withAccess(
-    files: readonly DiskFile[],
-    use: (files: readonly DiskFile[]) => Promise<unknown>,
-  ): Promise<void> {
+  /** Returns the path by which QEMU can open the file. */
+  async #giveAccess({ kind, path }: DiskFile): Promise<DiskFile> {
     const { dir } = this.#deps.vm;
-    if (!this.#isEarlierVm())
-      return void (await use(
-        files.map(({ kind, path }) => ({ kind, path: toQemuPath(dir, path) })),
-      ));
-    const toLink = (path: string) => join(VM_FILES.scratch, basename(path));
-    const removeLinks = () =>
-      allEnded(files.map(({ path }) => rm(join(dir, toLink(path)), { force: true })));
-    try {
-      await removeLinks();
-      for (const { path } of files) {
-        await link(path, join(dir, toLink(path))).catch((cause: unknown) => {
-          throw new DamagedFile(
-            path,
-            "cannot be given to a VM of 0.2.0: pause and resume the sandbox",
-            cause,
-          );
-        });
-      }
-      await use(files.map(({ kind, path }) => ({ kind, path: toLink(path) })));
-    } finally {
-      await removeLinks();
+    if (!this.#isEarlierVm()) return { kind, path: toQemuPath(dir, path) };
+    const linked = join(VM_FILES.scratch, basename(path));
+    await rm(join(dir, linked), { force: true });
+    await link(path, join(dir, linked)).catch((cause: unknown) => {
+      const reason = "cannot be given to a VM of 0.2.0: pause and resume the sandbox";
+      throw new DamagedFile(path, reason, cause);
+    });
+    return { kind, path: linked };
+  }
+
+  /** QEMU opens an overlay by its name again when the guest stops writing to it. */
+  async #removeLinks(): Promise<void> {
+    if (!this.#isEarlierVm()) return;
+    const scratch = join(this.#deps.vm.dir, VM_FILES.scratch);
+    const written = (await this.#listDevices()).map(({ inserted }) => inserted?.["node-name"]);
+    for (const name of await readdir(scratch)) {
+      if (!LINK_NAME.test(name) || written.some((node) => node?.endsWith(name))) continue;
+      await rm(join(scratch, name), { force: true });
     }
   }
 }

@@ -3,11 +3,17 @@
  * the sandbox's lock, and takes it only to put the result in place.
  */
 import { statSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { dirname, isAbsolute, join } from "node:path";
-import { AppError, type DriverLayers } from "../../../../domain/index.ts";
+import { AppError, noneIfMissing, type DriverLayers } from "../../../../domain/index.ts";
 import { isAlive } from "../../../host/process-id.ts";
-import { isOverlay, measureFiles, readDisk, type DiskLocation } from "../../disk/disk-folder.ts";
+import {
+  OVERLAYS,
+  isOverlay,
+  measureFiles,
+  readDisk,
+  type DiskLocation,
+} from "../../disk/disk-folder.ts";
 import {
   commitMerge,
   hasDiscardedMuch,
@@ -129,12 +135,12 @@ class Compaction {
 
   /** Most running sandboxes were never saved, and their VMs need not be asked. */
   async #isUnsaved(location: DiskLocation): Promise<boolean> {
-    if (
-      !readDisk(location)
-        .files.slice(1)
-        .every(({ isInherited }) => isInherited)
-    )
-      return false;
+    const { files } = readDisk(location);
+    if (files.slice(1).some(({ isInherited }) => !isInherited)) return false;
+    // A save that failed may have left a second overlay.
+    const overlays = (await readdir(join(location.dir, OVERLAYS)).catch(noneIfMissing)) ?? [];
+    if (overlays.length > 1) return false;
+
     const record = await readVmRecord(dirname(location.dir));
     return record !== undefined && isAlive(record.process);
   }
