@@ -89,10 +89,9 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   await shell(node, "plain", "echo layered > /tmp/id");
   const { snapshot_id } = await must(node, "POST", "/v1/sandboxes/plain/snapshots", {});
   await must(node, "DELETE", "/v1/sandboxes/plain");
-  await finished(
-    node,
+  expect(
     await must(node, "POST", `/v1/snapshots/${String(snapshot_id)}/nodes`, { nodes: ["n1"] }),
-  );
+  ).toMatchObject({ status: "READY" });
 
   await expect.poll(() => node.get("/v1/sandboxes/asleep")).toHaveProperty("asleep_since");
   await node.stop();
