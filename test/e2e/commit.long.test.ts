@@ -69,6 +69,7 @@ async function commit(sandbox_id: string): Promise<Job> {
   expect(status, JSON.stringify(body)).toBe(202);
   const job = await a.ended(String(body["job_id"]));
   expect(job).toMatchObject({ status: "READY", ready_node_count: 2, failed_node_count: 0 });
+  expect((await a.names("sandboxes")).filter((name) => name.startsWith(".export"))).toEqual([]);
   return job;
 }
 

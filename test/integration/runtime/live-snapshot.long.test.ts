@@ -41,7 +41,7 @@ describe("a snapshot that is made self-contained", () => {
     const { snapshot: flat, rootfs } = await on.driver.flattenSnapshot({ snapshot, to });
     expect(rootfs.manifest.sizeBytes).toBe(statSync(to).size);
     expect(statSync(to).size).toBe(statSync(on.rootfsPath).size);
-    const { description, files } = await on.driver.exportSnapshot(flat);
+    const { description, files, release } = await on.driver.exportSnapshot(flat);
     // Only the journal's replay has changed something.
     const disk = files.find(({ name }) => name === "disk.qcow2")!.manifest.sizeBytes;
     const empty = emptyOverlay(statSync(to).size).length;
@@ -57,6 +57,7 @@ describe("a snapshot that is made self-contained", () => {
       rootfsPath: to,
       dir,
     });
+    await release?.();
     expect(made).not.toHaveProperty("snapshotId");
     await on.driver.removeSnapshot(flat);
     const young = await restore("young", made);

@@ -123,7 +123,7 @@ test("`guest expand-memory` turns layers into full files, and keeps a damaged la
   expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
   for (const dir of [snapshot.dir, join(on.sandboxDir("back"), "paused")]) {
     expect(fs.readdirSync(dir).sort()).toEqual(["disk", "memory", "snapshot.json", "state"]);
-    expect(fs.readFileSync(join(dir, "snapshot.json"), "utf8")).toContain('"format":1');
+    expect(fs.readFileSync(join(dir, "snapshot.json"), "utf8")).toContain('"memory":134217728');
   }
   expect(await on.driver.verifySnapshot(snapshot)).toBeUndefined();
   expect((await fetchState(await resume(on, "back"))).note).toBe("expanded");
@@ -136,6 +136,7 @@ test("a layer outlives its template, and is exported as one file that leaves not
     fs.copyFileSync(path, join(on.short, name));
     return { name, path: join(on.short, name) };
   });
+  await exported.release?.();
   const { versions } = on.template;
   const input = { ...on.bootOf("own", on.guest), ...exported, versions, files };
   const template = await on.driver.importSnapshot(input);

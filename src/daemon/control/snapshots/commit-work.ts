@@ -205,24 +205,27 @@ async function publishFiles(
   const { driver } = deps;
   const { id, to, about } = of;
   const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to }, { signal });
-  // A flattened snapshot has no layer, so its export makes no files that need a release.
   const exported = await driver.exportSnapshot(flat.snapshot, { signal });
-  const files = exported.files.map((file) => ({
-    ...file,
-    artifact_id: frozenArtifactId(id, file.name),
-  }));
-  // Names the files in the job before they exist, so that they never count as orphans.
-  await enter("GENERATING_JSON", 65, { artifact_ids: files.map((file) => file.artifact_id) });
-  const artifact = await publishFile(deps, { path: to, ...flat.rootfs }, about);
-  for (const file of files) {
-    signal.throwIfAborted();
-    const { artifact_id } = file;
-    await publishFile(deps, file, { artifact_id, build_key: `frozen:${artifact_id}` });
+  try {
+    const files = exported.files.map((file) => ({
+      ...file,
+      artifact_id: frozenArtifactId(id, file.name),
+    }));
+    // Names the files in the job before they exist, so that they never count as orphans.
+    await enter("GENERATING_JSON", 65, { artifact_ids: files.map((file) => file.artifact_id) });
+    const artifact = await publishFile(deps, { path: to, ...flat.rootfs }, about);
+    for (const file of files) {
+      signal.throwIfAborted();
+      const { artifact_id } = file;
+      await publishFile(deps, file, { artifact_id, build_key: `frozen:${artifact_id}` });
+    }
+    const { artifact_id, data_bytes, digest } = artifact;
+    say(`artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`);
+    const as = { generation: FIRST, templateId: "" };
+    return { artifact, frozen: describeFrozen(of.frozen, as, exported.description, files) };
+  } finally {
+    await exported.release?.();
   }
-  const { artifact_id, data_bytes, digest } = artifact;
-  say(`artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`);
-  const as = { generation: FIRST, templateId: "" };
-  return { artifact, frozen: describeFrozen(of.frozen, as, exported.description, files) };
 }
 
 /** Writes the record. From then on it is a template like any other. */
