@@ -1,7 +1,7 @@
 /** When bases are booted, reused and removed. Their files are real, but no guest runs. */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { realRandom as random } from "../../../../../../src/daemon/host/effects/random.ts";
 import { createDiskFolder } from "../../../../../../src/daemon/runtime/disk/disk-folder.ts";
@@ -112,7 +112,7 @@ test.each(["state", "disk/index.json", "snapshot.json"])(
     await expect(link("a")).rejects.toMatchObject({ code: "snapshot_failed" });
     expect(host.boots).toEqual([dir, dir]);
     expect(warn.mock.calls).toMatchObject([
-      [expect.anything(), { problem: `the file ${name} is damaged` }],
+      [expect.anything(), { problem: `the file ${basename(name)} is damaged` }],
     ]);
   },
 );
