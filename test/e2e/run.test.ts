@@ -197,6 +197,18 @@ longSuite("an image", () => {
     await cli("rm -f job");
   });
 
+  test("is converted by pull, after which image inspect and run find it", async () => {
+    const size = "--writable-layer-size 80m";
+    const id = await stdout(`pull -q ${size} ${image}`);
+    expect(id).toMatch(/^tpl-\w+\n$/);
+    expect(await stdout(`image inspect -f {{.Id}} ${image}`)).toBe(id);
+    expect((await cli(`image inspect ${image}@sha256:${"0".repeat(64)}`)).stdout).toBe("[]\n");
+    expect(await stdout(`run --rm --pull never --cpus 1 -m 128m ${size} ${image} echo ran`)).toBe(
+      "ran\n",
+    );
+    await cli(`rmi ${id.trim()}`);
+  });
+
   test("with a wrong probe port fails once, in its phase, and names its ports", async () => {
     const { job_id } = await daemon.submit({
       source_image_ref: image,

@@ -159,6 +159,12 @@ function merged(document: SchemaDocument, schema: Schema): Schema {
   return all === undefined ? rest : { ...rest, enum: all };
 }
 
+/** By released pattern: a later pattern that matches all of its texts, and more. */
+const WIDER_PATTERNS = new Map<unknown, string>([
+  ["^[a-z0-9][a-z0-9-]{0,62}$", "^[A-Za-z0-9][\\w.-]{0,127}$"],
+  ["^[a-z0-9][a-z0-9-]{0,57}$", "^[A-Za-z0-9][\\w.-]{0,122}$"],
+]);
+
 function refusedValues(had: Schema, has: Schema): string[] {
   const lost: string[] = [];
   if (has.enum !== undefined) {
@@ -170,7 +176,8 @@ function refusedValues(had: Schema, has: Schema): string[] {
   // Listed values need no check of their limits.
   if (had.enum !== undefined) return lost;
   for (const name of ["pattern", "format"]) {
-    if (has[name] !== undefined && has[name] !== had[name]) lost.push(` has another ${name} now`);
+    const allowed = [undefined, had[name], WIDER_PATTERNS.get(had[name])];
+    if (!allowed.includes(has[name])) lost.push(` has another ${name} now`);
   }
   for (const [name, sign] of LIMITS) {
     const [then, now] = [had[name], has[name]];

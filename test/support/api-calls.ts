@@ -172,6 +172,12 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
     path: { ...box, pid: "$pid" },
     body: { signal: 9 },
   }),
+  post("/v1/sandboxes/{id}/signal", 204, { path: box, body: { signal: 28 } }),
+  get("/v1/sandboxes/{id}/wait", 200, { path: box, query: { timeout_s: 0 } }),
+  post("/v1/sandboxes/{id}/ports/{port}", 200, {
+    path: { ...box, port: "8080" },
+    body: "GET / HTTP/1.0\r\n\r\n",
+  }),
   put("/v1/sandboxes/{id}/timeout", 200, { path: box, body: { timeout_s: 900 } }),
   get("/v1/sandboxes/{id}/stats", 200, { path: box }),
   get("/v1/sandboxes/{id}/history", 200, { path: box }),

@@ -86,6 +86,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     noteUse: () => undefined,
     attach: () => () => undefined,
     process: unsupported,
+    listProcesses: unsupported,
     log: async () => ({ position: 0, bytes: Buffer.from(log) }),
   };
 }

@@ -205,6 +205,8 @@ export interface GuestAccess {
    *   or folder, and for a command that is too long for Linux
    */
   start(command: GuestCommand): Promise<GuestProcess>;
+  /** Returns the main command if `start` has set one. */
+  mainProcess(): GuestProcess | undefined;
   /** Sends a signal to the main command, which is the template's unless `start` has set one. */
   signalMain(number: number): void;
   /**

@@ -35,8 +35,14 @@ export const startProcessSchema = z.strictObject({
 });
 export type StartProcessRequest = z.infer<typeof startProcessSchema>;
 
+const signalSchema = z.number().int().min(1).max(64);
+
+export const signalSandboxSchema = z.strictObject({
+  signal: signalSchema.describe("its number in Linux"),
+});
+
 export const changeProcessSchema = z.strictObject({
-  signal: z.number().int().min(1).max(64).optional().describe("sent to the process and its group"),
+  signal: signalSchema.optional().describe("sent to the process and its group"),
   terminal: terminalSchema.optional().describe("the terminal's new size"),
 });
 export type ChangeProcessRequest = z.infer<typeof changeProcessSchema>;
@@ -69,4 +75,12 @@ export const sandboxFileSchema = z.object({
   target_mode: z.number().optional().describe("permission bits of a link's target, if that exists"),
 });
 
-export const processSchema = z.object({ pid: z.number(), command: z.array(z.string()) });
+export const processSchema = z.object({
+  pid: z.number(),
+  command: z.array(z.string()),
+  main: z
+    .object({ stdin: z.boolean(), terminal: z.boolean() })
+    .optional()
+    .describe("present for the main command: whether it reads input, and has a terminal"),
+});
+export type ProcessInfo = z.infer<typeof processSchema>;

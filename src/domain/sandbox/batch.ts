@@ -14,7 +14,10 @@ export const runBatchSchema = runSandboxSchema.omit({ sandbox_id: true }).extend
   // Leaves room for the dash and the number.
   name: z
     .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,57}$/, "must be at most 58 lower-case letters, digits and dashes")
+    .regex(
+      /^[A-Za-z0-9][\w.-]{0,122}$/,
+      "must be at most 123 letters, digits, _, . and -, and begin with a letter or digit",
+    )
     .optional()
     .describe("the sandboxes are called NAME-1, NAME-2, …"),
   node: runSandboxSchema.shape.node.describe("id of the only node that may start them, or self"),

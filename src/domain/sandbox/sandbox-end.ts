@@ -31,3 +31,10 @@ export function withStopNote(info: SandboxInfo): SandboxInfo {
   const advice = "its disk is kept: copy its files, or free space and start it again";
   return { ...info, note: `${endText(end)}; ${advice}` };
 }
+
+const SIGNALLED = 128;
+const SIGKILL = 9;
+
+/** Returns the exit code as a shell reports it. A command that did not exit counts as killed. */
+export const toExitCode = (end: SandboxEnd | undefined): number =>
+  end?.exit_code ?? SIGNALLED + (end?.signal ?? SIGKILL);

@@ -28,7 +28,10 @@ export type PauseMode = z.infer<typeof pauseModeSchema>;
 export const sandboxLifecycleFields = {
   name: z
     .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes")
+    .regex(
+      /^[A-Za-z0-9][\w.-]{0,127}$/,
+      "must be at most 128 letters, digits, _, . and -, and begin with a letter or digit",
+    )
     .optional()
     .describe("can be used instead of the id; no other sandbox of the cluster may have it"),
   timeout_s: sandboxTimeoutS

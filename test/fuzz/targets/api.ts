@@ -117,7 +117,7 @@ export const api: Target = () => {
     // These need a guest, a file, or a part that the fixture lacks.
     if (
       isEndless === true ||
-      /files|processes|import|backup|restore|webhooks|debug|bucket/.test(url)
+      /files|processes|signal|wait|import|backup|restore|webhooks|debug|bucket/.test(url)
     )
       continue;
     const line = `${method} ${url.replace("{id}", TEMPLATE).replaceAll(/\{\w+\}/g, "web")}`;

@@ -1,5 +1,5 @@
 /** Operations inside a sandbox: its files in memory, on the disk and on the volume, and signals. */
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import { isRequestError, type Api } from "../client.ts";
 import { Finding } from "../finding.ts";
 import {
@@ -18,6 +18,7 @@ import { refuseUnlessRunning } from "./sandboxes.ts";
 const BYTES = 200_000;
 const BINARY = "application/octet-stream";
 const SIGKILL = 9;
+const SIGWINCH = 28;
 
 async function startWaiting(api: Api, id: string, script: string) {
   const events = startProcess(api, id, script, { stdin: true });
@@ -37,6 +38,23 @@ const WRITERS: Readonly<Record<string, Writer>> = {
     const body = randomBytes(BYTES);
     const { events, params } = await startWaiting(api, id, `cat > ${path}`);
     await api.send(route, { params, query: { end: "true" }, body, type: BINARY });
+    await finishProcess(events);
+    return toChecksum(body);
+  },
+  async "POST /v1/sandboxes/{id}/ports/{port}"(api, route, id, path) {
+    // An interrupted step may have left its listener behind.
+    const [body, port] = [randomBytes(BYTES), randomInt(10_000, 30_000)];
+    const { events } = await startWaiting(
+      api,
+      id,
+      `busybox nc -l -p ${port} -e busybox dd of=${path}`,
+    );
+    await runScript(
+      api,
+      id,
+      `until busybox netstat -ltn | busybox grep -q :${port}; do sleep 0.1; done`,
+    );
+    await api.download(route, { params: [id, String(port)], body, type: BINARY });
     await finishProcess(events);
     return toChecksum(body);
   },
@@ -119,6 +137,19 @@ const killProcess = onSandbox({
   }),
 });
 
+const signalSandbox = onSandbox({
+  name: "send a signal that the main command ignores",
+  weight: 2,
+  routes: ["POST /v1/sandboxes/{id}/signal"],
+  isExclusive: true,
+  prefers: isRunning,
+  plan: (_sandbox, { route }) => ({
+    body: { signal: SIGWINCH },
+    refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
+    apply: changeNothing,
+  }),
+});
+
 const routes = Object.keys(WRITERS);
 
 export const FILE_OPERATIONS = [
@@ -126,4 +157,5 @@ export const FILE_OPERATIONS = [
   defineWrite("remove files", 2, routes.slice(-1)),
   readFile,
   killProcess,
+  signalSandbox,
 ];

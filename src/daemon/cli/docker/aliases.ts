@@ -1,13 +1,16 @@
 /** The commands that users of docker type first. Each covers the whole cluster. */
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import type { SandboxPage } from "../../../domain/index.ts";
 import { withJson, type CliContext, type CommandTable } from "../kit/context.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
+import { addPullFlags, type ImageFlags } from "../sandboxes/run-flags.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
 import { registerExec, registerLogs } from "../sandboxes/sandbox-exec.ts";
 import {
   registerDockerRemove,
   registerDockerStart,
+  registerKill,
+  registerRestart,
   registerStop,
 } from "../sandboxes/sandbox-stop.ts";
 import { printSandboxes, registerRun, SANDBOX_FILTERS } from "../sandboxes/sandbox.ts";
@@ -18,37 +21,96 @@ export const DOCKER_COMMANDS: CommandTable = [
   [["run"], (program, context) => registerRun(program, context, { takesImages: true })],
   [["ps"], registerPs],
   [["exec"], registerExec],
+  [["attach"], registerAttach],
   [["logs"], registerLogs],
   [["cp"], registerCopy],
   [["stop"], registerStop],
+  [["kill"], registerKill],
   [["start"], registerDockerStart],
+  [["restart"], registerRestart],
+  [["wait"], registerWait],
   [["rm"], registerDockerRemove],
   [["build"], registerBuild],
+  [["pull"], registerPull],
   [["images"], (program, context) => registerTemplateList(program.command("images"), context)],
   [["rmi"], (program, context) => registerTemplateDelete(program.command("rmi"), context)],
   [["inspect"], registerInspect],
   [["version"], registerVersion],
 ];
 
-function registerInspect(program: Command, context: CliContext): void {
+function registerAttach(program: Command, context: CliContext): void {
+  program
+    .command("attach")
+    .description("connect to the command of run -d; on a terminal, Ctrl-P Ctrl-Q leaves it running")
+    .argument("<sandbox>", "sandbox id or name")
+    .option("--no-stdin", "send no input")
+    .action(async (id: string, flags: { stdin: boolean }, command: Command) => {
+      const { attach } = await import("./attach.ts");
+      await context.withClient(command, (client) => attach(context.io, client, id, flags));
+    });
+}
+
+function registerWait(program: Command, context: CliContext): void {
+  program
+    .command("wait")
+    .description("wait until sandboxes stop, and print their exit codes")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .action(async (ids: string[], _flags: object, command: Command) => {
+      const { printExitCodes } = await import("./wait.ts");
+      await context.withClient(command, (client) => printExitCodes(context.io, client, ids));
+    });
+}
+
+function registerPull(program: Command, context: CliContext): void {
+  addPullFlags(program.command("pull"))
+    .description("convert the newest version of an image for run, and print its template's id")
+    .argument("<image>", "as in docker pull, or a local image")
+    .option("-q, --quiet", "print no progress")
+    .action(async (image: string, flags: ImageFlags, command: Command) => {
+      const { prepareImage } = await import("../sandboxes/run-target.ts");
+      const { template_id } = await context.withClient(command, (client) =>
+        prepareImage(context, client, image, { flags: { ...flags, pull: "always" } }),
+      );
+      context.io.out(`${template_id}\n`);
+    });
+}
+
+/** `inspect`, or with `onlyImages` the command `image inspect`. */
+export function registerInspect(
+  program: Command,
+  context: CliContext,
+  { onlyImages = false } = {},
+): void {
   program
     .command("inspect")
-    .description("print sandboxes, templates, snapshots, volumes or jobs as JSON")
-    .argument("<objects...>", "ids or names")
+    .description(
+      onlyImages
+        ? "print the templates of images as JSON; needs a daemon"
+        : "print sandboxes, templates, snapshots, volumes or jobs as JSON",
+    )
+    .argument("<objects...>", "ids, names or images")
     .option(
       "-f, --format <format>",
       "json (one object a line), or a template such as '{{.status}}'",
     )
     .action(async (texts: string[], flags: { format?: string }, command: Command) => {
       const { inspect } = await import("./inspect.ts");
-      await context.withClient(command, (client) => inspect(context.io, client, texts, flags));
+      await context.withClient(command, (client) =>
+        inspect(context.io, client, texts, { ...flags, onlyImages }),
+      );
     });
 }
 
 function registerVersion(program: Command, context: CliContext): void {
   withJson(program.command("version"))
     .description("show the versions of this program and of every node")
-    .action(async (flags: { json?: boolean }, command: Command) => {
+    .addOption(
+      new Option(
+        "-f, --format <format>",
+        "json, or a template such as '{{.Server.Version}}'",
+      ).conflicts("json"),
+    )
+    .action(async (flags: { json?: boolean; format?: string }, command: Command) => {
       const { printVersions } = await import("./version.ts");
       await context.withClient(command, (client) =>
         printVersions(context.io, client, program.version() ?? "", flags),

@@ -1,11 +1,13 @@
 /** `inspect`: finds objects of any kind by id or name. */
 import { AppError, isAppError } from "../../../domain/core.ts";
-import type { SandboxInfo } from "../../../domain/index.ts";
+import type { SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
+import { absoluteReference } from "../kit/create-options.ts";
 import { expandId } from "../kit/id-prefixes.ts";
 import type { IdKind } from "../kit/id-search.ts";
 import type { CliIo } from "../kit/io.ts";
 import { json } from "../kit/table.ts";
+import { allPages } from "../kit/template-args.ts";
 import { formatItems } from "../lists/format.ts";
 import { namedFields, type ListView } from "../lists/print.ts";
 import * as views from "../lists/views.ts";
@@ -28,20 +30,40 @@ const snapshots: Kind = {
   idKind: "snapshot",
   view: async () => views.SNAPSHOT_VIEW,
 };
+const templates: Kind = {
+  path: "templates",
+  idKind: "template",
+  view: async () => views.TEMPLATE_VIEW,
+};
 /** In the order in which a name is looked up. */
 const KINDS: readonly Kind[] = [
   sandboxes,
-  { path: "templates", idKind: "template", view: async () => views.TEMPLATE_VIEW },
+  templates,
   { path: "volumes", view: async () => views.VOLUME_VIEW },
   { path: "jobs", idKind: "job", view: async () => views.JOB_VIEW },
   { ...sandboxes, query: { all: true } },
 ];
 
+/** Returns the newest template that was made from the image. */
+async function findImage(client: Client, text: string): Promise<TemplateInfo | undefined> {
+  const reference = absoluteReference(text);
+  return (await allPages<TemplateInfo>(client, "/v1/templates", { kind: "template" }))
+    .filter(
+      ({ image_info, status }) => status.endsWith("READY") && views.isImage(image_info, reference),
+    )
+    .sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at))[0];
+}
+
 /** @throws AppError not_found, or the error that has kept a kind from being searched */
-async function findObject(client: Client, text: string): Promise<{ kind: Kind; item: never }> {
+async function findObject(
+  client: Client,
+  text: string,
+  onlyImages: boolean,
+): Promise<{ kind: Kind; item: never }> {
+  const kinds = onlyImages ? [templates] : KINDS;
   let failure: AppError | undefined;
   for (const expands of [false, true]) {
-    for (const kind of text.startsWith("snap-") ? [snapshots] : KINDS) {
+    for (const kind of text.startsWith("snap-") ? [snapshots] : kinds) {
       const { path, idKind, query = {} } = kind;
       const id = expands && idKind !== undefined ? await expandId(client, idKind, text) : text;
       if (expands && id === text) continue;
@@ -55,7 +77,10 @@ async function findObject(client: Client, text: string): Promise<{ kind: Kind; i
       }
     }
   }
-  const what = `there is no sandbox, template, snapshot, volume or job ${JSON.stringify(text)}`;
+  const image = await findImage(client, text);
+  if (image !== undefined) return { kind: templates, item: image as never };
+  const searched = onlyImages ? "image or template" : "sandbox, template, snapshot, volume or job";
+  const what = `there is no ${searched} ${JSON.stringify(text)}`;
   throw failure ?? new AppError("not_found", what);
 }
 
@@ -64,13 +89,13 @@ export async function inspect(
   io: CliIo,
   client: Client,
   texts: readonly string[],
-  { format }: { readonly format?: string },
+  { format, onlyImages }: { readonly format?: string; readonly onlyImages: boolean },
 ): Promise<void> {
   const items: unknown[] = [];
   const missing: string[] = [];
   for (const text of texts) {
     try {
-      const { kind, item } = await findObject(client, text);
+      const { kind, item } = await findObject(client, text, onlyImages);
       items.push(item);
       if (format === undefined) continue;
       io.out(formatItems(format, [item], namedFields(io, await kind.view(client, item))));

@@ -4,14 +4,28 @@ import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { json, table } from "../kit/table.ts";
 import { allPages } from "../kit/template-args.ts";
+import { formatItems } from "../lists/format.ts";
+
+/** Has docker's fields. The server is the node that this client talks to. */
+async function formatVersions(client: Client, own: string, format: string): Promise<string> {
+  const { version } = (await client.json("/v1/nodes/self")) as NodeFact;
+  const all = { Client: { Version: own }, Server: { Version: version } };
+  return formatItems(format, [all], {
+    Client: () => all.Client,
+    "Client.Version": () => own,
+    Server: () => all.Server,
+    "Server.Version": () => version,
+  });
+}
 
 /** The program's own version is printed also when no daemon responds. */
 export async function printVersions(
   io: CliIo,
   client: Client,
   own: string,
-  flags: { readonly json?: boolean },
+  flags: { readonly json?: boolean; readonly format?: string },
 ): Promise<void> {
+  if (flags.format !== undefined) return io.out(await formatVersions(client, own, flags.format));
   if (flags.json !== true) io.out(`client: ${own}\n`);
   const nodes = (await allPages<NodeFact>(client, "/v1/nodes")).map(
     ({ node_id, version, driver, healthy }) => ({ node_id, version, driver, healthy }),

@@ -37,6 +37,7 @@ export interface BuildFlags {
   readonly tag?: string[];
   readonly buildArg?: string[];
   readonly target?: string;
+  readonly platform?: string;
   readonly cache: boolean;
   readonly label?: string[];
   readonly labelFile?: string[];
@@ -132,7 +133,7 @@ async function readBuild(
     file,
     target: flags.target,
     buildArgs: buildArguments(io, flags.buildArg),
-    architecture: hostPlatform(process.arch).architecture,
+    architecture: flags.platform === undefined ? hostPlatform(process.arch).architecture : "amd64",
   };
   const login = await readLogin(io, flags);
   // A check also works without a daemon, or before the base image is pushed.

@@ -3,6 +3,8 @@ import type { Command } from "commander";
 import { LOCAL_IMAGE_FORMS } from "../../../domain/core.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import type { BuildOptions, VerifyOptions } from "./image-file.ts";
+import { registerInspect } from "../docker/aliases.ts";
+import { createContext } from "../kit/context.ts";
 import type { CliIo } from "../kit/io.ts";
 
 const AFTER_BUILD = `
@@ -12,7 +14,7 @@ Without flags, logins and CAs are those of the daemon, docker and podman on this
 export function registerImage(program: Command, io: CliIo, ports: ProcessPorts): void {
   const image = program
     .command("image")
-    .description("build and check root filesystems without a daemon");
+    .description("build and check root filesystems without a daemon, or inspect images");
   image
     .command("build <image>")
     .description("turn an image into a reproducible ext4 file")
@@ -55,4 +57,5 @@ export function registerImage(program: Command, io: CliIo, ports: ProcessPorts):
       const { verifyFile } = await import("./image-file.ts");
       await verifyFile(file, options, io);
     });
+  registerInspect(image, createContext(io), { onlyImages: true });
 }

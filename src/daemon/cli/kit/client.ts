@@ -227,6 +227,8 @@ function exchange(send: typeof request, options: RequestOptions, call: Call) {
     });
     sent.setTimeout(silenceMs, () => sent.destroy(new Error(`no data for ${silenceMs / 1_000} s`)));
     if (call.stream !== undefined) {
+      // The stream's first bytes may wait for the response.
+      sent.flushHeaders();
       pipeline(call.stream, sent, (error) => {
         if (error) reject(error);
       });

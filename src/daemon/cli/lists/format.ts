@@ -27,12 +27,15 @@ function compileAction<T>(source: string, named: NamedFields<T>): (item: T) => s
     throw invalid(`{{${source}}} is not supported`, "write {{.FIELD}} or {{json .FIELD}}");
   }
   const keys = path === "" ? [] : path.split(".");
-  const [first = "", ...rest] = keys;
-  const read = Object.hasOwn(named, first) ? named[first] : undefined;
-  if (read === undefined && /^[A-Z]/.test(first)) {
-    const known = Object.keys(named).map((name) => `.${name}`);
-    throw invalid(`there is no field .${first}`, `use ${known.join(", ")}, or a field of the JSON`);
+  // Only labels have keys that are not known beforehand, and these may contain dots.
+  const [, name = path, label] = /^((?:Config\.)?Labels)\.(.+)$/.exec(path) ?? [];
+  const read = Object.hasOwn(named, name) ? named[name] : undefined;
+  if (read === undefined && /^[A-Z]/.test(name)) {
+    const known = Object.keys(named).map((one) => `.${one}`);
+    throw invalid(`there is no field .${name}`, `use ${known.join(", ")}, or a field of the JSON`);
   }
+  const rest = label === undefined ? [] : [label];
+
   return (item) => {
     const value = read === undefined ? readPath(item, keys) : readPath(read(item), rest);
     if (asJson !== undefined) return JSON.stringify(value ?? null);

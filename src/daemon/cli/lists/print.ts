@@ -63,6 +63,7 @@ export function filterItems<T>(
 
 export const namedFields = <T>(io: CliIo, view: ListView<T>): NamedFields<T> => ({
   ID: view.id,
+  Id: view.id,
   ...view.fields,
   CreatedAt: view.createdAt,
   Age: (item) => ageText(view.createdAt(item), io.clock.now()),

@@ -5,6 +5,7 @@ import {
   formatBytes,
   qualifiedName,
   reachedPercent,
+  toExitCode,
 } from "../../../domain/core.ts";
 import type {
   JobInfo,
@@ -37,8 +38,22 @@ function hasLabel({ labels }: { labels: Readonly<Record<string, string>> }, type
 const shortImage = (info: string): string =>
   info.replace(/@sha256:[0-9a-f]{64}$/, "").replace(/^docker\.io\/(library\/)?/, "");
 
-const isImage = (info: string, typed: string): boolean =>
-  [typed, `${typed}:latest`].map(shortImage).includes(shortImage(info));
+export function isImage(info: string, typed: string): boolean {
+  const [, digest = ""] = /(@sha256:[0-9a-f]{64})$/.exec(typed) ?? [];
+  if (typed === "" || !info.endsWith(digest)) return false;
+  return [typed, `${typed}:latest`].map(shortImage).includes(shortImage(info));
+}
+
+/** As in docker, the filter is a regular expression, in which a name may begin with a slash. */
+function hasName(name: string | undefined, typed: string): boolean {
+  try {
+    return name !== undefined && new RegExp(typed.replace(/^(\^?)\/\??(?=.)/, "$1")).test(name);
+  } catch (cause) {
+    throw new AppError("invalid_request", `--filter name=${typed} is not a regular expression`, {
+      cause,
+    });
+  }
+}
 
 function sandboxState(one: SandboxInfo): string {
   if (one.unreachable === true) return "UNREACHABLE";
@@ -58,6 +73,26 @@ function hasState(one: SandboxInfo, typed: string): boolean {
   const hint = `give one of: ${STATES.join(", ").toLowerCase()}`;
   throw new AppError("invalid_request", `--filter status=${typed} is unknown`, { meta: { hint } });
 }
+
+const DOCKER_STATUSES = {
+  STARTING: "created",
+  RUNNING: "running",
+  PAUSED: "paused",
+  STOPPED: "exited",
+  DELETED: "exited",
+};
+
+/** The fields of `docker inspect` that scripts test. In docker, a paused container also runs. */
+const DOCKER_FIELDS: ListView<SandboxInfo>["fields"] = {
+  "State.Status": ({ status }) => DOCKER_STATUSES[status],
+  "State.Running": ({ status }) => status === "RUNNING" || status === "PAUSED",
+  "State.Paused": ({ status }) => status === "PAUSED",
+  "State.OOMKilled": ({ end }) => end?.reason === "out_of_memory",
+  "State.ExitCode": ({ end }) => (end === undefined ? 0 : toExitCode(end)),
+  "State.FinishedAt": ({ end }) => end?.at ?? "0001-01-01T00:00:00Z",
+  "Config.Labels": ({ labels }) => labels,
+  RestartCount: ({ restart_count = 0 }) => restart_count,
+};
 
 /** Up to this many templates are fetched one by one; the catalog may have thousands. */
 const MAX_SINGLE_READS = 20;
@@ -100,12 +135,14 @@ export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListV
       Ports: (one) => (one.status === "RUNNING" ? portsText(one) : ""),
       Labels: (one) => one.labels,
       Note: ({ note, end }) => note ?? (end && end.reason !== "exited" ? endText(end) : ""),
+      ...DOCKER_FIELDS,
+      "Config.Image": (one) => shortImage(image(one)),
     },
     columns: ["ID", "Name", "Template", "Status", "Node", "Owner", "Age", "Ports", "Note"],
     optional: ["Note"],
     filters: {
       id: (one, typed) => isIdOf(one.sandbox_id, typed),
-      name: (one, typed) => one.name?.includes(typed) === true,
+      name: (one, typed) => hasName(one.name, typed),
       status: hasState,
       exited: (one, typed) => String(exitCode(one)) === typed,
       label: hasLabel,
@@ -138,7 +175,7 @@ export const TEMPLATE_VIEW: ListView<TemplateInfo> = {
   columns: ["ID", "Name", "Image", "Status", "Size", "Owner", "Age"],
   filters: {
     id: (one, typed) => isIdOf(one.template_id, typed),
-    name: (one, typed) => one.display_name.includes(typed),
+    name: (one, typed) => hasName(one.display_name, typed),
     reference: (one, typed) => one.display_name === typed || isImage(one.image_info, typed),
     status: hasStatus,
     label: hasLabel,
@@ -180,7 +217,7 @@ export const VOLUME_VIEW: ListView<VolumeInfo> = {
   },
   columns: ["Name", "Node", "Size", "Used", "UsedBy", "Owner", "Age"],
   filters: {
-    name: (one, typed) => one.name.includes(typed),
+    name: (one, typed) => hasName(one.name, typed),
     node: (one, typed) => one.node_id === typed,
     owner: (one, typed) => [one.project, one.created_by].includes(typed),
     // A node that does not respond may have users that are not known here.

@@ -20,6 +20,7 @@ import { registerDebug } from "../host/debug.ts";
 import { registerDoctor } from "../host/doctor.ts";
 import { registerCompletion } from "../kit/completion.ts";
 import type { CliContext, CommandTable } from "../kit/context.ts";
+import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
 import { registerVolume } from "../sandboxes/volume.ts";
 import { registerSnapshot } from "../snapshots/snapshot.ts";
@@ -41,6 +42,7 @@ const COMMANDS: CommandTable = [
   [["artifact"], registerArtifact],
   [["upload"], registerUpload],
   [["sandbox"], registerSandbox],
+  [["port-forward"], registerPortForward],
   [["volume"], registerVolume],
   [["snapshot", "snap"], registerSnapshot],
   [["import"], registerImport],

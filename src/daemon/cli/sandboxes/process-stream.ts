@@ -1,4 +1,5 @@
 /** Starts a command in a sandbox, and connects it to this process's input, output and terminal. */
+import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { AppError, type ErrorCode } from "../../../domain/core.ts";
 import type { ProcessEvent, StartProcessRequest } from "../../../domain/index.ts";
@@ -22,7 +23,7 @@ export interface ProcessFlags {
   readonly workdir?: string;
 }
 
-interface WantedProcess extends Pick<StartProcessRequest, "command" | "env" | "main"> {
+interface Connection {
   readonly sandboxId: string;
   readonly flags: ProcessFlags;
   /**
@@ -32,7 +33,11 @@ interface WantedProcess extends Pick<StartProcessRequest, "command" | "env" | "m
   readonly forwardSignals: (send: (signal: number) => void) => () => void;
   /** Disconnects from the command. */
   readonly signal?: AbortSignal;
+  /** Replaces standard input. Its end leaves the command's input open for other clients. */
+  readonly sharedInput?: () => AsyncIterable<Uint8Array>;
 }
+
+type WantedProcess = Connection & Pick<StartProcessRequest, "command" | "env" | "main">;
 
 /**
  * @returns the command's exit code, or 0 as soon as it runs if it is detached
@@ -55,6 +60,18 @@ export async function runProcess(
     terminal: flags.tty === true ? (io.terminal?.size() ?? DEFAULT_SIZE) : undefined,
   };
   const response = await client.open(path, { method: "POST", body, silenceMs: 0, signal });
+  return followProcess(io, client, response, wanted);
+}
+
+/** Reads the events of a command until its end. Returns and throws as `runProcess`. */
+export async function followProcess(
+  io: CliIo,
+  client: Client,
+  response: IncomingMessage,
+  wanted: Connection,
+): Promise<number> {
+  const { sandboxId, flags } = wanted;
+  const path = sandboxPath(sandboxId, "processes");
   const leave: (() => void)[] = [];
   let cause: unknown;
   try {
@@ -84,7 +101,7 @@ function attach(
   io: CliIo,
   client: Client,
   path: string,
-  { flags, forwardSignals }: WantedProcess,
+  { flags, forwardSignals, sharedInput }: Connection,
 ): (() => void)[] {
   const signal = NEVER_ABORTED;
   const change = (body: object) =>
@@ -96,9 +113,9 @@ function attach(
     if (flags.interactive === true) leave.push(terminal.raw());
   }
   if (flags.interactive === true) {
-    const stream = Readable.from(io.stdin());
+    const stream = Readable.from(sharedInput?.() ?? io.stdin());
     const headers = { "content-type": "application/octet-stream" };
-    const query = { end: true };
+    const query = { end: sharedInput === undefined };
     client
       .json(`${path}/input`, { method: "POST", query, stream, headers, signal, silenceMs: 0 })
       // The command may exit before its input ends.

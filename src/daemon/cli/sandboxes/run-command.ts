@@ -1,21 +1,24 @@
 /** `run`: from an image or template to a command in a new sandbox, and to its exit code. */
 import { InvalidArgumentError } from "commander";
-import { AppError, endText, isAppError, hasRestartPolicy } from "../../../domain/core.ts";
+import {
+  AppError,
+  endText,
+  isAppError,
+  hasRestartPolicy,
+  toExitCode,
+} from "../../../domain/core.ts";
 import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { json, plain } from "../kit/table.ts";
-import { NEVER_ABORTED, SIGNALLED, runProcess } from "./process-stream.ts";
+import { catchSignals } from "./catch-signals.ts";
+import { NEVER_ABORTED, runProcess } from "./process-stream.ts";
 import type { CommandFlags, ImageFlags } from "./run-flags.ts";
 import { findRunTarget, type RunTarget } from "./run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { sandboxPath } from "./sandbox-lifecycle.ts";
 
-const SIGINT = 2;
-const SIGKILL = 9;
-/** A command may ignore Ctrl-C. After this many, the client leaves. */
-const MAX_INTERRUPTS = 3;
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
 /** Polls for what another node has just done. */
 const POLL = { times: 20, pauseMs: 250 } as const;
@@ -110,26 +113,6 @@ async function startSandbox(
   }
 }
 
-/** Until the command runs, a signal ends the start. From then on it goes to the command. */
-function catchSignals(io: CliIo) {
-  const leaving = new AbortController();
-  let send: ((signal: number) => void) | undefined;
-  let interrupts = 0;
-  const release = io.catchSignals?.((number) => {
-    if (number === SIGINT) interrupts++;
-    if (send !== undefined && interrupts < MAX_INTERRUPTS) send(number);
-    else leaving.abort(new ExitCode(SIGNALLED + number));
-  });
-  return {
-    signal: leaving.signal,
-    release: () => release?.(),
-    forwardSignals: (to: (signal: number) => void) => {
-      send = to;
-      return () => void (send = undefined);
-    },
-  };
-}
-
 /** Returns the sandbox if the connection to its command was lost because it has ended. */
 async function findEnded({ clock }: CliIo, client: Client, id: string) {
   const call = { query: { all: true }, signal: NEVER_ABORTED };
@@ -190,7 +173,7 @@ async function runMainCommand(
       io.err(`the command continues: templatecenter logs -f ${sandboxId}\n`);
     if (end === undefined) throw withOptionHint(error, command);
     io.err(`sandbox ${sandboxId} has ended: ${plain(endText(end))}\n`);
-    return end.exit_code ?? SIGNALLED + (end.signal ?? SIGKILL);
+    return toExitCode(end);
   }
 }
 

@@ -2,6 +2,7 @@
 import { InvalidArgumentError, Option, type Command } from "commander";
 import type { RunSandboxRequest } from "../../../domain/index.ts";
 import { port } from "../kit/create-options.ts";
+import { withPlatform } from "../kit/platform-flag.ts";
 import type { ProcessFlags } from "./process-stream.ts";
 import { addProcessFlags } from "./sandbox-exec.ts";
 
@@ -51,7 +52,8 @@ export const addCommandFlags = (command: Command): Command =>
     .option("-q, --quiet", "print no progress, and of a started sandbox only its id");
 
 export const addImageFlags = (command: Command): Command =>
-  command
+  addPullFlags(command)
+    .option("--init", "changes nothing: every sandbox has an init process")
     .option("--entrypoint <program>", "replaces the image's entrypoint and drops its command")
     .option("-P, --publish-all", "forward every TCP port that the image exposes")
     .addOption(
@@ -59,7 +61,10 @@ export const addImageFlags = (command: Command): Command =>
         "--pull <when>",
         "when to look for a newer image (default: missing; always for local images)",
       ).choices(["missing", "always", "never"]),
-    )
+    );
+
+export const addPullFlags = (command: Command): Command =>
+  withPlatform(command)
     .option("--writable-layer-size <size>", "free space in an image's filesystem (default: 10Gi)")
     .option("--registry-username <name>", "registry user (default: the node's saved login)")
     .option("--registry-password-file <file>", "read the registry password from a file");

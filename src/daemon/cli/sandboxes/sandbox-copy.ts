@@ -1,6 +1,6 @@
 /** `sandbox cp`: files and folders between this machine and sandboxes, like docker cp. */
 import { spawn } from "node:child_process";
-import { createReadStream, type Stats } from "node:fs";
+import { existsSync, createReadStream, type Stats } from "node:fs";
 import { open as openFile, stat } from "node:fs/promises";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { Readable, type Writable } from "node:stream";
@@ -46,8 +46,10 @@ interface SandboxPath {
 
 /** Undefined for a path on this machine. A local path with a colon can be written as `./a:b`. */
 async function parseSandboxPath(client: Client, text: string): Promise<SandboxPath | undefined> {
-  const [, id, path] = /^([a-z0-9][a-z0-9-]*(?:@[\w.-]+)?):(.*)$/s.exec(text) ?? [];
+  const [, id, path] = /^([A-Za-z0-9][\w.-]*(?:@[\w.-]+)?):(.*)$/s.exec(text) ?? [];
   if (id === undefined || path === undefined) return undefined;
+  // Earlier releases had no such names, and took `Log_1:2` and an existing `A:/b` for local paths.
+  if (/^[^@]*[A-Z_.]/.test(id) && (!path.startsWith("/") || existsSync(`${id}:`))) return undefined;
   if (path.startsWith("/")) {
     return { url: `/v1/sandboxes/${await expandId(client, "sandbox", id)}/files`, path };
   }

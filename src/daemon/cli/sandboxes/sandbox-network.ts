@@ -6,6 +6,7 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
 
 export interface NetworkFlags {
+  network?: string;
   allowInternetAccess?: boolean;
   allowOut?: string[];
   denyOut?: string[];
@@ -44,6 +45,10 @@ export function registerNetwork(group: Command, context: CliContext): void {
 
 /** Undefined when no flag gives a rule. */
 export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined {
+  if (flags.network === "none") {
+    if (flags.allowOut === undefined) return { allow_internet_access: false };
+    throw new AppError("invalid_request", "--network none allows nothing: leave out --allow-out");
+  }
   const isClosed = flags.allowInternetAccess === false;
   const hasRules = isClosed || flags.allowOut !== undefined || flags.denyOut !== undefined;
   if (!hasRules) return undefined;

@@ -1,4 +1,4 @@
-/** `stop`, `start` and `rm`, which go on with the other sandboxes when one fails. */
+/** `stop`, `kill`, `start`, `restart` and `rm`, which go on with other sandboxes when one fails. */
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
@@ -6,11 +6,14 @@ import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode } from "../kit/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
+import { signalNumber } from "../kit/signal-number.ts";
 import { plain } from "../kit/table.ts";
 import { sandboxPath } from "./sandbox-lifecycle.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
 const CONCURRENCY = 8;
+const SIGKILL = 9;
+const GRACE_HELP = "time between SIGTERM and SIGKILL (default: 10s)";
 
 /**
  * Prints each sandbox for which the work has succeeded, as it was typed.
@@ -52,11 +55,48 @@ export function registerStop(group: Command, context: CliContext): void {
     .command("stop")
     .description("end the processes of sandboxes, and keep their disks")
     .argument("<sandboxes...>", "sandbox ids or names")
-    .option("-t, --timeout <time>", "time between SIGTERM and SIGKILL (default: 10s)", wholeSeconds)
+    .option("-t, --timeout <time>", GRACE_HELP, wholeSeconds)
     .action((ids: string[], { timeout }: { timeout?: number }, command: Command) =>
       forEachSandbox(context, command, ids, (client, id) =>
         post(client, id, "stop", { grace_s: timeout }),
       ),
+    );
+}
+
+export function registerKill(program: Command, context: CliContext): void {
+  program
+    .command("kill")
+    .description("stop running sandboxes at once, or send their command a signal")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("-s, --signal <signal>", "name or number (default: KILL)", signalNumber)
+    .action((ids: string[], { signal = SIGKILL }: { signal?: number }, command: Command) =>
+      forEachSandbox(context, command, ids, async (client, id) => {
+        const { status } = (await client.json(sandboxPath(id))) as SandboxInfo;
+        if (status === "STOPPED")
+          throw new AppError("wrong_status", `sandbox ${id} is not running`);
+        // A stop also holds back the restart policy, as docker's kill does.
+        if (signal === SIGKILL) await post(client, id, "stop", { grace_s: 0 });
+        else await post(client, id, "signal", { signal });
+      }),
+    );
+}
+
+export function registerRestart(program: Command, context: CliContext): void {
+  program
+    .command("restart")
+    .description("stop sandboxes, then boot them and run their command again")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("-t, --timeout <time>", GRACE_HELP, wholeSeconds)
+    .action((ids: string[], { timeout }: { timeout?: number }, command: Command) =>
+      forEachSandbox(context, command, ids, async (client, id) => {
+        const { status, delete_when } = (await client.json(sandboxPath(id))) as SandboxInfo;
+        if (delete_when !== undefined) {
+          throw new AppError("wrong_status", `sandbox ${id} has --rm, so its stop would delete it`);
+        }
+        if (status === "PAUSED") await post(client, id, "resume", {});
+        await post(client, id, "stop", { grace_s: timeout });
+        await post(client, id, "start", {});
+      }),
     );
 }
 

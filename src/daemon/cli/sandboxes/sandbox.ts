@@ -1,4 +1,4 @@
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import { AppError, endText, formatLimits, restartText } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
 import { pair, positive } from "../kit/create-options.ts";
@@ -7,6 +7,7 @@ import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
 import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
+import { mountFlag } from "./mount-flag.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { portsText } from "../lists/cells.ts";
 import { deleteSandbox, registerStop } from "./sandbox-stop.ts";
@@ -161,6 +162,7 @@ interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, 
   envFile?: string[];
   publicPorts?: boolean;
   volume?: VolumeMount[];
+  mount?: VolumeMount[];
   count?: number;
   node?: string;
   nodeLabel?: string[];
@@ -211,6 +213,18 @@ export function registerRun(
       "volume, :ro to read; it starts on the volume's node (repeat)",
       volumeMount,
     )
+    .option(
+      "--mount <fields>",
+      "volume, as source=NAME,target=/FOLDER[,readonly] (repeat)",
+      mountFlag,
+    )
+    .addOption(
+      new Option("--network <mode>", "none denies all outgoing traffic").choices([
+        "none",
+        "bridge",
+        "default",
+      ]),
+    )
     .action(
       async (template: string | undefined, argv: string[], flags: RunFlags, command: Command) =>
         context.withClient(command, async (client) => {
@@ -224,7 +238,7 @@ export function registerRun(
             network: toNetworkConfig(flags),
             labels: await readLabels(flags),
             public_ports: flags.publicPorts,
-            volumes: flags.volume,
+            volumes: flags.mount ? [...(flags.volume ?? []), ...flags.mount] : flags.volume,
             limits: toLimits(flags),
             ...toSizeFields(flags),
             // As with docker, a command takes the place of the template's, where that is possible.

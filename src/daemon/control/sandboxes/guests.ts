@@ -12,6 +12,7 @@ import {
   type GuestFiles,
   type GuestProcess,
   type LogPart,
+  type ProcessInfo,
   type RuntimeDriver,
   type SandboxTokens,
   type StartProcessRequest,
@@ -54,6 +55,8 @@ export interface SandboxGuests {
   noteUse(idOrName: string, client?: OpenRequest): void;
   /** See `AutoDelete.attach`. */
   attach(sandboxId: string): () => void;
+  /** @throws AppError as `access` */
+  listProcesses(sandboxId: string): Promise<ProcessInfo[]>;
   /** @throws AppError as `access`; not_found when no such process was started here */
   process(sandboxId: string, pid: number): Promise<GuestProcess>;
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
@@ -154,6 +157,17 @@ export function createGuests({
       else client.once("close", endUse);
     },
     attach: (idOrName) => autoDelete?.attach(sandboxes.resolveId(idOrName)) ?? (() => undefined),
+    async listProcesses(idOrName) {
+      const guest = await access(idOrName);
+      const { stdin = false, terminal } =
+        sandboxes.running(sandboxes.resolveId(idOrName)).spec.main_command ?? {};
+      const main = { stdin, terminal: terminal !== undefined };
+      return (await guest.processes()).map((one) => ({
+        pid: one.pid,
+        command: [...one.command],
+        ...(one === guest.mainProcess() && { main }),
+      }));
+    },
     async process(sandboxId, pid) {
       const all = await (await access(sandboxId)).processes();
       const found = all.find((one) => one.pid === pid);

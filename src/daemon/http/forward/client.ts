@@ -19,6 +19,8 @@ export interface OutgoingRequest {
   readonly headers?: OutgoingHttpHeaders;
   /** A stream is sent as it arrives. */
   readonly body?: string | Readable | undefined;
+  /** Sends the head at once, because the body may wait for the response. */
+  readonly isInteractive?: boolean | undefined;
   /** Limit for the headers of the response; by default that for members. */
   readonly maxHeaderSize?: number | undefined;
 }
@@ -43,6 +45,7 @@ export function startRequest(
     path,
     headers: given = {},
     body,
+    isInteractive = false,
     maxHeaderSize = MAX_MEMBER_HEADER_BYTES,
   }: OutgoingRequest,
 ): ClientRequest {
@@ -56,6 +59,7 @@ export function startRequest(
   });
   // By default, the fields after the first thousand are dropped without an error.
   outgoing.maxHeadersCount = 0;
+  if (isInteractive) outgoing.flushHeaders();
   // The response may come before the end of the request's body.
   if (typeof body === "object") pipeline(body, outgoing).catch(() => undefined);
   else outgoing.end(body);

@@ -110,6 +110,7 @@ export const relayToNode =
       path: c.req.path + new URL(c.req.url).search,
       headers: { ...rest, ...headers },
       body: incoming,
+      isInteractive: routePolicy(c).upload?.interactive,
       onBehalfOf,
       signal: clientGone.signal,
     });

@@ -19,6 +19,8 @@ import { imageRoutes } from "./images.ts";
 import { jobRoutes } from "./jobs.ts";
 import { moveRoutes } from "./moves.ts";
 import { nodeRoutes } from "./nodes.ts";
+import { mainCommandRoutes } from "./main-command.ts";
+import { tunnelRoutes } from "./tunnel.ts";
 import { processRoutes } from "./processes.ts";
 import { projectRoutes } from "./projects.ts";
 import { resolveRoute } from "./resolve.ts";
@@ -52,6 +54,8 @@ export const ROUTES: readonly Route[] = [
   ...sandboxRoutes,
   ...sandboxBatchRoutes,
   ...processRoutes,
+  ...mainCommandRoutes,
+  ...tunnelRoutes,
   ...volumeRoutes,
   ...moveRoutes,
   ...runtimeRefRoutes,

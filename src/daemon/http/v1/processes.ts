@@ -19,10 +19,8 @@ import {
   type OutputReader,
   type ProcessEvent,
 } from "../../../domain/index.ts";
-import { freeBuffer } from "../../host/free-buffer.ts";
-import { isFlushed } from "../kit/bulk-body.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
-import { assertMayAccessInside } from "../middleware/auth.ts";
+import { BYTES, guestRoute, onResponseEnd, requireGuests, toResponseBody } from "./guest-routes.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { count, flag, param, route, type Route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
@@ -30,7 +28,6 @@ import { borrowBody } from "../kit/upload.ts";
 
 const tag = "sandboxes";
 const LINES = "application/x-ndjson";
-const BYTES = "application/octet-stream";
 const TAR = "application/x-tar";
 const ALIVE_MS = 15_000;
 
@@ -38,13 +35,6 @@ const Process = named("Process", processSchema);
 const File = named("SandboxFile", sandboxFileSchema);
 const Event = named("ProcessEvent", processEventSchema);
 const processPath = "/v1/sandboxes/{id}/processes/{pid}";
-const guestRoute = { inside: "guest", queue: "sandbox" } as const;
-
-function requireGuests(deps: RouteDeps, c: AppContext) {
-  assertMayAccessInside(c, deps.auth);
-  if (deps.guests === undefined) throw new AppError("driver_unsupported");
-  return deps.guests;
-}
 
 const readPid = (c: AppContext): number => {
   const pid = Number(param(c, "pid"));
@@ -99,12 +89,6 @@ function lines(deps: RouteDeps, process: GuestProcess): Response {
   return new Response(body, { headers: { ...API_HEADERS, "content-type": LINES } });
 }
 
-/** Also calls back if the client has disconnected already. */
-function onResponseEnd(c: AppContext, listener: () => void): void {
-  if (c.req.raw.signal.aborted) listener();
-  else c.env.outgoing?.once("close", listener);
-}
-
 const streamed = { 200: { description: "one event a line", contentType: LINES, schema: Event } };
 
 const start = route(
@@ -142,10 +126,7 @@ const list = route(
     tag,
     responses: { 200: { description: "the processes", schema: listSchema(Process) } },
   },
-  async (deps, c) => {
-    const all = await (await requireGuests(deps, c).access(param(c))).processes();
-    return json({ items: all.map(({ pid, command }) => ({ pid, command })) });
-  },
+  async (deps, c) => json({ items: await requireGuests(deps, c).listProcesses(param(c)) }),
 );
 
 const attach = route(
@@ -208,32 +189,6 @@ const change = route(
 
 const path = z.string().startsWith("/", "must be an absolute path").max(4_096);
 
-/** After the head of the response, an error can only be shown by closing the connection. */
-function stream(c: AppContext, parts: AsyncGenerator<Uint8Array, void>) {
-  let last: Uint8Array | undefined;
-  return new ReadableStream<Uint8Array>(
-    {
-      async pull(controller) {
-        // Once the head is sent, the server writes each part before it asks for the next.
-        const outgoing = c.env?.outgoing;
-        if (last !== undefined && outgoing !== undefined && isFlushed(outgoing)) freeBuffer(last);
-        try {
-          const next = await parts.next();
-          if (next.done === true) controller.close();
-          else controller.enqueue((last = next.value));
-        } catch (error) {
-          controller.error(error);
-          c.env.outgoing?.destroy();
-        }
-      },
-      async cancel() {
-        await parts.return();
-      },
-    },
-    { highWaterMark: 0 },
-  );
-}
-
 const read = route(
   {
     method: "get",
@@ -258,11 +213,11 @@ const read = route(
     const guest = await requireGuests(deps, c).readAccess(param(c));
     if (query.archive === true) {
       const headers = { ...API_HEADERS, "content-type": TAR };
-      return new Response(stream(c, await guest.pack(query.path)), { headers });
+      return new Response(toResponseBody(c, await guest.pack(query.path)), { headers });
     }
     // Without a length, because files grow meanwhile, and those of /sys have a wrong size.
     const headers = { ...API_HEADERS, "content-type": BYTES };
-    return new Response(stream(c, await guest.read(query.path)), { headers });
+    return new Response(toResponseBody(c, await guest.read(query.path)), { headers });
   },
 );
 

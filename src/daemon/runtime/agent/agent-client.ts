@@ -152,6 +152,10 @@ export class AgentClient implements GuestAccess {
     return process;
   }
 
+  mainProcess(): GuestProcess | undefined {
+    return this.#main.own && this.#processes.get(this.#main.own);
+  }
+
   signalMain(number: number): void {
     const { own, template } = this.#main;
     (own?.isOver === false ? own : template)?.control(REQUEST.signal, number, 0);

@@ -1,0 +1,47 @@
+/** Shared by the routes that reach into a guest. */
+import { AppError } from "../../../domain/index.ts";
+import { freeBuffer } from "../../host/free-buffer.ts";
+import { isFlushed } from "../kit/bulk-body.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { assertMayAccessInside } from "../middleware/auth.ts";
+
+export const BYTES = "application/octet-stream";
+export const guestRoute = { inside: "guest", queue: "sandbox" } as const;
+
+export function requireGuests(deps: RouteDeps, c: AppContext) {
+  assertMayAccessInside(c, deps.auth);
+  if (deps.guests === undefined) throw new AppError("driver_unsupported");
+  return deps.guests;
+}
+
+/** Also calls back if the client has disconnected already. */
+export function onResponseEnd(c: AppContext, listener: () => void): void {
+  if (c.req.raw.signal.aborted) listener();
+  else c.env.outgoing?.once("close", listener);
+}
+
+/** After the head of the response, an error can only be shown by closing the connection. */
+export function toResponseBody(c: AppContext, parts: AsyncGenerator<Uint8Array, void>) {
+  let last: Uint8Array | undefined;
+  return new ReadableStream<Uint8Array>(
+    {
+      async pull(controller) {
+        // Once the head is sent, the server writes each part before it asks for the next.
+        const outgoing = c.env?.outgoing;
+        if (last !== undefined && outgoing !== undefined && isFlushed(outgoing)) freeBuffer(last);
+        try {
+          const next = await parts.next();
+          if (next.done === true) controller.close();
+          else controller.enqueue((last = next.value));
+        } catch (error) {
+          controller.error(error);
+          c.env.outgoing?.destroy();
+        }
+      },
+      async cancel() {
+        await parts.return();
+      },
+    },
+    { highWaterMark: 0 },
+  );
+}
