@@ -207,19 +207,22 @@ async function transferRows(daemon, template_id) {
   );
 }
 
-/** @returns MiB per second */
-async function measureReading(box) {
-  const speeds = [];
-  for (let round = 0; round < 3; round++) {
-    const began = performance.now();
-    await box.shell("busybox dd if=/large of=/dev/null bs=1M iflag=direct");
-    speeds.push(WRITTEN_MIB / ((performance.now() - began) / 1_000));
+/** Returns MiB per second for each sandbox. They take turns, because a host's speed drifts. */
+async function measureReading(...boxes) {
+  const speeds = boxes.map(() => []);
+  for (let round = 0; round < 5; round++) {
+    for (const [at, box] of boxes.entries()) {
+      const began = performance.now();
+      await box.shell("busybox dd if=/large of=/dev/null bs=1M iflag=direct");
+      speeds[at].push(WRITTEN_MIB / ((performance.now() - began) / 1_000));
+    }
   }
-  return median(speeds);
+  return speeds.map(median);
 }
 
-async function manySavesRows(daemon, box, unsealedSpeed) {
-  const [speed, beforeMib] = [await measureReading(box), usedMib(daemon)];
+/** @param firstSave the snapshot that has the disk as it was before these saves */
+async function manySavesRows(daemon, box, { firstSave, unsealedSpeed }) {
+  const beforeMib = usedMib(daemon);
   await box.shell(write("/source", 50));
   for (let save = 0; save < SAVES; save++) {
     await box.shell(
@@ -228,7 +231,10 @@ async function manySavesRows(daemon, box, unsealedSpeed) {
     await OPERATIONS.snapshot.undo(box, daemon, await box.post("snapshots"));
   }
   await sleep(2 * BACKGROUND_MS);
-  const [grownMib, after] = [usedMib(daemon) - beforeMib, await measureReading(box)];
+  const grownMib = usedMib(daemon) - beforeMib;
+  const earlier = await start(daemon, { template_id: firstSave });
+  const [speed, after] = await measureReading(earlier, box);
+  await earlier.remove();
   const layers = readdirSync(join(box.dir, "disk")).filter((name) =>
     name.endsWith(".layer"),
   ).length;
@@ -274,13 +280,13 @@ export async function benchDiskLayers() {
     ];
     const baseMib = usedMib(daemon);
     await full.shell(write("/large", WRITTEN_MIB));
-    const unsealedSpeed = await measureReading(full);
+    const [unsealedSpeed] = await measureReading(full);
     const sources = [];
     for (const box of [full, empty]) sources.push((await box.post("snapshots")).snapshot_id);
     return [
       ...(await saveRows(daemon, sources)),
       await forksRow(daemon, full, baseMib),
-      ...(await manySavesRows(daemon, full, unsealedSpeed)),
+      ...(await manySavesRows(daemon, full, { firstSave: sources[0], unsealedSpeed })),
       ...(await transferRows(daemon, sources[0])),
     ];
   } finally {
