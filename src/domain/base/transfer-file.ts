@@ -20,7 +20,8 @@ export type TransferFile = z.infer<typeof transferFileSchema>;
 
 /**
  * Reports whether the file may be looked up by its digest among those of all projects. Layers have
- * a salt, and memory has its kernel's random state, so nobody can guess them. A log could be guessed.
+ * a salt, and memory has its kernel's random state, so nobody can guess them. A log could be
+ * guessed.
  */
 export const isSharedContent = ({
   series,

@@ -8,7 +8,9 @@ import type { ExportOptions, SandboxExport, SandboxFile } from "../guest/driver-
  */
 export const LAYERS_SUFFIX = ".layers";
 
-/** Each change is one durable step. Work that needs a volume without a writer throws `volume_busy`. */
+/**
+ * Each change is one durable step. Work that needs a volume without a writer throws `volume_busy`.
+ */
 export interface VolumeImages {
   /** Creates an empty file system with that much free space. */
   make(path: string, bytes: number): Promise<void>;

@@ -41,7 +41,9 @@ export interface DriverDisks {
 /** Runs work that writes that many bytes. @throws AppError disk_space_low, storage_not_writable */
 export type WithSpace = <T>(bytes: number, work: () => Promise<T>) => Promise<T>;
 
-/** Looks after the layers of disks. A key is the id of a sandbox, or the path of a volume's image. */
+/**
+ * Looks after the layers of disks. A key is the id of a sandbox, or the path of a volume's image.
+ */
 export interface DriverLayers {
   /** Sets the listener for disks that may need `compact`. */
   onChange(listener: (key: string) => void): void;

@@ -62,12 +62,14 @@ function chooseOptions(
 ) {
   const sometimes = <Value>(value: Value, oneIn: number) =>
     dice.below(oneIn) === 0 && !isSdkRoute(route) ? value : undefined;
-  const isAnywhere = source.kind === "template" && !hasVolume; const durable = sometimes(true, 2); return {
+  const isAnywhere = source.kind === "template" && !hasVolume;
+  const durable = sometimes(true, 2);
+  return {
     name: sometimes(route === BATCH ? undefined : dice.pick(["one", "two", "three"]), 2),
     node: sometimes(isAnywhere ? dice.pick(NODES) : undefined, 2),
     durable,
-// Checkpoints seal layers, whose merges then run beside the other operations.
-checkpoint_every_s: sometimes(durable && 5, 3),
+    // Checkpoints seal layers, whose merges then run beside the other operations.
+    checkpoint_every_s: sometimes(durable && 5, 3),
     sleep_after_s: sometimes(SHORT_SLEEP_S, 4),
     on_timeout: sometimes("pause", 2),
     boot: sometimes(source.kind === "snapshot", 3),

@@ -1,4 +1,6 @@
-/** Reads a signal for a guest. The numbers are those of Linux, whatever system this client runs on. */
+/**
+ * Reads a signal for a guest. The numbers are those of Linux, whatever system this client runs on.
+ */
 import { InvalidArgumentError } from "commander";
 
 const NAMES =

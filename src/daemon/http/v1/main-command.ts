@@ -52,7 +52,8 @@ function awaitEnd(
         if (["STOPPED", "DELETED"].includes(latest.status)) finish();
       } catch (error) {
         // After a move, the caller's next request reaches the new node.
-        if (!isAppError(error, "sandbox_not_found")) reject(error as Error);
+        const hasMoved: boolean = isAppError(error, "sandbox_not_found");
+        if (!hasMoved && error instanceof Error) reject(error);
         finish();
       }
     };

@@ -42,7 +42,9 @@ export interface DiskEntry extends DiskFile {
   readonly bytes?: number | undefined;
   /** The file is that of the template, snapshot or original that the sandbox was started from. */
   readonly isInherited?: boolean | undefined;
-  /** The `bootMark` of an overlay that may not be flushed. After another boot it may be cut short. */
+  /**
+   * The `bootMark` of an overlay that may not be flushed. After another boot it may be cut short.
+   */
   readonly boot?: string | undefined;
 }
 

@@ -70,7 +70,9 @@ function replaceHashes(hashes: Uint8Array, from: Buffer, to: Buffer): Buffer {
   return result;
 }
 
-/** Counts the chunks of the image. Undefined unless the file ends as a layer with that salt does. */
+/**
+ * Counts the chunks of the image. Undefined unless the file ends as a layer with that salt does.
+ */
 export async function countLayerChunks(file: FileHandle, salt = ""): Promise<number | undefined> {
   const { size } = await file.stat();
   const chunks = (size - FOOTER_BYTES) / (CLUSTER + CHUNK_HASH_BYTES);

@@ -65,7 +65,9 @@ export class LayeredDisks {
   readonly deps: DiskDeps;
   /** By folder. */
   readonly #lock = new KeyedLock();
-  /** By folder, and by the name of an overlay, which two folders have while a stopped disk boots. */
+  /**
+   * By folder, and by the name of an overlay, which two folders have while a stopped disk boots.
+   */
   readonly #sealing = new KeyedLock();
   readonly #readers = new Set<{
     readonly dir: string;

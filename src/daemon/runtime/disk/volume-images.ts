@@ -109,7 +109,8 @@ export const createVolumeImages = (disks: LayeredDisks, fileSystem: FileSystem):
     const raw = received.find(({ name }) => name === "");
     if (raw !== undefined) {
       await linkOrCopy(raw.path, path);
-      return void (await allEnded([path, dirname(path)].map(syncFolder)));
+      await allEnded([path, dirname(path)].map(syncFolder));
+      return;
     }
     const files = await parseLayers(disks.deps, received);
     const sizeBytes = await FileReader.withAll(disks.deps, files, Infinity, (readers) =>

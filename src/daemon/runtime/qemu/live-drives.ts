@@ -97,7 +97,8 @@ export class LiveDrives implements VmDrives {
     const { node, file, syncs } = await this.#findActive(disk);
     const before = await this.#listNodes();
     await disks.read(disk, async ({ files: [, ...below] }) => {
-      // Other sandboxes may share a flat file, so an earlier VM must not get it in its scratch folder.
+      // Other sandboxes may share a flat file, so an earlier VM must not get it in its scratch
+      // folder.
       if (!isOverlay(file) || (this.#isEarlierVm() && below.some(isFlatFile))) return;
       const bottom = disk.slot === undefined ? findRootfsNode(before) : null;
       const head = `${toName(disk)}-${disks.newId()}`;

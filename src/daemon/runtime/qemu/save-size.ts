@@ -11,7 +11,9 @@ import { WrittenPages } from "./written-pages.ts";
 /** For what the guest writes until it is suspended, and for the small files. */
 const RESERVE_BYTES = 4 * 1_048_576;
 
-/** `bytes` includes the packs and layers that the save only links, because quotas count them too. */
+/**
+ * `bytes` includes the packs and layers that the save only links, because quotas count them too.
+ */
 export async function measureSave(pid: number, dir: string): Promise<SaveSize> {
   const memory = await readSavedMemory(dir, backingFile);
   const state = [...memory.packPaths, join(dir, BACKING_FILES.state)].map((path) => ({ path }));

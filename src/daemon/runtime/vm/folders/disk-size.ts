@@ -117,7 +117,9 @@ export class WrittenDiskSize {
   readonly #initialBytes: number;
   #known: { version: string; layerBytes: number; others: readonly DiskEntry[] } | undefined;
 
-  /** @param isNew the topmost file was empty at the start of the VM; otherwise it counts from now */
+  /**
+   * @param isNew the topmost file was empty at the start of the VM; otherwise it counts from now
+   */
   constructor(location: DiskLocation, isNew = false) {
     this.#location = location;
     this.#initialBytes = measureOpenFiles(tryReadDisk(location).slice(Number(isNew)));

@@ -1,6 +1,6 @@
 /**
- * Seals and merges the layers of sandboxes and volumes in the background. A merge is written without
- * the sandbox's lock, and takes it only to put the result in place.
+ * Seals and merges the layers of sandboxes and volumes in the background. A merge is written
+ * without the sandbox's lock, and takes it only to put the result in place.
  */
 import { statSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";

@@ -1,4 +1,6 @@
-/** Held copies, moves and stored bases on real files: interrupted checks, and damage to each file. */
+/**
+ * Held copies, moves and stored bases on real files: interrupted checks, and damage to each file.
+ */
 import { randomBytes } from "node:crypto";
 import { mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
