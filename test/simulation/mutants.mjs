@@ -265,6 +265,7 @@ export const MUTANTS = [
     find: "status?.is_active === false",
     replace: "false",
     scenario: "moves",
+    first: 41,
     seeds: 40,
   },
   {
@@ -273,6 +274,7 @@ export const MUTANTS = [
     find: "{ ...saved, is_current: false }",
     replace: "saved",
     scenario: "durable",
+    first: 41,
     seeds: 40,
   },
   {

@@ -71,7 +71,7 @@ import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
 export type Closers = (() => Promise<void>)[];
 
-const DIRECTORIES = [
+export const DIRECTORIES = [
   "catalog",
   "artifacts",
   "templates",

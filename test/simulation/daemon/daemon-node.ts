@@ -9,7 +9,7 @@ import { loadConfig, type Config } from "../../../src/daemon/host/config.ts";
 import { createBulk } from "../../../src/daemon/host/bulk/bulk.ts";
 import type { Health } from "../../../src/daemon/start/health.ts";
 import type { Metrics } from "../../../src/daemon/host/metrics.ts";
-import { createState, type State } from "../../../src/daemon/start/state.ts";
+import { DIRECTORIES, type State, createState } from "../../../src/daemon/start/state.ts";
 import { createBuilds, type Work } from "../../../src/daemon/start/builds.ts";
 import { createCore } from "../../../src/daemon/start/core.ts";
 import {
@@ -50,9 +50,6 @@ export interface DaemonSettings {
 export const REPAIR_AFTER_MS = 2_000;
 const LIMITS = { warn: 70, reject: 85, deleteOnly: 95 };
 const TERABYTE = 2 ** 40;
-const NAMES = [
-  ...["catalog", "artifacts", "templates", "snapshots", "sandboxes", "ended", "work"],
-] as const;
 
 /** Discards all metrics, which the simulation does not check. */
 const noMetrics = new Proxy({}, { get: () => () => undefined }) as Metrics;
@@ -148,7 +145,9 @@ export class DaemonNode extends SimNode {
   #state(deps: Parameters<typeof createState>[0]): State {
     const { host, machine } = this;
     const store = new SimStore(machine);
-    const layout = Object.fromEntries(NAMES.map((name) => [name, `/${name}`])) as State["dirs"];
+    const layout = Object.fromEntries(
+      DIRECTORIES.map((name) => [name, `/${name}`]),
+    ) as State["dirs"];
     const dirs = { ...layout, templates: machine.templates };
     const measured = () =>
       storageFrom(
