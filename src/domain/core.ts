@@ -49,3 +49,5 @@ export * from "./base/text.ts";
 export * from "./base/timestamp.ts";
 export * from "./records/template.ts";
 export * from "./sandbox/restart-policy.ts";
+export * from "./guest/docker-health.ts";
+export * from "./sandbox/main-state.ts";

@@ -223,3 +223,8 @@ export * from "./base/until-aborted.ts";
 export * from "./base/all-ended.ts";
 export * from "./catalog/volume-images.ts";
 export * from "./base/transfer-file.ts";
+export * from "./guest/sandbox-log.ts";
+export * from "./guest/guest-options.ts";
+export * from "./guest/health-check.ts";
+export * from "./guest/docker-health.ts";
+export * from "./sandbox/main-state.ts";

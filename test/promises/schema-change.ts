@@ -160,9 +160,13 @@ function merged(document: SchemaDocument, schema: Schema): Schema {
 }
 
 /** By released pattern: a later pattern that matches all of its texts, and more. */
-const WIDER_PATTERNS = new Map<unknown, string>([
-  ["^[a-z0-9][a-z0-9-]{0,62}$", "^[A-Za-z0-9][\\w.-]{0,127}$"],
-  ["^[a-z0-9][a-z0-9-]{0,57}$", "^[A-Za-z0-9][\\w.-]{0,122}$"],
+const WIDER_PATTERNS = new Map<unknown, readonly string[]>([
+  ["^[a-z0-9][a-z0-9-]{0,62}$", ["^[A-Za-z0-9][\\w.-]{0,127}$", "^[A-Za-z0-9][\\w.-]{0,95}$"]],
+  ["^[a-z0-9][a-z0-9-]{0,57}$", ["^[A-Za-z0-9][\\w.-]{0,122}$"]],
+  [
+    "^([a-z0-9-]{1,63}\\/)?[a-z0-9-]{1,63}:[a-z0-9-]{1,63}$",
+    ["^([a-z0-9-]{1,63}\\/)?[\\w.-]{1,96}:[a-z0-9-]{1,63}$"],
+  ],
 ]);
 
 function refusedValues(had: Schema, has: Schema): string[] {
@@ -176,7 +180,7 @@ function refusedValues(had: Schema, has: Schema): string[] {
   // Listed values need no check of their limits.
   if (had.enum !== undefined) return lost;
   for (const name of ["pattern", "format"]) {
-    const allowed = [undefined, had[name], WIDER_PATTERNS.get(had[name])];
+    const allowed = [undefined, had[name], ...(WIDER_PATTERNS.get(had[name]) ?? [])];
     if (!allowed.includes(has[name])) lost.push(` has another ${name} now`);
   }
   for (const [name, sign] of LIMITS) {

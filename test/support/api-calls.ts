@@ -83,6 +83,10 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   remove("/v1/uploads/{sha256}", 200, { path: { sha256: TEXT_HASH } }),
   post("/v1/images/inspect", 200, { body: { image } }),
   post("/v1/images/template", 404, { body: { image, pull: "never" } }),
+  get("/v1/images", 200),
+  put("/v1/images", 404, { body: { name: "mine:1", image: "missing" } }),
+  remove("/v1/images", 404, { query: { name: "missing" } }),
+  get("/v1/caller", 200),
   post("/v1/templates/build", 200, {
     headers: wait,
     body: {
@@ -172,6 +176,10 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
     path: { ...box, pid: "$pid" },
     body: { signal: 9 },
   }),
+  get("/v1/sandboxes/{id}/top", 200, { path: box }),
+  get("/v1/sandboxes/{id}/config", 200, { path: box }),
+  post("/v1/sandboxes/{id}/main", 409, { path: box }),
+  put("/v1/sandboxes/{id}/settings", 200, { path: box, body: { restart: "no" } }),
   post("/v1/sandboxes/{id}/signal", 204, { path: box, body: { signal: 28 } }),
   get("/v1/sandboxes/{id}/wait", 200, { path: box, query: { timeout_s: 0 } }),
   post("/v1/sandboxes/{id}/ports/{port}", 200, {

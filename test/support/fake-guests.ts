@@ -83,6 +83,8 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     readAccess: async () => access as GuestAccess,
     start: unsupported,
     restartMain: unsupported,
+    startPendingMain: unsupported,
+    readConfig: () => ({ env: [] }),
     noteUse: () => undefined,
     attach: () => () => undefined,
     process: unsupported,

@@ -481,6 +481,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("ensureForImage", request, context);
         return { template_id: "tpl-1", entrypoint: [], cmd: ["sh"], exposed_ports: [80] };
       },
+      listImages: () => [],
+      getImage: missingImage,
+      nameImage: async () => missingImage(),
+      removeImage: async () => missingImage(),
       reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
       async create(request, context) {
         enter("createTemplate", request, context);
@@ -683,6 +687,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       async fork(id, request, context) {
         enter("forkSandbox", { id, ...request }, context);
         return [{ sandbox: { ...services.sandboxes.get(id), sandbox_id: "sb-copy" } }];
+      },
+      async changeSettings(id, request) {
+        enter("changeSandboxSettings", { id, ...request });
+        return services.sandboxes.get(id);
       },
       async setTimeout(id, request) {
         enter("setSandboxTimeout", { id, ...request });
@@ -1028,4 +1036,8 @@ export function withMethods(services: Services, methods: Methods): Services {
   const nouns = Object.keys(methods) as (keyof Methods)[];
   const changed = nouns.map((noun) => [noun, { ...services[noun], ...methods[noun] }] as const);
   return { ...services, ...Object.fromEntries(changed) };
+}
+
+function missingImage(): never {
+  throw new AppError("image_not_found");
 }

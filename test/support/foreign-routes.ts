@@ -78,6 +78,16 @@ const TEMPLATES = {
   ),
   "POST /v1/images/template": unused(json({ image: IMAGE.source_image_ref })),
   "POST /v1/images/inspect": unused(json({ image: IMAGE.source_image_ref })),
+  "GET /v1/images": filtered(),
+  "PUT /v1/images": hidden({
+    ...json({ name: "mine", image: "$template" }),
+    ownerFails: "the template is no image",
+  }),
+  "DELETE /v1/images": hidden({
+    query: { name: "$template" },
+    ownerFails: "the template is no image",
+  }),
+  "GET /v1/caller": filtered(),
   "POST /v1/import": refused({ body: "bundle" }),
 
   "PUT /v1/uploads/{sha256}": unused({ body: "other bytes" }),
@@ -122,6 +132,10 @@ const SANDBOXES = {
   "POST /v1/sandboxes/{id}/pause": hidden(),
   "POST /v1/sandboxes/{id}/resume": hidden(),
   "POST /v1/sandboxes/{id}/stop": hidden(),
+  "GET /v1/sandboxes/{id}/top": hidden(),
+  "GET /v1/sandboxes/{id}/config": hidden(),
+  "POST /v1/sandboxes/{id}/main": hidden(),
+  "PUT /v1/sandboxes/{id}/settings": hidden(json({ restart: "no" })),
   "POST /v1/sandboxes/{id}/signal": hidden(json({ signal: 9 })),
   "GET /v1/sandboxes/{id}/wait": hidden({ query: { timeout_s: "0" } }),
   "POST /v1/sandboxes/{id}/ports/{port}": hidden({ body: "input" }),

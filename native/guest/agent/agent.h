@@ -17,7 +17,7 @@ enum { MARK_BYTES = 16, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 /* A frame: bytes of payload, type, stream, each 4 bytes, little-endian. */
 enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
-  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT
+  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT, MOUNT, LIMIT
 };
 enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG
@@ -114,6 +114,11 @@ void watch(uint32_t id, struct reader);
 void prepare_root(const char *folder, const char *drive);
 int enter_root(void);
 
+/* options.c */
+int mount_for_host(struct reader);
+int set_limits(struct reader);
+int apply_limits(void);
+
 /* size.c */
 int write_text(const char *path, const char *text);
 int set_size(struct reader);
@@ -128,7 +133,8 @@ extern int log_fd, kernel_fd;
 void log_begin(int fd);
 void log_seek(uint64_t from);
 void log_read(void);
-void log_add(const uint8_t *bytes, size_t count);
+enum log_source { FROM_OUTPUT, FROM_ERRORS, FROM_KERNEL };
+void log_add(enum log_source, const uint8_t *bytes, size_t count);
 void log_read_kernel(void);
 void log_send(void);
 int log_wants_more(void);
@@ -141,6 +147,7 @@ extern int is_in_guest, is_init;
 extern int host_is_there, tools_fd, identity_fd;
 /* The /proc of the agent's own process namespace, or -1 outside of a guest. */
 extern int proc_fd;
+long now_ms(void);
 void host_arrived(void);
 void host_left(void);
 void handle_frame(uint32_t type, uint32_t stream, uint8_t *payload, uint32_t bytes);

@@ -11,13 +11,38 @@
 
 /* A host that is there gets everything, so the command waits for it; without one it never waits. */
 enum { KEPT_BYTES = 262144, UNTAKEN_BYTES = 131072, PART_BYTES = 16384, LEAST_PRIORITY = 4 };
-enum { MAX_KERNEL_MESSAGES = 8192 };
+enum { MAX_KERNEL_MESSAGES = 8192, MAX_MARKS = 4096, MARK_MS = 10, MAX_AGE_MS = (1 << 30) - 1 };
 
 int log_fd = -1, kernel_fd = -1;
 static uint8_t kept[KEPT_BYTES];
 static uint64_t total, told, taken;
 
-void log_add(const uint8_t *bytes, size_t count) {
+/* The log from `position` on came from that source, at that time. */
+static struct mark { uint64_t position; long ms; enum log_source source; } marks[MAX_MARKS];
+/* Counts all marks, and those that end before `told`. */
+static uint64_t mark_count, marks_told;
+
+static struct mark *mark_at(uint64_t number) { return &marks[number % MAX_MARKS]; }
+
+static void add_mark(enum log_source source) {
+  long ms = now_ms();
+  struct mark *last = mark_at(mark_count - 1);
+  if (mark_count && last->source == source && ms - last->ms < MARK_MS) return;
+  *mark_at(mark_count++) = (struct mark){total, ms, source};
+}
+
+/* Finds the mark of the next byte to send, and shortens `bytes` to that mark's end. Bytes whose
+ * mark was overwritten get the oldest mark. */
+static struct mark *find_mark(size_t *bytes) {
+  if (marks_told + MAX_MARKS < mark_count) marks_told = mark_count - MAX_MARKS;
+  while (marks_told + 1 < mark_count && mark_at(marks_told + 1)->position <= told) marks_told++;
+  uint64_t end = marks_told + 1 < mark_count ? mark_at(marks_told + 1)->position : total;
+  if (*bytes > end - told) *bytes = end - told;
+  return mark_at(marks_told);
+}
+
+void log_add(enum log_source source, const uint8_t *bytes, size_t count) {
+  add_mark(source);
   for (size_t done = 0; done < count;) {
     size_t at = (total + done) % KEPT_BYTES, part = KEPT_BYTES - at;
     if (part > count - done) part = count - done;
@@ -36,6 +61,7 @@ void log_begin(int fd) {
 void log_seek(uint64_t from) {
   uint64_t oldest = total > KEPT_BYTES ? total - KEPT_BYTES : 0;
   told = taken = from > total ? total : from < oldest ? oldest : from;
+  marks_told = 0;
 }
 
 void log_taken(uint64_t to) {
@@ -48,7 +74,7 @@ int log_is_told(void) { return taken == total; }
 void log_read(void) {
   uint8_t part[PART_BYTES];
   ssize_t count = read(log_fd, part, sizeof part);
-  if (count > 0) log_add(part, count);
+  if (count > 0) log_add(FROM_OUTPUT, part, count);
   else if (count == 0 || (errno != EAGAIN && errno != EINTR)) {
     close(log_fd);
     log_fd = -1;
@@ -73,7 +99,7 @@ static int read_kernel_message(void) {
   if (!text || (atoi(record) & 7) > LEAST_PRIORITY) return 1;
   text[1 + strcspn(text + 1, "\n")] = 0;
   int length = snprintf(line, sizeof line, "kernel: %s\n", text + 1);
-  log_add((uint8_t *)line, length);
+  log_add(FROM_KERNEL, (uint8_t *)line, length);
   return 1;
 }
 
@@ -87,11 +113,13 @@ void log_send(void) {
   if (told + KEPT_BYTES < total) told = total - KEPT_BYTES;
   while (told < total && link_has_room()) {
     size_t at = told % KEPT_BYTES, part = KEPT_BYTES - at;
-    if (part > total - told) part = total - told;
+    struct mark *mark = find_mark(&part);
+    long age = now_ms() - mark->ms;
     if (part > PART_BYTES) part = PART_BYTES;
     memcpy(frame, &told, 8);
     memcpy(frame + 8, kept + at, part);
-    send_frame(LOG, 0, frame, 8 + part);
+    /* The log has no stream, and hosts of earlier releases ignore this number. */
+    send_frame(LOG, (age > MAX_AGE_MS ? MAX_AGE_MS : age) << 2 | mark->source, frame, 8 + part);
     told += part;
   }
 }

@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 1, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 2, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
@@ -103,6 +103,8 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case ADJUST: adjust_clock(from); return;
   case LOG_TAKEN: log_taken(read_u64(&from)); return;
   case ENTER_ROOT: host_confirms_end = 1; send_number(DONE, id, enter_root()); return;
+  case MOUNT: send_number(DONE, id, mount_for_host(from)); return;
+  case LIMIT: send_number(DONE, id, set_limits(from)); return;
   case WATCH: watch(id, from); return;
   }
   if (!one) {
@@ -181,7 +183,7 @@ static void serve_streams(int count) {
   }
 }
 
-static long now_ms(void) {
+long now_ms(void) {
   struct timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
   return now.tv_sec * 1000 + now.tv_nsec / 1000000;

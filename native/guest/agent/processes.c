@@ -134,6 +134,7 @@ static enum step become(const struct wanted *wanted, const struct ends *ends) {
   signal(SIGPIPE, SIG_DFL);
   /* The command sees only its own processes, as number 1 of them. */
   if (wanted->flags & IS_MAIN && is_init) mount("proc", "/proc", "proc", 0, 0);
+  if (!(wanted->flags & IS_TOOL) && apply_limits()) return PREPARING;
   int oom_score = open_oom_score(wanted);
   if (getuid() == 0 && (setgroups(wanted->groups, wanted->group) || setgid(wanted->gid) ||
                         setuid(wanted->uid))) return PREPARING;

@@ -135,7 +135,7 @@ void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
     count = read(*fd, part, most);
     if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (count <= 0) break;
-    if (one->flags & IS_COMMAND) log_add(part, count);
+    if (one->flags & IS_COMMAND) log_add(fd == &one->errors ? FROM_ERRORS : FROM_OUTPUT, part, count);
     if (!is_heard) return;
     one->credit -= count;
     end_frame(type, one->id, count);

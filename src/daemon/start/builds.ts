@@ -21,7 +21,7 @@ import { createStepBuilds } from "../control/builds/step-builds.ts";
 import { BuildDisks } from "../control/builds/build-disks.ts";
 import { StepCache } from "../control/builds/step-cache.ts";
 import { createClusterUploads } from "../control/builds/upload-rpc.ts";
-import { Uploads } from "../control/builds/uploads.ts";
+import { Uploads, projectUploadName } from "../control/builds/uploads.ts";
 import { changeArchive, listArchive, writeArchive } from "../images/archives.ts";
 import { BuildsWorker } from "../control/templates/builds.ts";
 import { inspectImage } from "../control/templates/inspect-image.ts";
@@ -56,6 +56,7 @@ export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
     random,
     log: log.child({ module: "source" }),
     options: await sourceOptions(config),
+    locateUpload: (hash, project) => made.uploads.locate(projectUploadName(project, hash)),
   });
   const scratch = (jobId: string) => join(state.dirs.work, `job-${jobId}`);
   const { buildDisks, ...made } = openSteps(state, runtime);

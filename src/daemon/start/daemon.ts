@@ -5,6 +5,7 @@
 import { cpus, loadavg, totalmem } from "node:os";
 import { join } from "node:path";
 import { HISTORY_SPANS, type AppError, type Catalog, type Services } from "../../domain/index.ts";
+import { HealthChecks } from "../control/sandboxes/health-checks.ts";
 import { realHistoryFiles } from "../host/effects/history-files.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { createProcessorMeter } from "../host/effects/processors.ts";
@@ -118,7 +119,14 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   bucket?.start(opened);
   const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());
-  const guests = createGuests({ ...runtime, autoDelete });
+  const guests = createGuests({
+    ...runtime,
+    clock,
+    autoDelete,
+    readHealth: (id) => healthChecks.read(id),
+  });
+  const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });
+  opened.push(async () => healthChecks.close());
   runtime.sandboxes.watchAutoStarts((id) => guests.restartMain(id));
   const { nodes, inventory } = state;
   const relayDeps = { ...runtime, nodes, inventory, ...cluster, durability: core.durability };

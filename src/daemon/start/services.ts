@@ -157,7 +157,7 @@ export function createControl(
   });
   const local = createSandboxService({
     ...state,
-    guests: createGuests(runtime),
+    guests: createGuests({ ...runtime, clock: state.clock }),
     sandboxes,
     sandboxRpc,
     replicas,

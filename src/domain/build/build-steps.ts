@@ -5,6 +5,8 @@
 import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
+import { healthCheckSchema } from "../guest/health-check.ts";
+import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
 import { httpProbeSchema } from "../guest/container.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
@@ -120,6 +122,8 @@ export type BuildStage = z.infer<typeof stageSchema>;
 
 /** Changes to the last stage's image configuration, as an image from its Dockerfile would have. */
 const imageChangesSchema = z.strictObject({
+  ...imageExtrasSchema.shape,
+  health_check: healthCheckSchema.nullish().describe("null removes that of the base"),
   entrypoint: z.array(commandText).optional(),
   cmd: z.array(commandText).optional(),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),
@@ -169,6 +173,12 @@ export const buildTemplateSchema = z.strictObject({
     .optional()
     .describe("must respond over HTTP before the snapshot; any response without `path`"),
   force: z.boolean().optional().describe("runs every step again"),
+  as_image: z
+    .boolean()
+    .optional()
+    .describe(
+      "makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name",
+    ),
   registry_username: shortTextSchema
     .optional()
     .describe("for images from the first image's registry"),

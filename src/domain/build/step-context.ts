@@ -1,4 +1,5 @@
 /** Settings that the steps of a build have made so far, and how later steps see them. Pure. */
+import { withoutUndefined } from "../base/fields.ts";
 import type { BuildStep, BuildTemplateRequest } from "./build-steps.ts";
 import { DEFAULT_VARIABLES, expandVariables } from "./expand.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
@@ -88,7 +89,15 @@ export function builtConfig(
   { image_changes: changes = {}, start }: Pick<BuildTemplateRequest, "image_changes" | "start">,
 ): ImageConfig {
   const { entrypoint, cmd, exposed_ports: ports = [], labels } = changes;
-  const { start: inherited, ...rest } = base;
+  const { start: inherited, health_check, on_build: _triggered, ...rest } = base;
+  const extras = withoutUndefined({
+    health_check:
+      changes.health_check === undefined ? health_check : (changes.health_check ?? undefined),
+    volumes: changes.volumes && [...new Set([...(base.volumes ?? []), ...changes.volumes])],
+    stop_signal: changes.stop_signal,
+    shell: changes.shell,
+    on_build: changes.on_build,
+  });
   const isChanged = entrypoint !== undefined || cmd !== undefined;
   // An image's arguments belong to its own entrypoint.
   const command = {
@@ -98,6 +107,7 @@ export function builtConfig(
   const kept = isChanged || inherited === undefined ? command : { start: inherited, ...command };
   return {
     ...rest,
+    ...extras,
     env: [...context.env].map(([name, value]) => `${name}=${value}`),
     user: context.user,
     working_dir: context.workingDir,

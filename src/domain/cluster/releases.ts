@@ -1,3 +1,5 @@
+import { AppError } from "../base/errors.ts";
+
 /** Says which releases may share a cluster: this release and the previous one. */
 
 /** Oldest and newest version of the protocols between nodes. */
@@ -9,7 +11,7 @@ export const RECORD_LEVEL = 3;
 const PREVIOUS_LEVEL = 3;
 
 /** What this release can do, and 0.2.0 cannot. Each node publishes the list in its fact. */
-export const FEATURES = ["idle_timeouts", "cube_api", "disk_layers"] as const;
+export const FEATURES = ["idle_timeouts", "cube_api", "disk_layers", "containers"] as const;
 
 export const hasFeature = (
   { features = [] }: { readonly features?: readonly string[] | undefined },
@@ -22,6 +24,22 @@ export const needsFlatDisks = (nodes: readonly Parameters<typeof hasFeature>[0][
 
 /** Follows the id of a node without the feature `idle_timeouts`. */
 export const NO_IDLE_TIMEOUTS = "runs 0.2.0, which has no idle timeouts";
+
+/** Follows the id of a node without the feature `containers`. */
+export const NO_CONTAINERS = "runs 0.2.0, which lacks the options of containers";
+
+/** For what every member must be able to read. @throws AppError driver_unsupported */
+export function assertAllUpgraded(
+  nodes: readonly (Parameters<typeof hasFeature>[0] & { readonly node_id: string })[],
+  what: string,
+): void {
+  const old = nodes.find((node) => !hasFeature(node, "containers"));
+  if (old === undefined) return;
+  throw new AppError(
+    "driver_unsupported",
+    `node ${old.node_id} runs 0.2.0: upgrade it for ${what}`,
+  );
+}
 
 /** Reports whether a node's fact or its request to join is from before the previous release. */
 export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>

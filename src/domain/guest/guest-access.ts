@@ -1,5 +1,6 @@
 /** The port to a sandbox's processes, files and local ports. Optional for drivers. */
 
+import type { ProcessRow } from "./process-requests.ts";
 import type { GuestUse } from "./sandbox-stats.ts";
 
 /** The size of a terminal. */
@@ -17,6 +18,8 @@ export interface GuestCommand {
   readonly user: string;
   /** That user, if the caller has just found it in `accounts`. Saves a second lookup. */
   readonly account?: GuestUser;
+  /** Further groups, by name or number. */
+  readonly groups?: readonly string[];
   readonly workingDir: string;
   /** Whether it reads input. Without this its input is empty. */
   readonly hasInput?: boolean;
@@ -216,6 +219,8 @@ export interface GuestAccess {
   killMain(): boolean;
   /** Lists the processes that `start` has started, also those from before a daemon's restart. */
   processes(): Promise<readonly GuestProcess[]>;
+  /** Lists every process of the sandbox, without those that only keep it running. */
+  listAllProcesses(): Promise<ProcessRow[]>;
   /**
    * Writes a tar archive with the file or folder. Its entries begin with the last part of the path.
    * @throws AppError file_not_found
@@ -261,10 +266,4 @@ export interface GuestAccess {
 /** The part of `GuestAccess` that only reads files, which a stopped sandbox allows as well. */
 export interface GuestFiles extends Pick<GuestAccess, "stat" | "read" | "pack"> {
   readonly folders: Pick<GuestFolders, "list">;
-}
-
-/** A part of a sandbox's log. `position` counts the bytes since its command began. */
-export interface LogPart {
-  readonly position: number;
-  readonly bytes: Uint8Array;
 }

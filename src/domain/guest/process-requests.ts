@@ -84,3 +84,12 @@ export const processSchema = z.object({
     .describe("present for the main command: whether it reads input, and has a terminal"),
 });
 export type ProcessInfo = z.infer<typeof processSchema>;
+
+export const processRowSchema = z.object({
+  pid: z.number(),
+  parent_pid: z.number(),
+  user: z.string(),
+  cpu_time: z.string().describe("as `ps` shows it"),
+  command: z.string(),
+});
+export type ProcessRow = z.infer<typeof processRowSchema>;

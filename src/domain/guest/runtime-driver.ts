@@ -9,9 +9,11 @@ import type { ComponentVersions } from "./compat.ts";
 import type { DriverDisks, DriverLayers, SaveSize } from "./driver-disks.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { DriverVolumes } from "./driver-volumes.ts";
-import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
+import type { GuestAccess, GuestFiles } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
+import type { GuestOptions } from "./guest-options.ts";
 import type { SandboxLimits } from "./sandbox-limits.ts";
+import type { LogPart } from "./sandbox-log.ts";
 import type { DriverUse, GuestTraffic } from "./sandbox-stats.ts";
 import type { DriverSleep } from "./sleep.ts";
 
@@ -32,6 +34,8 @@ export interface GuestSpec {
   readonly workingDir: string;
   /** Name or number of the command's user, optionally with `:group`. Absent for root. */
   readonly user?: string;
+  /** Applied at each boot. Needs the capability `guestAccess`. */
+  readonly options?: GuestOptions;
   readonly cpuMillis: number;
   readonly memoryMib: number;
   readonly limits?: SandboxLimits;
@@ -248,6 +252,8 @@ export interface RuntimeDriver {
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
       sizing?: Sizing;
+      /** Those of `guest.options` that the snapshot's memory does not have yet. */
+      newOptions?: GuestOptions;
       from?: "disk" | "image";
     },
     options?: { signal?: AbortSignal; onRefusal?: GuestLog },

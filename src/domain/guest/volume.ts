@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { qualifiedName } from "../access/ownership.ts";
 import { AppError } from "../base/errors.ts";
+import { stringMapSchema } from "../base/schema-fields.ts";
 
 const GIB = 1024 ** 3;
 export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
@@ -18,6 +19,14 @@ export function chooseVolumeBytes(freeQuotaBytes: number): number {
 }
 
 export const volumeNameSchema = z
+  .string()
+  .regex(
+    /^[A-Za-z0-9][\w.-]{0,95}$/,
+    "must be at most 96 letters, digits, _, . and -, and begin with a letter or digit",
+  );
+
+/** For snapshots, and for volumes that nodes of 0.2.0 must be able to read. */
+export const plainNameSchema = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes");
 
@@ -78,9 +87,15 @@ export const createVolumeSchema = z.strictObject({
       "maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB",
     ),
   copies: copiesSchema.optional(),
+  labels: stringMapSchema
+    .refine(
+      (labels) => JSON.stringify(labels).length <= 8_192,
+      "must have at most 8192 characters as JSON",
+    )
+    .optional(),
   from: z
     .string()
-    .regex(/^([a-z0-9-]{1,63}\/)?[a-z0-9-]{1,63}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
+    .regex(/^([a-z0-9-]{1,63}\/)?[\w.-]{1,96}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
     .optional()
     .describe(
       "VOLUME:SNAPSHOT whose files it begins with, on that volume's node; the snapshot's size is " +
@@ -107,12 +122,12 @@ export const volumeCopiesSchema = z.strictObject({ copies: copiesSchema });
 export type VolumeCopiesRequest = z.infer<typeof volumeCopiesSchema>;
 
 export const createVolumeSnapshotSchema = z.strictObject({
-  name: volumeNameSchema.optional().describe("unique within the volume; default: snapshot-N"),
+  name: plainNameSchema.optional().describe("unique within the volume; default: snapshot-N"),
 });
 export type CreateVolumeSnapshotRequest = z.infer<typeof createVolumeSnapshotSchema>;
 
 export const rollbackVolumeSchema = z.strictObject({
-  snapshot: volumeNameSchema.describe("name of one of the volume's snapshots"),
+  snapshot: plainNameSchema.describe("name of one of the volume's snapshots"),
 });
 export type RollbackVolumeRequest = z.infer<typeof rollbackVolumeSchema>;
 
@@ -133,6 +148,7 @@ export const volumeSchema = z.looseObject({
   used_bytes: z.number().nonnegative().describe("space that it takes on the node's disk"),
   created_at: z.string(),
   created_by: z.string().optional(),
+  labels: stringMapSchema.optional(),
   move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
   snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
   copies: z.number().int().optional().describe("nodes that should hold it; absent if 1"),

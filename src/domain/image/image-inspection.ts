@@ -1,15 +1,31 @@
 /** The configuration of an image, for clients that translate Dockerfiles. */
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
+import { healthCheckSchema } from "../guest/health-check.ts";
 
 export const inspectImageSchema = z.strictObject({
-  image: z.string().trim().min(1).max(1_024),
+  image: z
+    .string()
+    .trim()
+    .min(1)
+    .max(1_024)
+    .describe("a reference; docker-archive:@SHA256 is an upload"),
   registry_username: shortTextSchema.optional(),
   registry_password: z.string().max(4_096).optional(),
 });
 export type InspectImageRequest = z.infer<typeof inspectImageSchema>;
 
 const texts = z.array(z.string());
+
+/** Settings that few images have. Artifacts of earlier releases lack them. */
+export const imageExtrasSchema = z.object({
+  health_check: healthCheckSchema.optional(),
+  stop_signal: z.string().max(32).optional(),
+  volumes: texts.optional(),
+  shell: texts.optional(),
+  on_build: texts.optional(),
+});
+export type ImageExtras = z.infer<typeof imageExtrasSchema>;
 
 export const imageInspectionSchema = z.object({
   reference: z.string().describe("normalised"),

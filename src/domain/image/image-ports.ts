@@ -1,6 +1,7 @@
 /** Ports that read OCI images and build root filesystems from them. */
 import type { ProjectReach } from "../access/project-reach.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
+import type { ImageExtras } from "./image-inspection.ts";
 import type { PackageList } from "./packages.ts";
 import type { GuestStart } from "../guest/runtime-driver.ts";
 
@@ -28,7 +29,7 @@ export interface LayerDescriptor {
 }
 
 /** The parts of the OCI image config that are kept. */
-export interface ImageConfig {
+export interface ImageConfig extends ImageExtras {
   readonly architecture: string;
   readonly os: string;
   readonly entrypoint: readonly string[];
@@ -42,12 +43,6 @@ export interface ImageConfig {
   readonly start?: GuestStart;
 }
 
-/** The parts of the image config that only Dockerfiles on top of the image use. */
-export interface ImageBuildSettings {
-  readonly shell: readonly string[];
-  readonly onBuild: readonly string[];
-}
-
 /** An image whose manifest and config have been fetched and verified; its layers can be opened. */
 export interface ResolvedImage {
   /** The bare digest of the platform's manifest, `sha256:<hex>`, for every kind of source. */
@@ -57,7 +52,6 @@ export interface ResolvedImage {
   /** The reference for display: normalised, without credentials. */
   readonly reference: string;
   readonly config: ImageConfig;
-  readonly buildSettings?: ImageBuildSettings;
   /** Lowest first. */
   readonly layers: readonly LayerDescriptor[];
   /**

@@ -1,5 +1,6 @@
 /** Schemas of an artifact's record, of the fact that a node holds it, and of its API view. */
 import { z } from "zod";
+import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { ARTIFACT_STATUSES } from "./artifact.ts";
 import { guestStartSchema } from "../guest/container.ts";
 import { PROVENANCE_STATUSES, provenanceSchema } from "./provenance.ts";
@@ -21,6 +22,7 @@ export const imageConfigSchema = z.looseObject({
   exposed_ports: z.array(z.string()),
   labels: z.record(z.string(), z.string()),
   start: guestStartSchema.optional(),
+  ...imageExtrasSchema.shape,
 });
 
 const sharedBaseSchema = z.object({

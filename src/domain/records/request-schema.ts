@@ -1,6 +1,7 @@
 /** Schemas of the requests that create templates. Records store these requests. */
 import { z } from "zod";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
+import { guestOptionsSchema } from "../guest/guest-options.ts";
 import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
 import { mainCommandSchema } from "../guest/main-command.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
@@ -88,6 +89,11 @@ export const sandboxRequestSchema = z.looseObject({
   volumes: z.array(z.looseObject({ name: shortTextSchema })).optional(),
   containers: z.array(containerSchema.nullable()).optional(),
   disk_sync: z.boolean().optional().describe("in snapshots: as their sandbox was started"),
+  guest: guestOptionsSchema
+    .loose()
+    .optional()
+    .describe("in snapshots: as their sandbox was started"),
+  client_data: z.string().optional().describe("in snapshots: as their sandbox was started"),
   main_command: mainCommandSchema
     .optional()
     .describe("in snapshots: the main command that was started in their sandbox"),

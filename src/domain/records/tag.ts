@@ -33,6 +33,7 @@ export const tagNameSchema = z
 export const tagRecordSchema = z.looseObject({
   name: shortTextSchema,
   template_id: shortTextSchema,
+  image: z.string().optional().describe("the name of an image that the tag stands for"),
   /** Oldest first; the last one is the current target. */
   history: z.array(
     z.looseObject({

@@ -10,6 +10,7 @@ import { z } from "zod";
 import { stringMapSchema } from "../base/schema-fields.ts";
 import type { RefsFact } from "../cluster/cluster.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
+import { mainStateSchema } from "../guest/main-command.ts";
 import { volumeSnapshotSchema, type VolumeInfo } from "../guest/volume.ts";
 import { SANDBOX_STATUSES, type SandboxInfo } from "./sandbox.ts";
 
@@ -35,6 +36,7 @@ const sandboxFields = z.object({
   memory_mib: z.number().int().optional(),
   labels: stringMapSchema.optional(),
   end: sandboxEndSchema.optional().catch(undefined),
+  main: mainStateSchema.optional().catch(undefined),
   move_count: z.number().int().optional(),
   durable: z.boolean().optional(),
   /** With the status DELETED: the sandbox has not ended, but left for this node. */

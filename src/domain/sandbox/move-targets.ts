@@ -1,6 +1,6 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { NO_IDLE_TIMEOUTS, hasFeature } from "../cluster/releases.ts";
+import { NO_CONTAINERS, NO_IDLE_TIMEOUTS, hasFeature } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
@@ -15,6 +15,7 @@ export interface MoveNeeds {
   readonly versions?: PublishedVersions | undefined;
   readonly hasVolumes: boolean;
   readonly hasIdleTimeout?: boolean;
+  readonly isContainer?: boolean;
   readonly hasRestartPolicy?: boolean;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
@@ -47,6 +48,9 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   }
   if (needs.hasIdleTimeout === true && !hasFeature(node, "idle_timeouts")) {
     return obstacle("driver_unsupported", NO_IDLE_TIMEOUTS);
+  }
+  if (needs.isContainer === true && !hasFeature(node, "containers")) {
+    return obstacle("driver_unsupported", NO_CONTAINERS);
   }
   const { driver = node.driver, versions, labels, scope } = needs;
   if (driver !== node.driver) {

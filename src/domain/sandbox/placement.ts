@@ -6,7 +6,7 @@
 import { z } from "zod";
 import type { Random } from "../base/effects.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { NO_IDLE_TIMEOUTS } from "../cluster/releases.ts";
+import { NO_CONTAINERS, NO_IDLE_TIMEOUTS } from "../cluster/releases.ts";
 import {
   capabilityAction,
   type DriverCapabilities,
@@ -25,6 +25,7 @@ export interface Candidate {
   readonly capabilities: DriverCapabilities;
   /** It runs 0.2.0. */
   readonly lacksIdleTimeouts?: boolean;
+  readonly lacksContainers?: boolean;
   /** Its replica of the sandbox's template or snapshot. */
   readonly replica: "ready" | "stale" | "none";
   /** The template is on demand, and the node would first have to make its replica. */
@@ -43,6 +44,7 @@ export interface PlacementNeeds {
   readonly among?: readonly string[] | undefined;
   /** `preferred`: the sandbox has no idle timeout yet, but its client may set one. */
   readonly idleTimeouts?: "required" | "preferred" | undefined;
+  readonly isContainer?: boolean;
 }
 
 interface Filter {
@@ -81,6 +83,11 @@ const FILTERS: readonly Filter[] = [
     passes: (node, needs) => needs.idleTimeouts !== "required" || node.lacksIdleTimeouts !== true,
     code: "driver_unsupported",
     reason: () => NO_IDLE_TIMEOUTS,
+  },
+  {
+    passes: (node, needs) => needs.isContainer !== true || node.lacksContainers !== true,
+    code: "driver_unsupported",
+    reason: () => NO_CONTAINERS,
   },
   {
     passes: ({ replica }) => replica !== "none",

@@ -12,6 +12,8 @@ export const hasRestartPolicy = ({ restart = "no" }: Pick<SandboxInfo, "restart"
 export function wantsRestart(info: SandboxInfo, nowMs: number): boolean {
   const { status, restart = "", restart_count = 0, stop_requested, end, end_at } = info;
   if (status !== "STOPPED" || !hasRestartPolicy(info) || stop_requested === true) return false;
+  // As in docker, a policy applies only to a command that has been started.
+  if (info.main !== undefined && info.main.started_at === undefined) return false;
   // A guest that has filled the disk would do so again, and a restart must not renew a timeout.
   if (end?.exceeded !== undefined || Date.parse(end_at ?? "") <= nowMs) return false;
   const [policy, limit] = restart.split(":");

@@ -1,5 +1,10 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
+import { withoutUndefined } from "../base/fields.ts";
+import { guestOptionsSchema } from "../guest/guest-options.ts";
+import { healthLogSchema } from "../guest/health-check.ts";
+import { graceSchema, mainRequestSchema, toMainCommand } from "../guest/main-command.ts";
+import type { SandboxRequest } from "../records/request-schema.ts";
 import {
   sandboxSchema,
   sandboxTimeoutS,
@@ -37,15 +42,15 @@ export const startSandboxSchema = z.strictObject({
 export type StartSandboxRequest = z.infer<typeof startSandboxSchema>;
 
 export const stopSandboxSchema = z.strictObject({
-  grace_s: z
-    .number()
-    .int()
-    .min(0)
-    .max(3_600)
+  grace_s: graceSchema
     .optional()
     .describe(
       "seconds between SIGTERM to its main command and the end of all processes; default 10",
     ),
+  signal: mainRequestSchema.shape.stop_signal.describe(
+    "in place of SIGTERM, or of the main command's stop_signal",
+  ),
+  keep: z.boolean().optional().describe("keeps it in spite of delete_when, for another start"),
 });
 export type StopSandboxRequest = z.infer<typeof stopSandboxSchema>;
 
@@ -139,6 +144,60 @@ export const runSandboxSchema = z.strictObject({
         "node that gets the request, or another one if that node cannot start it",
     ),
   node_labels: nodeLabelsSchema.optional().describe("labels that its node must have"),
+  main: mainRequestSchema
+    .optional()
+    .describe("its main command, which is pending until a request to `start` or `main`"),
+  guest: guestOptionsSchema.optional().describe("names, mounts and limits inside it"),
+  client_data: z
+    .string()
+    .max(65_536)
+    .optional()
+    .describe("kept for the client, which reads it from `config`; not for secrets"),
   ...sandboxLifecycleFields,
 });
 export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;
+
+export const sandboxSettingsSchema = z
+  .strictObject(sandboxLifecycleFields)
+  .pick({ name: true, restart: true });
+export type SandboxSettings = z.infer<typeof sandboxSettingsSchema>;
+
+export const sandboxConfigSchema = z.object({
+  env: z
+    .array(z.string())
+    .describe("`KEY=VALUE`, with those of the template; the last of a key counts"),
+  main: mainRequestSchema.optional(),
+  guest: guestOptionsSchema.optional(),
+  client_data: z.string().optional(),
+  health: healthLogSchema.optional(),
+});
+export type SandboxConfig = z.infer<typeof sandboxConfigSchema>;
+
+/** Reports whether a request or a stored request needs the feature `containers` of its node. */
+export const needsContainers = ({
+  main,
+  guest,
+  client_data,
+}: Pick<RunSandboxRequest, "main" | "guest" | "client_data">): boolean =>
+  (main ?? guest ?? client_data) !== undefined;
+
+/** Adds the fields of `needsContainers` to the template's request. */
+export function withContainerFields(
+  template: SandboxRequest,
+  { main, guest, client_data }: RunSandboxRequest,
+): SandboxRequest {
+  const spec = withoutUndefined({
+    ...template,
+    client_data,
+    guest: guest ? { ...template.guest, ...guest } : template.guest,
+  });
+  if (main === undefined) return spec;
+  const [first, ...others] = (spec.containers ?? []).filter((one) => one !== null);
+  // The guest then creates the folder before its root becomes read-only.
+  const working_dir = guest?.read_only === true ? main.working_dir : undefined;
+  return {
+    ...spec,
+    main_command: toMainCommand(main),
+    ...(working_dir && { containers: [{ ...first, working_dir }, ...others] }),
+  };
+}

@@ -4,6 +4,7 @@ import { ownerSchema } from "../access/project.ts";
 import { checkpointEveryS } from "../base/durable-setting.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
+import { mainStateSchema } from "../guest/main-command.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { traceIdSchema } from "../base/tracing.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
@@ -148,6 +149,8 @@ export const sandboxSchema = z.looseObject({
   volumes: z.array(volumeMountSchema).optional().describe("those that it was started with"),
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
+  main: mainStateSchema.optional().describe("present if a client has given it a main command"),
+  has_config: z.boolean().optional().describe("it was started with main, guest or client_data"),
   pid: z.number().int().optional(),
   ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),
   labels: z.record(shortTextSchema, textSchema),
@@ -179,6 +182,7 @@ export const sandboxSchema = z.looseObject({
   restarted_at: z.string().optional().describe("time of the last of these restarts"),
   restart_error: textSchema.optional().describe("why its node could not restart or resume it"),
   stop_requested: z.boolean().optional().describe("a stop holds back its restart policy"),
+  stop_keeps: z.boolean().optional().describe("its last stop holds back delete_when"),
   shutdown_pause: z
     .object({
       end_at: z.string().optional().describe("when its timeout expires after the resume"),

@@ -8,12 +8,13 @@ import type { ResizeSandboxRequest } from "../sandbox/guest-size.ts";
 import type { MovedSandbox, MoveRequest } from "../sandbox/move.ts";
 import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
 import type {
-  ForkedSandbox,
   ForkSandboxRequest,
+  ForkedSandbox,
   PauseSandboxRequest,
-  ResumedSandbox,
   ResumeSandboxRequest,
+  ResumedSandbox,
   RunSandboxRequest,
+  SandboxSettings,
   StartSandboxRequest,
   StopSandboxRequest,
 } from "../sandbox/sandbox-requests.ts";
@@ -79,6 +80,7 @@ export interface SandboxService {
   stop(id: string, request: StopSandboxRequest, context: CallContext): Promise<SandboxInfo>;
   /**
    * Boots a stopped sandbox from its disk. After a failure it stays stopped, with its disk.
+   * In a running sandbox, starts the main command if that is pending.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, disk_space_low, volume_in_use,
    *   volume_not_found, restore_failed, driver_unsupported
    */
@@ -111,6 +113,8 @@ export interface SandboxService {
    *   peer_unreachable: it may have run on after the checkpoint, and the loss is not accepted
    */
   recover(id: string, request: RecoverRequest, context: CallContext): Promise<RecoveredSandbox>;
+  /** @throws AppError sandbox_not_found, sandbox_already_exists, driver_unsupported */
+  changeSettings(id: string, settings: SandboxSettings): Promise<SandboxInfo>;
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
   setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
   /**

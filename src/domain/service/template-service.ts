@@ -11,7 +11,12 @@ import type { JobInfo } from "../records/job-schema.ts";
 import type { CreateFromImageRequest, SandboxRequest } from "../records/request-schema.ts";
 import type { Page, PageRequest } from "../records/responses.ts";
 import type { ReplicaStatus, ResolveResult, TemplateInfo } from "../records/template-schema.ts";
-import type { ImageTemplate, ImageTemplateRequest } from "../template/image-template.ts";
+import type {
+  ImageInfo,
+  ImageTemplate,
+  ImageTemplateRequest,
+  RemovedImage,
+} from "../template/image-template.ts";
 import type { CreateTemplateRequest } from "../template/prepared.ts";
 import type { RedoPreview, RedoRequest } from "../template/redo.ts";
 import type { RenderedRequest } from "../template/render.ts";
@@ -109,6 +114,21 @@ export interface TemplateService {
     context: CallContext,
     signal?: AbortSignal,
   ): Promise<ImageTemplate>;
+  /** Lists the images of the caller's project, or those without a project. Newest first. */
+  listImages(context: CallContext): ImageInfo[];
+  /** @param name a reference, or a template's id @throws AppError image_not_found */
+  getImage(name: string, context: CallContext): ImageInfo;
+  /** @throws AppError image_not_found, invalid_image_reference, no_quorum */
+  nameImage(name: string, target: string, context: CallContext): Promise<ImageInfo>;
+  /**
+   * Removes a name, and with the last name the template.
+   * @throws AppError image_not_found, name_ambiguous, and as `delete`
+   */
+  removeImage(
+    name: string,
+    options: { force?: boolean },
+    context: CallContext,
+  ): Promise<RemovedImage>;
   /** Creates the job of a build whose request is still to come. @throws AppError no_quorum */
   reserveBuild(context: CallContext, about?: ReservedBuild): Promise<JobInfo>;
   /**

@@ -162,6 +162,7 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
     ...(request.limits === undefined ? {} : { limits: request.limits }),
     ...(request.disk_sync === false && { skipsDiskSync: true }),
+    ...(request.guest && { options: request.guest }),
     ...toGuestNetwork(request.cube_network_config, isolate, request.inherited_network),
     ...(container.start === undefined ? {} : { start: container.start }),
     exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],

@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { inspectImageSchema } from "../image/image-inspection.ts";
+import { imageConfigSchema } from "../records/artifact-schema.ts";
 
 export const imageTemplateRequestSchema = inspectImageSchema.extend({
   pull: z
@@ -41,3 +42,38 @@ export const tcpPorts = (exposed: readonly string[] = []): number[] =>
     .map(Number)
     .filter((port) => port >= 1 && port <= 65_535)
     .sort((a, b) => a - b);
+
+export const IMAGE_LABELS = {
+  /** Its value is a hash of the image's reference and the template's settings. */
+  key: "templatecenter.run",
+  /** Blank for an image that a build has made. */
+  digest: "templatecenter.run.digest",
+} as const;
+
+/** Commits may inherit labels. */
+export const isImage = ({
+  labels,
+  origin_sandbox_id = "",
+}: {
+  readonly labels?: Readonly<Record<string, string>>;
+  readonly origin_sandbox_id?: string;
+}): boolean => labels?.[IMAGE_LABELS.digest] !== undefined && origin_sandbox_id === "";
+
+export const imageInfoSchema = z.object({
+  template_id: z.string(),
+  names: z.array(z.string()).describe("normalised references that mean it"),
+  source: z.string().optional().describe("REPOSITORY@DIGEST, if it has come from a registry"),
+  created_at: z.string(),
+  size_bytes: z.number().describe("of its files"),
+  config: imageConfigSchema.describe("without variables if the caller may not run it"),
+});
+export type ImageInfo = z.infer<typeof imageInfoSchema>;
+
+export const removedImageSchema = z.object({
+  untagged: z.array(z.string()),
+  deleted: z
+    .string()
+    .optional()
+    .describe("the template; absent if it has other names, or sandboxes"),
+});
+export type RemovedImage = z.infer<typeof removedImageSchema>;

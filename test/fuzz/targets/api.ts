@@ -117,7 +117,9 @@ export const api: Target = () => {
     // These need a guest, a file, or a part that the fixture lacks.
     if (
       isEndless === true ||
-      /files|processes|signal|wait|import|backup|restore|webhooks|debug|bucket/.test(url)
+      /files|processes|signal|\/(top|main|config)$|wait|import|backup|restore|webhooks|debug|bucket/.test(
+        url,
+      )
     )
       continue;
     const line = `${method} ${url.replace("{id}", TEMPLATE).replaceAll(/\{\w+\}/g, "web")}`;

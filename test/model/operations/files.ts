@@ -150,6 +150,34 @@ const signalSandbox = onSandbox({
   }),
 });
 
+const startMain = onSandbox({
+  name: "start a main command that is not pending",
+  weight: 1,
+  routes: ["POST /v1/sandboxes/{id}/main"],
+  isExclusive: true,
+  accepts: isRunning,
+  plan: () => ({ refusals: () => ["wrong_status"], apply: changeNothing }),
+});
+
+const renameSandbox = onSandbox({
+  name: "rename a sandbox, and give it its name back",
+  weight: 2,
+  routes: ["PUT /v1/sandboxes/{id}/settings"],
+  isExclusive: true,
+  accepts: isRunning,
+  plan: ({ id }, { route }) => ({
+    async send(api) {
+      const params = { id };
+      const { name } = await api.send(route, { params, body: {} });
+      if (name === undefined) return;
+      await api.send(route, { params, body: { name: `Renamed_${id}` } });
+      await api.send(route, { params, body: { name } });
+    },
+    refusals: () => [],
+    apply: changeNothing,
+  }),
+});
+
 const routes = Object.keys(WRITERS);
 
 export const FILE_OPERATIONS = [
@@ -158,4 +186,6 @@ export const FILE_OPERATIONS = [
   readFile,
   killProcess,
   signalSandbox,
+  startMain,
+  renameSandbox,
 ];

@@ -164,6 +164,29 @@ const convertImage: Operation = {
   },
 };
 
+const nameImage: Operation = {
+  name: "convert an image, name it, and remove it by its name",
+  weight: 1,
+  routes: ["PUT /v1/images", "DELETE /v1/images"],
+  plan({ model, dice, newKey: key }): Action<unknown> | undefined {
+    if (!hasRoom(model)) return undefined;
+    return {
+      caller: dice.pick(OWNERS),
+      detail: key,
+      changes: [key],
+      async send(api, cluster) {
+        const body = { image: await writeImage(cluster, key), ...DISK };
+        const image = await finishJob(api, await api.send("POST /v1/images/template", { body }));
+        const name = `example.test/model:${key}`;
+        await api.send("PUT /v1/images", { body: { name, image } });
+        return api.send("DELETE /v1/images", { query: { name } });
+      },
+      refusals: () => [],
+      apply: changeNothing,
+    };
+  },
+};
+
 const buildFromSteps = onUpload<string>({
   name: "build",
   weight: 3,
@@ -302,7 +325,14 @@ const cancelBuild: Operation = {
 };
 
 export const BUILD_OPERATIONS = [
-  ...[createFirstTemplate, convertImage, buildFromSteps, createFromArtifact, commitSandbox],
+  ...[
+    createFirstTemplate,
+    convertImage,
+    nameImage,
+    buildFromSteps,
+    createFromArtifact,
+    commitSandbox,
+  ],
   ...[redoTemplate, exportAndImport, cancelBuild],
   defineFromImage("create an on-demand template", true, [FROM_IMAGE]),
   defineFromImage("create a template", false, [

@@ -229,7 +229,7 @@ function chooseProbe(
 }
 
 /** Sends the uploads that no node has yet. */
-async function sendUploads(
+export async function sendUploads(
   io: CliIo,
   client: Client,
   uploads: ReadonlyMap<string, Upload>,
@@ -295,7 +295,7 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
     .finally(() => display.clear())
     .catch(async (error: unknown) => {
       if (!io.interrupted.aborted) throw error;
-      throw new Interrupted(await cancel(client, job.job_id));
+      throw new Interrupted(await cancelBuild(client, job.job_id));
     });
   const name = io.isOutputTty === true ? await verifyName(client, ended, given) : undefined;
   if (ended.status !== "FAILED" || flags.json === true) print(ended, name);
@@ -305,7 +305,7 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
 const CANCEL_MS = 10_000;
 
 /** Ctrl-C cancels the build, as it would a local one. Returns the message to print. */
-async function cancel(client: Client, jobId: string): Promise<string> {
+export async function cancelBuild(client: Client, jobId: string): Promise<string> {
   const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
   return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
     () => "the build is being cancelled",

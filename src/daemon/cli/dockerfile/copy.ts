@@ -132,6 +132,8 @@ export function volumeSteps(
   const folders =
     parseExecForm(rest) ?? splitWords(rest, escape).map((one) => scope.text(line, one));
   if (folders.length === 0) findings.refuse(line, "VOLUME needs a folder");
+  const { extras } = scope.image;
+  extras.volumes = [...(extras.volumes ?? []), ...folders.map((one) => scope.silently(line, one))];
   findings.note(line, "VOLUME is an ordinary folder here; it belongs to its sandbox");
   return folders.map((folder) => ({
     ...emptyCopy(findings.location(line), line),

@@ -91,6 +91,7 @@ export function healthCheck(
   { scope, findings }: InstructionContext,
 ): void {
   scope.image.healthCheck = undefined;
+  scope.image.extras.health_check = null;
   if (/^none$/i.test(rest)) return;
   const command = /^cmd\s+([^]*)$/i.exec(rest)?.[1];
   const period = flags.find(({ name }) => name === "start-period");
@@ -102,6 +103,16 @@ export function healthCheck(
   } else {
     const text = (parseExecForm(command) ?? [command]).join(" ");
     scope.image.healthCheck = { line, command: text, startMs };
+    const read = (flag: string) => flags.find(({ name }) => name === flag)?.value ?? "";
+    const readMs = (flag: string) => Math.ceil(parseDurationMs(read(flag)) ?? 0) || undefined;
+    scope.image.extras.health_check = {
+      command: parseExecForm(command) ?? [...scope.shell, command],
+      interval_ms: readMs("interval"),
+      timeout_ms: readMs("timeout"),
+      start_period_ms: readMs("start-period"),
+      start_interval_ms: readMs("start-interval"),
+      retries: Number(read("retries")) || undefined,
+    };
   }
 }
 

@@ -49,7 +49,10 @@ export class Findings {
   readonly problems: { line: number; text: string }[] = [];
   readonly #notes = new Set<string>();
 
-  constructor(file: string) {
+  readonly #isImage: boolean;
+
+  constructor(file: string, isImage = false) {
+    this.#isImage = isImage;
     this.file = file;
   }
 
@@ -59,6 +62,11 @@ export class Findings {
 
   readonly note = (line: number, text: string): void => {
     this.#notes.add(`${this.location(line)}: ${text}`);
+  };
+
+  /** Adds a note that does not hold for the build of an image. */
+  readonly noteForTemplate = (line: number, text: string): void => {
+    if (!this.#isImage) this.note(line, text);
   };
 
   /** Adds a note that has no line number. */

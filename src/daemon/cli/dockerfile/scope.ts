@@ -1,6 +1,6 @@
 /** The variables and settings of one stage. */
 import { DEFAULT_VARIABLES, errorText, expandVariables } from "../../../domain/core.ts";
-import type { ImageInspection } from "../../../domain/index.ts";
+import type { BuildTemplateRequest, ImageInspection } from "../../../domain/index.ts";
 import type { Findings } from "./plan.ts";
 import { withoutQuotes, type Escape } from "./words.ts";
 
@@ -12,6 +12,8 @@ export interface ImageSettings {
   cmd?: string[];
   readonly ports: Set<number>;
   readonly labels: Map<string, string>;
+  /** What only an image keeps, and a template does not. */
+  extras: NonNullable<BuildTemplateRequest["image_changes"]>;
   /** Its command runs in the finished image, so it is read with the last values of variables. */
   healthCheck?:
     { readonly line: number; readonly command: string; readonly startMs: number } | undefined;
@@ -37,6 +39,7 @@ export class Scope {
       ...parent?.image,
       ports: new Set(parent?.image.ports),
       labels: new Map(parent?.image.labels),
+      extras: { ...parent?.image.extras },
     };
   }
 

@@ -109,7 +109,7 @@ function shell({ line, rest }: Instruction, { scope, findings }: StageDeps): Pla
   const words = parseExecForm(rest);
   if (words === undefined || words.length === 0) {
     findings.refuse(line, 'SHELL needs a list in JSON, such as ["/bin/bash", "-c"]');
-  } else scope.shell = words;
+  } else scope.shell = scope.image.extras.shell = words;
   return [];
 }
 
@@ -125,9 +125,10 @@ const HANDLERS: Readonly<Record<string, Handler>> = {
   LABEL: settings(label),
   MAINTAINER: settings(({ rest }, { scope }) => scope.image.labels.set("maintainer", rest)),
   SHELL: shell,
-  STOPSIGNAL: settings(({ line }, { findings }) =>
-    findings.note(line, "STOPSIGNAL has no effect: sandboxes end without a signal"),
-  ),
+  STOPSIGNAL: settings(({ line, rest }, { scope, findings }) => {
+    scope.image.extras.stop_signal = scope.value(line, rest);
+    findings.noteForTemplate(line, "STOPSIGNAL has no effect: sandboxes end without a signal");
+  }),
   USER: user,
   VOLUME: volumeSteps,
   WORKDIR: workdir,
@@ -138,15 +139,17 @@ export const INSTRUCTIONS: readonly string[] = ["FROM", "RUN", ...Object.keys(HA
 
 const LABEL_LENGTH = 200;
 
-const instructionLabel = ({ name, flags, rest, isTrigger }: Instruction): string => {
+export function instructionText({ name, flags, rest }: Instruction): string {
   const written = flags.map((flag) =>
     flag.value === undefined ? `--${flag.name}` : `--${flag.name}=${flag.value}`,
   );
-  return [...(isTrigger ? ["ONBUILD"] : []), name, ...written, rest]
-    .join(" ")
+  return [name, ...written, rest].join(" ");
+}
+
+const instructionLabel = (instruction: Instruction): string =>
+  `${instruction.isTrigger ? "ONBUILD " : ""}${instructionText(instruction)}`
     .replaceAll(/\s+/g, " ")
     .slice(0, LABEL_LENGTH);
-};
 
 export function stageSteps(instructions: readonly Instruction[], deps: StageDeps): StageSteps {
   const steps: PlannedStep[] = [];

@@ -6,7 +6,7 @@ import { readInstructions, type Instruction } from "./instructions.ts";
 import { removeCaches } from "./mounts.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
 import { Scope, type BaseImage, type ImageSettings } from "./scope.ts";
-import { INSTRUCTIONS, readArguments, stageSteps } from "./stage.ts";
+import { INSTRUCTIONS, instructionText, readArguments, stageSteps } from "./stage.ts";
 import { isValidTrigger, readTriggers } from "./triggers.ts";
 import { splitWords, type Escape } from "./words.ts";
 
@@ -20,6 +20,8 @@ export interface TranslateOptions {
   readonly architecture: string;
   /** Configurations of the images that `listImages` names. A missing one counts as empty. */
   readonly bases?: ReadonlyMap<string, BaseImage>;
+  /** The result is an image, which keeps HEALTHCHECK, ONBUILD and the like for its users. */
+  readonly isImage?: boolean;
 }
 
 /** Usable without an ARG, and not reported as unused. */
@@ -49,7 +51,7 @@ interface WrittenStage {
 
 /** @throws AppError invalid_request with all problems, each with its line */
 export function translateDockerfile(text: string, options: TranslateOptions): BuildPlan {
-  const findings = new Findings(options.file);
+  const findings = new Findings(options.file, options.isImage);
   const { escape, instructions } = readInstructions(text, findings.refuse);
   const plan = new Translator(findings, escape, options).translate(instructions);
   throwProblems(findings);
@@ -112,11 +114,22 @@ class Translator {
       stage?.steps.push(removeCaches(this.#findings.location(target.from.line)));
       stage?.labels.push("remove what cache mounts have left");
     }
-    for (const { line } of target.instructions.filter(({ isTrigger }) => isTrigger)) {
-      this.#findings.note(line, "ONBUILD has no effect: no Dockerfile begins with a template");
+    const triggers = target.instructions.filter(({ isTrigger }) => isTrigger);
+    for (const { line } of triggers) {
+      this.#findings.noteForTemplate(
+        line,
+        "ONBUILD has no effect: no Dockerfile begins with a template",
+      );
     }
     const settings = planSettings(last.scope.image, this.#isEmpty(target));
-    return { stages, ...settings, ...findProbe(last.scope, this.#findings) };
+    if (this.#options.isImage !== true)
+      return { stages, ...settings, ...findProbe(last.scope, this.#findings) };
+    const on_build = triggers.length === 0 ? undefined : triggers.map(instructionText);
+    return {
+      stages,
+      idles: true,
+      image_changes: { ...settings.image_changes, ...last.scope.image.extras, on_build },
+    };
   }
 
   /** Finds the stages, and the arguments before them. */

@@ -1,22 +1,6 @@
 /** Makes a template's root filesystem from the steps of a build. */
 import {
   AppError,
-  KeyedLock,
-  LIMITS,
-  SCRATCH,
-  toArtifactId,
-  assertCapability,
-  findBuildBase,
-  parseStoredBuild,
-  builtConfig,
-  errorText,
-  findStage,
-  toGuestSpec,
-  isAppError,
-  neededStages,
-  requiredCapability,
-  buildResources,
-  toMachineKey,
   type Archives,
   type ArtifactRecord,
   type ArtifactStore,
@@ -25,10 +9,27 @@ import {
   type JobLogLine,
   type JobPhase,
   type JobRecord,
+  KeyedLock,
+  LIMITS,
   type PackageList,
   type RuntimeDriver,
+  SCRATCH,
   type StoredArtifact,
   type StoredBuild,
+  assertCapability,
+  buildResources,
+  builtConfig,
+  errorText,
+  findBuildBase,
+  findStage,
+  isAppError,
+  isImage,
+  neededStages,
+  parseStoredBuild,
+  requiredCapability,
+  toArtifactId,
+  toGuestSpec,
+  toMachineKey,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import {
@@ -267,7 +268,13 @@ class StepBuild {
       throw new AppError("artifact_not_ready", `template ${id} has no root filesystem`);
     }
     const { command, args, env, workingDir, user = "", start } = toGuestSpec(template.request);
-    const own = { entrypoint: command, cmd: args, env, working_dir: workingDir, user };
+    // The template of an image idles, and leaves the command to its artifact.
+    const own = {
+      ...(!isImage(template) && { entrypoint: command, cmd: args }),
+      env,
+      working_dir: workingDir,
+      user,
+    };
     const { start: _before, ...config } = requireImageConfig(artifact);
     const started = start === undefined ? {} : { start };
     return { file: await this.#deliver(artifact), image: { ...config, ...own, ...started } };

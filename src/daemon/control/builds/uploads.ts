@@ -18,7 +18,13 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { AppError, uploadHash, type Random, type UploadList } from "../../../domain/index.ts";
+import {
+  AppError,
+  type Random,
+  type UploadList,
+  qualifiedName,
+  uploadHash,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Quotas } from "../quotas/quotas.ts";
@@ -229,8 +235,13 @@ export class Uploads {
 
   /** Opens an upload from its beginning, after fetching it if necessary. */
   async read(hash: string): Promise<AsyncIterable<Uint8Array>> {
+    return createReadStream(await this.locate(hash), { highWaterMark: 1_048_576 });
+  }
+
+  /** Returns the path of an upload, after fetching it if necessary. */
+  async locate(hash: string): Promise<string> {
     await this.keep(hash);
-    return createReadStream(this.#path(hash), { highWaterMark: 1_048_576 });
+    return this.#path(hash);
   }
 
   /** Resolves when the upload is on this node. @throws AppError upload_not_found */
@@ -265,3 +276,9 @@ export class Uploads {
     }
   }
 }
+
+/** Returns the name under which a project's upload is stored. */
+export const projectUploadName = (project: string | undefined, name: string): string =>
+  project === undefined
+    ? name
+    : createHash("sha256").update(qualifiedName(project, name)).digest("hex");

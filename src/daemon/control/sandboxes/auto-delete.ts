@@ -60,13 +60,13 @@ export class AutoDelete {
   }
 
   #check(sandboxId: string): void {
-    const { delete_when, status } = this.#find(sandboxId) ?? {};
+    const { delete_when, status, stop_keeps } = this.#find(sandboxId) ?? {};
     const awaitsClient = delete_when === "detached" && !this.#attached.has(sandboxId);
     if (delete_when === undefined) {
       // A later sandbox may get the same id.
       this.#attached.delete(sandboxId);
       this.#queue.forget(sandboxId);
-    } else if (status === "STOPPED") this.#schedule(sandboxId, 0);
+    } else if (status === "STOPPED" && stop_keeps !== true) this.#schedule(sandboxId, 0);
     else if (awaitsClient && status !== "STARTING") this.#schedule(sandboxId, ATTACH_MS);
   }
 

@@ -1,21 +1,30 @@
 /** Runs commands in this node's sandboxes, with the template's user, folder and environment. */
 import {
   AppError,
-  assertCapability,
-  fromMainCommand,
-  toGuestSpec,
-  toMainCommand,
-  unsupportedError,
-  findSandbox,
-  withEnvironment,
+  type Clock,
   type GuestAccess,
   type GuestFiles,
   type GuestProcess,
+  type HealthLog,
   type LogPart,
+  type MainRequest,
+  type MainState,
   type ProcessInfo,
   type RuntimeDriver,
+  type SandboxConfig,
   type SandboxTokens,
   type StartProcessRequest,
+  assertCapability,
+  errorText,
+  findSandbox,
+  fromMainCommand,
+  timestampNow,
+  toErrorCode,
+  toGuestSpec,
+  toMainCommand,
+  unsupportedError,
+  withEnvironment,
+  withoutUndefined,
 } from "../../../domain/index.ts";
 import type { AutoDelete } from "./auto-delete.ts";
 import type { Sandboxes } from "./sandboxes.ts";
@@ -30,6 +39,8 @@ export interface CommandDefaults {
   readonly user: string;
   readonly workingDir: string;
 }
+
+const MAX_ERROR_LENGTH = 256;
 
 interface OpenRequest {
   readonly closed: boolean;
@@ -48,6 +59,10 @@ export interface SandboxGuests {
    * @throws AppError as `start`
    */
   restartMain(sandboxId: string): Promise<void>;
+  /** @throws AppError as `start`; wrong_status unless the main command is pending */
+  startPendingMain(sandboxId: string): Promise<GuestProcess>;
+  /** @throws AppError sandbox_not_found, sandbox_unavailable */
+  readConfig(sandboxId: string): SandboxConfig;
   /**
    * Holds back the sandbox's idle timeout until the client's request or connection closes. Call
    * this after the client was admitted, so that strangers keep no sandbox alive.
@@ -78,7 +93,12 @@ export function createGuests({
   driver,
   sandboxes,
   autoDelete,
+  clock,
+  readHealth,
 }: {
+  readonly clock: Clock;
+  /** Absent where no health checks run. */
+  readonly readHealth?: (sandboxId: string) => HealthLog | undefined;
   readonly driver: RuntimeDriver;
   readonly sandboxes: Sandboxes;
   /** Absent where no client can attach. */
@@ -95,7 +115,7 @@ export function createGuests({
     const { spec } = sandboxes.running(sandboxId);
     const { env, user = "", workingDir } = toGuestSpec(spec);
     return {
-      env: [`HOSTNAME=${sandboxId}`, ...env],
+      env: [`HOSTNAME=${spec.guest?.hostname ?? sandboxId}`, ...env],
       user: spec.main_command?.user ?? user,
       workingDir: spec.main_command?.working_dir ?? workingDir,
     };
@@ -107,12 +127,59 @@ export function createGuests({
       argv: request.command,
       env: [...spec.env, ...env],
       user: request.user ?? spec.user,
+      groups: sandboxes.read(sandboxId).spec.guest?.groups,
       workingDir: request.working_dir ?? spec.workingDir,
       ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
       ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
       ...(request.main === true ? { isMain: true } : {}),
     });
   };
+  const launchMain = async (
+    sandboxId: string,
+    guest: GuestAccess,
+    request: StartProcessRequest,
+  ) => {
+    const { working_dir: folder, user = defaults(sandboxId).user } = request;
+    if (folder?.startsWith("/") === true && folder !== "/")
+      await guest.folders.make(folder, { user });
+    return launch(sandboxId, guest, { ...request, main: true });
+  };
+
+  const toStarted = (before: MainState | undefined, { health_check }: MainRequest): MainState =>
+    withoutUndefined({
+      started_at: timestampNow(clock),
+      earlier_end: before?.earlier_end,
+      health: health_check && ("starting" as const),
+    });
+
+  /** The row changes first, so that only one request starts the command, and its end counts. */
+  const startStoredMain = async (sandboxId: string, { mustBePending = true } = {}) => {
+    const guest = await access(sandboxId);
+    const {
+      info: { main: before },
+      spec: { main_command },
+    } = sandboxes.running(sandboxId);
+    const refusal = () =>
+      new AppError("wrong_status", `sandbox ${sandboxId} has no pending main command`);
+    if (main_command === undefined) throw refusal();
+    await sandboxes.update(sandboxId, ({ info }) => {
+      if (mustBePending && info.main?.pending !== true) throw refusal();
+      return { fields: { main: toStarted(info.main, main_command) } };
+    });
+    return launchMain(sandboxId, guest, fromMainCommand(main_command)).catch(
+      async (cause: unknown) => {
+        const error = {
+          code: toErrorCode(cause),
+          detail: errorText(cause).slice(0, MAX_ERROR_LENGTH),
+        };
+        await sandboxes.update(sandboxId, () => ({
+          fields: { main: { ...before, pending: true, error } },
+        }));
+        throw cause;
+      },
+    );
+  };
+
   return {
     access,
     async readAccess(idOrName) {
@@ -130,26 +197,30 @@ export function createGuests({
       const guest = await access(sandboxId);
       if (request.main !== true) return launch(sandboxId, guest, request);
       const main_command = toMainCommand(request);
-      const { working_dir: folder, user = defaults(sandboxId).user } = request;
-      if (folder?.startsWith("/") === true) await guest.folders.make(folder, { user });
-      const process = await launch(sandboxId, guest, request);
+      const process = await launchMain(sandboxId, guest, request);
       // Not before: a command that cannot be started must not replace the sandbox's own.
-      await sandboxes.changeSpec(sandboxId, (spec) => ({
-        ...withEnvironment(spec, request.env),
-        main_command,
+      await sandboxes.update(sandboxId, ({ info, spec }) => ({
+        spec: { ...withEnvironment(spec, request.env), main_command },
+        fields: { main: toStarted(info.main, request) },
       }));
       return process;
     },
     async restartMain(sandboxId) {
-      const { main_command } = sandboxes.running(sandboxId).spec;
-      if (main_command === undefined) return;
-      const process = await launch(
-        sandboxId,
-        await access(sandboxId),
-        fromMainCommand(main_command),
-      );
+      if (sandboxes.running(sandboxId).spec.main_command === undefined) return;
       // Without a reader, its output goes only to the log.
-      process.output().leave();
+      (await startStoredMain(sandboxId, { mustBePending: false })).output().leave();
+    },
+    startPendingMain: (idOrName) => startStoredMain(sandboxes.resolveId(idOrName)),
+    readConfig(idOrName) {
+      const { info, spec } = sandboxes.read(idOrName);
+      const { main_command, guest, client_data } = spec;
+      return {
+        env: [...toGuestSpec(spec).env],
+        main: main_command && fromMainCommand(main_command),
+        guest,
+        client_data,
+        health: readHealth?.(info.sandbox_id),
+      };
     },
     noteUse(idOrName, client) {
       const endUse = sandboxes.beginUse(idOrName);

@@ -1,19 +1,21 @@
 /** Gives a process to a sleeping, paused or stopped sandbox, whose lock the caller holds. */
 import {
   AppError,
+  type ResumeSandboxRequest,
+  type ResumedSandbox,
+  type SandboxInfo,
+  type StartSandboxRequest,
   assertCapability,
   assertNoDurableSharing,
   assertTimeoutAllowed,
   baseSnapshotId,
+  findMainEnd,
+  isAppError,
   refuseEvent,
+  timeoutFields,
   toGuestSpec,
   unsupportedError,
-  timeoutFields,
-  isAppError,
-  type ResumedSandbox,
-  type ResumeSandboxRequest,
-  type SandboxInfo,
-  type StartSandboxRequest,
+  withoutUndefined,
 } from "../../../domain/index.ts";
 import { snapshotBytes } from "../disk/space.ts";
 import { beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
@@ -148,7 +150,9 @@ export async function bootStopped(
   await admission.assertMayRestart(info);
   const volumes = takeVolumes(info.volumes ?? [], context.volumes, registry.infos(), info.project);
   assertNoDurableSharing(info, registry.infos());
-  await sandbox.record({ type: "restart" });
+  const main =
+    info.main && withoutUndefined({ ...info.main, pending: true, earlier_end: findMainEnd(info) });
+  await sandbox.record({ type: "update", fields: { main } }, { type: "restart" });
   try {
     await durability.of(info)?.beforeRun(info);
     await beforeMounting(info, context.volumes);
@@ -159,11 +163,14 @@ export async function bootStopped(
       const found = await restart({ sandboxId, guest, volumes, isIdle }, { signal });
       return sandbox.record(
         { type: "run", found, timeoutS: timeout_s },
-        { type: "update", fields: request.fields() },
+        { type: "update", fields: { ...request.fields(), stop_keeps: undefined } },
       );
     }).finally(() => disk.release());
   } catch (error) {
-    await sandbox.record({ type: "cancel" }, { type: "update", fields: { note: info.note } });
+    await sandbox.record(
+      { type: "cancel" },
+      { type: "update", fields: { note: info.note, main: info.main } },
+    );
     throw error;
   }
 }

@@ -1,26 +1,28 @@
 /** Checks requests that start, change and delete this node's sandboxes, and lists sandboxes. */
 import {
   AppError,
+  type DurableSetting,
+  type NamedTemplate,
+  type SandboxService,
+  type SleepSetting,
+  type TemplateService,
   assertMayRun,
   assertMayWorkIn,
   assertNetwork,
   assertNoProblems,
   chooseDurability,
+  findSandbox,
   labelProblems,
+  projectField,
+  sandboxKeys,
   selectSandboxes,
+  withContainerFields,
   withEnvironment,
   withLimits,
-  withSize,
   withPorts,
+  withSize,
   withStartNetwork,
-  projectField,
-  findSandbox,
-  sandboxKeys,
-  type SandboxService,
-  type TemplateService,
-  type NamedTemplate,
-  type DurableSetting,
-  type SleepSetting,
+  withoutUndefined,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { SandboxGuests } from "./guests.ts";
@@ -32,7 +34,7 @@ import type { Sandboxes } from "./sandboxes.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
 
 export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
-  readonly guests: Pick<SandboxGuests, "access" | "restartMain">;
+  readonly guests: Pick<SandboxGuests, "access" | "restartMain" | "startPendingMain">;
   readonly nodeId: string;
   /** The id, name and tags of a template. */
   readonly templateNames: (templateId: string) => NamedTemplate;
@@ -92,7 +94,10 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
       const published = request.ports?.map(({ port }) => port) ?? [];
       const { disk_sync } = request;
-      const base = disk_sync === undefined ? chosen.request : { ...chosen.request, disk_sync };
+      const base = withContainerFields(
+        disk_sync === undefined ? chosen.request : { ...chosen.request, disk_sync },
+        request,
+      );
       const defaults = deps.defaults(chosen.template_id, context.caller?.project);
       const unlessBooted = deps.startsFromImage(chosen.template_id) ? "image" : undefined;
       const input: RunInput = {
@@ -119,7 +124,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       };
       const started = await sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
-      if (request.boot !== true || request.idle === true) return started;
+      if (request.boot !== true || request.idle === true || request.main) return started;
       await deps.guests.restartMain(started.sandbox_id).catch(async (error: unknown) => {
         // The caller does not learn the id, and so could not delete the sandbox.
         await sandboxes.remove(started.sandbox_id, context.actor);
@@ -140,17 +145,29 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     },
     async start(id, request) {
       refuseWhenDraining();
-      const started = await sandboxes.lifecycle.start(id, request);
-      if (request.idle !== true) await deps.guests.restartMain(started.sandbox_id);
-      return started;
+      const before = get(id);
+      const isBooted = before.status === "RUNNING" && before.main?.pending === true;
+      const started = isBooted ? before : await sandboxes.lifecycle.start(id, request);
+      const { sandbox_id } = started;
+      if (request.idle === true) return started;
+      if (started.main === undefined) await deps.guests.restartMain(sandbox_id);
+      else (await deps.guests.startPendingMain(sandbox_id)).output().leave();
+      return withoutUndefined({ ...started, main: sandboxes.list([sandbox_id])[0]?.main });
     },
     async stop(id, request) {
       const before = get(id);
+      if (request.keep === true && before.delete_when !== undefined && before.status === "RUNNING")
+        await sandboxes.update(before.sandbox_id, () => ({ fields: { stop_keeps: true } }));
       await sandboxes.whileStopping(before.sandbox_id, (info) => stopSandbox(deps, info, request));
       // With `delete_when`, it may be between the two lists.
       const after = [...sandboxes.list([before.sandbox_id]), ...sandboxes.ended()];
       const found = after.find(({ sandbox_id }) => sandbox_id === before.sandbox_id);
       return found ?? { ...before, status: "DELETED" };
+    },
+    async changeSettings(id, settings) {
+      const { sandbox_id, name, project } = get(id);
+      const keys = settings.name === name ? [] : sandboxKeys({ name: settings.name, project });
+      return sandboxRpc.claimSandbox(keys, () => sandboxes.changeSettings(sandbox_id, settings));
     },
     async fork(id, request) {
       refuseWhenDraining();

@@ -1,16 +1,18 @@
 /** The sandboxes of this host. Finds the sandbox of each request, and runs its operation. */
 import {
   AppError,
-  hasProcess,
-  isAsleep,
-  timestampNow,
-  withStopNote,
-  hasRestartPolicy,
-  isAppError,
   type DiskUser,
   type LogPart,
   type SandboxInfo,
   type SandboxRequest,
+  type SandboxSettings,
+  assertCapability,
+  hasProcess,
+  hasRestartPolicy,
+  isAppError,
+  isAsleep,
+  timestampNow,
+  withStopNote,
 } from "../../../domain/index.ts";
 import { checkpointHolding, sandboxHolding, type OwnedHolding } from "../quotas/holdings.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
@@ -62,6 +64,18 @@ export class Sandboxes {
   readonly snapshot = this.#awake("snapshot", snapshotSandbox);
   readonly rollback = this.#awake("rollback", rollBackSandbox);
   readonly setNetwork = this.#awake("update", changeNetwork);
+  readonly changeSettings = this.#locked(
+    "update",
+    ({ driver }, sandbox, settings: SandboxSettings) => {
+      if (hasRestartPolicy(settings)) assertCapability(driver, "restartPolicy");
+      // A new policy does not start a sandbox that is stopped.
+      const isHeld = settings.restart !== undefined && sandbox.info.status === "STOPPED";
+      return sandbox.commit({
+        type: "update",
+        fields: { ...settings, ...(isHeld && { stop_requested: true }) },
+      });
+    },
+  );
   readonly handOver: SandboxHandOver;
   readonly gate: RequestGate;
   readonly #context: SandboxContext;
@@ -210,13 +224,30 @@ export class Sandboxes {
   beginUse = (idOrName: string): (() => void) =>
     this.#registry.find(idOrName)?.idleTimer.beginUse() ?? (() => undefined);
 
-  /** Changes the stored request, which later commands and starts use. @throws catalog_degraded */
-  async changeSpec(id: string, change: (spec: SandboxRequest) => SandboxRequest): Promise<void> {
+  /**
+   * Changes fields, and the stored request that later commands and starts use. Does nothing for a
+   * sandbox that is gone.
+   * @throws AppError catalog_degraded
+   */
+  async update(
+    id: string,
+    change: (current: ReturnType<Sandboxes["read"]>) => {
+      readonly fields: Partial<SandboxInfo>;
+      readonly spec?: SandboxRequest;
+    },
+  ): Promise<void> {
     const sandbox = this.#registry.find(id);
     await sandbox?.lock("update", async () => {
       if (sandbox.info.status === "DELETED") return;
-      await sandbox.commit({ type: "update", fields: {} }, { spec: change(sandbox.requireSpec()) });
+      const { fields, spec } = change(this.read(id));
+      await sandbox.commit({ type: "update", fields }, { spec });
     });
+  }
+
+  /** Like `running`, in any state. */
+  read(id: string): { readonly info: SandboxInfo; readonly spec: SandboxRequest } {
+    const sandbox = this.#registry.require(id);
+    return { info: sandbox.info, spec: sandbox.requireSpec() };
   }
 
   /** Newest first. @param ids only those of them that exist */

@@ -2,6 +2,15 @@
 import { join } from "node:path";
 import {
   AppError,
+  type DriverSandbox,
+  type DriverSnapshot,
+  type ForkSandboxRequest,
+  type ForkedSandbox,
+  type RunSandboxRequest,
+  type SandboxInfo,
+  type SandboxRequest,
+  type Sizing,
+  type SleepSetting,
   assertCapability,
   assertNoDurableSharing,
   assertNoProblems,
@@ -11,8 +20,10 @@ import {
   choosesSize,
   chosenMemoryBytes,
   errorText,
+  hasRestartPolicy,
   inSpan,
   isAppError,
+  needsContainers,
   newSandboxId,
   pickFields,
   sandboxLabelProblems,
@@ -24,16 +35,6 @@ import {
   toMaxSize,
   traceIdField,
   withoutFields,
-  hasRestartPolicy,
-  type DriverSandbox,
-  type DriverSnapshot,
-  type ForkedSandbox,
-  type ForkSandboxRequest,
-  type RunSandboxRequest,
-  type SandboxInfo,
-  type SandboxRequest,
-  type Sizing,
-  type SleepSetting,
 } from "../../../domain/index.ts";
 import { snapshotBytes } from "../disk/space.ts";
 import { assertNoVolumes, beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
@@ -104,6 +105,8 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     cpu_count: cpus,
     memory_mib: memoryMib,
     limits: effective.limits,
+    main: request.main && { pending: true },
+    has_config: needsContainers(request) || effective.guest !== undefined || undefined,
     ...networkFacts(effective, context),
     ...(context.driver.capabilities.sleep ? sleepField(request, input.defaultSleep) : {}),
     ...input.durability,
@@ -164,6 +167,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
   }
   if ((request.sleep_after_s ?? 0) > 0) assertCapability(driver, "sleep");
   if (from !== undefined) assertCapability(driver, "bootSnapshot");
+  if (needsContainers(request)) assertCapability(driver, "guestAccess");
   if (hasRestartPolicy(request)) assertCapability(driver, "restartPolicy");
   if (request.disk_sync !== undefined) assertCapability(driver, "diskSync");
   const began = clock.monotonic();
@@ -189,6 +193,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         sizing,
         from,
         isIdle: request.idle,
+        newOptions: request.guest,
       };
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
       const restore = () => driver.restore(wanted, { signal });

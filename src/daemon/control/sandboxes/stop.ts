@@ -10,6 +10,7 @@ import {
   type StopSandboxRequest,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { awaitSandbox } from "./await-sandbox.ts";
 import type { SandboxGuests } from "./guests.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
@@ -19,26 +20,19 @@ const DEFAULT_GRACE_S = 10;
 const POWER_OFF_MS = 60_000;
 
 export interface StopDeps extends NodeDeps<"clock"> {
-  readonly sandboxes: Pick<Sandboxes, "list" | "running">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "read">;
   readonly guests: Pick<SandboxGuests, "access">;
   readonly hub: Pick<EventService, "subscribe">;
 }
 
 /** Resolves with false if the sandbox still runs after the time. */
-function awaitEnd({ sandboxes, hub, clock }: StopDeps, id: string, ms: number): Promise<boolean> {
+async function awaitEnd(
+  { sandboxes, hub, clock }: StopDeps,
+  id: string,
+  ms: number,
+): Promise<boolean> {
   const hasEnded = () => (sandboxes.list([id])[0]?.status ?? "STOPPED") === "STOPPED";
-  if (hasEnded()) return Promise.resolve(true);
-  return new Promise((resolve) => {
-    const finish = (): void => {
-      timer.cancel();
-      unsubscribe();
-      resolve(hasEnded());
-    };
-    const timer = clock.after(ms, finish);
-    const unsubscribe = hub.subscribe(({ subject }) => {
-      if (subject === id && hasEnded()) finish();
-    });
-  });
+  return awaitSandbox({ hub, clock }, id, hasEnded, { ms });
 }
 
 /** The main process of a sandbox that idles ignores SIGTERM, so waiting for it is of no use. */
@@ -51,15 +45,18 @@ function idles(spec: SandboxRequest): boolean {
 /** @throws AppError as `SandboxService.stop` */
 export async function stopSandbox(
   deps: StopDeps,
-  { sandbox_id: id, status }: SandboxInfo,
-  { grace_s = DEFAULT_GRACE_S }: StopSandboxRequest,
+  { sandbox_id: id, status, main }: SandboxInfo,
+  request: StopSandboxRequest,
 ): Promise<void> {
   if (status === "STOPPED") return;
+  const { spec } = deps.sandboxes.read(id);
+  const { stop_grace_s = DEFAULT_GRACE_S, stop_signal = SIGTERM } = spec.main_command ?? {};
+  const { grace_s = stop_grace_s, signal = stop_signal } = request;
   let guest;
   try {
     guest = await deps.guests.access(id);
-    if (grace_s > 0 && !idles(deps.sandboxes.running(id).spec)) {
-      guest.signalMain(SIGTERM);
+    if (grace_s > 0 && main?.pending !== true && !idles(spec)) {
+      guest.signalMain(signal);
       if (await awaitEnd(deps, id, grace_s * 1_000)) return;
       guest = await deps.guests.access(id);
     }

@@ -67,6 +67,7 @@ export class Candidates {
       isDrained: fact.drained || members.isDrained(nodeId),
       labels: fact.labels ?? NO_LABELS,
       capabilities,
+      lacksContainers: !hasFeature(fact, "containers"),
       lacksIdleTimeouts: !hasFeature(fact, "idle_timeouts"),
       replica: isCold || startsFromImage ? "ready" : verdict,
       isCold,

@@ -4,27 +4,29 @@
  */
 import {
   AppError,
-  assertBuild,
-  assertClusterCapability,
-  findBuildBase,
-  toImageRequest,
-  isActiveJob,
-  newJobId,
-  newTemplateId,
-  normalizeFromImage,
-  requiredCapability,
-  packLongTexts,
-  parseReservedBuild,
-  storedBuild,
-  timestampNow,
-  projectField,
-  maySee,
-  type ReservedBuild,
   type BuildTemplateRequest,
   type CallContext,
   type JobRecord,
   type RegistryCredentials,
+  type ReservedBuild,
   type TemplateService,
+  assertAllUpgraded,
+  assertBuild,
+  assertClusterCapability,
+  findBuildBase,
+  imageExtrasSchema,
+  isActiveJob,
+  maySee,
+  newJobId,
+  newTemplateId,
+  normalizeFromImage,
+  packLongTexts,
+  parseReservedBuild,
+  projectField,
+  requiredCapability,
+  storedBuild,
+  timestampNow,
+  toImageRequest,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
@@ -32,6 +34,7 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes } from "../records/nodes.ts";
 import { describeSource } from "../builds/step-builds.ts";
+import { toBuiltImage } from "./image-templates.ts";
 
 export interface BuildRequestDeps extends NodeDeps<"clock" | "random" | "records" | "nodes"> {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
@@ -144,7 +147,16 @@ export async function submitBuild(
   }
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
-  const image = normalizeFromImage(toImageRequest(request, describeSource(build)));
+  const { as_image, image_changes = {} } = request;
+  if (
+    as_image !== undefined ||
+    Object.keys(image_changes).some((key) => key in imageExtrasSchema.shape)
+  )
+    assertAllUpgraded(deps.nodes.all(), "builds of images");
+  const wanted = toImageRequest(request, describeSource(build));
+  const image = normalizeFromImage(
+    as_image === true ? toBuiltImage(wanted, deps.nodes.all()) : wanted,
+  );
   targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
   const { project } = job ?? context.caller ?? {};
   await deps.templateQuota.assertFits(

@@ -2,6 +2,15 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
+  type CallContext,
+  type CreateFromImageRequest,
+  type GuestSize,
+  IMAGE_LABELS,
+  type ImageConfig,
+  type ImageTemplate,
+  type ImageTemplateRequest,
+  type TemplateInfo,
+  type TemplateService,
   isActiveJob,
   isAppError,
   nodeCapabilities,
@@ -9,21 +18,12 @@ import {
   tcpPorts,
   toGuestSize,
   toGuestSpec,
-  type GuestSize,
-  type CallContext,
-  type ImageConfig,
-  type ImageTemplate,
-  type ImageTemplateRequest,
-  type TemplateInfo,
-  type TemplateService,
 } from "../../../domain/index.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
+import { findNamedImage } from "./image-names.ts";
 
-/** Its value is a hash of the image's reference and the template's settings. */
-const KEY_LABEL = "templatecenter.run";
-const DIGEST_LABEL = "templatecenter.run.digest";
 const WRITABLE_SIZE = "10Gi";
 const EXPIRE_AFTER_S = 7 * 86_400;
 
@@ -36,7 +36,10 @@ export interface ImageTemplateDeps {
   readonly normalizeReference: (reference: string) => string;
 }
 
-type Templates = Pick<TemplateService, "list" | "resolve" | "inspectImage" | "createFromImage">;
+type Templates = Pick<
+  TemplateService,
+  "list" | "get" | "resolve" | "inspectImage" | "createFromImage"
+>;
 
 const describeImage = (
   image: Pick<ImageConfig, "entrypoint" | "cmd"> & {
@@ -60,7 +63,7 @@ function isStale(templates: Templates, { template_id }: TemplateInfo): boolean {
 /** Lists the project's usable templates with the key, newest first. Commits inherit labels. */
 const listUsable = (templates: Templates, key: string, project: string | undefined) =>
   templates
-    .list({ label: `${KEY_LABEL}=${key}`, kind: "template", ...(project && { project }) })
+    .list({ label: `${IMAGE_LABELS.key}=${key}`, kind: "template", ...(project && { project }) })
     .items.filter((one) => one.project === project && one.origin_sandbox_id === "")
     .filter((one) => !["FAILED", "DELETING"].includes(one.status) && !isStale(templates, one));
 
@@ -101,6 +104,17 @@ function toStorageOptions(nodes: ReturnType<Nodes["all"]>) {
   return { expire_after_s: EXPIRE_AFTER_S, ...(isOnDemand ? { on_demand: true } : {}) };
 }
 
+/** Makes the template of a build like that of a converted image. */
+export const toBuiltImage = (
+  request: CreateFromImageRequest,
+  nodes: ReturnType<Nodes["all"]>,
+): CreateFromImageRequest => ({
+  ...request,
+  labels: { ...request.labels, [IMAGE_LABELS.digest]: "" },
+  container_overrides: { ...request.container_overrides, command: [], args: [] },
+  ...toStorageOptions(nodes),
+});
+
 /** @throws AppError as `TemplateService.ensureForImage` */
 export async function ensureImageTemplate(
   deps: ImageTemplateDeps,
@@ -133,7 +147,8 @@ export async function ensureImageTemplate(
   // A local image is usually one that its user is working on.
   const isChecked = splitLocalImage(reference) !== undefined && context.caller?.role !== "use";
   const { pull = isChecked ? "always" : "missing" } = request;
-  for (const known of pull === "always" ? [] : find()) {
+  const named = findNamedImage(records, context.caller?.project, reference);
+  for (const known of pull === "always" ? [] : named ? [templates.get(named)] : find()) {
     const config = records.get("artifact", known.artifact_id)?.image_config;
     if (config !== undefined) return { ...describe(known), ...describeImage(config) };
   }
@@ -148,13 +163,13 @@ export async function ensureImageTemplate(
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
   const found = await templates.inspectImage({ image, ...login }, context, signal);
-  const same = find().find(({ labels }) => labels[DIGEST_LABEL] === found.digest);
+  const same = find().find(({ labels }) => labels[IMAGE_LABELS.digest] === found.digest);
   if (same !== undefined) return { ...describe(same), ...describeImage(found) };
   const { template_id, job_id } = await templates.createFromImage(
     {
       request_id: `run-${key}`,
       source_image_ref: reference,
-      labels: { [KEY_LABEL]: key, [DIGEST_LABEL]: found.digest },
+      labels: { [IMAGE_LABELS.key]: key, [IMAGE_LABELS.digest]: found.digest },
       ...login,
       ...withDefaultSize(settings, defaultSize),
       ...toStorageOptions(nodes),

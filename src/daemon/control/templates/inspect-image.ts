@@ -36,7 +36,7 @@ export async function inspectImage(
       ...(password === undefined ? {} : { credentials: { username, password } }),
     });
     await found.close();
-    const { config, buildSettings } = found;
+    const { config } = found;
     return {
       reference: found.reference,
       digest: found.indexDigest ?? found.digest,
@@ -46,8 +46,8 @@ export async function inspectImage(
       entrypoint: [...config.entrypoint],
       cmd: [...config.cmd],
       exposed_ports: [...config.exposed_ports],
-      shell: [...(buildSettings?.shell ?? [])],
-      on_build: [...(buildSettings?.onBuild ?? [])],
+      shell: [...(config.shell ?? [])],
+      on_build: [...(config.on_build ?? [])],
     };
   } finally {
     await dropScratch(id);

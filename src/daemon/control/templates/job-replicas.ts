@@ -4,23 +4,6 @@
  */
 import {
   AppError,
-  applyRedo,
-  attemptAt,
-  dropUnused,
-  generateCreateRequest,
-  isLegacyRequest,
-  imageInfo,
-  isCounted,
-  nextRedoGeneration,
-  statusFromReplicas,
-  wantedGeneration,
-  withAgentVersion,
-  projectField,
-  qualifiedName,
-  sharingField,
-  storageOptions,
-  sleepField,
-  durableFields,
   type ArtifactRecord,
   type Catalog,
   type CreateFromImageRequest,
@@ -29,12 +12,30 @@ import {
   type RedoMode,
   type ReplicaStatus,
   type TemplateRecord,
+  applyRedo,
+  attemptAt,
+  dropUnused,
+  durableFields,
+  generateCreateRequest,
+  imageInfo,
+  isCounted,
+  isImage,
+  isLegacyRequest,
+  nextRedoGeneration,
+  projectField,
+  qualifiedName,
+  sharingField,
+  sleepField,
+  statusFromReplicas,
+  storageOptions,
+  wantedGeneration,
+  withAgentVersion,
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { firstRequestedAt, listTemplateJobs } from "../jobs/find-jobs.ts";
 import { finishJob } from "../jobs/job-record.ts";
-import { firstNodes, type Nodes } from "../records/nodes.ts";
+import { type Nodes, firstNodes, targetNodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 import { targetsOfRedo } from "./redo.ts";
 import type { ProgressReporter } from "./progress.ts";
@@ -88,7 +89,19 @@ export async function defineTemplate(
   const before = records.get("template", job.template_id);
   // The step is repeated when the builder is lost, which may be one of the named nodes.
   const isPlaced = before?.job_id === jobId && scope.length > 0;
-  const nodes = isPlaced ? before.desired_nodes : firstNodes(steps.nodes.all(), request, artifact);
+  const all = steps.nodes.all();
+  const { built_on: builder = "" } = artifact;
+  // A user waits for an image, so its further holders are added when it is in service.
+  const staysHere =
+    fresh &&
+    request.on_demand === true &&
+    isImage(request) &&
+    targetNodes(all, scope).includes(builder);
+  const nodes = isPlaced
+    ? before.desired_nodes
+    : staysHere
+      ? [builder]
+      : firstNodes(all, request, artifact);
   const at = steps.now();
   const wasDefined = job.phases.some(({ phase }) => phase === "DISTRIBUTING");
   await records.update("template", job.template_id, (current) => {

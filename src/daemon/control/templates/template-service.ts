@@ -1,15 +1,16 @@
 /** Checks requests about templates against the state, and writes their jobs. */
 import {
-  newJobId,
-  newTemplateId,
-  normalizeFromImage,
-  projectField,
+  type CallContext,
   type CreateFromImageRequest,
   type ImageInspection,
   type InspectImageRequest,
   type JobRecord,
   type JobService,
   type TemplateService,
+  newJobId,
+  newTemplateId,
+  normalizeFromImage,
+  projectField,
 } from "../../../domain/index.ts";
 import type { Collection } from "../artifacts/collection.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
@@ -20,6 +21,7 @@ import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
+import { ImageNames } from "./image-names.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
 import { previewRedo, submitRedo } from "./redo.ts";
@@ -65,6 +67,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       },
     );
 
+  const images = (context: CallContext) => new ImageNames(deps, service, context);
   const service: TemplateService = {
     ...templates,
     ...createTemplateEdits(deps),
@@ -120,6 +123,10 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     },
     ensureForImage: (request, context, signal) =>
       ensureImageTemplate(deps, service, request, { context, signal }),
+    listImages: (context) => images(context).list(),
+    getImage: (name, context) => images(context).get(name),
+    nameImage: (name, target, context) => images(context).name(name, target),
+    removeImage: (name, { force = false }, context) => images(context).remove(name, force),
     async reserveBuild(context, about) {
       refuseWhenDraining();
       return jobs.get(await reserveBuild(deps, context, about));

@@ -1,12 +1,18 @@
 /** What a node stores about a volume beside its image, and the names of a volume's images. */
 import { z } from "zod";
-import { MAX_VOLUME_SNAPSHOTS, volumeKey, volumeNameSchema } from "../../../domain/index.ts";
+import {
+  MAX_VOLUME_SNAPSHOTS,
+  plainNameSchema,
+  stringMapSchema,
+  volumeKey,
+  volumeNameSchema,
+} from "../../../domain/index.ts";
 
 const text = z.string().max(1_024);
 const count = z.number().int().nonnegative();
 
 const snapshotSchema = z.object({
-  name: volumeNameSchema,
+  name: plainNameSchema,
   size_bytes: count,
   used_bytes: count,
   created_at: text,
@@ -18,6 +24,7 @@ export const recordSchema = z.object({
   size_bytes: count,
   created_at: text,
   created_by: text.optional(),
+  labels: stringMapSchema.optional(),
   move_count: count.optional(),
   /** Nodes that should hold it, with this one. Absent if 1. */
   copies: count.min(2).optional(),
@@ -27,7 +34,7 @@ export const recordSchema = z.object({
 
 export const storedVolumeSchema = recordSchema.extend({
   name: volumeNameSchema,
-  project: volumeNameSchema.optional(),
+  project: plainNameSchema.optional(),
 });
 export type StoredVolume = z.infer<typeof storedVolumeSchema>;
 

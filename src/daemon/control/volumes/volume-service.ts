@@ -4,28 +4,31 @@
  */
 import {
   AppError,
-  chooseVolumeBytes,
-  ambiguousError,
-  assertCapability,
-  errorText,
-  findVolumeSnapshot,
-  formatBytes,
-  ownReference,
-  parseReference,
-  qualifiedName,
-  toUnreachableVolume,
-  volumeKey,
-  withoutMoved,
   type RuntimeDriver,
   type SandboxInfo,
   type VolumeInfo,
   type VolumeList,
   type VolumeMount,
   type VolumeService,
+  ambiguousError,
+  assertAllUpgraded,
+  assertCapability,
+  chooseVolumeBytes,
+  errorText,
+  findVolumeSnapshot,
+  formatBytes,
+  ownReference,
+  parseReference,
+  plainNameSchema,
+  qualifiedName,
+  toUnreachableVolume,
+  volumeKey,
+  withoutMoved,
 } from "../../../domain/index.ts";
 import { withSpace } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
+import type { Nodes } from "../records/nodes.ts";
 import { createVolumeChanges, type VolumeChangesDeps } from "./volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
@@ -33,6 +36,7 @@ import { assertUnused, volumeUsers } from "./volume-use.ts";
 export interface VolumeServiceDeps extends VolumeChangesDeps {
   readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes">;
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
+  readonly nodes: Pick<Nodes, "all">;
   /** Other members. */
   readonly others: () => readonly string[];
   /**
@@ -159,7 +163,12 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async create({ name, from, copies, ...request }, { actor, caller }) {
+    async create({ name, from, copies, labels, ...request }, { actor, caller }) {
+      if (!plainNameSchema.safeParse(name).success)
+        assertAllUpgraded(
+          deps.nodes.all(),
+          "names of volumes with other characters than a-z, 0-9 and -",
+        );
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
       const source = from === undefined ? undefined : findSource(caller?.project, from);
@@ -171,7 +180,8 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const what = `a volume from ${from} needs at least ${formatBytes(source.size_bytes)}`;
         throw new AppError("invalid_request", what);
       }
-      const make = () => volumes.create(key, size_bytes, actor, { from: source?.image, copies });
+      const make = () =>
+        volumes.create(key, size_bytes, actor, { from: source?.image, copies, labels });
       const hooks = volumes.copies.of({ copies });
       hooks?.assertPossible();
       if (volumes.copies.listLost(key).length > 0) {

@@ -2,23 +2,25 @@
  * The volumes on this node's disk. Each is an image, and a record beside it with what the image
  * does not say. A volume exists as long as its image: without a record it is still there. Names
  * are qualified by their project, whose files are `PROJECT.NAME.ext4`. A snapshot is another image,
- * with the same layers, and exists when the volume's record lists it.
+ * with the same layers, and exists when the volume's record lists it. A dot of a name is a
+ * plus sign in its files' names.
  */
 import { basename, join } from "node:path";
 import {
   AppError,
   CONTENT_FOLDER,
-  LAYERS_SUFFIX,
-  allEnded,
-  groupImageFiles,
-  timestampNow,
-  splitName,
-  volumeKey,
-  errorText,
+  type CreateVolumeRequest,
   type Folders,
+  LAYERS_SUFFIX,
   type LeasedFile,
   type SandboxFile,
   type VolumeImages,
+  allEnded,
+  errorText,
+  groupImageFiles,
+  splitName,
+  timestampNow,
+  volumeKey,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
@@ -44,7 +46,8 @@ const IMAGE = ".ext4";
 const RECORD = ".json";
 const MOVED = "moved";
 
-const toName = (file: string): string => file.slice(0, -IMAGE.length).replace(".", "/");
+const toName = (file: string): string =>
+  file.slice(0, -IMAGE.length).replace(".", "/").replaceAll("+", ".");
 
 /** Names each image once, whether it has a folder of layers, a raw file, or both. */
 const toImageFiles = (names: readonly string[]): string[] => [
@@ -202,10 +205,7 @@ export class Volumes {
     name: string,
     sizeBytes: number,
     by: string,
-    {
-      from,
-      copies = 1,
-    }: { readonly from?: string | undefined; readonly copies?: number | undefined } = {},
+    { from, copies = 1, labels }: Pick<CreateVolumeRequest, "from" | "copies" | "labels"> = {},
   ): Promise<StoredVolume> {
     const { clock } = this.#deps;
     const images = this.images;
@@ -215,7 +215,12 @@ export class Volumes {
     this.#making.add(name);
     try {
       const created_at = timestampNow(clock);
-      const record = { size_bytes: sizeBytes, created_at, created_by: by };
+      const record = {
+        size_bytes: sizeBytes,
+        created_at,
+        created_by: by,
+        ...(labels && { labels }),
+      };
       const made = withCopies({ ...splitName(name), ...record }, copies);
       await this.#removeSnapshots(name);
       await this.#writeRecord(made);
@@ -420,7 +425,7 @@ export class Volumes {
 
   #file(name: string, end: string): string {
     const dir = this.#deps.dirs[name.includes(":") ? "volume-snapshots" : "volumes"];
-    return join(dir, `${name.replace("/", ".")}${end}`);
+    return join(dir, `${name.replaceAll(".", "+").replace("/", ".")}${end}`);
   }
 }
 

@@ -1,6 +1,6 @@
 /** CubeAPI allows more names for volumes than the cluster does. */
 import { createHash } from "node:crypto";
-import { volumeNameSchema } from "../../../domain/index.ts";
+import { plainNameSchema } from "../../../domain/index.ts";
 
 export const CUBE_VOLUME_NAME = /^[\w-]{1,128}$/;
 
@@ -13,7 +13,7 @@ const HASH_LENGTH = 16;
  * Any other text is returned as it is.
  */
 export function toVolumeName(name: string): string {
-  if (volumeNameSchema.safeParse(name).success || !CUBE_VOLUME_NAME.test(name)) return name;
+  if (plainNameSchema.safeParse(name).success || !CUBE_VOLUME_NAME.test(name)) return name;
   const prefix = name.toLowerCase().replaceAll("_", "-").slice(0, PREFIX_LENGTH);
   const hash = createHash("sha256").update(name).digest("hex").slice(0, HASH_LENGTH);
   return `${prefix}-${hash}`.replace(/^-+/, "");

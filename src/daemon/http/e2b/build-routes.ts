@@ -10,12 +10,12 @@ import {
   type JobLogLine,
   type Services,
 } from "../../../domain/index.ts";
+import { projectUploadName } from "../../control/builds/uploads.ts";
 import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { receiveUpload, requireUploads } from "../v1/uploads.ts";
-import { projectUploadName } from "../scope/project-uploads.ts";
 import { readE2bBody } from "./body.ts";
 import {
   toBuildRequest,

@@ -13,7 +13,6 @@ import {
 import { BuildLogs } from "./build-logs.ts";
 import { buildRoutes } from "./build-routes.ts";
 import { cubeCompatRoutes, cubeRoutes } from "./cube-routes.ts";
-import { LogLines } from "./log-lines.ts";
 import { MetricsHistory } from "./metrics-history.ts";
 import { e2bErrorResponse } from "./error-response.ts";
 import { isE2bClient, register, type E2bDeps, type E2bRoute } from "./route.ts";
@@ -88,17 +87,15 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): E2bDeps | undef
     listSandboxes: () => services.sandboxes.listLocal(),
     closing: streams.closing,
   });
-  const logLines = new LogLines({ guests, clock });
   services.sandboxes.onMonitoredStart((sandbox) => {
     metricsHistory.follow(sandbox.sandbox_id);
-    void logLines.follow(sandbox).catch(() => undefined);
   });
   const builds = { buildLogs: new BuildLogs(), permits: new UploadPermits(clock, deps.random) };
   const sandboxApi = createSandboxApi({
     ...deps,
     fetch: (request, env) => app.fetch(request, env),
   });
-  const own = { ...deps, guests, sandboxApi, metricsHistory, logLines, ...builds };
+  const own = { ...deps, guests, sandboxApi, metricsHistory, ...builds };
   for (const route of E2B_ROUTES) register(app, route, own, E2B_BASE);
   return own;
 }

@@ -7,7 +7,6 @@ import { param } from "../kit/route.ts";
 import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
 import type { SandboxApi } from "../page/sandbox-api.ts";
 import type { BuildLogs } from "./build-logs.ts";
-import type { LogLines } from "./log-lines.ts";
 import type { MetricsHistory } from "./metrics-history.ts";
 import { lookUpTemplate } from "./templates.ts";
 import type { UploadPermits } from "./upload-permits.ts";
@@ -15,7 +14,6 @@ import type { UploadPermits } from "./upload-permits.ts";
 export interface E2bDeps extends RouteDeps {
   readonly guests: SandboxGuests;
   readonly metricsHistory: MetricsHistory;
-  readonly logLines: LogLines;
   readonly buildLogs: BuildLogs;
   readonly permits: UploadPermits;
   readonly sandboxApi: SandboxApi;

@@ -138,7 +138,6 @@ export async function resumeMonitored(
   const { sandbox_id } = sandboxFor(deps, c);
   const done = await deps.services.sandboxes.resume(sandbox_id, request, callContext(c));
   deps.metricsHistory.follow(sandbox_id);
-  void deps.logLines.follow(done.sandbox).catch(() => undefined);
   return done;
 }
 

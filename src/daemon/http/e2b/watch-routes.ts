@@ -2,7 +2,7 @@
 import PQueue from "p-queue";
 import { sandboxStatsSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import type { LogLine } from "./log-lines.ts";
+import { type LogLine, toLogLines } from "./log-lines.ts";
 import { metricView } from "./metrics-history.ts";
 import { notOffered } from "./body.ts";
 import { readCount } from "./query.ts";
@@ -91,7 +91,8 @@ const logs: E2bRoute = {
       throw notOffered("direction", "must be forward or backward");
     }
     const search = c.req.query("search") ?? "";
-    const lines = await deps.logLines.lines(sandboxFor(deps, c));
+    const sandbox = sandboxFor(deps, c);
+    const lines = toLogLines(sandbox, await deps.guests.log(sandbox.sandbox_id, {}));
     const isBackward = direction === "backward";
     const fits = ({ at, text }: LogLine): boolean =>
       (cursor === undefined || (isBackward ? at <= cursor : at >= cursor)) && text.includes(search);

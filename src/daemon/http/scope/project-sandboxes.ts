@@ -35,6 +35,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     fork: async (id, ...rest) => sandboxes.fork(own(id), ...rest),
     resize: async (id, ...rest) => sandboxes.resize(own(id), ...rest),
     move: async (id, ...rest) => sandboxes.move(own(id), ...rest),
+    changeSettings: async (id, ...rest) => sandboxes.changeSettings(own(id), ...rest),
     setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
     setNetwork: async (id, ...rest) => sandboxes.setNetwork(own(id), ...rest),
   };

@@ -14,9 +14,9 @@ import {
   type TemplateService,
   type CopyStep,
 } from "../../../domain/index.ts";
+import { projectUploadName } from "../../control/builds/uploads.ts";
 import { invalidField } from "../kit/response.ts";
 import type { ProjectScope } from "./project-scope.ts";
-import { projectUploadName } from "./project-uploads.ts";
 
 /** Reports whether a template or snapshot that the project sees has the artifact. */
 const isArtifactVisible = ({ services, project }: ProjectScope, artifact_id: string): boolean =>
@@ -89,6 +89,10 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     },
     createFromImage: (request, context) => templates.createFromImage(request, context),
     ensureForImage: (...call) => templates.ensureForImage(...call),
+    listImages: (...call) => templates.listImages(...call),
+    getImage: (...call) => templates.getImage(...call),
+    nameImage: (...call) => templates.nameImage(...call),
+    removeImage: (...call) => templates.removeImage(...call).catch(scope.withoutOtherUsers),
     inspectImage: (...call) => templates.inspectImage(...call),
     reserveBuild: (context, about) => templates.reserveBuild(context, about),
     async build(request, context, reserved) {

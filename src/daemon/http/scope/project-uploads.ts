@@ -2,15 +2,10 @@
  * Gives each project its own uploads. Some clients choose an upload's name freely, so with shared
  * names one project could replace the files that another builds with.
  */
-import { qualifiedName } from "../../../domain/index.ts";
-import { sha256 } from "../kit/callers.ts";
+import { projectUploadName } from "../../control/builds/uploads.ts";
 import type { AppDeps } from "../kit/ports.ts";
 
 type Uploads = NonNullable<AppDeps["uploads"]>;
-
-/** Returns the name under which the upload is stored. */
-export const projectUploadName = (project: string | undefined, name: string): string =>
-  project === undefined ? name : sha256(qualifiedName(project, name)).toString("hex");
 
 export function projectUploads(uploads: Uploads, project: string): Uploads {
   const stored = (name: string): string => projectUploadName(project, name);

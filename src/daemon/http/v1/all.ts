@@ -1,5 +1,6 @@
 /** Lists every route of the API, in matching order. */
 import type { Route } from "../kit/route.ts";
+import { logRoutes } from "./sandbox-log.ts";
 import { accessRoutes } from "./tokens.ts";
 import { artifactRoutes } from "./artifacts.ts";
 import { auditRoutes } from "./audit.ts";
@@ -56,6 +57,7 @@ export const ROUTES: readonly Route[] = [
   ...processRoutes,
   ...mainCommandRoutes,
   ...tunnelRoutes,
+  ...logRoutes,
   ...volumeRoutes,
   ...moveRoutes,
   ...runtimeRefRoutes,

@@ -6,6 +6,9 @@ import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { assertMayAccessInside } from "../middleware/auth.ts";
 
 export const BYTES = "application/octet-stream";
+export const LINES = "application/x-ndjson";
+/** A stream of events that has none for this long gets a blank event, for proxies. */
+export const ALIVE_MS = 15_000;
 export const guestRoute = { inside: "guest", queue: "sandbox" } as const;
 
 export function requireGuests(deps: RouteDeps, c: AppContext) {

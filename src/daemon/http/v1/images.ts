@@ -1,8 +1,14 @@
-/** Routes that read images. */
-import { imageTemplateRequestSchema, imageTemplateSchema } from "../../../domain/index.ts";
+/** Routes that read, convert and name images. */
+import { z } from "zod";
+import {
+  imageInfoSchema,
+  imageTemplateRequestSchema,
+  imageTemplateSchema,
+  removedImageSchema,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { route, type Route } from "../kit/route.ts";
-import { ImageInspection, InspectImage, named } from "./schemas.ts";
+import { type Route, flag, route } from "../kit/route.ts";
+import { ImageInspection, InspectImage, listSchema, named } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const inspect = route(
@@ -45,4 +51,74 @@ const template = route(
     json(await services.templates.ensureForImage(body, callContext(c), c.req.raw.signal)),
 );
 
-export const imageRoutes: readonly Route[] = [inspect, template];
+const Image = named("Image", imageInfoSchema);
+const local = { target: "local", ownership: "none", tag: "templates" } as const;
+/** References have slashes, which proxies may decode in a path. */
+const name = z
+  .string()
+  .min(1)
+  .max(1_024)
+  .describe("a reference such as debian:13, or a template's id");
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/images",
+    role: "use",
+    ...local,
+    summary: "The caller's converted and built images, newest first, or only the image of one name",
+    query: z.strictObject({ name: name.optional() }),
+    responses: { 200: { description: "the images", schema: listSchema(Image) } },
+  },
+  ({ services: { templates } }, c, { query }) =>
+    json({
+      items:
+        query.name === undefined
+          ? templates.listImages(callContext(c))
+          : [templates.getImage(query.name, callContext(c))],
+    }),
+);
+
+const giveName = route(
+  {
+    method: "put",
+    path: "/v1/images",
+    role: "write",
+    ...local,
+    summary: "Give an image a further name, which another image may have had",
+    body: named(
+      "NameImageRequest",
+      z.strictObject({ name: name.describe("REPOSITORY[:TAG]"), image: name }),
+    ),
+    responses: { 200: { description: "the image", schema: Image } },
+  },
+  async ({ services }, c, { body }) => {
+    c.set("object", body.name);
+    return json(await services.templates.nameImage(body.name, body.image, callContext(c)));
+  },
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/images",
+    role: "write",
+    ...local,
+    summary: "Remove a name of an image, and with the last name its template",
+    query: z.strictObject({
+      name,
+      force: flag
+        .optional()
+        .describe("also all names of an id, and the names of an image that has sandboxes"),
+    }),
+    responses: {
+      200: { description: "what was removed", schema: named("RemovedImage", removedImageSchema) },
+    },
+  },
+  async ({ services }, c, { query }) => {
+    c.set("object", query.name);
+    return json(await services.templates.removeImage(query.name, query, callContext(c)));
+  },
+);
+
+export const imageRoutes: readonly Route[] = [inspect, template, list, giveName, remove];

@@ -1,9 +1,15 @@
-/** Routes that signal a sandbox's main command, and wait for its end. */
+/** Routes that describe and signal a sandbox's main command, and wait for its end. */
 import { z } from "@hono/zod-openapi";
-import { isAppError, signalSandboxSchema, type SandboxInfo } from "../../../domain/index.ts";
-import type { RouteDeps } from "../kit/ports.ts";
+import {
+  type SandboxInfo,
+  findMainEnd,
+  sandboxConfigSchema,
+  signalSandboxSchema,
+} from "../../../domain/index.ts";
+import { awaitSandbox } from "../../control/sandboxes/await-sandbox.ts";
 import { json } from "../kit/response.ts";
-import { count, param, route, type Route } from "../kit/route.ts";
+import { type Route, count, flag, param, route } from "../kit/route.ts";
+import { unlessMissing } from "../scope/project-scope.ts";
 import { guestRoute, requireGuests } from "./guest-routes.ts";
 import { Sandbox, named } from "./schemas.ts";
 
@@ -31,39 +37,23 @@ const signal = route(
   },
 );
 
-/** Reads the sandbox during its event, because a restart policy may start it again at once. */
-function awaitEnd(
-  { services, clock }: RouteDeps,
-  first: SandboxInfo,
-  { ms, signals }: { readonly ms: number; readonly signals: readonly AbortSignal[] },
-): Promise<SandboxInfo> {
-  const { sandbox_id: id } = first;
-  let latest = first;
-  return new Promise((resolve, reject) => {
-    const finish = (): void => {
-      timer.cancel();
-      unsubscribe();
-      for (const one of signals) one.removeEventListener("abort", finish);
-      resolve(latest);
-    };
-    const check = (): void => {
-      try {
-        latest = services.sandboxes.get(id, { all: true });
-        if (["STOPPED", "DELETED"].includes(latest.status)) finish();
-      } catch (error) {
-        // After a move, the caller's next request reaches the new node.
-        const hasMoved: boolean = isAppError(error, "sandbox_not_found");
-        if (!hasMoved && error instanceof Error) reject(error);
-        finish();
-      }
-    };
-    const timer = clock.after(ms, finish);
-    const unsubscribe = services.events.subscribe(({ subject }) => {
-      if (subject === id) check();
-    });
-    for (const one of signals) one.addEventListener("abort", finish);
-    check();
-  });
+const waitQuery = z.strictObject({
+  timeout_s: count(0, 600).optional().describe(`default: ${DEFAULT_WAIT_S}`),
+  deleted: flag.optional().describe("waits for its deletion"),
+  after: z
+    .string()
+    .max(64)
+    .optional()
+    .describe(
+      "waits until its main command has another end than the one of this time, or any for `none`",
+    ),
+});
+
+function isOver(sandbox: SandboxInfo, { deleted, after }: z.output<typeof waitQuery>): boolean {
+  if (sandbox.status === "DELETED" || deleted === true) return sandbox.status === "DELETED";
+  return after === undefined
+    ? sandbox.status === "STOPPED"
+    : (findMainEnd(sandbox)?.at ?? "none") !== after;
 }
 
 const wait = route(
@@ -73,20 +63,46 @@ const wait = route(
     ...ownSandbox,
     queue: "sandbox",
     summary: "Wait until a sandbox is STOPPED or DELETED",
-    query: z.strictObject({
-      timeout_s: count(0, 600).optional().describe(`default: ${DEFAULT_WAIT_S}`),
-    }),
+    query: waitQuery,
     responses: {
       200: { description: "the sandbox; with another status, repeat the request", schema: Sandbox },
     },
   },
-  async (deps, c, { query: { timeout_s = DEFAULT_WAIT_S } }) => {
-    const first = deps.services.sandboxes.get(param(c), { all: true });
+  async ({ services, streams, clock }, c, { query }) => {
+    let latest = services.sandboxes.get(param(c), { all: true });
+    const { sandbox_id: id } = latest;
+    const isReached = (): boolean => {
+      const found = unlessMissing("sandbox_not_found", () =>
+        services.sandboxes.get(id, { all: true }),
+      );
+      // After a move, the caller's next request reaches the new node.
+      return found === undefined || isOver((latest = found), query);
+    };
     // A move must not wait for this request.
     c.get("leaveGate")?.();
-    const signals = [c.req.raw.signal, deps.streams.closing];
-    return json(await awaitEnd(deps, first, { ms: timeout_s * 1_000, signals }));
+    const ms = (query.timeout_s ?? DEFAULT_WAIT_S) * 1_000;
+    await awaitSandbox({ hub: services.events, clock }, id, isReached, {
+      ms,
+      signals: [c.req.raw.signal, streams.closing],
+    });
+    return json(latest);
   },
 );
 
-export const mainCommandRoutes: readonly Route[] = [signal, wait];
+const config = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/config",
+    ...ownSandbox,
+    summary: "The variables, main command and options of a sandbox, and its last health checks",
+    responses: {
+      200: {
+        description: "as they are stored",
+        schema: named("SandboxConfig", sandboxConfigSchema),
+      },
+    },
+  },
+  (deps, c) => json(requireGuests(deps, c).readConfig(param(c))),
+);
+
+export const mainCommandRoutes: readonly Route[] = [signal, wait, config];

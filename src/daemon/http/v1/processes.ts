@@ -1,35 +1,41 @@
 /**
- * Routes into sandboxes: processes, files and the command's log. They show everything that is in a
+ * Routes into sandboxes: processes and files. They show everything that is in a
  * sandbox, so reading needs a token as well if tokens are configured.
  */
 import { z } from "@hono/zod-openapi";
 import {
   AppError,
+  type GuestFile,
+  type GuestProcess,
   LIMITS,
+  type OutputReader,
+  type ProcessEvent,
   changeProcessSchema,
   errorText,
   isAppError,
   processEventSchema,
+  processRowSchema,
   processSchema,
   sandboxFileSchema,
   startProcessSchema,
-  type GuestFile,
-  type GuestProcess,
-  type LogPart,
-  type OutputReader,
-  type ProcessEvent,
 } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
-import { BYTES, guestRoute, onResponseEnd, requireGuests, toResponseBody } from "./guest-routes.ts";
+import {
+  ALIVE_MS,
+  BYTES,
+  LINES,
+  guestRoute,
+  onResponseEnd,
+  requireGuests,
+  toResponseBody,
+} from "./guest-routes.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
-import { count, flag, param, route, type Route } from "../kit/route.ts";
+import { type Route, flag, param, route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { borrowBody } from "../kit/upload.ts";
 
 const tag = "sandboxes";
-const LINES = "application/x-ndjson";
 const TAR = "application/x-tar";
-const ALIVE_MS = 15_000;
 
 const Process = named("Process", processSchema);
 const File = named("SandboxFile", sandboxFileSchema);
@@ -300,6 +306,7 @@ const write = route(
       path,
       archive: flag.optional().describe("the body is a tar archive, and the path a folder"),
       create: flag.optional().describe("creates the folder for the archive"),
+      owners: flag.optional().describe("keeps the owners of the archive; root owns all by default"),
       user: z.string().max(256).optional().describe("owner of a new file; root by default"),
       mode: z
         .string()
@@ -316,98 +323,49 @@ const write = route(
     const guest = await requireGuests(deps, c).access(param(c));
     const { user = "", create = false } = query;
     const mode = query.mode === undefined ? undefined : Number.parseInt(query.mode, 8);
-    if (query.archive === true) await guest.unpack(query.path, borrowBody(c), { create });
+    if (query.archive === true)
+      await guest.unpack(query.path, borrowBody(c), { create, keepOwners: query.owners });
     else await guest.write(query.path, borrowBody(c), { user, mode });
     return new Response(null, { status: 204 });
   },
 );
 
-const log = route(
+const top = route(
   {
     method: "get",
-    path: "/v1/sandboxes/{id}/log",
+    path: "/v1/sandboxes/{id}/top",
     role: "use",
     target: "sandbox",
     ownership: "sandbox",
-    inside: "log",
-    queue: "sandbox",
-    summary: "What a sandbox's command has written, and messages of its kernel",
+    ...guestRoute,
+    summary: "All processes of a sandbox, whoever has started them",
     tag,
-    query: z.strictObject({
-      follow: flag.optional().describe("streams what comes later, too"),
-      tail: count(0, 1_000_000_000).optional().describe("begins with this many last lines"),
-    }),
-    responses: { 200: { description: "the last 1 to 2 MiB", contentType: "text/plain" } },
+    responses: {
+      200: {
+        description: "the processes",
+        schema: listSchema(named("ProcessRow", processRowSchema)),
+      },
+    },
   },
-  async (deps, c, { query }) => {
-    const guests = requireGuests(deps, c);
-    const headers = { ...API_HEADERS, "content-type": "text/plain; charset=utf-8" };
-    if (query.follow !== true) {
-      const { bytes } = await guests.log(param(c), {});
-      return new Response(Buffer.from(lastLines(bytes, query.tail)), { headers });
-    }
-    return new Response(await followLog(deps, guests, param(c), query.tail), { headers });
-  },
+  async (deps, c) =>
+    json({ items: await (await requireGuests(deps, c).access(param(c))).listAllProcesses() }),
 );
 
-const NEWLINE = 10;
-
-/** An unfinished last line counts as a line. */
-function lastLines(bytes: Uint8Array, wanted: number | undefined): Uint8Array {
-  if (wanted === undefined) return bytes;
-  let from = bytes.length;
-  for (let left = wanted; left > 0 && from > 0; left--) {
-    from = from < 2 ? 0 : bytes.lastIndexOf(NEWLINE, from - 2) + 1;
-  }
-  return bytes.subarray(from);
-}
-
-/** Chunks that may wait for a reader. A slower reader misses some. */
-const MAX_WAITING = 1_000;
-const CHECK_INTERVAL_MS = 1_000;
-
-/** Ends when the sandbox does, or when the reader disconnects. */
-async function followLog(
-  { clock, services, streams }: RouteDeps,
-  guests: NonNullable<RouteDeps["guests"]>,
-  sandboxId: string,
-  tail: number | undefined,
-): Promise<ReadableStream<Uint8Array>> {
-  const stop = new AbortController();
-  const signal = AbortSignal.any([stop.signal, streams.closing]);
-  const early: LogPart[] = [];
-  let onPart = (part: LogPart): void => void early.push(part);
-  const first = await guests.log(sandboxId, { onPart: (part) => onPart(part), signal });
-  const known = first.position + first.bytes.length;
-  let isOpen = true;
-  const isRunning = () =>
-    services.sandboxes
-      .listLocal()
-      .some((one) => one.sandbox_id === sandboxId && one.status === "RUNNING");
-  return new ReadableStream<Uint8Array>({
-    start(controller) {
-      onPart = ({ position, bytes }) => {
-        const hasCapacity = (controller.desiredSize ?? 0) > -MAX_WAITING;
-        if (position >= known && hasCapacity) controller.enqueue(bytes);
-      };
-      const shown = lastLines(first.bytes, tail);
-      if (shown.length > 0) controller.enqueue(shown);
-      for (const part of early) onPart(part);
-      signal.addEventListener("abort", () => isOpen && controller.close(), { once: true });
-      const check = (): void => {
-        if (signal.aborted) return;
-        if (isRunning()) clock.after(CHECK_INTERVAL_MS, check);
-        else stop.abort();
-      };
-      check();
-    },
-    cancel() {
-      isOpen = false;
-      stop.abort();
-    },
-  });
-}
+const startMain = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/main",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
+    summary: "Start the pending main command of a running sandbox, and stream its output",
+    tag,
+    responses: streamed,
+  },
+  async (deps, c) => lines(deps, await requireGuests(deps, c).startPendingMain(param(c))),
+);
 
 export const processRoutes: readonly Route[] = [
-  ...[start, list, attach, input, change, read, info, listFolder, write, remove, log],
+  ...[start, list, attach, input, change, read, info, listFolder, write, remove, top, startMain],
 ];

@@ -1,13 +1,14 @@
 import { z } from "@hono/zod-openapi";
 import {
   SANDBOX_STATUSES,
+  type SandboxFilter,
+  type SandboxInfo,
+  isAppError,
   mayWorkIn,
   networkConfigSchema,
   resizeSandboxSchema,
+  sandboxSettingsSchema,
   stopSandboxSchema,
-  isAppError,
-  type SandboxFilter,
-  type SandboxInfo,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { mayChange } from "../middleware/auth.ts";
@@ -223,7 +224,8 @@ const start = route(
     role: "use",
     target: "sandbox",
     ownership: "sandbox",
-    summary: "Boot a stopped sandbox from its disk",
+    summary:
+      "Boot a stopped sandbox from its disk, or start the pending main command of a running one",
     tag,
     body: StartSandbox,
     mayOmitBody: true,
@@ -283,6 +285,22 @@ const setTimeout = route(
   async ({ services }, c, { body }) => json(await services.sandboxes.setTimeout(param(c), body)),
 );
 
+const settings = route(
+  {
+    method: "put",
+    path: "/v1/sandboxes/{id}/settings",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "Rename a sandbox, or change its restart policy",
+    tag,
+    body: named("SandboxSettings", sandboxSettingsSchema),
+    responses: { 200: { description: "the sandbox", schema: Sandbox } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.changeSettings(param(c), body)),
+);
+
 const remove = route(
   {
     method: "delete",
@@ -319,4 +337,5 @@ const network = route(
 export const sandboxRoutes: readonly Route[] = [
   ...[run, list, info, stats, setTimeout, pause, resume, start, resize, fork, remove, network],
   stop,
+  settings,
 ];

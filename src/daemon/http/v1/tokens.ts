@@ -1,7 +1,9 @@
 /** Routes for access tokens, for people and programs that use the API over TCP. */
+import { z } from "zod";
+import { pickFields } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
-import { AccessTokens, CreateAccessToken, CreatedAccessToken } from "./schemas.ts";
+import { AccessTokens, CreateAccessToken, CreatedAccessToken, named } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "tokens";
@@ -76,4 +78,26 @@ const reset = route(
   },
 );
 
-export const accessRoutes: readonly Route[] = [list, create, revoke, reset];
+const self = route(
+  {
+    method: "get",
+    path: "/v1/caller",
+    role: "read",
+    target: "local",
+    ownership: "none",
+    summary: "The name, role and project of the caller",
+    tag,
+    responses: {
+      200: {
+        description: "the caller",
+        schema: named(
+          "Caller",
+          z.object({ actor: z.string(), role: z.string(), project: z.string().optional() }),
+        ),
+      },
+    },
+  },
+  (_deps, c) => json(pickFields(c.get("caller"), ["actor", "role", "project"])),
+);
+
+export const accessRoutes: readonly Route[] = [list, self, create, revoke, reset];

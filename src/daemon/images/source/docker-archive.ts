@@ -60,7 +60,7 @@ export async function readDockerArchive(
   if (named !== undefined && `sha256:${named}` !== digest) {
     throw wrongDigest(`sha256:${named}`, digest);
   }
-  const { config, buildSettings, diffIds } = parseConfig(configBytes, platform);
+  const { config, diffIds } = parseConfig(configBytes, platform);
   const paths = entry.Layers ?? [];
   const files = await Promise.all(paths.map(async (path) => await archive.find(path)));
   const descriptors: { mediaType: string; digest: string; size: number }[] = [];
@@ -76,7 +76,7 @@ export async function readDockerArchive(
     });
   }
   const layers = joinLayers(descriptors, diffIds);
-  return { digest, config, buildSettings, layers, files };
+  return { digest, config, layers, files };
 }
 
 /** Returns the stored layer, limited to its size. */

@@ -1,10 +1,5 @@
 /** Reads manifest and config of an image for a platform, beginning with its first document. */
-import type {
-  ImageBuildSettings,
-  ImageConfig,
-  LayerDescriptor,
-  Platform,
-} from "../../../domain/index.ts";
+import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
 import { computeDigest, verifyBytes } from "./digest.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { joinLayers, parseConfig, parseManifest, refused } from "./manifest.ts";
@@ -27,7 +22,6 @@ export interface ImageContent {
   /** Digests of the documents that led to the image: the first is what the reference names. */
   readonly documents?: readonly string[];
   readonly config: ImageConfig;
-  readonly buildSettings: ImageBuildSettings;
   readonly layers: readonly LayerDescriptor[];
 }
 
@@ -51,9 +45,9 @@ export async function readImage(
       checkSize(parsed.config);
       const configBytes = await documents.readConfig(parsed.config);
       verifyBytes(configBytes, { digest: parsed.config.digest, sizeBytes: parsed.config.size });
-      const { config, buildSettings, diffIds } = parseConfig(configBytes, platform);
+      const { config, diffIds } = parseConfig(configBytes, platform);
       const layers = joinLayers(parsed.layers, diffIds);
-      return { digest, documents: seen, config, buildSettings, layers };
+      return { digest, documents: seen, config, layers };
     }
     document = await readChild(choosePlatform(parsed.manifests, platform), documents);
   }

@@ -3,13 +3,15 @@
  * AppErrors `image_refused` with `meta.reason`.
  */
 import { z } from "zod";
-import { AppError } from "../../../domain/index.ts";
-import type {
-  ImageBuildSettings,
-  ImageConfig,
-  LayerDescriptor,
-  Platform,
+import {
+  AppError,
+  type ImageExtras,
+  dockerHealthCheckSchema,
+  fromDockerHealthCheck,
+  healthCheckSchema,
+  withoutUndefined,
 } from "../../../domain/index.ts";
+import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
 import { isDigest } from "./digest.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { isForPlatform, platformMissing, platformText } from "./platform.ts";
@@ -85,7 +87,10 @@ const configSchema = z.object({
       User: z.string().nullish(),
       ExposedPorts: z.record(z.string(), z.unknown()).nullish(),
       Labels: texts,
-      // Only builds on top of the image use these, so an invalid value must not refuse the image.
+      // An image runs without these, so an invalid value must not refuse the image.
+      Healthcheck: dockerHealthCheckSchema.nullish().catch(undefined),
+      StopSignal: z.string().max(32).nullish().catch(undefined),
+      Volumes: z.record(z.string(), z.unknown()).nullish().catch(undefined),
       Shell: command.catch(undefined),
       OnBuild: strings.catch(undefined),
     })
@@ -223,7 +228,7 @@ export function joinLayers(
 export function parseConfig(
   bytes: Uint8Array,
   platform: Platform,
-): { config: ImageConfig; buildSettings: ImageBuildSettings; diffIds: readonly string[] } {
+): { config: ImageConfig; diffIds: readonly string[] } {
   const value = parseDocument(configSchema, parseJson(bytes, "config"), "config");
   const architecture = value.architecture ?? "";
   const os = value.os ?? "";
@@ -241,7 +246,22 @@ export function parseConfig(
     user: run?.User ?? "",
     exposed_ports: Object.keys(run?.ExposedPorts ?? {}).sort(),
     labels: run?.Labels ?? {},
+    ...readExtras(run ?? {}),
   };
-  const buildSettings = { shell: run?.Shell ?? [], onBuild: run?.OnBuild ?? [] };
-  return { config, buildSettings, diffIds: value.rootfs.diff_ids ?? [] };
+  return { config, diffIds: value.rootfs.diff_ids ?? [] };
+}
+
+function readExtras(
+  run: Partial<NonNullable<z.output<typeof configSchema>["config"]>>,
+): ImageExtras {
+  const unlessEmpty = (list: string[] | null | undefined) => (list?.length ? list : undefined);
+  const shell = unlessEmpty(run.Shell);
+  return withoutUndefined({
+    health_check: healthCheckSchema.safeParse(fromDockerHealthCheck(run.Healthcheck, { shell }))
+      .data,
+    stop_signal: run.StopSignal || undefined,
+    volumes: unlessEmpty(Object.keys(run.Volumes ?? {}).sort()),
+    shell,
+    on_build: unlessEmpty(run.OnBuild),
+  });
 }

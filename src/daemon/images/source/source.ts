@@ -70,6 +70,8 @@ interface SourceInput {
   readonly random: Random;
   readonly log: Log;
   readonly options?: SourceOptions;
+  /** Returns the path of an archive that a reference names as `docker-archive:@SHA256`. */
+  readonly locateUpload?: (hash: string, project: string | undefined) => Promise<string>;
 }
 
 interface ResolveOptions {
@@ -95,6 +97,14 @@ export function createImageSource(input: SourceInput): ImageSource {
       options.signal?.throwIfAborted();
       try {
         if (reference.kind === "registry") return await resolveRemote(deps, reference, options);
+        if (input.locateUpload !== undefined && /^@[0-9a-f]{64}$/.test(reference.path)) {
+          const path = await input.locateUpload(reference.path.slice(1), options.reach?.name);
+          const image = await resolveLocal(
+            await allowedLocal(input, { ...reference, path }),
+            options,
+          );
+          return { ...image, reference: normalizedReference(reference) };
+        }
         if (options.reach !== undefined) await assertProjectPath(options.reach, reference);
         return await resolveLocal(await allowedLocal(input, reference), options);
       } catch (error) {
@@ -248,7 +258,6 @@ async function resolveRemote(
   return {
     digest: content.digest,
     config: content.config,
-    buildSettings: content.buildSettings,
     ...(named === content.digest ? {} : { indexDigest: named }),
     reference: normalizedReference(reference),
     layers,
@@ -310,7 +319,7 @@ async function layoutImage(
 
 function localImage(
   files: FileSet,
-  { digest, config, buildSettings, layers }: ImageContent,
+  { digest, config, layers }: ImageContent,
   reference: string,
   open: (index: number, signal?: AbortSignal) => AsyncIterable<Uint8Array>,
 ): ResolvedImage {
@@ -319,7 +328,6 @@ function localImage(
     digest,
     reference,
     config,
-    buildSettings,
     layers,
     openLayer: (index, options) => counting(open(index, options?.signal), options),
     close: async () => {

@@ -3,7 +3,6 @@ import { constants } from "node:os";
 import { posix } from "node:path";
 import {
   AppError,
-  isAppError,
   type GuestAccess,
   type GuestAccounts,
   type GuestCommand,
@@ -14,8 +13,11 @@ import {
   type GuestUse,
   type OutputReader,
   type ProcessEnd,
+  type ProcessRow,
   type TerminalSize,
+  isAppError,
 } from "../../../domain/index.ts";
+import { listGuestProcesses } from "./guest-processes.ts";
 import { acceptPort, connectPort } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
 import { REQUEST, type Part } from "./frames.ts";
@@ -202,11 +204,28 @@ export class AgentClient implements GuestAccess {
     return Promise.resolve([...this.#processes.values()]);
   }
 
+  listAllProcesses(): Promise<ProcessRow[]> {
+    return listGuestProcesses(this.#connection);
+  }
+
   async pack(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
     await this.stat(path);
     const clean = posix.normalize(path).replace(/(.)\/$/, "$1");
     const name = posix.basename(clean) || ".";
-    const argv = ["tar", "-c", "-f", "-", "-C", inFolder(posix.dirname(clean)), "--", name];
+    // Files of the kernel have no true size, and some never end.
+    const excluded =
+      clean === "/" ? ["proc", "sys", "dev"].map((one) => `--exclude=./${one}/*`) : [];
+    const argv = [
+      "tar",
+      "-c",
+      "-f",
+      "-",
+      ...excluded,
+      "-C",
+      inFolder(posix.dirname(clean)),
+      "--",
+      name,
+    ];
     const stream = await this.#tool(argv);
     return outputOf(stream, path);
   }

@@ -4,7 +4,14 @@
  */
 import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { AppError, type Clock, type GuestTraffic, type Random } from "../../../domain/index.ts";
+import {
+  AppError,
+  type Clock,
+  type GuestTraffic,
+  LOG_SOURCES,
+  type LogOrigin,
+  type Random,
+} from "../../../domain/index.ts";
 import { freeBuffer } from "../../host/free-buffer.ts";
 import {
   REQUEST,
@@ -45,7 +52,7 @@ export interface AgentConnectionDeps {
    * Takes a part of the command's log, which begins at this position. The guest sends more when it
    * has resolved.
    */
-  readonly onLog: (position: number, bytes: Buffer) => Promise<void> | void;
+  readonly onLog: (position: number, bytes: Buffer, origin: LogOrigin) => Promise<void> | void;
 }
 
 /** A process that was running when this connection was made. */
@@ -94,6 +101,8 @@ export class AgentConnection implements Sender {
   #handshakeResponses: number | undefined;
   /** Resolves with the running processes when the agent has responded. Rejects when it is gone. */
   readonly ready: Promise<readonly Found[]>;
+  /** Version of the agent's protocol. Known when the connection is ready. */
+  protocol = 0;
   /** Resolves when the connection is closed by either side. */
   readonly closed: Promise<void>;
   #onClosed!: () => void;
@@ -455,7 +464,8 @@ export class AgentConnection implements Sender {
 
   #handle(frame: Frame): void {
     const { type, stream: id, payload } = frame;
-    if (type === RESPONSE.process) this.#find(frame);
+    if (type === RESPONSE.welcome) this.protocol = numberAt(payload, 8);
+    else if (type === RESPONSE.process) this.#find(frame);
     else if (type === RESPONSE.listed) {
       this.#advanceHandshake();
       this.#isReady = true;
@@ -464,7 +474,12 @@ export class AgentConnection implements Sender {
       this.#advanceHandshake();
       this.#onRenewed();
     } else if (type === RESPONSE.log && payload.length > 8) {
-      this.#log(Number(payload.readBigUInt64LE(0)), Buffer.from(payload.subarray(8)));
+      // In place of a stream's number, the frame has the source and the age of its bytes.
+      const origin = {
+        source: LOG_SOURCES[id & 3] ?? "stdout",
+        atMs: this.clock.now() - (id >>> 2),
+      };
+      this.#log(Number(payload.readBigUInt64LE(0)), Buffer.from(payload.subarray(8)), origin);
     } else {
       const stream = this.#streams.get(id);
       if (stream === undefined) return;
@@ -491,15 +506,15 @@ export class AgentConnection implements Sender {
   }
 
   /** @throws Error when the agent sends much more than this side has taken */
-  #log(position: number, bytes: Buffer): void {
+  #log(position: number, bytes: Buffer, origin: LogOrigin): void {
     this.#untakenLog += bytes.length;
     if (this.#untakenLog > LOG_BYTES) throw new Error("the guest's agent ignores its limits");
-    void this.#takeLog(position, bytes).finally(() => (this.#untakenLog -= bytes.length));
+    void this.#takeLog(position, bytes, origin).finally(() => (this.#untakenLog -= bytes.length));
   }
 
-  async #takeLog(position: number, bytes: Buffer): Promise<void> {
+  async #takeLog(position: number, bytes: Buffer, origin: LogOrigin): Promise<void> {
     try {
-      await this.#deps.onLog(position, bytes);
+      await this.#deps.onLog(position, bytes, origin);
     } catch {
       // A log that can't be kept must not hold up the command.
     }

@@ -1,14 +1,29 @@
 /**
  * The log of a sandbox's command in the sandbox's folder. It has a bounded size: of two files the
  * older one is dropped when the newer one is full. Their names contain their first position.
+ * Each has a file of marks beside it, with lines of offset, source and time.
  */
-import { open, readFile, readdir, rm, writeFile, type FileHandle } from "node:fs/promises";
+import {
+  type FileHandle,
+  appendFile,
+  open,
+  readFile,
+  readdir,
+  rm,
+  stat,
+  writeFile,
+} from "node:fs/promises";
 import { join } from "node:path";
-import type { LogPart } from "../../../domain/index.ts";
+import type { LogMark, LogOrigin, LogPart } from "../../../domain/index.ts";
 
 const PART_BYTES = 1_048_576;
 const NAME = /^command-(\d+)\.log$/;
 const partName = (position: number): string => `command-${position}.log`;
+const marksName = (position: number): string => `command-${position}.marks`;
+/** Output within this time shares a mark. */
+const MARK_MS = 10;
+/** Bounds the marks of a part, and the time to read them. */
+const MAX_MARK_BYTES = 524_288;
 /** Has the position at which the log of a guest that was booted again begins. */
 const OFFSET_FILE = "command-offset";
 
@@ -21,10 +36,26 @@ async function partsIn(dir: string): Promise<number[]> {
 /** Reads what is kept. Also works for a sandbox that has ended. */
 export async function readCommandLog(dir: string): Promise<LogPart> {
   const starts = await partsIn(dir);
-  const parts = await Promise.all(
-    starts.map((start) => readFile(join(dir, partName(start))).catch(() => Buffer.alloc(0))),
-  );
-  return { position: starts[0] ?? 0, bytes: Buffer.concat(parts) };
+  const read = (name: string) => readFile(join(dir, name)).catch(() => Buffer.alloc(0));
+  const parts: Buffer[] = [];
+  const marks: LogMark[] = [];
+  let before = 0;
+  for (const start of starts) {
+    // In this order, because a mark is written before its bytes.
+    const part = await read(partName(start));
+    const lines = (await read(marksName(start))).toString();
+    for (const [, from, source, time] of lines.matchAll(
+      /^(\d+) (stdout|stderr|kernel) (\d{1,14});$/gm,
+    )) {
+      const offset = before + Number(from);
+      // After a power cut, there may be marks of bytes that were lost.
+      while ((marks.at(-1)?.offset ?? -1) >= offset) marks.pop();
+      marks.push({ offset, source: source as LogMark["source"], atMs: Number(time) });
+    }
+    parts.push(part);
+    before += part.length;
+  }
+  return { position: starts[0] ?? 0, bytes: Buffer.concat(parts), marks };
 }
 
 /** Appends the log of a guest that counts from 0 again to the log in the folder. */
@@ -42,6 +73,9 @@ export class CommandLog {
   readonly #listeners = new Set<(part: LogPart) => void>();
   #file: FileHandle | undefined;
   #start = 0;
+  /** Sizes of the current part and of its marks. */
+  #sizes = { bytes: 0, marks: 0 };
+  #lastMark: LogOrigin | undefined;
   #end = 0;
   #offset = 0;
   #writing: Promise<void> = Promise.resolve();
@@ -59,7 +93,9 @@ export class CommandLog {
       log.#offset = Number(await readFile(join(dir, OFFSET_FILE), "utf8").catch(() => 0)) || 0;
       log.#file = await open(join(dir, partName(start)), "a", 0o640);
       log.#start = start;
-      log.#end = start + (await log.#file.stat()).size;
+      const marks = await stat(join(dir, marksName(start))).catch(() => undefined);
+      log.#sizes = { bytes: (await log.#file.stat()).size, marks: marks?.size ?? 0 };
+      log.#end = start + log.#sizes.bytes;
       return log;
     } catch (error) {
       await log.close();
@@ -78,15 +114,19 @@ export class CommandLog {
   }
 
   /** Resolves when the part is written. A full disk loses it, but not the sandbox. */
-  append(guestPosition: number, bytes: Buffer): Promise<void> {
+  append(guestPosition: number, bytes: Buffer, origin: LogOrigin): Promise<void> {
     const position = guestPosition + this.#offset;
     // The guest keeps only the last part of its log, and a new connection may repeat some of it.
     const known = Math.max(0, this.#end - position);
-    const part = { position: Math.max(position, this.#end), bytes: bytes.subarray(known) };
+    const part = {
+      position: Math.max(position, this.#end),
+      bytes: bytes.subarray(known),
+      marks: [{ offset: 0, ...origin }],
+    };
     if (part.bytes.length === 0) return Promise.resolve();
     this.#end = part.position + part.bytes.length;
     for (const listener of this.#listeners) listener(part);
-    this.#writing = this.#writing.then(() => this.#write(part)).catch(() => undefined);
+    this.#writing = this.#writing.then(() => this.#write(part, origin)).catch(() => undefined);
     return this.#writing;
   }
 
@@ -112,17 +152,27 @@ export class CommandLog {
     return `/proc/self/fd/${this.#folder.fd}`;
   }
 
-  async #write({ position, bytes }: { position: number; bytes: Uint8Array }): Promise<void> {
+  async #write({ position, bytes }: LogPart, { source, atMs }: LogOrigin): Promise<void> {
     if (this.#isClosed) return;
-    const isGap = this.#file === undefined || position - this.#start > PART_BYTES;
-    if (isGap) {
+    const isFull = position - this.#start > PART_BYTES || this.#sizes.marks > MAX_MARK_BYTES;
+    if (this.#file === undefined || isFull) {
       await this.#file?.close();
       this.#file = await open(join(this.#path(), partName(position)), "a", 0o640);
       this.#start = position;
+      this.#sizes = { bytes: 0, marks: 0 };
+      this.#lastMark = undefined;
       for (const old of (await partsIn(this.#path())).slice(0, -2)) {
+        await rm(join(this.#path(), marksName(old)), { force: true });
         await rm(join(this.#path(), partName(old)), { force: true });
       }
     }
-    await this.#file?.write(bytes);
+    if (this.#lastMark?.source !== source || Math.abs(atMs - this.#lastMark.atMs) >= MARK_MS) {
+      // The line break comes first, to end a line that a full disk has cut off.
+      const line = `\n${this.#sizes.bytes} ${source} ${Math.round(atMs)};`;
+      await appendFile(join(this.#path(), marksName(this.#start)), line, { mode: 0o640 });
+      this.#sizes.marks += line.length;
+      this.#lastMark = { source, atMs };
+    }
+    this.#sizes.bytes += (await this.#file.write(bytes)).bytesWritten;
   }
 }

@@ -7,6 +7,9 @@ const { errno } = constants;
 const MESSAGES: Readonly<Record<number, string>> = {
   [errno.ENOENT]: "no such file or folder",
   [errno.EACCES]: "permission denied",
+  [errno.EINVAL]: "invalid argument",
+  [errno.EBUSY]: "it is in use",
+  [errno.EROFS]: "the file system is read-only",
   [errno.EEXIST]: "it exists already",
   [errno.ENOTDIR]: "not a folder",
   [errno.EISDIR]: "it is a folder",

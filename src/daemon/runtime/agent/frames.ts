@@ -31,6 +31,8 @@ export const REQUEST = {
   logTaken: 16,
   accept: 17,
   enterRoot: 18,
+  mount: 19,
+  limit: 20,
 } as const;
 
 export const RESPONSE = {

@@ -84,6 +84,9 @@ export async function startCommand(
 ): Promise<Started> {
   const user = command.account ?? (await resolveUser(connection, command.user));
   const { argv, workingDir, terminal } = command;
+  const groups = [...user.groups];
+  for (const name of command.groups ?? [])
+    groups.push((await resolveUser(connection, `0:${name}`)).gid);
   const flags =
     (command.hasInput === true ? FLAG.input : 0) |
     (terminal === undefined ? 0 : FLAG.terminal) |
@@ -94,7 +97,7 @@ export async function startCommand(
   const describe = (startFlags: number, words: readonly string[], variables: readonly string[]) =>
     encode(
       ...[startFlags, user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
-      ...[user.groups.length, ...user.groups, workingDir || "/"],
+      ...[groups.length, ...groups, workingDir || "/"],
       ...[...texts(words), ...texts(variables)],
     );
   const start = async (description: Buffer): Promise<GuestStream> => {

@@ -1,25 +1,28 @@
 /** Starts an image's command: in a guest that boots, or in the guest of a base snapshot. */
 import {
-  isAppError,
-  isPrompt,
   type Clock,
+  type GuestOptions,
   type GuestSpec,
   type Random,
+  isAppError,
+  isPrompt,
 } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { workOn } from "./file-work.ts";
 import { makeFolder, startCommand, type Started } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
+import { applyGuestOptions } from "./guest-options.ts";
 import { createIdentity } from "./identity.ts";
 
 /** Started beside the command if the image has it. */
 const ENVD = "/usr/local/bin/envd";
 const MAY_RUN = 0o111;
+export const IDLE_SLEEP = "sleep 2147483647";
 /**
  * Idles in busybox, which need not be in the image, and collects the ends of orphans. It begins
  * again when somebody ends all processes.
  */
-const IDLE = ["sh", "-c", "while :; do sleep 2147483647 & wait; done"];
+export const IDLE = ["sh", "-c", `while :; do ${IDLE_SLEEP} & wait; done`];
 
 /**
  * Reports whether the guest has no command that lasts. A prompt would end at once, since nobody
@@ -54,8 +57,10 @@ export async function startMain(
   const isIdle = idles(guest);
   const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
   const user = guest.user ?? "";
-  const hostName = "HOSTNAME=sandbox";
-  const command = { argv, env: [hostName, ...guest.env], user, workingDir };
+  const { options = {} } = guest;
+  await applyGuestOptions(connection, options);
+  const hostName = `HOSTNAME=${options.hostname ?? "sandbox"}`;
+  const command = { argv, env: [hostName, ...guest.env], user, groups: options.groups, workingDir };
   const main = await startCommand(connection, command, { main: true, tool: isIdle });
   onMain(main);
   if (!hasEnvd) return main;
@@ -73,9 +78,10 @@ export async function startMain(
 export async function awaitAgent(
   connection: AgentConnection,
   deps: { readonly clock: Clock; readonly random: Random },
+  options?: GuestOptions,
 ): Promise<void> {
   await connection.ready;
-  connection.renew(createIdentity(undefined, deps));
+  connection.renew(createIdentity(undefined, deps, options));
   await connection.renewed;
 }
 
@@ -89,7 +95,7 @@ export async function startGuest(
   guest: GuestSpec,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<{ ended: Promise<string> }> {
-  await awaitAgent(connection, deps);
+  await awaitAgent(connection, deps, guest.options);
   const { stream } = await startMain(connection, guest);
   const ended = stream.collect().then(({ end }) => {
     return end.signal === 0 ? `with code ${end.code}` : `by signal ${end.signal}`;

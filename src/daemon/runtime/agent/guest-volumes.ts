@@ -1,6 +1,6 @@
 /** Mounts volumes in a guest. Their drives are in its machine from the start, without a driver. */
 import { readFile } from "node:fs/promises";
-import { AppError, type DriverVolume } from "../../../domain/index.ts";
+import { AppError, type DriverVolume, type GuestSpec } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { workOn, writeBytes } from "./file-work.ts";
@@ -13,6 +13,7 @@ const DEVICES = "/sys/bus/virtio/devices";
 const GROW_PROGRAM = new URL("../assets/grow-volume-x86-64", import.meta.url);
 /** Every guest has this folder, in its memory. */
 const GROW_PATH = "/dev/.grow-volume";
+const FILL_PATH = "/dev/.fill-volume";
 
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
   const error = await writeBytes(connection, path, Buffer.from(text));
@@ -46,7 +47,8 @@ export async function parkDrives(
 }
 
 /** Runs a part of busybox, which needs nothing of the image. */
-const runTool = (connection: AgentConnection, ...argv: string[]) => run(connection, argv, true);
+export const runTool = (connection: AgentConnection, ...argv: string[]) =>
+  run(connection, argv, true);
 
 /** @returns what the program complained about; blank after a success */
 async function run(connection: AgentConnection, argv: string[], tool: boolean): Promise<string> {
@@ -57,17 +59,34 @@ async function run(connection: AgentConnection, argv: string[], tool: boolean): 
   return bytes.toString().trim() || `${argv[0] ?? ""} failed with code ${end.code}`;
 }
 
+/** Gives an empty volume the files, owner and mode of the folder that it is about to cover. */
+async function fillIfEmpty(connection: AgentConnection, device: string, folder: string) {
+  const mustRun = async (...argv: string[]): Promise<void> => {
+    const output = await runTool(connection, ...argv);
+    if (output !== "") throw new Error(output);
+  };
+  await makeFolder(connection, FILL_PATH);
+  await mustRun("mount", "-t", "ext4", device, FILL_PATH);
+  if ((await listNames(connection, FILL_PATH)).every(({ name }) => name === "lost+found")) {
+    // Databases refuse a folder that is not empty. This fails if fsck has put files there.
+    await runTool(connection, "rmdir", `${FILL_PATH}/lost+found`);
+    await mustRun("cp", "-a", `${folder}/.`, FILL_PATH);
+  }
+  await mustRun("umount", FILL_PATH);
+  await mustRun("rmdir", FILL_PATH);
+}
+
 /**
  * Mounts each volume, the outer folders first.
  * @param drives the devices' names, in the order of the volumes
- * @param user the template's, who may write to a volume's folder
+ * @param guest.user may write to a volume's folder, unless the image's folder fills the volume
  * @throws AppError restore_failed
  */
 export async function mountVolumes(
   connection: AgentConnection,
   volumes: readonly DriverVolume[],
   drives: readonly string[],
-  user: string,
+  { user = "", options: { fill_volumes = false } = {} }: Pick<GuestSpec, "user" | "options">,
 ): Promise<void> {
   const owner = await resolveUser(connection, user);
   const all = volumes.map((volume, slot) => ({ ...volume, drive: drives[slot] ?? "" }));
@@ -78,13 +97,15 @@ export async function mountVolumes(
       const [disk] = await listNames(connection, `${DEVICES}/${drive}/block`);
       if (disk === undefined) throw new Error(`the guest has no disk behind ${drive}`);
       await makeFolder(connection, mountPath, owner);
+      if (fill_volumes && !readOnly) await fillIfEmpty(connection, `/dev/${disk.name}`, mountPath);
       // A read-only drive's journal was played back before, if that was necessary.
       const options = readOnly ? "ro,noload" : "rw,noatime,discard";
       const argv = ["-t", "ext4", "-o", options, `/dev/${disk.name}`, mountPath];
       const output = await runTool(connection, "mount", ...argv);
       if (output !== "") throw new Error(output);
       const { uid, gid } = owner;
-      if (!readOnly && uid !== 0) await workOn(connection, "o", mountPath, { uid, gid });
+      if (!readOnly && !fill_volumes && uid !== 0)
+        await workOn(connection, "o", mountPath, { uid, gid });
     } catch (cause) {
       const what = `volume ${name} could not be mounted at ${mountPath}`;
       throw new AppError("restore_failed", what, { cause });

@@ -1,6 +1,6 @@
 /** Gives each sandbox of a snapshot its own names, time and randomness. */
 import { createHash } from "node:crypto";
-import type { Clock, Random } from "../../../domain/index.ts";
+import type { Clock, GuestOptions, Random } from "../../../domain/index.ts";
 import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
 import { listNameServers } from "../network/name-servers.ts";
 import type { GuestIdentity } from "./agent-connection.ts";
@@ -12,17 +12,28 @@ export const OWN_ADDRESS = "10.0.2.15";
 const NAME_LENGTH = 63;
 
 /** The files that `IDENTITY_FILES` of ../guest-init.ts names. */
-function identityFiles(hostName: string, sandboxId: string): Record<string, string> {
+function identityFiles(
+  hostName: string,
+  sandboxId: string,
+  options: GuestOptions,
+): Record<string, string> {
+  const { hosts = [], dns = [], dns_search = [], dns_options = [] } = options;
+  const toLine = (key: string, words: readonly string[]) =>
+    words.length === 0 ? "" : `${key} ${words.join(" ")}\n`;
   const names = hostName === COMMON_NAME ? COMMON_NAME : `${hostName} ${COMMON_NAME}`;
   const machineId = createHash("sha256").update(`templatecenter ${sandboxId}`).digest("hex");
   return {
     hostname: `${hostName}\n`,
     hosts:
       `127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n` +
+      hosts.map(({ name, address }) => `${address}\t${name}\n`).join("") +
       `${OWN_ADDRESS}\t${names}\n`,
-    "resolv.conf": listNameServers()
-      .map((address) => `nameserver ${address}\n`)
-      .join(""),
+    "resolv.conf":
+      (dns.length > 0 ? dns : listNameServers())
+        .map((address) => `nameserver ${address}\n`)
+        .join("") +
+      toLine("search", dns_search) +
+      toLine("options", dns_options),
     "machine-id": `${machineId.slice(0, 32)}\n`,
   };
 }
@@ -31,12 +42,14 @@ function identityFiles(hostName: string, sandboxId: string): Record<string, stri
 export function createIdentity(
   sandboxId: string | undefined,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
+  options: GuestOptions = {},
 ): GuestIdentity {
-  const hostName = sandboxId?.slice(0, NAME_LENGTH).replace(/-+$/, "") || COMMON_NAME;
+  const hostName =
+    options.hostname ?? (sandboxId?.slice(0, NAME_LENGTH).replace(/-+$/, "") || COMMON_NAME);
   return {
     epochMs: clock.now(),
     entropy: random.bytes(ENTROPY_BYTES),
     hostName,
-    files: identityFiles(hostName, sandboxId ?? ""),
+    files: identityFiles(hostName, sandboxId ?? "", options),
   };
 }

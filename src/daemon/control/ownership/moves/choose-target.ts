@@ -40,6 +40,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
   return {
     driver: sandbox && deps.driver.name,
     hasVolumes: volumes.length > 0,
+    isContainer: info?.has_config,
     hasIdleTimeout: info?.idle_timeout_s !== undefined,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
     labels: (isForced ? undefined : info?.node_labels) ?? {},

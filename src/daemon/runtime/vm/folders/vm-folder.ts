@@ -49,7 +49,8 @@ export const vmDisk = (dir: string): DiskLocation => ({
 export const findSandboxDisk = async (dir: string): Promise<DiskLocation> =>
   (await hasSavedMemory(dir)) ? snapshotDisk(join(dir, PAUSED)) : vmDisk(dir);
 
-export const isCommandLog = (name: string): boolean => /^command-(\d+\.log|offset)$/.test(name);
+export const isCommandLog = (name: string): boolean =>
+  /^command-(\d+\.(log|marks)|offset)$/.test(name);
 
 const recordSchema = z.object({
   format: z.literal(1),

@@ -277,7 +277,7 @@ export class AgentConnections {
       const what = `the folder of sandbox ${sandboxId} cannot be opened`;
       throw explainFailure("sandbox_unavailable", what, cause);
     });
-    const onLog = (position: number, bytes: Buffer) => log.append(position, bytes);
+    const onLog = log.append.bind(log);
     const { clock, random } = this.#deps;
     const connection = new AgentConnection(channel, { clock, random, onLog }, log.guestEnd);
     void connection.closed.then(() => log.close());

@@ -1,5 +1,5 @@
 /** Initializes a guest after a restore: gives it its own time, randomness and names. */
-import type { Clock, Log, Random } from "../../../../domain/index.ts";
+import type { Clock, GuestSpec, Log, Random } from "../../../../domain/index.ts";
 import { awaitLegacyDone, restoreMessage } from "../../agent/legacy-agent.ts";
 import { ENTROPY_BYTES, supportsConnections } from "../../guest/guest-agent.ts";
 import { CommandLog } from "../../agent/command-log.ts";
@@ -34,6 +34,12 @@ export interface Initialization {
   readonly agent?: ConnectedAgent;
 }
 
+/** The sandbox to which a guest belongs from now on. */
+export interface GuestOwner {
+  readonly sandboxId: string;
+  readonly guest: Pick<GuestSpec, "options">;
+}
+
 /** What a guest that was paused keeps. */
 export interface Continuation {
   /** The connection that it had, if that goes on. */
@@ -49,7 +55,7 @@ export interface Continuation {
  */
 export function initializeGuest(
   vm: OwnVm,
-  { sandboxId, agentVersion }: { readonly sandboxId: string; readonly agentVersion: string },
+  { sandboxId, guest, agentVersion }: GuestOwner & { readonly agentVersion: string },
   deps: { readonly clock: Clock; readonly random: Random },
   { parked, keepsNames = false }: Continuation = {},
 ): Initialization {
@@ -60,7 +66,7 @@ export function initializeGuest(
     channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
     return { confirmed };
   }
-  const own = createIdentity(sandboxId, deps);
+  const own = createIdentity(sandboxId, deps, guest.options);
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
   return toInitialization(connectGuest(vm, deps, { identity, parked }), clock);
 }
@@ -68,10 +74,10 @@ export function initializeGuest(
 /** Like `initializeGuest`, for a suspended guest of the warm pool that has its connection. */
 export function handOver(
   agent: ConnectedAgent,
-  sandboxId: string,
+  { sandboxId, guest }: GuestOwner,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Initialization {
-  agent.connection.handOver(createIdentity(sandboxId, deps));
+  agent.connection.handOver(createIdentity(sandboxId, deps, guest.options));
   return toInitialization(agent, deps.clock);
 }
 
@@ -85,7 +91,7 @@ export function connectGuest(
   const { agent: channel } = vm.process;
   const log = CommandLog.open(vm.dir);
   log.catch(() => undefined);
-  const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
+  const onLog: CommandLog["append"] = async (...part) => (await log).append(...part);
   options?.parked?.resume(channel, onLog, options.identity);
   const connection = parked ?? new AgentConnection(channel, { clock, random, onLog }, 0, identity);
   void connection.closed.then(async () => (await log).close()).catch(() => undefined);

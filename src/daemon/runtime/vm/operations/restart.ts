@@ -72,7 +72,12 @@ export async function restartSandbox(
     if (volumes.length === 0) return sandbox;
     const live = vms.live({ record: { ...disk.record, sandbox }, vm, agent: undefined, signal });
     try {
-      await mountVolumes(await live.connect(), volumes, drives, isIdle ? "" : (guest.user ?? ""));
+      await mountVolumes(
+        await live.connect(),
+        volumes,
+        drives,
+        isIdle ? toIdleGuest(guest) : guest,
+      );
     } catch (error) {
       // Unlike `stop`, this keeps the disk.
       await vm.kill();

@@ -113,10 +113,16 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     await state.prepare(dirs.next);
     signal.throwIfAborted();
     vm = await deps.launcher.prepare(config, dirs.next);
-    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId, {
-      parked: state.parked,
-      keepsNames: resume.wake !== undefined,
-    });
+    const initialization = initializeFrom(
+      deps,
+      vm,
+      config.snapshot,
+      { sandboxId, guest },
+      {
+        parked: state.parked,
+        keepsNames: resume.wake !== undefined,
+      },
+    );
     await vm.load();
     signal.throwIfAborted();
     resume.wake?.freePorts();

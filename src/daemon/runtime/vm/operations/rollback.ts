@@ -6,9 +6,10 @@
  */
 import { mkdir, rm } from "node:fs/promises";
 import {
-  explainFailure,
   type DriverSandbox,
+  type GuestSpec,
   type RuntimeDriver,
+  explainFailure,
 } from "../../../../domain/index.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import { swapFolders, writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
@@ -20,7 +21,7 @@ import { fillFolder, initializeFrom, readRestoreConfig } from "../starts/restore
 import type { LiveSandbox, Supervisor, Swap } from "../supervision/supervisor.ts";
 import { keepSize } from "./resize.ts";
 
-type Rollback = Swap & LiveSandbox & { readonly config: RestoreConfig };
+type Rollback = Swap & LiveSandbox & { readonly config: RestoreConfig; readonly guest: GuestSpec };
 
 /** A VM that has taken the place of a sandbox's earlier VM. */
 export interface Replacement extends Initialization {
@@ -46,7 +47,7 @@ export function rollBack(
           cause,
         );
       });
-      const replacement = await switchBeside({ ...live, ...swap, config });
+      const replacement = await switchBeside({ ...live, ...swap, config, guest });
       const { vm, sandbox } = replacement;
       vm.dir = swap.dirs.own;
       await endProcess(live.record.process, live.clock).catch((err: unknown) => {
@@ -61,7 +62,7 @@ export function rollBack(
 }
 
 async function switchBeside(rollback: Rollback): Promise<Replacement> {
-  const { deps, config, dirs, signal, onStep } = rollback;
+  const { deps, config, guest, dirs, signal, onStep } = rollback;
   const began = deps.clock.monotonic();
   const { sandboxId } = rollback.record.sandbox;
   for (const dir of [dirs.next, dirs.gone]) await rm(dir, { recursive: true, force: true });
@@ -72,7 +73,7 @@ async function switchBeside(rollback: Rollback): Promise<Replacement> {
     onStep("restoring beside the running guest");
     // Without ports, because the old VM still has them.
     vm = await deps.launcher.prepare({ ...config, guestPorts: [] }, dirs.next);
-    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
+    const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest });
     await vm.load();
     signal.throwIfAborted();
     onStep("switching");

@@ -15,6 +15,7 @@ import {
 } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { enterImage } from "../../agent/guest-machine.ts";
+import { applyGuestOptions } from "../../agent/guest-options.ts";
 import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
@@ -92,7 +93,10 @@ export class SandboxStarts {
     return this.#vms.work.during([dir, workFolder(dir)], async () => {
       try {
         const snapshot = await replaceMemory(this.#vms, this.bases, input, { dir, signal });
-        const sandbox = await this.#restore({ ...input, snapshot, sizing: undefined }, options);
+        const sandbox = await this.#restore(
+          { ...input, snapshot, sizing: undefined, newOptions: undefined },
+          options,
+        );
         await markOwnOrigin(input.dir);
         return { ...sandbox, timings: { ...snapshot.timings, ...sandbox.timings } };
       } finally {
@@ -171,7 +175,7 @@ export class SandboxStarts {
    * @returns the durations of the steps
    */
   async #complete(
-    { sandboxId, guest, sizing, volumes = [], isIdle = false }: RestoreInput,
+    { sandboxId, guest, sizing, newOptions, volumes = [], isIdle = false }: RestoreInput,
     { ports, awaitsImage }: WarmVm,
     drives: readonly string[],
     live: LiveSandbox,
@@ -193,7 +197,7 @@ export class SandboxStarts {
       }
       if (awaitsImage) await step("mount", enterImage);
       if (volumes.length > 0) {
-        await mountVolumes(await connect(), volumes, drives, guest.user ?? "");
+        await mountVolumes(await connect(), volumes, drives, guest);
         await growOrWarn(live);
         live.noteDiskChange();
       }
@@ -203,6 +207,8 @@ export class SandboxStarts {
         await step("command", (connection) =>
           startImageCommand({ connection, guest, isIdle, ports, clock, signal, onMain }),
         );
+      } else if (newOptions !== undefined) {
+        await step("options", (connection) => applyGuestOptions(connection, newOptions));
       }
       return timings;
     } catch (error) {

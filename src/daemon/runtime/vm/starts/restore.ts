@@ -8,12 +8,13 @@ import { supportsConnections } from "../../guest/guest-agent.ts";
 import { alreadyExists, markSandboxFolder } from "../folders/sandbox-folders.ts";
 import { backingFile, type BackingSnapshot } from "../folders/vm-folder.ts";
 import {
+  type ConnectedAgent,
+  type Continuation,
+  type GuestOwner,
+  type Initialization,
   connectGuest,
   handOver,
   initializeGuest,
-  type ConnectedAgent,
-  type Continuation,
-  type Initialization,
 } from "../guests/initialization.ts";
 import type { PreparedVm, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
 import { listStateFiles, readIntactSnapshot } from "../folders/snapshot-record.ts";
@@ -143,14 +144,14 @@ export async function startSandbox(
 async function restoreNew(
   deps: RestoreDeps,
   config: RestoreConfig,
-  { sandboxId, dir }: RestoreInput,
+  { sandboxId, guest, dir }: RestoreInput,
   began: number,
 ): Promise<Restored> {
   // Comes first, because among many running guests each step waits long for a processor.
   const backing = await fillFolder(deps, config, dir);
   const vm = await deps.launcher.prepare(config, dir);
   try {
-    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
+    const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest });
     // Must be requested first: a VM may respond to nothing while it loads the state.
     const ports = vm.forwardedPorts(config.guestPorts);
     await Promise.all([ports, loadAndResume(vm)]);
@@ -189,7 +190,7 @@ async function restorePooled(
 async function restoreWarm(
   deps: RestoreDeps,
   warm: WarmVm,
-  { sandboxId, snapshot, dir }: RestoreInput,
+  { sandboxId, guest, snapshot, dir }: RestoreInput,
   began: number,
 ): Promise<Restored> {
   const { vm } = warm;
@@ -200,8 +201,8 @@ async function restoreWarm(
     const { agent } = warm;
     const initialization =
       agent === undefined
-        ? initializeFrom(deps, vm, snapshot, sandboxId)
-        : handOver(agent, sandboxId, deps);
+        ? initializeFrom(deps, vm, snapshot, { sandboxId, guest })
+        : handOver(agent, { sandboxId, guest }, deps);
     await (agent === undefined ? loadAndResume(vm) : vm.resume());
     return { ...warm, ...initialization, runningMs: deps.clock.monotonic() - began };
   } catch (error) {
@@ -220,7 +221,7 @@ export const initializeFrom = (
   deps: RestoreDeps,
   vm: PreparedVm,
   { versions }: DriverSnapshot,
-  sandboxId: string,
+  owner: GuestOwner,
   continuation?: Continuation,
 ): Initialization =>
-  initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps, continuation);
+  initializeGuest(vm, { ...owner, agentVersion: versions.agent_version }, deps, continuation);

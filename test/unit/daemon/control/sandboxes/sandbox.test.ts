@@ -248,7 +248,7 @@ describe("while the catalog cannot be written", () => {
     const free = fillDisk();
     const results = await Promise.allSettled([
       sandboxes.lifecycle.setTimeout("sb-1", { timeout_s: 5 }),
-      sandboxes.changeSpec("sb-1", () => ({})),
+      sandboxes.update("sb-1", () => ({ fields: {}, spec: {} })),
       sandboxes.tokens("sb-1", OTHER_CALLER),
       sandboxes.tokens("sb-1", OTHER_CALLER),
       sandboxes.fork("sb-1", { count: 2 }),
@@ -288,7 +288,7 @@ it("a deadline may be months away, and does not move when the host's clock is se
   await restart(undefined, { sandboxClock: { ...clock, after, now: () => clock.now() + skewMs } });
   await run("new", { timeout_s: (90 * DAY_MS) / 1_000 });
   skewMs = 100 * DAY_MS;
-  await sandboxes.changeSpec("new", (spec) => ({ ...spec, labels: {} }));
+  await sandboxes.update("new", ({ spec }) => ({ fields: {}, spec: { ...spec, labels: {} } }));
   for (let day = 0; day < 90; day++) {
     expect(get("new")).toBeDefined();
     clock.advance(DAY_MS);

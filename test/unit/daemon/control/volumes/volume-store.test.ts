@@ -59,6 +59,7 @@ const serve = async ({
   ask: fetchVolumes,
 }: Other = {}) =>
   createVolumeService({
+    nodes: { all: () => [] },
     nodeId: "a",
     volumes: await open(),
     inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
