@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSy
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { findPromtool, unpackPromtool } from "./lib/promtool.mjs";
+import { findTool, unpackTool } from "./lib/unpacked-tools.mjs";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const goal = process.argv[2] ?? "build";
@@ -44,6 +44,7 @@ const TEST = {
   xfsprogs: "/sbin/mkfs.xfs",
   python3: "/usr/bin/python3",
   "python3-pip-whl": "/usr/share/python-wheels",
+  "python3-docker": "/usr/lib/python3/dist-packages/docker",
   zsh: "/bin/zsh",
   fish: "/usr/bin/fish",
   debootstrap: "/usr/sbin/debootstrap",
@@ -116,12 +117,12 @@ function installPackages() {
   run("apt-get", ["install", "-y", "-qq", "--no-install-recommends", ...missing], { env });
 }
 
-function installPromtool() {
-  if (findPromtool() !== undefined) return;
-  say("unpacking promtool from its Debian package, without installing that");
+function installTool(program, packages) {
+  if (findTool(program) !== undefined) return;
+  say(`unpacking ${program} from its Debian package, without installing that`);
   if (process.getuid() === 0) spawnSync("apt-get", ["update", "-qq"], { stdio: ["ignore", 2, 2] });
-  if (unpackPromtool()) return;
-  say("`apt-get download prometheus` has failed; please put Prometheus' promtool on the PATH");
+  if (unpackTool(program, packages)) return;
+  say(`apt-get could not download ${packages.join(" or ")}; please put ${program} on the PATH`);
   process.exit(1);
 }
 
@@ -145,4 +146,7 @@ if (goal !== "build") {
   installPackages();
   installGuest();
 }
-if (goal === "test") installPromtool();
+if (goal === "test") {
+  installTool("promtool", ["promtool", "prometheus"]);
+  installTool("docker", ["docker-cli", "docker.io"]);
+}

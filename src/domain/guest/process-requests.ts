@@ -89,7 +89,6 @@ export const processRowSchema = z.object({
   pid: z.number(),
   parent_pid: z.number(),
   user: z.string(),
-  cpu_time: z.string().describe("as `ps` shows it"),
   command: z.string(),
 });
 export type ProcessRow = z.infer<typeof processRowSchema>;

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { parse } from "yaml";
-import { findPromtool } from "../../../scripts/lib/promtool.mjs";
+import { findTool } from "../../../scripts/lib/unpacked-tools.mjs";
 import { withFolder } from "../../support/storage.ts";
 
 interface Rule {
@@ -63,7 +63,7 @@ const scraped = (series: string): string =>
 
 /** Runs the rules over each scenario. @returns what promtool prints */
 export function evaluate(scenarios: readonly Scenario[]): Promise<string> {
-  const promtool = findPromtool();
+  const promtool = findTool("promtool");
   assert.ok(promtool, "promtool is missing: run `node scripts/setup.mjs test`");
   const tests = scenarios.map(({ series, found }) => ({
     interval: "1m",

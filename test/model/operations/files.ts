@@ -167,7 +167,7 @@ const renameSandbox = onSandbox({
   accepts: isRunning,
   plan: ({ id }, { route }) => ({
     async send(api) {
-      const params = { id };
+      const params = [id];
       const { name } = await api.send(route, { params, body: {} });
       if (name === undefined) return;
       await api.send(route, { params, body: { name: `Renamed_${id}` } });

@@ -168,7 +168,7 @@ const nameImage: Operation = {
   name: "convert an image, name it, and remove it by its name",
   weight: 1,
   routes: ["PUT /v1/images", "DELETE /v1/images"],
-  plan({ model, dice, newKey: key }): Action<unknown> | undefined {
+  plan({ model, dice, newKey: key }): Action | undefined {
     if (!hasRoom(model)) return undefined;
     return {
       caller: dice.pick(OWNERS),

@@ -19,6 +19,10 @@ import { registerTemplateDelete, registerTemplateList } from "../templates/templ
 
 export const DOCKER_COMMANDS: CommandTable = [
   [["run"], (program, context) => registerRun(program, context, { takesImages: true })],
+  [
+    ["create"],
+    (program, context) => registerRun(program, context, { takesImages: true, onlyCreates: true }),
+  ],
   [["ps"], registerPs],
   [["exec"], registerExec],
   [["attach"], registerAttach],

@@ -2,26 +2,11 @@
 import { AppError } from "../../../domain/core.ts";
 import type { ProcessInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
+import { untilDetachKeys } from "../kit/detach-keys.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { catchSignals } from "../sandboxes/catch-signals.ts";
 import { followProcess } from "../sandboxes/process-stream.ts";
 import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
-
-const [CTRL_P, CTRL_Q] = [0x10, 0x11];
-const DETACH_KEYS = Buffer.of(CTRL_P, CTRL_Q);
-
-/** Holds back a Ctrl-P until the next key shows whether it is meant for the command. */
-async function* untilDetachKeys(input: AsyncIterable<Uint8Array>, onDetach: () => void) {
-  let held = Buffer.alloc(0);
-  for await (const part of input) {
-    const keys = Buffer.concat([held, part]);
-    const at = keys.indexOf(DETACH_KEYS);
-    const end = at >= 0 ? at : keys.length - Number(keys.at(-1) === CTRL_P);
-    if (end > 0) yield keys.subarray(0, end);
-    if (at >= 0) return onDetach();
-    held = keys.subarray(end);
-  }
-}
 
 /** @throws ExitCode with the command's exit code; AppError when there is no such command */
 export async function attach(

@@ -43,6 +43,8 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   attach: ["@ shell", "@ --no-stdin job"],
   pull: ["@ python:3.13", "@ -q oci:./image:v1"],
   "port-forward": ["@ db 5432", "@ web 8080:80 :443", "@ --stdio work 22"],
+  "docker-api": ["@ --socket docker.sock --detach", "@ --socket docker.sock --memory 4g"],
+  create: ["@ --name job python:3.13 python /job.py"],
   rm: ["@ web", "@ -f web db"],
   build: SHARED.build,
   images: SHARED.templates,

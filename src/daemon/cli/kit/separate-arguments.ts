@@ -7,7 +7,7 @@ export interface SeparatedArguments {
   readonly isRun: boolean;
 }
 
-const WITH_COMMAND = ["run", "exec", "sandbox run", "sandbox exec"];
+const WITH_COMMAND = ["run", "create", "exec", "sandbox run", "sandbox exec"];
 
 const listOptions = (command: Command | null): readonly Option[] =>
   command === null ? [] : [...command.options, ...listOptions(command.parent)];

@@ -84,8 +84,11 @@ const DOCKER_STATUSES = {
 
 /** The fields of `docker inspect` that scripts test. In docker, a paused container also runs. */
 const DOCKER_FIELDS: ListView<SandboxInfo>["fields"] = {
-  "State.Status": ({ status }) => DOCKER_STATUSES[status],
-  "State.Running": ({ status }) => status === "RUNNING" || status === "PAUSED",
+  "State.Status": ({ status, main }) =>
+    main?.pending === true && main.started_at === undefined ? "created" : DOCKER_STATUSES[status],
+  "State.Running": ({ status, main }) =>
+    (status === "RUNNING" || status === "PAUSED") &&
+    (main === undefined || main.started_at !== undefined),
   "State.Paused": ({ status }) => status === "PAUSED",
   "State.OOMKilled": ({ end }) => end?.reason === "out_of_memory",
   "State.ExitCode": ({ end }) => (end === undefined ? 0 : toExitCode(end)),

@@ -15,6 +15,7 @@ import {
   registerOldSnapshotCommands,
   registerOldTemplateCommands,
 } from "../cubemastercli/own.ts";
+import { registerDockerApi } from "../docker-api/command.ts";
 import { DOCKER_COMMANDS } from "../docker/aliases.ts";
 import { registerDebug } from "../host/debug.ts";
 import { registerDoctor } from "../host/doctor.ts";
@@ -43,6 +44,7 @@ const COMMANDS: CommandTable = [
   [["upload"], registerUpload],
   [["sandbox"], registerSandbox],
   [["port-forward"], registerPortForward],
+  [["docker-api"], registerDockerApi],
   [["volume"], registerVolume],
   [["snapshot", "snap"], registerSnapshot],
   [["import"], registerImport],

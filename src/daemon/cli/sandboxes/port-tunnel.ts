@@ -54,7 +54,7 @@ export async function forwardStdio(io: CliIo, client: Client, to: Destination): 
   }
 }
 
-async function forwardSocket(io: CliIo, client: Client, to: Destination, socket: Socket) {
+export async function forwardSocket(io: CliIo, client: Client, to: Destination, socket: Socket) {
   const closed = new AbortController();
   socket.on("error", () => undefined).once("close", () => closed.abort());
   try {

@@ -37,6 +37,13 @@ interface Connection {
   readonly sharedInput?: () => AsyncIterable<Uint8Array>;
 }
 
+export const toProcessFields = (io: CliIo, flags: ProcessFlags) => ({
+  user: flags.user,
+  working_dir: flags.workdir,
+  stdin: flags.interactive,
+  terminal: flags.tty === true ? (io.terminal?.size() ?? DEFAULT_SIZE) : undefined,
+});
+
 type WantedProcess = Connection & Pick<StartProcessRequest, "command" | "env" | "main">;
 
 /**
@@ -54,10 +61,7 @@ export async function runProcess(
     command,
     env,
     main,
-    user: flags.user,
-    working_dir: flags.workdir,
-    stdin: flags.interactive,
-    terminal: flags.tty === true ? (io.terminal?.size() ?? DEFAULT_SIZE) : undefined,
+    ...toProcessFields(io, flags),
   };
   const response = await client.open(path, { method: "POST", body, silenceMs: 0, signal });
   return followProcess(io, client, response, wanted);

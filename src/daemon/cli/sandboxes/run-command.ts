@@ -13,7 +13,7 @@ import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { json, plain } from "../kit/table.ts";
 import { catchSignals } from "./catch-signals.ts";
-import { NEVER_ABORTED, runProcess } from "./process-stream.ts";
+import { NEVER_ABORTED, runProcess, toProcessFields } from "./process-stream.ts";
 import type { CommandFlags, ImageFlags } from "./run-flags.ts";
 import { findRunTarget, type RunTarget } from "./run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
@@ -34,6 +34,8 @@ export interface Run {
     ImageFlags & { readonly count?: number; readonly restart?: string };
   /** Whether `template_id` may be an image, and missing volumes are created. */
   readonly takesImages: boolean;
+  /** Leaves the command pending. */
+  readonly onlyCreates?: boolean;
 }
 
 /**
@@ -57,7 +59,7 @@ export function chooseCommand(
   throw new AppError("invalid_request", "--user and --workdir need a command after the template");
 }
 
-async function createMissingVolumes(client: Client, { volumes = [], node }: StartRequest) {
+export async function createMissingVolumes(client: Client, { volumes = [], node }: StartRequest) {
   let home = node;
   const missing: string[] = [];
   for (const { name } of volumes) {
@@ -96,7 +98,7 @@ function toRequest({ templateId, image }: RunTarget, { request, flags }: Run): S
 }
 
 /** The node may learn of a new template's replicas a moment after the end of its job. */
-async function startSandbox(
+export async function requestSandbox(
   { clock }: CliIo,
   client: Client,
   body: StartRequest,
@@ -186,8 +188,8 @@ function withOptionHint(error: unknown, [program = ""]: readonly string[]): unkn
 /** @throws ExitCode with the command's exit code; AppError when it cannot be run */
 export async function runInSandbox(context: CliContext, client: Client, run: Run): Promise<void> {
   const { io } = context;
-  const { flags, takesImages } = run;
-  const { detach = false, count } = flags;
+  const { flags, takesImages, onlyCreates = false } = run;
+  const { detach = onlyCreates, count } = flags;
   if (flags.tty === true && flags.interactive === true && !detach && io.terminal === undefined) {
     throw new InvalidArgumentError("-it needs a terminal: leave out -t in scripts.");
   }
@@ -199,6 +201,11 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   const isAttached = command.length > 0 && !detach;
   const request = {
     ...toRequest(target, run),
+    // A guest with a read-only root must know the command's folder at its start.
+    main:
+      command.length > 0 && (onlyCreates || run.request["guest"])
+        ? { command, ...toProcessFields(io, flags) }
+        : undefined,
     delete_when: flags.rm === true ? (isAttached ? "detached" : "stopped") : undefined,
   };
   if (count !== undefined) {
@@ -213,12 +220,13 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   const signals = catchSignals(io);
   try {
     const isNew = target.image?.job_id !== undefined;
-    const sandbox = await startSandbox(io, client, request, { isNew, signal: signals.signal });
+    const sandbox = await requestSandbox(io, client, request, { isNew, signal: signals.signal });
     const { sandbox_id: sandboxId, warning } = sandbox;
     if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
     const wanted = { sandboxId, command, flags };
-    const code = command.length === 0 ? 0 : await runMainCommand(io, client, wanted, signals);
+    const code =
+      command.length === 0 || onlyCreates ? 0 : await runMainCommand(io, client, wanted, signals);
     if (isAttached) throw new ExitCode(code);
     io.out(flags.json === true ? json(sandbox) : `${sandboxId}\n`);
   } catch (error) {

@@ -198,7 +198,7 @@ interface TarStreams {
  * Uses this machine's tar, which also refuses names that lead out of the target.
  * @throws AppError internal when it cannot be run or fails
  */
-async function runTar(
+export async function runTar(
   args: string[],
   use: (streams: TarStreams) => Promise<unknown>,
 ): Promise<void> {

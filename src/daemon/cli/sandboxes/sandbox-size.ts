@@ -14,7 +14,7 @@ export interface SizeFlags {
   readonly maxMemory?: number;
 }
 
-function processors(text: string): string {
+export function processors(text: string): string {
   if (/^\d+(\.\d+)?m?$/.test(text)) return text;
   throw new InvalidArgumentError("must be a number of processors, such as 2, 0.5 or 1500m.");
 }

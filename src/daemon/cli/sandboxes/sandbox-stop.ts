@@ -108,9 +108,10 @@ export function registerDockerStart(program: Command, context: CliContext): void
     .option("--idle", "leave out the command of stopped ones, for example because it fails")
     .action((ids: string[], { idle }: { idle?: boolean }, command: Command) =>
       forEachSandbox(context, command, ids, async (client, id) => {
-        const { status, sandbox_id } = (await client.json(sandboxPath(id))) as SandboxInfo;
+        const { status, sandbox_id, main } = (await client.json(sandboxPath(id))) as SandboxInfo;
         if (status === "PAUSED") await post(client, sandbox_id, "resume", {});
-        else if (status === "STOPPED") await post(client, sandbox_id, "start", { idle });
+        else if (status === "STOPPED" || main?.pending === true)
+          await post(client, sandbox_id, "start", { idle });
       }),
     );
 }

@@ -6,6 +6,7 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
+import { type GuestFlags, addGuestFlags, toGuestField } from "./guest-flags.ts";
 import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
 import { mountFlag } from "./mount-flag.ts";
 import { runBatch } from "./sandbox-batch.ts";
@@ -151,7 +152,8 @@ function registerList(group: Command, context: CliContext): void {
     );
 }
 
-interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, CommandFlags {
+interface RunFlags
+  extends GuestFlags, LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, CommandFlags {
   idle?: boolean;
   boot?: boolean;
   id?: string;
@@ -168,16 +170,23 @@ interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, 
   nodeLabel?: string[];
 }
 
-/** `sandbox run`, or with `takesImages` the program's `run`. */
+/** `sandbox run`, or with `takesImages` the program's `run` or `create`. */
 export function registerRun(
   group: Command,
   context: CliContext,
-  { takesImages }: { readonly takesImages: boolean },
+  {
+    takesImages,
+    onlyCreates = false,
+  }: { readonly takesImages: boolean; readonly onlyCreates?: boolean },
 ): void {
-  const run = addCommandFlags(group.command("run"));
+  const run = addGuestFlags(addCommandFlags(group.command(onlyCreates ? "create" : "run")));
   if (takesImages) {
     addImageFlags(run)
-      .description("run a command in a new sandbox of an image or template")
+      .description(
+        onlyCreates
+          ? "like run, but the command waits for start"
+          : "run a command in a new sandbox of an image or template",
+      )
       .argument(
         "<image|template>",
         "a template's name or id; otherwise an image, as in docker pull",
@@ -240,6 +249,7 @@ export function registerRun(
             public_ports: flags.publicPorts,
             volumes: flags.mount ? [...(flags.volume ?? []), ...flags.mount] : flags.volume,
             limits: toLimits(flags),
+            guest: toGuestField(flags),
             ...toSizeFields(flags),
             // As with docker, a command takes the place of the template's, where that is possible.
             idle: argv.length > 0 || flags.idle,
@@ -254,7 +264,13 @@ export function registerRun(
             (rm ?? detach ?? quiet ?? interactive ?? tty ?? user ?? workdir) !== undefined;
           if (takesImages || argv.length > 0 || usesDockerFlag) {
             const { runInSandbox } = await import("./run-command.ts");
-            return runInSandbox(context, client, { request: body, argv, flags, takesImages });
+            return runInSandbox(context, client, {
+              request: body,
+              argv,
+              flags,
+              takesImages,
+              onlyCreates,
+            });
           }
           const { count, json: isJson = false } = flags;
           if (count !== undefined) return runBatch(context.io, client, { ...body, count }, isJson);

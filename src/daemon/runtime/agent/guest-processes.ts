@@ -1,11 +1,11 @@
-import type { ProcessRow } from "../../../domain/index.ts";
+import { AppError, type ProcessRow } from "../../../domain/index.ts";
 import { AgentConnection } from "./agent-connection.ts";
 import { startCommand } from "./guest-commands.ts";
 import { IDLE, IDLE_SLEEP } from "./guest-start.ts";
 
 /** Lists the processes of a guest, with busybox's `ps`. */
 
-const PS = ["ps", "-o", "pid,ppid,user,time,args"];
+const PS = ["ps", "-o", "pid,ppid,user,args"];
 const MAX_BYTES = 4 * 1_048_576;
 
 export async function listGuestProcesses(connection: AgentConnection): Promise<ProcessRow[]> {
@@ -14,13 +14,15 @@ export async function listGuestProcesses(connection: AgentConnection): Promise<P
     { argv: PS, env: [], user: "", workingDir: "/" },
     { tool: true },
   );
-  const { bytes } = await stream.collect(MAX_BYTES);
-  return [...bytes.toString().matchAll(/^ *(\d+) +(\d+) (\S+) +(\S+) (?:\{[^}\n]*\} )?(.*)$/gm)]
-    .map(([, pid, parent, user = "", cpu_time = "", command = ""]) => ({
+  const { bytes, end } = await stream.collect(MAX_BYTES);
+  if (end.code !== 0)
+    throw new AppError("sandbox_unavailable", `the guest's ps has failed with code ${end.code}`);
+  return [...bytes.toString().matchAll(/^ *(\d+) +(\d+) (\S+) +(?:\{[^}\n]*\} )?(.*)$/gm)]
+    .map(([, pid, parent, user = "", command = ""]) => ({
       pid: Number(pid),
       parent_pid: Number(parent),
       user,
-      cpu_time,
+
       command,
     }))
     .filter(({ pid, parent_pid, command }) => {

@@ -21,7 +21,7 @@ test.each([
   const main_command = toMainCommand({ command, user: "me", env: { A: "b" }, main: true });
   expect(main_command.command).toEqual(isReplaced ? [expect.stringContaining("0.2.0")] : command);
   const stored = sandboxRequestSchema.parse({ main_command }).main_command!;
-  expect(fromMainCommand(stored)).toEqual({ command, user: "me", main: true });
+  expect(fromMainCommand(stored)).toEqual({ command, user: "me" });
 });
 
 test("a main command that is too large for a record is refused", () => {

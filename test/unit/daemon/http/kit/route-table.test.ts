@@ -104,6 +104,7 @@ test("the role read allows only GET, and POST requests that change nothing", () 
 
 test("the role use reaches only its own sandboxes, and starts new ones", () => {
   expect(select(({ role, ownership }) => role === "use" && ownership === "none")).toEqual([
+    "GET /v1/images",
     "POST /cubeapi/sandboxes",
     "POST /e2b/sandboxes",
     "POST /v1/images/template",

@@ -1,0 +1,66 @@
+/** `docker-api`. Its server is loaded when it is needed. */
+import { spawn } from "node:child_process";
+import { constants, open, readFile } from "node:fs/promises";
+import { resolve } from "node:path";
+import { Command, InvalidArgumentError } from "commander";
+import { shellWord } from "../../../domain/core.ts";
+import type { CliContext } from "../kit/context.ts";
+import { type CliIo, ExitCode } from "../kit/io.ts";
+import { mebibytes } from "../kit/quantities.ts";
+import { type SizeFlags, processors, toSizeFields } from "../sandboxes/sandbox-size.ts";
+
+/** Linux would cut a longer path off. */
+const MAX_SOCKET_BYTES = 107;
+
+/** The new process prints its `export` line when it is ready. @throws ExitCode */
+async function detach(io: CliIo, logPath: string): Promise<void> {
+  const log = await open(
+    logPath,
+    constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND | constants.O_NOFOLLOW,
+    0o600,
+  );
+  const { size: logStart } = await log.stat();
+  const args = [
+    ...process.execArgv,
+    ...process.argv.slice(1).filter((word) => word !== "--detach"),
+  ];
+  const child = spawn(process.execPath, args, {
+    detached: true,
+    stdio: ["ignore", "pipe", log.fd],
+  });
+  child.unref();
+  await log.close();
+  for await (const line of child.stdout ?? []) {
+    io.out(String(line));
+    return io.err(`its log is ${logPath}; stop it with: kill ${child.pid}\n`);
+  }
+  io.err((await readFile(logPath)).subarray(logStart).toString());
+  throw new ExitCode(1);
+}
+
+export function registerDockerApi(program: Command, context: CliContext): void {
+  program
+    .command("docker-api")
+    .description("serve docker's Engine API on this machine; each container is a sandbox")
+    .requiredOption("--socket <path>", "the Unix socket, which only this user may open")
+    .option("--detach", "continue in the background")
+    .option("--cpus <number>", "processors of containers and builds that choose none", processors)
+    .option("--memory <size>", "memory of containers and builds that choose none", mebibytes)
+    .action(async (flags: SizeFlags & { socket: string; detach?: boolean }, command: Command) => {
+      const { io } = context;
+      const path = resolve(flags.socket);
+      if (Buffer.byteLength(path) > MAX_SOCKET_BYTES)
+        throw new InvalidArgumentError(`the path of --socket may have ${MAX_SOCKET_BYTES} bytes.`);
+      if (flags.detach === true) return detach(io, `${path}.log`);
+      const { serveEngine } = await import("./server.ts");
+      const onReady = () =>
+        io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
+      await context.withClient(command, (client) =>
+        serveEngine(
+          { io, client, version: program.version() ?? "", size: toSizeFields(flags) },
+          path,
+          onReady,
+        ),
+      );
+    });
+}

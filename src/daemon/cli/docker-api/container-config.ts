@@ -1,0 +1,136 @@
+/** The options of `POST /containers/create`: which are honoured, reported or refused. */
+import { z } from "zod";
+import { MIN_GUEST_MEMORY_MIB, dockerHealthCheckSchema } from "../../../domain/index.ts";
+import { DockerError } from "./errors.ts";
+
+const text = z.string();
+const texts = z.array(text);
+const words = z.union([texts, text.transform((word) => [word])]);
+const pairs = z.record(text, text);
+const keys = z.record(text, z.unknown());
+
+const hostSchema = z
+  .looseObject({
+    AutoRemove: z.boolean(),
+    Binds: texts,
+    Mounts: z.array(
+      z.looseObject({
+        Type: text,
+        Source: text.default(""),
+        Target: text,
+        ReadOnly: z.boolean().optional(),
+      }),
+    ),
+    NetworkMode: text,
+    PortBindings: z.record(
+      text,
+      z.array(
+        z.object({
+          HostIp: text.default(""),
+          HostPort: text.regex(/^\d*$/, "must be one port").default(""),
+        }),
+      ),
+    ),
+    PublishAllPorts: z.boolean(),
+    RestartPolicy: z.object({ Name: text.default("no"), MaximumRetryCount: z.number().default(0) }),
+    Memory: z.number(),
+    NanoCpus: z.number(),
+    CpuQuota: z.number(),
+    CpuPeriod: z.number(),
+    PidsLimit: z.number(),
+    ShmSize: z.number(),
+    Ulimits: z.array(z.object({ Name: text, Soft: z.number(), Hard: z.number() })),
+    Tmpfs: pairs,
+    Sysctls: pairs,
+    ReadonlyRootfs: z.boolean(),
+    ExtraHosts: texts,
+    Dns: texts,
+    DnsSearch: texts,
+    DnsOptions: texts,
+    GroupAdd: texts,
+    ConsoleSize: z.array(z.number()),
+    LogConfig: z.object({ Type: text.default(""), Config: pairs.default({}) }),
+    // A guest has an init process anyway, and its root has all capabilities.
+    Init: z.boolean(),
+    Privileged: z.boolean(),
+    CapAdd: words,
+    // The client writes this file.
+    ContainerIDFile: text,
+  })
+  .partial();
+
+export const containerConfigSchema = z
+  .looseObject({
+    Cmd: words,
+    Entrypoint: words,
+    Env: texts,
+    User: text,
+    WorkingDir: text,
+    Hostname: text,
+    Labels: pairs,
+    Tty: z.boolean(),
+    OpenStdin: z.boolean(),
+    StdinOnce: z.boolean(),
+    AttachStdin: z.boolean(),
+    AttachStdout: z.boolean(),
+    AttachStderr: z.boolean(),
+    ExposedPorts: keys,
+    Volumes: keys,
+    NetworkDisabled: z.boolean(),
+    StopSignal: text,
+    StopTimeout: z.number(),
+    Healthcheck: dockerHealthCheckSchema,
+    // dockerode repeats the query in the body.
+    name: text,
+    platform: text,
+  })
+  .partial()
+  .extend({ Image: text.min(1), HostConfig: hostSchema.default({}) });
+export type ContainerConfig = z.infer<typeof containerConfigSchema>;
+
+/** They protect or divide the host's kernel, which a guest does not share. */
+const MEANINGLESS =
+  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|CpusetMems|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/;
+
+/** Clients send most fields, with values that mean nothing. */
+const isSet = (value: unknown): boolean =>
+  typeof value === "object" && value !== null
+    ? Object.values(value).some(isSet)
+    : Boolean(value) && value !== -1;
+
+export const unsupported = (what: string): DockerError =>
+  new DockerError(400, `${what} is not supported by templatecenter`);
+
+/** @returns warnings @throws DockerError for the first option that can't be honoured */
+export function checkOptions(config: ContainerConfig): string[] {
+  const { HostConfig: host } = config;
+  const listOthers = (given: object, known: object) =>
+    Object.entries(given).filter(([name, value]) => !(name in known) && isSet(value));
+  const warnings = [
+    ...listOthers(config, containerConfigSchema.shape),
+    ...listOthers(host, hostSchema.shape),
+  ].map(([name, value]) => {
+    if (!MEANINGLESS.test(name) || String(value).startsWith("container:"))
+      throw unsupported(`the option ${name}`);
+    return `${name} has no effect: the container is a VM with its own kernel`;
+  });
+  if (!/^(|default|bridge|none)$/.test(host.NetworkMode ?? ""))
+    throw unsupported(`the network ${host.NetworkMode}`);
+  if (!/^(|json-file|local)$/.test(host.LogConfig?.Type ?? ""))
+    throw unsupported(`the log driver ${host.LogConfig?.Type}`);
+  for (const {
+    Type,
+    Source: _source,
+    Target: _target,
+    ReadOnly: _readOnly,
+    ...more
+  } of host.Mounts ?? []) {
+    if (Type !== "volume" && Type !== "tmpfs") throw unsupported(`a mount of type ${Type}`);
+    for (const [name] of listOthers(more, {})) throw unsupported(`the option ${name} of a mount`);
+  }
+  if (isSet(host.LogConfig?.Config))
+    warnings.push("LogConfig has no effect: the last 1 to 2 MiB of the log are kept");
+  if (host.Memory && host.Memory < MIN_GUEST_MEMORY_MIB * 2 ** 20)
+    warnings.push(`Memory is raised to ${MIN_GUEST_MEMORY_MIB} MiB, which the VM needs`);
+  return warnings;
+}

@@ -1,0 +1,138 @@
+/** Finds the sandboxes that are the caller's containers. */
+import PQueue from "p-queue";
+import { z } from "zod";
+import { type SandboxConfig, type SandboxInfo, isMainRunning } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import { allPages } from "../kit/template-args.ts";
+import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { containerConfigSchema } from "./container-config.ts";
+import { DockerError, ignoreErrors } from "./errors.ts";
+import { findByShortId, fromDockerId, toDockerId } from "./ids.ts";
+
+/** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
+export const CONTAINER_LABEL = "templatecenter.docker";
+
+const clientDataSchema = z.object({
+  /** Without variables, labels and the command, which the sandbox has. */
+  config: containerConfigSchema,
+  entrypointLength: z.number(),
+  /** The docker-api that has created it, and that publishes its ports. */
+  publisher: z.string(),
+  ports: z.array(z.object({ port: z.number(), host: z.string(), local: z.number() })),
+});
+export type ClientData = z.infer<typeof clientDataSchema>;
+
+export interface Container extends ClientData {
+  /** Docker's id. */
+  readonly id: string;
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly sandbox: SandboxInfo;
+  readonly stored: SandboxConfig;
+  /** The sandbox's path in /v1. */
+  readonly path: string;
+}
+
+export class Containers {
+  readonly #client: Client;
+  readonly #project: string | undefined;
+
+  constructor(client: Client, project: string | undefined) {
+    this.#client = client;
+    this.#project = project;
+  }
+
+  #isOwn = ({ labels, project }: SandboxInfo): boolean =>
+    CONTAINER_LABEL in labels && project === this.#project;
+
+  async #listSandboxes(): Promise<SandboxInfo[]> {
+    const all = await allPages<SandboxInfo>(this.#client, "/v1/sandboxes", {
+      cluster: "true",
+      label: CONTAINER_LABEL,
+    });
+    return all.filter(this.#isOwn);
+  }
+
+  /** Undefined if it is gone, or was not created by docker-api. */
+  async #complete(sandbox: SandboxInfo): Promise<Container | undefined> {
+    const { sandbox_id, name = sandbox_id } = sandbox;
+    const { [CONTAINER_LABEL]: _mark, ...labels } = sandbox.labels;
+    const path = sandboxPath(sandbox_id);
+    const stored = (await this.#client
+      .json(`${path}/config`)
+      .catch(ignoreErrors("sandbox_not_found"))) as SandboxConfig | undefined;
+    if (stored?.client_data === undefined) return undefined;
+    try {
+      const data = clientDataSchema.parse(JSON.parse(stored.client_data));
+      // A fork has the data of its original, which keeps the ports.
+      const ports = sandbox.forked_from === undefined ? data.ports : [];
+      return {
+        ...data,
+        ports,
+        id: toDockerId(sandbox_id),
+        name,
+        labels,
+        sandbox,
+        stored,
+        path,
+      };
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Newest first, without those that the caller may not use, or whose node does not respond. */
+  async list(): Promise<Container[]> {
+    const tasks = (await this.#listSandboxes()).map(
+      (sandbox) => () =>
+        this.#complete(sandbox).catch(
+          ignoreErrors("forbidden", "peer_unreachable", "sandbox_unavailable"),
+        ),
+    );
+    return (await new PQueue({ concurrency: 8 }).addAll(tasks)).filter((one) => one !== undefined);
+  }
+
+  /** @param text an id, its beginning, or a name */
+  async find(text: string): Promise<Container | undefined> {
+    const path = sandboxPath(fromDockerId("sb", text.replace(/^\//, "")));
+    const named = (await this.#client.json(path).catch(ignoreErrors("sandbox_not_found"))) as
+      SandboxInfo | undefined;
+    const sandbox =
+      named ??
+      (await findByShortId(
+        text,
+        () => this.#listSandboxes(),
+        (one) => one.sandbox_id,
+      ));
+    return sandbox !== undefined && this.#isOwn(sandbox) ? this.#complete(sandbox) : undefined;
+  }
+
+  async get(text: string): Promise<Container> {
+    const found = await this.find(text);
+    if (found === undefined) throw new DockerError(404, `No such container: ${text}`);
+    return found;
+  }
+
+  async getRunning(text: string): Promise<Container> {
+    const found = await this.get(text);
+    if (!isMainRunning(found.sandbox))
+      throw new DockerError(409, `container ${found.id} is not running`);
+    if (found.sandbox.status === "PAUSED")
+      throw new DockerError(409, `Container ${found.id} is paused, unpause the container first`);
+    return found;
+  }
+
+  post = ({ path }: Pick<Container, "path">, action: string, body: object = {}) =>
+    this.#client.json(`${path}/${action}`, { method: "POST", body, silenceMs: 0 });
+
+  /** Gives a stopped container a guest for the work, in which its command does not run. */
+  async withGuest<T>(container: Container, work: () => Promise<T>): Promise<T> {
+    if (container.sandbox.status !== "STOPPED") return work();
+    await this.post(container, "start", { idle: true });
+    return work().finally(async () => {
+      const now = await this.find(container.id);
+      if (now?.sandbox.main?.pending === true)
+        await this.post(container, "stop", { grace_s: 0, keep: true });
+    });
+  }
+}

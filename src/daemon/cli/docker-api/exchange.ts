@@ -1,0 +1,117 @@
+/** One request of a docker client and its response, which may take over the connection. */
+import { once } from "node:events";
+import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { DockerError } from "./errors.ts";
+
+export const API_VERSION = "1.44";
+export const RAW_STREAM = "application/vnd.docker.raw-stream";
+const HEADERS = {
+  "Api-Version": API_VERSION,
+  Ostype: "linux",
+  "Docker-Experimental": "false",
+  "Builder-Version": "1",
+};
+
+export class Exchange {
+  readonly request: IncomingMessage;
+  readonly url: URL;
+  /** Aborts when the response has ended, or the client has disconnected. */
+  readonly signal: AbortSignal;
+  readonly #output: ServerResponse | Socket;
+  hasResponded = false;
+
+  /** @param output the socket, for a request with an Upgrade header */
+  constructor(request: IncomingMessage, output: ServerResponse | Socket) {
+    this.request = request;
+    this.url = new URL(`http://docker/${(request.url ?? "").replace(/^\/(v[\d.]+\/)?/, "")}`);
+    this.#output = output;
+    const closed = new AbortController();
+    output.on("error", () => undefined).once("close", () => closed.abort());
+    this.signal = closed.signal;
+  }
+
+  /** What the client sends after an upgrade. */
+  get input(): Socket | undefined {
+    return this.#output instanceof ServerResponse ? undefined : this.#output;
+  }
+
+  text = (name: string): string => this.url.searchParams.get(name) ?? "";
+  flag = (name: string): boolean => !/^(|0|no|false|none)$/i.test(this.text(name));
+
+  /** Reads a time in seconds. @returns milliseconds */
+  time(name: string): number | undefined {
+    const seconds = Number(this.text(name));
+    if (Number.isNaN(seconds)) throw new DockerError(400, `${name} must be a Unix time`);
+    return seconds * 1_000 || undefined;
+  }
+
+  /** Leaves out what is null, which Go's clients send for every field that is not set. */
+  async json(): Promise<unknown> {
+    let bytes = await buffer(this.request);
+    const length = Number(this.request.headers["content-length"] ?? 0);
+    // Older versions of Node.js leave the body of an upgrade in the socket.
+    while (this.input !== undefined && bytes.length < length) {
+      const part = this.input.read(length - bytes.length) as Buffer | null;
+      if (part === null) await once(this.input, "readable", { signal: this.signal });
+      else bytes = Buffer.concat([bytes, part]);
+    }
+    return (
+      (JSON.parse(
+        bytes.toString() || "{}",
+        (_key, value: unknown) => value ?? undefined,
+      ) as unknown) ?? {}
+    );
+  }
+
+  #writeHead(status: number, own: Record<string, string>): void {
+    const headers = { ...HEADERS, ...own };
+    this.hasResponded = true;
+    if (this.#output instanceof ServerResponse)
+      return this.#output.writeHead(status, headers).flushHeaders();
+    const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+    this.#output.write(`HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join("")}\r\n`);
+  }
+
+  /** Sends the head at once, because clients wait for it before their next request. */
+  begin(type = "application/json", headers: Record<string, string> = {}): void {
+    if (this.input === undefined) this.#writeHead(200, { "Content-Type": type, ...headers });
+    else this.#writeHead(101, { "Content-Type": type, Connection: "Upgrade", Upgrade: "tcp" });
+  }
+
+  send(status: number, value?: object): void {
+    const body = Buffer.from(value === undefined ? "" : `${JSON.stringify(value)}\n`);
+    this.#writeHead(
+      status,
+      value === undefined
+        ? {}
+        : { "Content-Type": "application/json", "Content-Length": String(body.length) },
+    );
+    this.#output.write(body);
+  }
+
+  /** Resolves when the client can take more, or is gone. */
+  async write(bytes: Uint8Array | string): Promise<void> {
+    if (this.signal.aborted || this.#output.writableEnded || this.#output.write(bytes)) return;
+    await once(this.#output, "drain", { signal: this.signal }).catch(() => undefined);
+  }
+
+  line = (value: object): Promise<void> => this.write(`${JSON.stringify(value)}\r\n`);
+
+  /** Without a terminal, each part has a head with its stream and length. */
+  output(source: "stdout" | "stderr", bytes: Buffer, isTerminal: boolean): Promise<void> {
+    const head = Buffer.of(source === "stdout" ? 1 : 2, 0, 0, 0, 0, 0, 0, 0);
+    head.writeUInt32BE(bytes.length, 4);
+    return this.write(isTerminal ? bytes : Buffer.concat([head, bytes]));
+  }
+
+  end(): void {
+    this.#output.end();
+    // Closing a socket with unread input would reset the connection, and lose output.
+    this.input?.unpipe().resume();
+  }
+
+  /** An orderly end would let the client take a part of the body for all of it. */
+  cutOff = (): void => void this.#output.destroy();
+}

@@ -1,0 +1,111 @@
+/** Serves docker's Engine API on a Unix socket. Hono can't hand a connection over to its route. */
+import { once } from "node:events";
+import { lstat, rm } from "node:fs/promises";
+import { createServer, type Server } from "node:http";
+import { connect, type Socket } from "node:net";
+import { hostname } from "node:os";
+import { AppError } from "../../../domain/index.ts";
+import { plain } from "../kit/table.ts";
+import { archiveRoutes } from "./archive-routes.ts";
+import { buildRoutes } from "./build-routes.ts";
+import { unsupported } from "./container-config.ts";
+import { ContainerWatch } from "./container-watch.ts";
+import { Containers } from "./containers.ts";
+import type { Engine } from "./engine.ts";
+import { DockerError, toDockerError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { createExecRoutes } from "./exec-routes.ts";
+import { imageRoutes } from "./image-routes.ts";
+import { lifecycleRoutes } from "./lifecycle-routes.ts";
+import { outputRoutes } from "./output-routes.ts";
+import { PublishedPorts } from "./published-ports.ts";
+import { reportRoutes } from "./report-routes.ts";
+import { volumeRoutes } from "./volume-routes.ts";
+
+function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
+  const table = {
+    ...reportRoutes,
+    ...lifecycleRoutes,
+    ...outputRoutes,
+    ...createExecRoutes(),
+    ...archiveRoutes,
+    ...imageRoutes,
+    ...buildRoutes,
+    ...volumeRoutes,
+  };
+  const routes = Object.entries(table).map(([key, handle]) => ({
+    pattern: new RegExp(`^${key.replace("*", "(.+)")}$`),
+    handle,
+  }));
+  return async (call) => {
+    const line = `${call.request.method} ${call.url.pathname}`;
+    try {
+      const found = routes.find(({ pattern }) => pattern.test(line));
+      const advice = /^POST \/(session|grpc)/.test(line) ? ": set DOCKER_BUILDKIT=0" : "";
+      if (found === undefined) throw new DockerError(501, unsupported(line).message + advice);
+      const result = (await found.handle(
+        engine,
+        call,
+        decodeURIComponent(found.pattern.exec(line)?.[1] ?? ""),
+      )) as object | undefined;
+      if (!call.hasResponded) call.send(result === undefined ? 204 : 200, result);
+    } catch (error) {
+      const { status, message } = toDockerError(error);
+      if (call.hasResponded) {
+        if (!call.signal.aborted) engine.io.err(`warning: ${plain(`${line}: ${message}`)}\n`);
+        return call.cutOff();
+      }
+      call.send(status, { message });
+    }
+    call.end();
+  };
+}
+
+/** Replaces only a socket on which nobody listens. @throws AppError config_invalid */
+async function listen(server: Server, path: string): Promise<void> {
+  if ((await lstat(path).catch(() => undefined))?.isSocket() === true) {
+    const probe = connect(path);
+    await once(probe, "connect").catch((error: unknown) =>
+      (error as NodeJS.ErrnoException).code === "ECONNREFUSED" ? rm(path) : undefined,
+    );
+    probe.destroy();
+  }
+  // A later chmod would leave a moment in which other users can connect.
+  const mask = process.umask(0o177);
+  server.listen(path);
+  process.umask(mask);
+  await once(server, "listening").catch((cause: unknown) => {
+    throw new AppError("config_invalid", `cannot listen on ${path}`, { cause });
+  });
+}
+
+/** Resolves when a signal ends the service. Containers keep running. */
+export async function serveEngine(
+  deps: Pick<Engine, "io" | "client" | "version" | "size">,
+  path: string,
+  onReady: () => void,
+): Promise<void> {
+  const { io, client } = deps;
+  const { project } = (await client.json("/v1/caller")) as { project?: string };
+  const containers = new Containers(client, project);
+  const ports = new PublishedPorts(io, client, `${hostname()}:${path}`);
+  const watch = new ContainerWatch({ io, client, containers, ports });
+  const handle = createRouter({ ...deps, project, containers, ports, watch, waiting: new Map() });
+  const server = createServer(
+    { requestTimeout: 0, keepAliveTimeout: 0, maxHeaderSize: 1_048_576 },
+    (request, response) => void handle(new Exchange(request, response)),
+  );
+  server.on("upgrade", (request, socket: Socket, head) => {
+    if (head.length > 0) socket.unshift(head);
+    void handle(new Exchange(request, socket));
+  });
+  await listen(server, path);
+  try {
+    await watch.start();
+    const ended = new Promise((resolve) => io.catchSignals?.(resolve));
+    onReady();
+    await ended;
+  } finally {
+    server.close();
+  }
+}

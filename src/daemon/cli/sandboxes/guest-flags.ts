@@ -1,0 +1,66 @@
+/** Docker's options for the names, mounts and limits inside a sandbox. The daemon checks them. */
+import { Command, InvalidArgumentError } from "commander";
+import { parseSizeBytes } from "../../../domain/core.ts";
+import { collect } from "../kit/context.ts";
+import { positive } from "../kit/create-options.ts";
+
+export interface GuestFlags {
+  readonly hostname?: string;
+  readonly addHost?: string[];
+  readonly dns?: string[];
+  readonly tmpfs?: string[];
+  readonly shmSize?: number;
+  readonly ulimit?: object[];
+  readonly pidsLimit?: number;
+  readonly readOnly?: boolean;
+}
+
+/** Reads `NAME:ADDRESS` or `NAME=ADDRESS`, of which the address may have colons. */
+export function parseExtraHost(text: string) {
+  const [name, ...address] = text.split(/[:=]/);
+  return { name, address: address.join(":") };
+}
+
+function parseUlimit(text: string, before: readonly object[] = []): object[] {
+  const [, name, soft, hard = soft] = /^(\w+)=(-1|\d+)(?::(-1|\d+))?$/.exec(text) ?? [];
+  if (name === undefined)
+    throw new InvalidArgumentError("must be NAME=SOFT[:HARD], such as nofile=1024.");
+  return [...before, { name, soft: Number(soft), hard: Number(hard) }];
+}
+
+function parseBytes(text: string): number {
+  const bytes = Math.floor(parseSizeBytes(text, 1) ?? 0);
+  if (bytes < 1) throw new InvalidArgumentError("must be a size such as 512m.");
+  return bytes;
+}
+
+export const addGuestFlags = (command: Command): Command =>
+  command
+    .option("--hostname <name>", "host name (default: the sandbox's id)")
+    .option("--add-host <name:address>", "line of /etc/hosts (repeat)", collect)
+    .option("--dns <address>", "name server (repeat)", collect)
+    .option("--tmpfs <folder[:options]>", "folder in the sandbox's memory (repeat)", collect)
+    .option("--shm-size <size>", "size of /dev/shm (default: half of the memory)", parseBytes)
+    .option("--ulimit <name=soft[:hard]>", "limit of commands (repeat)", parseUlimit)
+    .option("--pids-limit <number>", "most processes and threads of all commands", positive)
+    .option("--read-only", "mount the root file system read-only")
+    .option("--cap-add <capability>", "changes nothing: root has all capabilities in its VM")
+    .option("--privileged", "changes nothing, as --cap-add");
+
+/** Undefined without any of the flags. */
+export function toGuestField(flags: GuestFlags): object | undefined {
+  const guest = {
+    hostname: flags.hostname,
+    hosts: flags.addHost?.map(parseExtraHost),
+    dns: flags.dns,
+    tmpfs: flags.tmpfs?.map((text) => {
+      const [path, ...options] = text.split(":");
+      return { path, options: options.join(":") || undefined };
+    }),
+    shm_bytes: flags.shmSize,
+    ulimits: flags.ulimit,
+    pids_limit: flags.pidsLimit,
+    read_only: flags.readOnly,
+  };
+  return Object.values(guest).some((value) => value !== undefined) ? guest : undefined;
+}
