@@ -1,6 +1,5 @@
-import { AppError } from "../base/errors.ts";
-
 /** Says which releases may share a cluster: this release and the previous one. */
+import { AppError } from "../base/errors.ts";
 
 /** Oldest and newest version of the protocols between nodes. */
 export const WIRE = { min: 1, max: 1 } as const;

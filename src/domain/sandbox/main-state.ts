@@ -1,7 +1,6 @@
+/** Reads the state of a sandbox's main command. The sandbox may run while the command does not. */
 import type { SandboxEnd } from "../guest/end-reason.ts";
 import type { SandboxInfo } from "./sandbox.ts";
-
-/** Reads the state of a sandbox's main command. The sandbox may run while the command does not. */
 
 type WithMain = Pick<SandboxInfo, "status" | "main" | "end">;
 

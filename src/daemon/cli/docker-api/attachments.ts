@@ -1,3 +1,4 @@
+/** Connects docker's clients to the input and output of a process in a sandbox. */
 import type { IncomingMessage } from "node:http";
 import { PassThrough, Readable } from "node:stream";
 import type { ProcessEvent } from "../../../domain/index.ts";
@@ -8,8 +9,6 @@ import { SIGNALLED } from "../sandboxes/process-stream.ts";
 import { ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toTerminal } from "./sandbox-request.ts";
-
-/** Connects docker's clients to the input and output of a process in a sandbox. */
 
 export interface Attachment {
   readonly call: Exchange;

@@ -1,10 +1,9 @@
+/** Describes containers as docker's `inspect` and `ps` do. */
 import { findMainEnd, isMainRunning, toExitCode, wantsRestart } from "../../../domain/index.ts";
 import type { Container } from "./containers.ts";
 import { describeStartError } from "./errors.ts";
 import { toImageId } from "./ids.ts";
 import { toEnvironment } from "./sandbox-request.ts";
-
-/** Describes containers as docker's `inspect` and `ps` do. */
 
 const NEVER = "0001-01-01T00:00:00Z";
 

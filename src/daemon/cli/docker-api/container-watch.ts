@@ -1,3 +1,4 @@
+/** Follows the containers of the cluster. Their changes become events, and open and close ports. */
 import type { IncomingMessage } from "node:http";
 import { createParser } from "eventsource-parser";
 import {
@@ -16,8 +17,6 @@ import { plain } from "../kit/table.ts";
 import { type Container, Containers } from "./containers.ts";
 import { ignoreErrors } from "./errors.ts";
 import { PublishedPorts } from "./published-ports.ts";
-
-/** Follows the containers of the cluster. Their changes become events, and open and close ports. */
 
 const MAX_EVENTS_KEPT = 1_000;
 

@@ -1,3 +1,4 @@
+/** What the routes of docker-api share. */
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import type { Attachment } from "./attachments.ts";
@@ -5,8 +6,6 @@ import { ContainerWatch } from "./container-watch.ts";
 import { Containers } from "./containers.ts";
 import { Exchange } from "./exchange.ts";
 import { PublishedPorts } from "./published-ports.ts";
-
-/** What the routes of docker-api share. */
 
 export interface Engine {
   readonly io: CliIo;

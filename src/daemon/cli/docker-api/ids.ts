@@ -1,7 +1,6 @@
+/** Docker's ids have 64 digits. They contain the ids of the cluster, so no table is needed. */
 import { createHash } from "node:crypto";
 import { DockerError } from "./errors.ts";
-
-/** Docker's ids have 64 digits. They contain the ids of the cluster, so no table is needed. */
 
 /** The random digits come first, because clients shorten ids. A sandbox's begin with its node's. */
 export function toDockerId(id: string): string {

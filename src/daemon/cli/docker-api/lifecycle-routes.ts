@@ -1,3 +1,4 @@
+/** Routes that create, start, stop and remove containers, and wait for them. */
 import {
   ANY_NODE,
   type SandboxInfo,
@@ -21,8 +22,6 @@ import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { checkPlatform, getImage } from "./images.ts";
 import { toGrace, toSandboxRequest, withImageDefaults } from "./sandbox-request.ts";
-
-/** Routes that create, start, stop and remove containers, and wait for them. */
 
 const SIGKILL = 9;
 /** A wait outlasts a move, and a restart of a daemon. */

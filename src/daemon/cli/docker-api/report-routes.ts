@@ -1,3 +1,4 @@
+/** Routes that describe containers and the cluster. */
 import {
   type NodeFact,
   type ProcessRow,
@@ -16,8 +17,6 @@ import { API_VERSION, Exchange } from "./exchange.ts";
 import { compileFilters, readFilters } from "./filters.ts";
 import { toDockerId } from "./ids.ts";
 import { listImages } from "./images.ts";
-
-/** Routes that describe containers and the cluster. */
 
 /** The release of docker that has `API_VERSION`. Some clients refuse older releases. */
 const ENGINE_VERSION = "25.0.0";

@@ -1,3 +1,4 @@
+/** Translates the configuration of a container into the request for its sandbox. */
 import {
   type ImageInfo,
   MIN_GUEST_MEMORY_MIB,
@@ -10,8 +11,6 @@ import { signalNumber } from "../kit/signal-number.ts";
 import { parseExtraHost } from "../sandboxes/guest-flags.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import { DockerError } from "./errors.ts";
-
-/** Translates the configuration of a container into the request for its sandbox. */
 
 type Host = ContainerConfig["HostConfig"];
 

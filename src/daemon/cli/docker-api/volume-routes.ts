@@ -1,12 +1,19 @@
 /** Routes of `docker volume`. */
 import { randomBytes } from "node:crypto";
 import { z } from "zod";
-import { type VolumeInfo, type VolumeList, labelFilter } from "../../../domain/index.ts";
+import {
+  type SandboxInfo,
+  type VolumeInfo,
+  type VolumeList,
+  labelFilter,
+} from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
+import { allPages } from "../kit/template-args.ts";
 import { unsupported } from "./container-config.ts";
 import type { EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { compileFilters, isTrue } from "./filters.ts";
+import { toDockerId } from "./ids.ts";
 
 const pairs = z.record(z.string(), z.string());
 const createSchema = z.object({
@@ -59,15 +66,18 @@ export const volumeRoutes: EngineRoutes = {
       .catch(ignoreErrors("volume_already_exists"));
     call.send(201, await inspect(client, name));
   },
-  async "DELETE /volumes/*"({ client, containers }, call, name) {
-    // For a node, a stopped sandbox does not use its volumes.
-    const users = (await containers.list()).filter(({ sandbox }) =>
-      sandbox.volumes?.some((one) => one.name === name),
+  async "DELETE /volumes/*"({ client, project }, call, name) {
+    // A node lets the volume of a stopped sandbox be deleted, and docker does not. The list of
+    // containers would not do: it leaves out those that the caller cannot read now.
+    const users = (
+      await allPages<SandboxInfo>(client, "/v1/sandboxes", { cluster: "true" })
+    ).filter(
+      (sandbox) => sandbox.project === project && sandbox.volumes?.some((one) => one.name === name),
     );
     if (users.length > 0)
       throw new DockerError(
         409,
-        `remove ${name}: volume is in use - [${users.map(({ id }) => id).join(", ")}]`,
+        `remove ${name}: volume is in use - [${users.map(({ sandbox_id }) => toDockerId(sandbox_id)).join(", ")}]`,
       );
     await client
       .json(toPath(name), { method: "DELETE" })

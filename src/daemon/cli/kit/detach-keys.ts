@@ -1,6 +1,5 @@
-import { InvalidArgumentError } from "commander";
-
 /** The keys with which a user leaves a command on a terminal running. */
+import { InvalidArgumentError } from "commander";
 
 /** @throws InvalidArgumentError */
 export const parseDetachKeys = (text = ""): Buffer =>

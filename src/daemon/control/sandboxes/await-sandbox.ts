@@ -1,6 +1,5 @@
-import type { Clock, EventService } from "../../../domain/index.ts";
-
 /** Waits for a state of one of this node's sandboxes. */
+import type { Clock, EventService } from "../../../domain/index.ts";
 
 /**
  * Calls `isReached` now, and during each event of the sandbox: a restart policy may change the

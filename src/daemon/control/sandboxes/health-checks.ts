@@ -1,3 +1,4 @@
+/** Runs the health checks of this node's sandboxes. Only a change of the status is stored. */
 import {
   type EventService,
   type HealthLog,
@@ -11,8 +12,6 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxGuests } from "./guests.ts";
 import { Sandboxes } from "./sandboxes.ts";
-
-/** Runs the health checks of this node's sandboxes. Only a change of the status is stored. */
 
 const DEFAULTS = {
   interval_ms: 30_000,

@@ -1,3 +1,7 @@
+/**
+ * The images of a project, by the names that docker's clients use. A converted image has the name
+ * of its source. Any other name is a tag, which comes first and keeps the template from expiring.
+ */
 import { createHash } from "node:crypto";
 import {
   AppError,
@@ -20,11 +24,6 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
-
-/**
- * The images of a project, by the names that docker's clients use. A converted image has the name
- * of its source. Any other name is a tag, which comes first and keeps the template from expiring.
- */
 
 export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random"> {
   readonly normalizeReference: (reference: string) => string;

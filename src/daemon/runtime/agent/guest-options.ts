@@ -1,3 +1,4 @@
+/** Makes the mounts and limits of `GuestOptions` in a guest. Its names are part of its identity. */
 import { AppError, type GuestOptions, ULIMIT_NAMES } from "../../../domain/index.ts";
 import { AgentConnection } from "./agent-connection.ts";
 import { describeErrno } from "./errors.ts";
@@ -5,8 +6,6 @@ import { writeBytes } from "./file-work.ts";
 import { type Part, REQUEST } from "./frames.ts";
 import { makeFolder } from "./guest-commands.ts";
 import { runTool } from "./guest-volumes.ts";
-
-/** Makes the mounts and limits of `GuestOptions` in a guest. Its names are part of its identity. */
 
 /** The first version of the agent's protocol with mounts and limits. */
 const MIN_PROTOCOL = 2;

@@ -1,9 +1,8 @@
+/** Lists the processes of a guest, with busybox's `ps`. */
 import { AppError, type ProcessRow } from "../../../domain/index.ts";
 import { AgentConnection } from "./agent-connection.ts";
 import { startCommand } from "./guest-commands.ts";
 import { IDLE, IDLE_SLEEP } from "./guest-start.ts";
-
-/** Lists the processes of a guest, with busybox's `ps`. */
 
 const PS = ["ps", "-o", "pid,ppid,user,args"];
 const MAX_BYTES = 4 * 1_048_576;
