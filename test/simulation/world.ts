@@ -364,14 +364,18 @@ export class Network {
       topics: new Map(),
     };
     this.#ports.set(self, port);
-    const request: Transport["request"] = (to, protocol, body, { timeoutMs }) =>
+    const request: Transport["request"] = (to, protocol, body, { timeoutMs, signal }) =>
       new Promise((resolve, reject) => {
+        signal?.throwIfAborted();
         const timer = host.later(timeoutMs / host.rate, () => {
           reject(new AppError("peer_unreachable", `${to} does not respond`));
         });
         const { incarnation } = host;
+        const onAbort = () => finish(() => reject(signal?.reason as Error));
+        signal?.addEventListener("abort", onAbort);
         const finish = (settleIt: () => void) => {
           timer.cancel();
+          signal?.removeEventListener("abort", onAbort);
           // The caller may be dead. An earlier incarnation never gets the response.
           if (host.incarnation === incarnation) settleIt();
         };

@@ -55,6 +55,8 @@ class Leaders implements Leadership {
   readonly #watches = new Map<string, WatchedSession>();
   /** When each template was first found free here, and the epoch of its leader record then. */
   readonly #free = new Map<string, { epoch: number; sinceMs: number }>();
+  /** If all nodes are drained, this work waits for the first node that is in service again. */
+  readonly #wantedWhileDrained = new Set<string>();
   readonly #timers = new Map<string, { cancel(): void }>();
   readonly #listeners = new Set<(templateId: string) => void>();
   #unsubscribe: () => void = () => undefined;
@@ -142,7 +144,8 @@ class Leaders implements Leadership {
 
   async #acquire(templateId: string): Promise<Lease | undefined> {
     const { catalog, members, clock } = this.#deps;
-    if (this.#stopping || members.isDrained(members.self)) return undefined;
+    if (this.#stopping) return undefined;
+    if (members.isDrained(members.self)) return void this.#wantedWhileDrained.add(templateId);
     const leader = catalog.get(CLUSTER, "leader", templateId)?.value;
     const session = leader === undefined ? undefined : await this.#findSession(leader);
     if (session === undefined) return this.#claim(templateId, leader);
@@ -324,6 +327,11 @@ class Leaders implements Leadership {
       const leader = entry.value as LeaderRecord | undefined;
       this.#free.delete(entry.id);
       if (leader?.released === true) this.#wake(leader.template_id, 0);
+    } else if (entry.kind === "cluster") {
+      const { members } = this.#deps;
+      if (members.isDrained(members.self)) return;
+      for (const templateId of this.#wantedWhileDrained) this.#wake(templateId, 0);
+      this.#wantedWhileDrained.clear();
     }
   }
 

@@ -104,6 +104,15 @@ async function watch({ sim, services }: Request): Promise<void> {
   sim.world.count("drains confirmed");
 }
 
+/** A drained node leads no job, so jobs wait while all nodes are drained. */
+async function keepOneInService(sim: Simulation): Promise<void> {
+  const { nodes } = getDrawn(sim);
+  const { name, daemon } = nodes[0]!;
+  const services = daemon?.core.services;
+  if (!nodes.every((node) => services?.nodes.get(node.name).drained)) return;
+  await services?.cluster.drainNode(name, false, { requestId: "undrain", actor: name });
+}
+
 const REQUESTS = [start, start, start, start, start, start, fork, drain, watch, watch];
 
 export const scheduling: Scenario = {
@@ -153,6 +162,7 @@ export const scheduling: Scenario = {
   },
   /** No node stays without sandboxes for a reason that has passed. */
   async end(sim) {
+    await keepOneInService(sim);
     await operations.end?.(sim);
     const template_id = readyTemplate(sim);
     for (const { name, daemon } of getDrawn(sim).nodes) {
