@@ -87,7 +87,9 @@ async function operations() {
   await shell("busybox dd if=/dev/zero of=/dev/shm/big bs=1M count=30");
   const used = ownKib();
   await shell("rm /dev/shm/big");
-  await host.waitFor("freed memory to return", () => ownKib() < used - 24 * 1_024);
+  // Pages between used ones are not reported, and their number varies.
+  await host.waitFor("half of the freed memory to return", () => ownKib() < used - 15 * 1_024);
+  console.log(`kvm: ${used - ownKib()} KiB of 30 MiB have returned`);
   await end("sb-nap");
   done("free page reporting");
 

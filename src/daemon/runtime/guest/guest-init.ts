@@ -53,6 +53,9 @@ echo /${MODULE_LOADER} > /proc/sys/kernel/modprobe
 # cache of files leaves few of those: 3 stands for 32 KiB. Loading the module sets the default.
 /${MODULE_LOADER} virtio_balloon &&
   echo 3 > /sys/module/page_reporting/parameters/page_reporting_order
+# Free pages in the lists of single processors are not reported, and since Linux 6.7 those lists
+# grow to an eighth of the memory.
+echo 256 > /proc/sys/vm/percpu_pagelist_high_fraction
 hostname sandbox
 ip link set lo up
 # Container engines allow both to every user.
