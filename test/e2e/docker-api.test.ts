@@ -1,109 +1,27 @@
 /** Docker's own clients against `docker-api`, as a project's user, with real guests. */
-import { createHash } from "node:crypto";
-import {
-  chmodSync,
-  copyFileSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { findTool } from "../../scripts/lib/unpacked-tools.mjs";
-import { buildExecutable } from "../support/build.ts";
-import { startCli, type CliProcess } from "../support/cli-process.ts";
-import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
+import { type TestDaemon, waitFor } from "../support/daemon.ts";
+import { BOX, DockerUser } from "../support/docker.ts";
+import { runWithPackages } from "../support/npm-clients.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { startLayoutRegistry } from "../support/layout-registry.ts";
 import { longTest } from "../support/long.ts";
 import { cli } from "../support/web-cluster.ts";
 
-const dir = mkdtempSync(join(tmpdir(), "tc-docker-"));
-const socket = join(dir, "docker.sock");
-const env = { DOCKER_HOST: `unix://${socket}`, DOCKER_BUILDKIT: "0", DOCKER_CONFIG: dir };
-const BOX = "example.test/team/box:V1";
+const user = new DockerUser();
+const { dir, socket, env, attempt, docker, expectFailure, own } = user;
 let daemon: TestDaemon;
-let api: CliProcess;
-let token = "";
-
-async function startApi(): Promise<void> {
-  const own = ["docker-api", "--socket", socket, "--cpus", "1", "--memory", "160m"];
-  api = startCli(await buildExecutable(), ["--server", daemon.url, "--token", token, ...own]);
-  await api.shows("export DOCKER_HOST=");
-}
-
-const attempt = (line: string, last: string[] = [], input = "") =>
-  execa(findTool("docker")!, [...line.split(" "), ...last], {
-    env,
-    cwd: dir,
-    input,
-    reject: false,
-    timeout: 180_000,
-  });
-
-async function docker(line: string, ...last: string[]): Promise<string> {
-  const { exitCode, stdout, stderr } = await attempt(line, last);
-  expect(exitCode, `${line}: ${stderr}`).toBe(0);
-  return stdout;
-}
-
-async function expectFailure(line: string, exitCode: number, text: string): Promise<void> {
-  const result = await attempt(line);
-  expect(result.stdout + result.stderr).toContain(text);
-  expect(result.exitCode).toBe(exitCode);
-}
-
-/** Writes busybox as `docker save` would. */
-async function writeArchive(): Promise<void> {
-  for (const name of ["bin", "data"]) mkdirSync(join(dir, "root", name), { recursive: true });
-  copyFileSync("/bin/busybox", join(dir, "root/bin/busybox"));
-  for (const name of ["sh", "sleep", "cat", "stat", "httpd"])
-    symlinkSync("busybox", join(dir, "root/bin", name));
-  writeFileSync(join(dir, "root/data/index.html"), "from the image\n");
-  await execa("tar", ["-cf", "layer.tar", "-C", "root", "."], { cwd: dir });
-  const diff_ids = [
-    `sha256:${createHash("sha256")
-      .update(readFileSync(join(dir, "layer.tar")))
-      .digest("hex")}`,
-  ];
-  writeFileSync(
-    join(dir, "image.json"),
-    JSON.stringify({
-      architecture: "amd64",
-      os: "linux",
-      config: { Cmd: ["sleep", "600"] },
-      rootfs: { type: "layers", diff_ids },
-    }),
-  );
-  writeFileSync(
-    join(dir, "manifest.json"),
-    JSON.stringify([{ Config: "image.json", RepoTags: [BOX], Layers: ["layer.tar"] }]),
-  );
-  await execa("tar", ["-cf", "box.tar", "manifest.json", "image.json", "layer.tar"], { cwd: dir });
-}
 
 beforeAll(async () => {
   ({ daemon } = await startWebDaemon());
-  await cli(daemon, "project create acme");
-  token = String(
-    (JSON.parse(await cli(daemon, "token create --role write --project acme --json")) as Row)[
-      "token"
-    ],
-  );
-  await Promise.all([startApi(), writeArchive()]);
-  expect(await docker("load -i box.tar")).toBe(`Loaded image: ${BOX}`);
+  await user.open(daemon);
 });
 afterAll(async () => {
-  api.child.kill();
+  await user.close();
   await daemon.remove();
-  rmSync(dir, { recursive: true });
 });
 
 test("run passes on input and the exit code, and the log keeps both outputs apart", async () => {
@@ -177,9 +95,8 @@ longTest("serves a filled volume on a published port, also after its own restart
   await hasHealth("healthy");
   const url = `http://${await docker("port site 80")}/`;
   expect(await (await fetch(url)).text()).toBe("from the image\n");
-  api.child.kill("SIGKILL");
-  await api.ended;
-  await startApi();
+  await user.killApi();
+  await user.startApi();
   expect(await (await fetch(url)).text()).toBe("from the image\n");
   expect(await docker("top site")).toContain("httpd -f -h /data");
   expect(await docker("stats --no-stream site")).toContain("MiB");
@@ -236,7 +153,7 @@ longTest("pulls an image once, and says that it is up to date", async () => {
   expect(await docker("images --format {{.Repository}}:{{.Tag}}")).toContain(image);
 });
 
-longTest("serves docker-py: archives with owners, commands and terminals", async () => {
+test("serves docker-py: archives with owners, commands and terminals", async () => {
   const script = `
 import docker, io, tarfile
 box = docker.from_env().containers.run("${BOX}", detach=True, cap_add=["SYS_ADMIN"])
@@ -254,13 +171,95 @@ box.remove(force=True)`;
   ]);
 });
 
+test("serves testcontainers and dockerode: ports, logs, files and a resized terminal", async () => {
+  const script = `
+import Docker from "dockerode";
+import { text } from "node:stream/consumers";
+import { GenericContainer, Wait } from "testcontainers";
+const site = await new GenericContainer("${BOX}")
+  .withCommand(["sh", "-c", "echo ready; exec httpd -f -h /data"])
+  .withCopyContentToContainer([{ content: "copied", target: "/data/new.txt" }])
+  .withExposedPorts(80)
+  .withWaitStrategy(Wait.forAll([Wait.forLogMessage("ready"), Wait.forHttp("/", 80)]))
+  .start();
+console.log(await (await fetch("http://" + site.getHost() + ":" + site.getMappedPort(80) + "/new.txt")).text());
+console.log((await site.exec(["sh", "-c", "exit 5"])).exitCode);
+const Cmd = ["sh", "-c", "read line; busybox stty size"];
+const exec = await new Docker().getContainer(site.getId()).exec({ Cmd, Tty: true, AttachStdin: true, AttachStdout: true });
+const stream = await exec.start({ hijack: true, stdin: true, Tty: true });
+await exec.resize({ h: 31, w: 97 });
+stream.write("\\n");
+console.log((await text(stream)).trim());
+await site.stop();`;
+  const clients = { name: "docker", packages: { dockerode: "5.0.1", testcontainers: "12.2.2" } };
+  expect(
+    await runWithPackages(clients, script, {
+      env: { ...env, TESTCONTAINERS_RYUK_DISABLED: "true" },
+    }),
+  ).toMatchObject({ code: 0, stdout: "copied\n5\n31 97\n", stderr: "" });
+});
+
+longTest(
+  "commits, compares, exports and saves files, and prunes only what is docker's",
+  async () => {
+    await own("volume create --size 64MiB native");
+    await docker(
+      `run --name work -e WORD=kept ${BOX} sh -c`,
+      "echo new >/data/new; busybox rm /data/index.html",
+    );
+    expect(await docker("diff work")).toBe("C /data\nD /data/index.html\nA /data/new");
+    await docker("commit -c", "CMD echo $WORD; cat /data/new", "work", "made:1");
+    await docker("save -o made.tar made:1");
+    await docker("rmi made:1");
+    await docker("load -i made.tar");
+    expect(await docker("run --rm made:1")).toBe("kept\nnew");
+    await docker("export -o work.tar work");
+    const imported = await docker("import work.tar");
+    expect(await docker(`run --rm ${imported} cat /data/new`)).toBe("new");
+    await expectFailure("commit -c RUN work", 1, "not a valid change command");
+
+    await docker("volume create unused");
+    expect(await docker("container prune -f --filter until=1h")).not.toContain("Deleted");
+    expect(await docker("container prune -f")).toContain("Deleted Containers");
+    expect(await docker("image prune -f")).toContain(imported);
+    expect(await docker("volume prune -f --filter all=true")).toContain("unused");
+    expect(await own("volume list -q")).toMatch(/^(acme\/)?native\n$/);
+    expect(await docker("images --format {{.Repository}}")).toContain("made");
+  },
+);
+
+longTest("updates a policy, reports a lack of memory, and runs twice", async () => {
+  const second = join(dir, "second.sock");
+  const { stderr } = await (await user.start("docker-api --detach --socket", second)).ended;
+  onTestFinished(() => void process.kill(Number(/kill (\d+)/.exec(stderr)?.[1])));
+  await docker(
+    `create --name greedy --restart always ${BOX} busybox dd if=/dev/zero of=/dev/null bs=400M`,
+  );
+  await docker("update --restart no greedy");
+  await expectFailure("update --pids-limit 5 greedy", 1, "PidsLimit");
+  await docker(`-H unix://${second} start greedy`);
+  expect(await docker("wait greedy")).toBe("137");
+  expect(
+    await docker("inspect -f {{.State.OOMKilled}}/{{.HostConfig.RestartPolicy.Name}} greedy"),
+  ).toBe("true/no");
+});
+
+longTest("publishes no port that somebody else has written into the cluster", async () => {
+  await docker(`create --name forged -p 80 ${BOX}`);
+  const path = `/v1/sandboxes/${encodeURIComponent("acme/forged")}`;
+  const client_data = String((await daemon.get(`${path}/config`))["client_data"]).replace(
+    '"port":80',
+    '"port":81',
+  );
+  expect((await daemon.request("PUT", `${path}/settings`, { client_data })).status).toBe(200);
+  await docker("start forged");
+  await expect(fetch(`http://${await docker("port forged 81")}`)).rejects.toMatchObject({
+    cause: { code: "ECONNREFUSED" },
+  });
+  await docker("rm -f forged");
+});
+
 longTest("create takes docker's options and images, and leaves the command to start", async () => {
-  const own = async (line: string, ...last: string[]) => {
-    const args = ["--server", daemon.url, "--token", token, ...line.split(" "), ...last];
-    const { code, stdout, stderr } = await startCli(await buildExecutable(), args).ended;
-    expect(code, stderr).toBe(0);
-    return stdout;
-  };
   const options =
     "-m 160m --hostname box --ulimit nofile=99:100 --read-only --tmpfs /run --add-host db:::1 -w /new";
   const script = "echo >/run/a && cat /etc/hostname; ulimit -Hn; busybox grep -w db /etc/hosts";

@@ -75,7 +75,7 @@ test("kill, wait, restart and inspect follow a sandbox with one of docker's name
   await cli("restart My_app.1");
   await waiting.shows("4\n");
   await logShows(id, /hup\n.*up\n/s);
-  await expectError("restart My_app.10", "its stop would delete it");
+  expect(await cli("restart -t 0 My_app.10")).toBe("My_app.10\n");
   await expectError("ps -f name=(", "is not a regular expression");
   await expectError("inspect -f {{.State.Typo}} My_app.1", "there is no field .State.Typo");
   await cli("kill My_app.1 My_app.10");

@@ -4,7 +4,8 @@ import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { compileCache, installSdk } from "./e2b-sdk.ts";
+import { compileCache } from "./npm-clients.ts";
+import { installSdk } from "./e2b-sdk.ts";
 import { npmEnvironment } from "./npm.ts";
 
 const run = promisify(execFile);

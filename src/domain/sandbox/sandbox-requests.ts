@@ -157,9 +157,11 @@ export const runSandboxSchema = z.strictObject({
 });
 export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;
 
-export const sandboxSettingsSchema = z
-  .strictObject(sandboxLifecycleFields)
-  .pick({ name: true, restart: true });
+export const sandboxSettingsSchema = runSandboxSchema.pick({
+  name: true,
+  restart: true,
+  client_data: true,
+});
 export type SandboxSettings = z.infer<typeof sandboxSettingsSchema>;
 
 export const sandboxConfigSchema = z.object({

@@ -1,13 +1,14 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
 import {
-  durationText,
-  formatLimits,
-  formatNetworkRules,
-  qualifiedName,
-  restartText,
   type NodeFact,
   type SandboxInfo,
   type SandboxStats,
+  durationText,
+  formatLimits,
+  formatNetworkRules,
+  isMainRunning,
+  qualifiedName,
+  restartText,
 } from "../../domain/index.ts";
 import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
@@ -244,6 +245,8 @@ const sandboxFacts = (model: SandboxModel): Html => {
           box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
         ],
         ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
+        ["Command", box.main?.pending === true ? "not started yet" : undefined],
+        ["Health", isMainRunning(box) ? box.main?.health : undefined],
         ["Restarts", restartText(box)],
         ["Could not run again", box.restart_error],
         ["Limits", formatLimits(box.limits)],

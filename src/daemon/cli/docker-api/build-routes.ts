@@ -4,33 +4,30 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import { type BuildTemplateRequest, type JobInfo, SCRATCH } from "../../../domain/index.ts";
+import { type BuildTemplateRequest, SCRATCH } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { changeArchive } from "../../images/archives.ts";
 import { normalizedReference, parseReference } from "../../images/source/reference.ts";
-import { cancelBuild, sendUploads } from "../dockerfile/build.ts";
-import { prepareBuild } from "../dockerfile/prepare.ts";
-import { BuildProgress } from "../dockerfile/progress.ts";
 import type { BaseImage } from "../dockerfile/scope.ts";
-import { type TranslateOptions, listImages, translateDockerfile } from "../dockerfile/translate.ts";
-import { followLog } from "../kit/job-lines.ts";
+import { type TranslateOptions, listImages } from "../dockerfile/translate.ts";
 import { runTar } from "../sandboxes/sandbox-copy.ts";
 import { unsupported } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toDockerId, toImageId } from "./ids.ts";
+import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
 import {
   checkPlatform,
   findImage,
   loginSchema,
-  publishImage,
   pullImage,
   readJsonHeader,
   shortName,
   withErrorLine,
   withScratchFolder,
 } from "./images.ts";
+import { toMemory } from "./sandbox-request.ts";
 
 const pairsSchema = z.record(z.string(), z.string());
 
@@ -51,8 +48,8 @@ async function findBases(engine: Engine, call: Exchange, text: string, options: 
       ({ image }) => image !== SCRATCH && !bases.has(image),
     )?.image;
     if (!name) return bases;
-    let image = call.flag("pull") ? undefined : await findImage(engine.client, name);
-    if (image === undefined) {
+    let image = await findImage(engine.client, name);
+    if (image === undefined || (call.flag("pull") && image.source !== undefined)) {
       const reference = parseReference(name);
       const host = reference.kind === "registry" ? reference.host : undefined;
       const [, login = {}] =
@@ -69,17 +66,8 @@ async function findBases(engine: Engine, call: Exchange, text: string, options: 
 }
 
 async function build(engine: Engine, call: Exchange, scratch: string): Promise<void> {
-  const { io, client, size } = engine;
   checkPlatform(call);
-  for (const name of [
-    "remote",
-    "extrahosts",
-    "ulimits",
-    "shmsize",
-    "networkmode",
-    "cpuquota",
-    "cpusetcpus",
-  ]) {
+  for (const name of ["remote", "extrahosts", "ulimits", "networkmode", "cpuquota", "cpusetcpus"]) {
     if (!/^(|0|null|\[\]|default|bridge)$/.test(call.text(name)))
       throw unsupported(`the option ${name} of a build`);
   }
@@ -101,54 +89,38 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
     throw new DockerError(400, `Cannot locate specified Dockerfile: ${file}`);
   const text = await readTextFile(dockerfile, "the Dockerfile");
   const options = {
+    ...IMAGE_OPTIONS,
     file,
     target: call.text("target") || undefined,
     buildArgs: new Map(Object.entries(readPairs(call, "buildargs"))),
-    architecture: "amd64",
-    isImage: true,
   };
   const print = (line: string) => void (call.flag("q") || call.line({ stream: `${line}\n` }));
   call.begin();
 
   const bases = await findBases(engine, call, text, options);
-  const plan = translateDockerfile(text, { ...options, bases });
-  const stages = plan.stages.map((stage) => {
-    const base = bases.get(stage.image ?? "");
-    return base === undefined ? stage : { ...stage, image: undefined, template: base.template };
-  });
-  const files = await prepareBuild({ ...plan, stages }, { dir, dockerfile, file });
-  for (const note of [...plan.notes, ...files.notes]) print(`note: ${note}`);
-  await sendUploads(io, client, files.uploads, false);
-  const body: BuildTemplateRequest = {
-    as_image: true,
-    stages: files.stages,
+  if (call.flag("shmsize"))
+    print("note: shmsize has no effect: /dev/shm may take half of the VM's memory");
+  const complete = ({ memory, image_changes, ...request }: BuildTemplateRequest) => ({
+    ...request,
     force: call.flag("nocache"),
-    cpu: size.cpus,
-    memory: call.flag("memory")
-      ? `${Math.ceil(Number(call.text("memory")) / 2 ** 20)}Mi`
-      : size.memory,
+    memory: call.flag("memory") ? toMemory(Number(call.text("memory"))) : memory,
     image_changes: {
-      ...plan.image_changes,
-      labels: { ...plan.image_changes.labels, ...readPairs(call, "labels") },
+      ...image_changes,
+      labels: { ...image_changes?.labels, ...readPairs(call, "labels") },
     },
-  };
-  const { job_id: jobId } = (await client.json("/v1/templates/build", {
-    method: "POST",
-    body,
-  })) as JobInfo;
-  const progress = new BuildProgress(files.stages, files.labels);
-  const job = await followLog({ ...io, interrupted: call.signal }, client, {
-    jobId,
-    print: (line) => progress.read(line).forEach(print),
-  }).catch(async (error: unknown) => {
-    await cancelBuild(client, jobId);
-    throw error;
   });
-  if (job.status === "FAILED") throw new DockerError(500, job.error_message);
-  await publishImage(engine, job.template_id, names);
-  const ID = toImageId(job.template_id);
+  const templateId = await buildImage(engine, call, {
+    text,
+    options,
+    bases,
+    context: { dir, dockerfile, file },
+    names,
+    complete,
+    print,
+  });
+  const ID = toImageId(templateId);
   await call.line(call.flag("q") ? { stream: `${ID}\n` } : { aux: { ID } });
-  print(`Successfully built ${toDockerId(job.template_id).slice(0, 12)}`);
+  print(`Successfully built ${toDockerId(templateId).slice(0, 12)}`);
   for (const name of names)
     print(`Successfully tagged ${shortName(normalizedReference(parseReference(name)))}`);
 }

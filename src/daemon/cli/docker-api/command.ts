@@ -1,9 +1,8 @@
 /** `docker-api`. Its server is loaded when it is needed. */
-import { spawn } from "node:child_process";
-import { constants, open, readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Command, InvalidArgumentError } from "commander";
 import { shellWord } from "../../../domain/core.ts";
+import { startInBackground, withoutDetach } from "../kit/background.ts";
 import type { CliContext } from "../kit/context.ts";
 import { type CliIo, ExitCode } from "../kit/io.ts";
 import { mebibytes } from "../kit/quantities.ts";
@@ -14,27 +13,12 @@ const MAX_SOCKET_BYTES = 107;
 
 /** The new process prints its `export` line when it is ready. @throws ExitCode */
 async function detach(io: CliIo, logPath: string): Promise<void> {
-  const log = await open(
-    logPath,
-    constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND | constants.O_NOFOLLOW,
-    0o600,
-  );
-  const { size: logStart } = await log.stat();
-  const args = [
-    ...process.execArgv,
-    ...process.argv.slice(1).filter((word) => word !== "--detach"),
-  ];
-  const child = spawn(process.execPath, args, {
-    detached: true,
-    stdio: ["ignore", "pipe", log.fd],
-  });
-  child.unref();
-  await log.close();
+  const { child, readLog } = await startInBackground(withoutDetach(), logPath, { isPrivate: true });
   for await (const line of child.stdout ?? []) {
     io.out(String(line));
     return io.err(`its log is ${logPath}; stop it with: kill ${child.pid}\n`);
   }
-  io.err((await readFile(logPath)).subarray(logStart).toString());
+  io.err(await readLog());
   throw new ExitCode(1);
 }
 

@@ -9,18 +9,23 @@ const words = z.union([texts, text.transform((word) => [word])]);
 const pairs = z.record(text, text);
 const keys = z.record(text, z.unknown());
 
+const volumeOptionsSchema = z.looseObject({ Labels: pairs }).partial();
+const tmpfsOptionsSchema = z.looseObject({ SizeBytes: z.number(), Mode: z.number() }).partial();
+const mountSchema = z.looseObject({
+  Type: text,
+  Source: text.default(""),
+  Target: text,
+  ReadOnly: z.boolean().optional(),
+  VolumeOptions: volumeOptionsSchema.optional(),
+  TmpfsOptions: tmpfsOptionsSchema.optional(),
+});
+
 const hostSchema = z
   .looseObject({
     AutoRemove: z.boolean(),
     Binds: texts,
-    Mounts: z.array(
-      z.looseObject({
-        Type: text,
-        Source: text.default(""),
-        Target: text,
-        ReadOnly: z.boolean().optional(),
-      }),
-    ),
+    Mounts: z.array(mountSchema),
+    VolumesFrom: texts,
     NetworkMode: text,
     PortBindings: z.record(
       text,
@@ -89,11 +94,11 @@ export const containerConfigSchema = z
 export type ContainerConfig = z.infer<typeof containerConfigSchema>;
 
 /** They protect or divide the host's kernel, which a guest does not share. */
-const MEANINGLESS =
-  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|CpusetMems|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/;
+export const MEANINGLESS =
+  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/;
 
 /** Clients send most fields, with values that mean nothing. */
-const isSet = (value: unknown): boolean =>
+export const isSet = (value: unknown): boolean =>
   typeof value === "object" && value !== null
     ? Object.values(value).some(isSet)
     : Boolean(value) && value !== -1;
@@ -116,19 +121,22 @@ export function checkOptions(config: ContainerConfig): string[] {
   });
   if (!/^(|default|bridge|none)$/.test(host.NetworkMode ?? ""))
     throw unsupported(`the network ${host.NetworkMode}`);
-  if (!/^(|json-file|local)$/.test(host.LogConfig?.Type ?? ""))
-    throw unsupported(`the log driver ${host.LogConfig?.Type}`);
-  for (const {
-    Type,
-    Source: _source,
-    Target: _target,
-    ReadOnly: _readOnly,
-    ...more
-  } of host.Mounts ?? []) {
+  if (!/^(|json-file|local|none)$/.test(host.LogConfig?.Type ?? ""))
+    throw new DockerError(
+      400,
+      `logger: no log driver named '${host.LogConfig?.Type}' is registered`,
+    );
+  for (const mount of host.Mounts ?? []) {
+    const { Type, VolumeOptions = {}, TmpfsOptions = {} } = mount;
     if (Type !== "volume" && Type !== "tmpfs") throw unsupported(`a mount of type ${Type}`);
-    for (const [name] of listOthers(more, {})) throw unsupported(`the option ${name} of a mount`);
+    for (const [name] of [
+      ...listOthers(mount, mountSchema.shape),
+      ...listOthers(VolumeOptions, volumeOptionsSchema.shape),
+      ...listOthers(TmpfsOptions, tmpfsOptionsSchema.shape),
+    ])
+      throw unsupported(`the option ${name} of a mount`);
   }
-  if (isSet(host.LogConfig?.Config))
+  if (isSet(host.LogConfig?.Config) || host.LogConfig?.Type === "none")
     warnings.push("LogConfig has no effect: the last 1 to 2 MiB of the log are kept");
   if (host.Memory && host.Memory < MIN_GUEST_MEMORY_MIB * 2 ** 20)
     warnings.push(`Memory is raised to ${MIN_GUEST_MEMORY_MIB} MiB, which the VM needs`);

@@ -43,7 +43,7 @@ export function toContainerState({ sandbox, stored }: Container, nowMs: number) 
   };
 }
 
-const toMounts = ({ sandbox: { volumes = [] } }: Container) =>
+export const toMounts = ({ sandbox: { volumes = [] } }: Container) =>
   volumes.map(({ name, path, read_only }) => ({
     Type: "volume",
     Name: name,
@@ -55,7 +55,8 @@ const toMounts = ({ sandbox: { volumes = [] } }: Container) =>
     Propagation: "",
   }));
 
-const listOpenPorts = ({ sandbox, ports }: Container) => (isMainRunning(sandbox) ? ports : []);
+const listOpenPorts = ({ sandbox, ports }: Container) =>
+  isMainRunning(sandbox) && sandbox.forked_from === undefined ? ports : [];
 
 export function inspectContainer(container: Container, nowMs: number) {
   const {
@@ -90,7 +91,10 @@ export function inspectContainer(container: Container, nowMs: number) {
       OpenStdin: false,
       ...config,
       Hostname: config.Hostname || sandbox.sandbox_id,
-      Env: Object.entries(toEnvironment(stored.env)).map((entry) => entry.join("=")),
+      Env: [
+        ...Object.entries(toEnvironment(stored.env)).map((entry) => entry.join("=")),
+        ...(config.Env ?? []),
+      ],
       Entrypoint: entrypointLength === 0 ? null : command.slice(0, entrypointLength),
       Cmd: command.slice(entrypointLength),
       Labels: labels,
@@ -100,7 +104,10 @@ export function inspectContainer(container: Container, nowMs: number) {
       PortBindings: {},
       RestartPolicy: { Name: "no", MaximumRetryCount: 0 },
       ...HostConfig,
-      LogConfig: { Type: "json-file", Config: HostConfig.LogConfig?.Config ?? {} },
+      LogConfig: {
+        Type: HostConfig.LogConfig?.Type || "json-file",
+        Config: HostConfig.LogConfig?.Config ?? {},
+      },
     },
     // No address of a guest can be reached from the client's machine.
     NetworkSettings: { IPAddress: "", Gateway: "", Ports, Networks: {} },

@@ -16,8 +16,8 @@ const clientDataSchema = z.object({
   /** Without variables, labels and the command, which the sandbox has. */
   config: containerConfigSchema,
   entrypointLength: z.number(),
-  /** The docker-api that has created it, and that publishes its ports. */
-  publisher: z.string(),
+  /** Of the docker-api that has created it, which alone opens its machine to the container. */
+  signature: z.string().optional(),
   ports: z.array(z.object({ port: z.number(), host: z.string(), local: z.number() })),
 });
 export type ClientData = z.infer<typeof clientDataSchema>;
@@ -53,6 +53,18 @@ export class Containers {
     return all.filter(this.#isOwn);
   }
 
+  /** Also those that are no containers, or that the caller cannot read now. */
+  async listAllSandboxes(): Promise<SandboxInfo[]> {
+    const all = await allPages<SandboxInfo>(this.#client, "/v1/sandboxes", { cluster: "true" });
+    return all.filter(({ project }) => project === this.#project);
+  }
+
+  /** Replaces the data that the cluster keeps for this client, and changes other settings. */
+  async store(path: string, data: ClientData, settings: object = {}): Promise<void> {
+    const body = { ...settings, client_data: JSON.stringify(clientDataSchema.parse(data)) };
+    await this.#client.json(`${path}/settings`, { method: "PUT", body });
+  }
+
   /** Undefined if it is gone, or was not created by docker-api. */
   async #complete(sandbox: SandboxInfo): Promise<Container | undefined> {
     const { sandbox_id, name = sandbox_id } = sandbox;
@@ -64,18 +76,7 @@ export class Containers {
     if (stored?.client_data === undefined) return undefined;
     try {
       const data = clientDataSchema.parse(JSON.parse(stored.client_data));
-      // A fork has the data of its original, which keeps the ports.
-      const ports = sandbox.forked_from === undefined ? data.ports : [];
-      return {
-        ...data,
-        ports,
-        id: toDockerId(sandbox_id),
-        name,
-        labels,
-        sandbox,
-        stored,
-        path,
-      };
+      return { ...data, id: toDockerId(sandbox_id), name, labels, sandbox, stored, path };
     } catch {
       return undefined;
     }

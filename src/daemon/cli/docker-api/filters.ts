@@ -23,7 +23,7 @@ export function compileFilters<T>(call: Exchange, tests: FilterTests<T>): (item:
   const all = Object.entries(readFilters(call)).map(([name, values]) => {
     const test = Object.hasOwn(tests, name) ? tests[name] : undefined;
     if (test === undefined) throw new DockerError(400, `invalid filter '${name}'`);
-    const method = name === "label" || values.length === 0 ? "every" : "some";
+    const method = name.startsWith("label") || values.length === 0 ? "every" : "some";
     return (item: T) => values[method]((value) => test(item, value));
   });
   return (item) => all.every((fits) => fits(item));

@@ -3,17 +3,12 @@ import { createReadStream, createWriteStream } from "node:fs";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import {
-  type ImageInfo,
-  type RemovedImage,
-  labelFilter,
-  toDockerHealthCheck,
-} from "../../../domain/index.ts";
+import { type ImageInfo, type ImageInspection, labelFilter } from "../../../domain/index.ts";
 import { openArchive } from "../../images/source/archive.ts";
 import { isSameName } from "../../images/source/reference.ts";
 import { createUpload } from "../dockerfile/archive.ts";
 import { sendUploads } from "../dockerfile/build.ts";
-import { unsupported } from "./container-config.ts";
+import { importImage } from "./commit-routes.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -23,26 +18,21 @@ import {
   checkPlatform,
   convertImage,
   getImage,
+  joinName,
   listImages,
+  listTags,
   loginSchema,
   publishImage,
   pullImage,
   readJsonHeader,
+  removeImage,
   shortName,
+  toDockerConfig,
   withErrorLine,
   withScratchFolder,
 } from "./images.ts";
-import { toKeys } from "./sandbox-request.ts";
 
 const manifestSchema = z.array(z.object({ RepoTags: z.array(z.string()).nullish() }));
-
-function joinName(repository: string, tag: string): string {
-  if (tag === "") return repository;
-  return repository.replace(/(:[^/:@]+)?(@.*)?$/, "") + (tag.includes(":") ? "@" : ":") + tag;
-}
-
-const listTags = ({ names }: ImageInfo): string[] =>
-  names.filter((name) => !name.includes("@")).map(shortName);
 
 const describe = (image: ImageInfo) => ({
   Id: toImageId(image.template_id),
@@ -61,8 +51,9 @@ function matchesReference(image: ImageInfo, pattern: string): boolean {
 }
 
 async function pull(engine: Engine, call: Exchange): Promise<void> {
-  if (call.text("fromImage") === "") throw unsupported("the import of a root file system");
   checkPlatform(call);
+  if (call.text("fromImage") === "")
+    return withScratchFolder((dir) => importImage(engine, call, dir));
   const name = joinName(call.text("fromImage"), call.text("tag"));
   const report = (line: object) => {
     if (!call.hasResponded) call.begin();
@@ -98,6 +89,7 @@ async function load(engine: Engine, call: Exchange, dir: string): Promise<void> 
   const { io, client } = engine;
   const path = join(dir, "image");
   await pipeline(call.request, createWriteStream(path));
+  call.begin();
   const archive = await openArchive(path, dir, call.signal);
   const manifest = await archive
     .find("manifest.json")
@@ -106,7 +98,6 @@ async function load(engine: Engine, call: Exchange, dir: string): Promise<void> 
   const entries = manifestSchema.parse(JSON.parse(Buffer.from(manifest).toString()));
   const upload = await createUpload(() => createReadStream(path));
   await sendUploads(io, client, new Map([[upload.hash, upload]]), false);
-  call.begin();
   for (const [index, { RepoTags }] of entries.entries()) {
     const names = RepoTags ?? [];
     const image = await convertImage(
@@ -149,21 +140,32 @@ export const imageRoutes: EngineRoutes = {
       Created: image.created_at,
       Architecture: config.architecture,
       Os: config.os,
-      Config: {
-        Entrypoint: config.entrypoint,
-        Cmd: config.cmd,
-        Env: config.env,
-        User: config.user,
-        WorkingDir: config.working_dir,
-        Labels: config.labels,
-        ExposedPorts: toKeys(config.exposed_ports),
-        Volumes: toKeys(config.volumes),
-        StopSignal: config.stop_signal,
-        Shell: config.shell,
-        OnBuild: config.on_build,
-        Healthcheck: config.health_check && toDockerHealthCheck(config.health_check),
-      },
+      Config: toDockerConfig(config),
     };
+  },
+  /** An image is one file system here, without layers. */
+  async "GET /images/*/history"({ client }, _call, name) {
+    const image = await getImage(client, name);
+    const { Id, RepoTags: Tags, Size } = describe(image);
+    return [
+      {
+        Id,
+        Tags,
+        Size,
+        Created: Math.floor(Date.parse(image.created_at) / 1_000),
+        CreatedBy: "",
+        Comment: "",
+      },
+    ];
+  },
+  async "GET /distribution/*/json"({ client }, call, image) {
+    const body = { image, ...loginSchema.parse(readJsonHeader(call, "x-registry-auth")) };
+    const { digest } = (await client.json("/v1/images/inspect", {
+      method: "POST",
+      body,
+    })) as ImageInspection;
+    // The node refuses an image that lacks its own platform, and reads no other.
+    return { Descriptor: { digest }, Platforms: [{ architecture: "amd64", os: "linux" }] };
   },
   async "POST /images/*/tag"(engine, call, name) {
     await publishImage(engine, (await getImage(engine.client, name)).template_id, [
@@ -173,21 +175,11 @@ export const imageRoutes: EngineRoutes = {
   },
   async "DELETE /images/*"({ client }, call, text) {
     const { template_id, names } = await getImage(client, text);
-    const query = {
-      name: names.find((one) => isSameName(one, text)) ?? template_id,
-      force: call.flag("force"),
-    };
+    const name = names.find((one) => isSameName(one, text)) ?? template_id;
     const conflict = (why: string) =>
       `conflict: unable to delete ${text} (must be forced) - image is ${why}`;
-    const { untagged, deleted } = (await client
-      .json("/v1/images", { method: "DELETE", query })
+    return removeImage(client, name, call.flag("force"))
       .catch(replaceError("template_in_use", 409, conflict("being used by a container")))
-      .catch(
-        replaceError("name_ambiguous", 409, conflict("referenced in multiple repositories")),
-      )) as RemovedImage;
-    return [
-      ...untagged.map((name) => ({ Untagged: shortName(name) })),
-      ...(deleted === undefined ? [] : [{ Deleted: toImageId(deleted) }]),
-    ];
+      .catch(replaceError("name_ambiguous", 409, conflict("referenced in multiple repositories")));
   },
 };

@@ -7,7 +7,10 @@ import {
   type ImageInfo,
   type ImageTemplate,
   type JobInfo,
+  type RemovedImage,
+  isAppError,
   splitLocalImage,
+  toDockerHealthCheck,
 } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { requireReady } from "../kit/context.ts";
@@ -16,7 +19,8 @@ import { parsePlatform } from "../kit/platform-flag.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { findByShortId, fromDockerId } from "./ids.ts";
+import { findByShortId, fromDockerId, toImageId } from "./ids.ts";
+import { toKeys } from "./sandbox-request.ts";
 
 /** Polls for an image whose job another node has just ended. */
 const POLL = { times: 40, pauseMs: 250 };
@@ -117,7 +121,13 @@ export const pullImage = (
     { image, ...login },
     image.includes("@") || splitLocalImage(image) ? [] : [image],
     onJob,
-  );
+  ).catch(async (error: unknown) => {
+    // The role `use` may not contact a registry, and many clients pull before each run.
+    const isUse = isAppError(error, "forbidden") && error.meta["role_needed"] === "write";
+    const known = isUse ? await findImage(engine.client, image) : undefined;
+    if (known === undefined) throw error;
+    return known;
+  });
 
 /** After the head of the response, clients expect an error as its last line. */
 export async function withErrorLine(call: Exchange, work: () => Promise<void>): Promise<void> {
@@ -131,4 +141,39 @@ export async function withErrorLine(call: Exchange, work: () => Promise<void>): 
 export async function withScratchFolder(work: (dir: string) => Promise<void>): Promise<void> {
   const dir = await mkdtemp(join(tmpdir(), "templatecenter-docker-"));
   await work(dir).finally(() => rm(dir, { recursive: true, force: true }).catch(() => undefined));
+}
+
+export function joinName(repository: string, tag: string): string {
+  if (tag === "") return repository;
+  return repository.replace(/(:[^/:@]+)?(@.*)?$/, "") + (tag.includes(":") ? "@" : ":") + tag;
+}
+
+export const listTags = ({ names }: ImageInfo): string[] =>
+  names.filter((name) => !name.includes("@")).map(shortName);
+
+export const toDockerConfig = (config: ImageInfo["config"]) => ({
+  Entrypoint: config.entrypoint,
+  Cmd: config.cmd,
+  Env: config.env,
+  User: config.user,
+  WorkingDir: config.working_dir,
+  Labels: config.labels,
+  ExposedPorts: toKeys(config.exposed_ports),
+  Volumes: toKeys(config.volumes),
+  StopSignal: config.stop_signal,
+  Shell: config.shell,
+  OnBuild: config.on_build,
+  Healthcheck: config.health_check && toDockerHealthCheck(config.health_check),
+});
+
+/** @param name one of its names, or its template's id */
+export async function removeImage(client: Client, name: string, force: boolean) {
+  const { untagged, deleted } = (await client.json("/v1/images", {
+    method: "DELETE",
+    query: { name, force },
+  })) as RemovedImage;
+  return [
+    ...untagged.map((one) => ({ Untagged: shortName(one) })),
+    ...(deleted === undefined ? [] : [{ Deleted: toImageId(deleted) }]),
+  ];
 }

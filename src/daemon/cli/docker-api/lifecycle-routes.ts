@@ -1,6 +1,5 @@
-/** Routes that create, start, stop and remove containers, and wait for them. */
+/** Routes that start, stop and remove containers, and wait for them. */
 import {
-  ANY_NODE,
   type SandboxInfo,
   type StopSandboxRequest,
   errorText,
@@ -10,64 +9,19 @@ import {
   toExitCode,
 } from "../../../domain/index.ts";
 import { signalNumber } from "../kit/signal-number.ts";
-import { createMissingVolumes, requestSandbox } from "../sandboxes/run-command.ts";
 import { deleteSandbox } from "../sandboxes/sandbox-stop.ts";
 import { relayProcess } from "./attachments.ts";
-import { checkOptions, containerConfigSchema, unsupported } from "./container-config.ts";
+import { unsupported } from "./container-config.ts";
 import { toContainerState } from "./container-views.ts";
-import { CONTAINER_LABEL, type ClientData, type Container } from "./containers.ts";
+import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
-import { DockerError, describeStartError, ignoreErrors, replaceError } from "./errors.ts";
+import { DockerError, describeStartError, ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { toDockerId } from "./ids.ts";
-import { checkPlatform, getImage } from "./images.ts";
-import { toGrace, toSandboxRequest, withImageDefaults } from "./sandbox-request.ts";
+import { toGrace } from "./sandbox-request.ts";
 
 const SIGKILL = 9;
 /** A wait outlasts a move, and a restart of a daemon. */
 const WAIT_RETRY = { times: 60, pauseMs: 500 };
-
-const nameConflict = (name: string) =>
-  replaceError(
-    "sandbox_already_exists",
-    409,
-    `Conflict. The container name "/${name}" is already in use. You have to remove (or rename) that container to be able to reuse that name.`,
-  );
-
-async function create(engine: Engine, call: Exchange): Promise<void> {
-  const { io, client, ports, size, watch } = engine;
-  const given = containerConfigSchema.parse(await call.json());
-  const Warnings = checkOptions(given);
-  checkPlatform(call);
-  const image = await getImage(client, given.Image);
-  const config = withImageDefaults(given, image);
-  const request = toSandboxRequest(config);
-  const { Env: _env, Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
-  const data: ClientData = {
-    config: kept,
-    entrypointLength: Entrypoint.length,
-    publisher: ports.publisher,
-    ports: await ports.choose(config),
-  };
-  const name = call.text("name").replace(/^\//, "");
-  const body = {
-    ...request,
-    template_id: image.template_id,
-    name: name || undefined,
-    node: request.volumes === undefined ? ANY_NODE : undefined,
-    cpus: request.cpus ?? size.cpus,
-    memory: request.memory ?? size.memory,
-    labels: { ...Labels, [CONTAINER_LABEL]: "" },
-    client_data: JSON.stringify(data),
-  };
-  await createMissingVolumes(client, body);
-  const { sandbox_id, warning = [] } = await requestSandbox(io, client, body, {
-    isNew: true,
-    signal: call.signal,
-  }).catch(nameConflict(name));
-  await watch.refresh(sandbox_id);
-  call.send(201, { Id: toDockerId(sandbox_id), Warnings: Warnings.concat(warning) });
-}
 
 async function start(
   { client, containers, ports, watch, waiting }: Engine,
@@ -154,7 +108,6 @@ async function wait(
 }
 
 export const lifecycleRoutes: EngineRoutes = {
-  "POST /containers/create": create,
   "POST /containers/*/wait": wait,
   async "POST /containers/*/start"(engine, call, name) {
     const container = await engine.containers.get(name);
@@ -195,13 +148,6 @@ export const lifecycleRoutes: EngineRoutes = {
     if (container.sandbox.status !== "PAUSED")
       throw new DockerError(409, `Container ${container.id} is not paused`);
     await watch.change(container, () => containers.post(container, "resume"));
-  },
-  async "POST /containers/*/rename"({ client, containers }, call, old) {
-    const name = call.text("name").replace(/^\//, "");
-    const { path } = await containers.get(old);
-    await client
-      .json(`${path}/settings`, { method: "PUT", body: { name } })
-      .catch(nameConflict(name));
   },
   async "DELETE /containers/*"({ io, client, containers, watch }, call, name) {
     if (call.flag("link")) throw unsupported("a link");

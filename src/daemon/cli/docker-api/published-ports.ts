@@ -8,6 +8,7 @@ import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import type { ClientData, Container } from "./containers.ts";
 import { DockerError } from "./errors.ts";
+import type { Signer } from "./signatures.ts";
 
 async function listenOn(host: string, port: number): Promise<Server> {
   const server = createServer({ allowHalfOpen: true, noDelay: true });
@@ -22,18 +23,17 @@ async function listenOn(host: string, port: number): Promise<Server> {
 }
 
 export class PublishedPorts {
-  /** Stays the same when docker-api is restarted. */
-  readonly publisher: string;
+  readonly #sign: Signer;
   readonly #io: CliIo;
   readonly #client: Client;
   readonly #servers = new Map<string, Server[]>();
   /** Free ports that were chosen for containers, which need not listen yet. */
   readonly #chosen = new Set<number>();
 
-  constructor(io: CliIo, client: Client, publisher: string) {
+  constructor(io: CliIo, client: Client, sign: Signer) {
     this.#io = io;
     this.#client = client;
-    this.publisher = publisher;
+    this.#sign = sign;
   }
 
   async #findFreePort(host: string): Promise<number> {
@@ -70,8 +70,14 @@ export class PublishedPorts {
   }
 
   /** @throws DockerError if a port is taken */
-  async open({ publisher, ports, sandbox: { sandbox_id: sandboxId } }: Container): Promise<void> {
-    if (publisher !== this.publisher || this.#servers.has(sandboxId)) return;
+  async open(container: Container): Promise<void> {
+    const {
+      signature,
+      ports,
+      sandbox: { sandbox_id: sandboxId },
+    } = container;
+    if (ports.length === 0 || this.#servers.has(sandboxId) || signature !== this.#sign(container))
+      return;
     const servers: Server[] = [];
     this.#servers.set(sandboxId, servers);
     try {

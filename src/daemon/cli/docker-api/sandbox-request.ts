@@ -79,9 +79,12 @@ function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerC
         path,
         options: options || undefined,
       })),
-      ...unnamed("tmpfs").map(({ Target, ReadOnly }) => ({
+      ...unnamed("tmpfs").map(({ Target, ReadOnly, TmpfsOptions: { SizeBytes, Mode } = {} }) => ({
         path: Target,
-        options: ReadOnly ? "ro" : undefined,
+        options:
+          [ReadOnly && "ro", SizeBytes && `size=${SizeBytes}`, Mode && `mode=${Mode.toString(8)}`]
+            .filter(Boolean)
+            .join() || undefined,
       })),
     ],
     shm_bytes: host.ShmSize || undefined,
@@ -99,13 +102,27 @@ function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerC
 export const toGrace = (seconds: number): number =>
   seconds < 0 ? 3_600 : Math.min(seconds, 3_600);
 
+export const toMemory = (bytes: number): string =>
+  `${Math.max(MIN_GUEST_MEMORY_MIB, Math.ceil(bytes / 2 ** 20))}Mi`;
+
+export function toSize({ NanoCpus = 0, CpuQuota = 0, CpuPeriod, Memory }: Host) {
+  const cpus = NanoCpus / 1e9 || CpuQuota / (CpuPeriod || 100_000);
+  return {
+    cpus: cpus > 0 ? `${Math.ceil(cpus * 1_000)}m` : undefined,
+    memory: Memory ? toMemory(Memory) : undefined,
+  };
+}
+
+export const toRestart = ({ RestartPolicy: policy }: Host): string | undefined =>
+  policy?.MaximumRetryCount
+    ? `${policy.Name}:${policy.MaximumRetryCount}`
+    : policy?.Name || undefined;
+
 /** @throws DockerError */
 export function toSandboxRequest(config: ContainerConfig) {
   const { Entrypoint = [], Cmd = [], HostConfig: host, StopSignal, StopTimeout } = config;
   const command = [...Entrypoint, ...Cmd];
   if (command.length === 0) throw new DockerError(400, "no command specified");
-  const { Name: policy, MaximumRetryCount: retries } = host.RestartPolicy ?? {};
-  const cpus = (host.NanoCpus ?? 0) / 1e9 || (host.CpuQuota ?? 0) / (host.CpuPeriod || 100_000);
   const volumes = toVolumes(host);
   return {
     idle: true,
@@ -127,10 +144,7 @@ export function toSandboxRequest(config: ContainerConfig) {
         ? { allow_internet_access: false }
         : undefined,
     delete_when: host.AutoRemove ? "stopped" : undefined,
-    restart: retries ? `${policy}:${retries}` : policy || undefined,
-    cpus: cpus > 0 ? `${Math.ceil(cpus * 1_000)}m` : undefined,
-    memory: host.Memory
-      ? `${Math.max(MIN_GUEST_MEMORY_MIB, Math.ceil(host.Memory / 2 ** 20))}Mi`
-      : undefined,
+    restart: toRestart(host),
+    ...toSize(host),
   };
 }

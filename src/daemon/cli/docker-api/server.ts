@@ -3,11 +3,12 @@ import { once } from "node:events";
 import { lstat, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { connect, type Socket } from "node:net";
-import { hostname } from "node:os";
 import { AppError } from "../../../domain/index.ts";
 import { plain } from "../kit/table.ts";
 import { archiveRoutes } from "./archive-routes.ts";
 import { buildRoutes } from "./build-routes.ts";
+import { commitRoutes } from "./commit-routes.ts";
+import { configRoutes } from "./config-routes.ts";
 import { unsupported } from "./container-config.ts";
 import { ContainerWatch } from "./container-watch.ts";
 import { Containers } from "./containers.ts";
@@ -15,11 +16,14 @@ import type { Engine } from "./engine.ts";
 import { DockerError, toDockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { createExecRoutes } from "./exec-routes.ts";
+import { exportRoutes } from "./export-routes.ts";
 import { imageRoutes } from "./image-routes.ts";
 import { lifecycleRoutes } from "./lifecycle-routes.ts";
 import { outputRoutes } from "./output-routes.ts";
+import { pruneRoutes } from "./prune-routes.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { reportRoutes } from "./report-routes.ts";
+import { createSigner } from "./signatures.ts";
 import { volumeRoutes } from "./volume-routes.ts";
 
 function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
@@ -32,6 +36,10 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
     ...imageRoutes,
     ...buildRoutes,
     ...volumeRoutes,
+    ...commitRoutes,
+    ...exportRoutes,
+    ...pruneRoutes,
+    ...configRoutes,
   };
   const routes = Object.entries(table).map(([key, handle]) => ({
     pattern: new RegExp(`^${key.replace("*", "(.+)")}$`),
@@ -88,9 +96,18 @@ export async function serveEngine(
   const { io, client } = deps;
   const { project } = (await client.json("/v1/caller")) as { project?: string };
   const containers = new Containers(client, project);
-  const ports = new PublishedPorts(io, client, `${hostname()}:${path}`);
+  const sign = createSigner(io, path);
+  const ports = new PublishedPorts(io, client, sign);
   const watch = new ContainerWatch({ io, client, containers, ports });
-  const handle = createRouter({ ...deps, project, containers, ports, watch, waiting: new Map() });
+  const handle = createRouter({
+    ...deps,
+    project,
+    containers,
+    sign,
+    ports,
+    watch,
+    waiting: new Map(),
+  });
   const server = createServer(
     { requestTimeout: 0, keepAliveTimeout: 0, maxHeaderSize: 1_048_576 },
     (request, response) => void handle(new Exchange(request, response)),

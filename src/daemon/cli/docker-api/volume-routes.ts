@@ -8,9 +8,9 @@ import {
   labelFilter,
 } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
-import { allPages } from "../kit/template-args.ts";
 import { unsupported } from "./container-config.ts";
-import type { EngineRoutes } from "./engine.ts";
+import { CONTAINER_LABEL } from "./containers.ts";
+import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { compileFilters, isTrue } from "./filters.ts";
 import { toDockerId } from "./ids.ts";
@@ -23,16 +23,22 @@ const createSchema = z.object({
   Labels: pairs.optional(),
 });
 
+export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
+
 const toPath = (name: string): string => `/v1/volumes/${encodeURIComponent(name)}`;
 const missing = (name: string) =>
   replaceError("volume_not_found", 404, `get ${name}: no such volume`);
 
-const describe = ({ name, created_at, labels }: VolumeInfo) => ({
+const describe = ({
+  name,
+  created_at,
+  labels: { [CONTAINER_LABEL]: _mark, ...labels } = {},
+}: VolumeInfo) => ({
   Name: name,
   Driver: "local",
   Mountpoint: "",
   CreatedAt: created_at,
-  Labels: labels ?? null,
+  Labels: Object.keys(labels).length > 0 ? labels : null,
   Options: null,
   Scope: "local",
 });
@@ -40,47 +46,56 @@ const describe = ({ name, created_at, labels }: VolumeInfo) => ({
 const inspect = async (client: Client, name: string) =>
   describe((await client.json(toPath(name)).catch(missing(name))) as VolumeInfo);
 
+const namesVolume = (name: string) => (sandbox: SandboxInfo) =>
+  sandbox.volumes?.some((one) => one.name === name);
+
+/** Like sandboxes, other volumes stay hidden. They can be used by their name. */
+export async function listVolumes({ client, containers, project }: Engine) {
+  const { items } = (await client.json("/v1/volumes")) as VolumeList;
+  const sandboxes = await containers.listAllSandboxes();
+  return items
+    .filter((one) => one.project === project && CONTAINER_LABEL in (one.labels ?? {}))
+    .map((one) => ({
+      ...one,
+      isUnused: !one.unreachable && !sandboxes.some(namesVolume(one.name)),
+    }));
+}
+
+/** A node lets the volume of a stopped sandbox be deleted, and docker does not. */
+export async function removeVolume({ client, containers }: Engine, name: string): Promise<void> {
+  const users = (await containers.listAllSandboxes())
+    .filter(namesVolume(name))
+    .map(({ sandbox_id }) => toDockerId(sandbox_id));
+  if (users.length > 0)
+    throw new DockerError(409, `remove ${name}: volume is in use - [${users.join(", ")}]`);
+  await client.json(toPath(name), { method: "DELETE" });
+}
+
 export const volumeRoutes: EngineRoutes = {
-  async "GET /volumes"({ client, project }, call) {
-    const fits = compileFilters<VolumeInfo>(call, {
+  async "GET /volumes"(engine, call) {
+    const fits = compileFilters<VolumeInfo & { isUnused: boolean }>(call, {
       name: ({ name }, value) => new RegExp(value).test(name),
       label: ({ labels }, value) => labelFilter(value)(labels),
       driver: (_volume, value) => value === "local",
-      dangling: ({ used_by, unreachable }, value) =>
-        (used_by.length === 0 && !unreachable) === isTrue(value),
+      dangling: ({ isUnused }, value) => isUnused === isTrue(value),
     });
-    const { items } = (await client.json("/v1/volumes")) as VolumeList;
-    return {
-      Volumes: items.filter((one) => one.project === project && fits(one)).map(describe),
-      Warnings: null,
-    };
+    return { Volumes: (await listVolumes(engine)).filter(fits).map(describe), Warnings: null };
   },
   "GET /volumes/*": ({ client }, _call, name) => inspect(client, name),
   async "POST /volumes/create"({ client }, call) {
-    const { Name, Driver, DriverOpts, Labels: labels } = createSchema.parse(await call.json());
+    const { Name, Driver, DriverOpts, Labels } = createSchema.parse(await call.json());
     if (Driver && Driver !== "local") throw unsupported(`the volume driver ${Driver}`);
     if (Object.keys(DriverOpts).length > 0) throw unsupported("the option DriverOpts");
     const name = Name || randomBytes(32).toString("hex");
+    const labels = { ...Labels, [CONTAINER_LABEL]: "", ...(!Name && { [ANONYMOUS_LABEL]: "" }) };
     await client
       .json("/v1/volumes", { method: "POST", body: { name, labels } })
       .catch(ignoreErrors("volume_already_exists"));
     call.send(201, await inspect(client, name));
   },
-  async "DELETE /volumes/*"({ client, project }, call, name) {
-    // A node lets the volume of a stopped sandbox be deleted, and docker does not. The list of
-    // containers would not do: it leaves out those that the caller cannot read now.
-    const users = (
-      await allPages<SandboxInfo>(client, "/v1/sandboxes", { cluster: "true" })
-    ).filter(
-      (sandbox) => sandbox.project === project && sandbox.volumes?.some((one) => one.name === name),
+  async "DELETE /volumes/*"(engine, call, name) {
+    await removeVolume(engine, name).catch(
+      call.flag("force") ? ignoreErrors("volume_not_found") : missing(name),
     );
-    if (users.length > 0)
-      throw new DockerError(
-        409,
-        `remove ${name}: volume is in use - [${users.map(({ sandbox_id }) => toDockerId(sandbox_id)).join(", ")}]`,
-      );
-    await client
-      .json(toPath(name), { method: "DELETE" })
-      .catch(call.flag("force") ? ignoreErrors("volume_not_found") : missing(name));
   },
 };

@@ -1,8 +1,8 @@
 /** `daemon --detach`: starts the service as a process of its own, and waits until it is ready. */
-import { spawn } from "node:child_process";
-import { open, readFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/core.ts";
+import { startInBackground, withoutDetach } from "../kit/background.ts";
 import { createClient, findTarget } from "../kit/client.ts";
 import { Interrupted } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
@@ -31,18 +31,8 @@ async function findReady(io: CliIo, dataDir: string, pid: number): Promise<strin
 /** @throws ExitCode with the daemon's exit code, after printing its last lines */
 export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
   const logPath = join(dataDir, "daemon.log");
-  const log = await makeFolders(dataDir, 0o750).then(() => open(logPath, "a", 0o640));
-  const { size: logStart } = await log.stat();
-  const args = [
-    ...process.execArgv,
-    ...process.argv.slice(1).filter((word) => word !== "--detach"),
-  ];
-  const child = spawn(process.execPath, args, {
-    detached: true,
-    stdio: ["ignore", log.fd, log.fd],
-  });
-  child.on("error", () => undefined).unref();
-  await log.close();
+  await makeFolders(dataDir, 0o750);
+  const { child, readLog } = await startInBackground(withoutDetach(), logPath);
   const { pid } = child;
   if (pid === undefined)
     throw new AppError("internal", "the daemon's process could not be started");
@@ -56,7 +46,7 @@ export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
       throw new Interrupted(`it goes on starting; stop it with: kill ${pid}`);
     await io.clock.sleep(POLL_MS);
   }
-  const lines = (await readFile(logPath)).subarray(logStart).toString().trimEnd().split("\n");
+  const lines = (await readLog()).trimEnd().split("\n");
   io.err(`${lines.slice(-LAST_LINES).join("\n")}\n`);
   throw new ExitCode(child.exitCode || 1);
 }

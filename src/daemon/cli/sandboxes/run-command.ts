@@ -59,7 +59,11 @@ export function chooseCommand(
   throw new AppError("invalid_request", "--user and --workdir need a command after the template");
 }
 
-export async function createMissingVolumes(client: Client, { volumes = [], node }: StartRequest) {
+export async function createMissingVolumes(
+  client: Client,
+  { volumes = [], node }: StartRequest,
+  getLabels?: (name: string) => Record<string, string>,
+) {
   let home = node;
   const missing: string[] = [];
   for (const { name } of volumes) {
@@ -73,7 +77,10 @@ export async function createMissingVolumes(client: Client, { volumes = [], node 
   }
   for (const name of missing) {
     try {
-      const made = await client.json("/v1/volumes", { method: "POST", body: { name, node: home } });
+      const made = await client.json("/v1/volumes", {
+        method: "POST",
+        body: { name, node: home, labels: getLabels?.(name) },
+      });
       home = (made as { node_id: string }).node_id;
     } catch (error) {
       if (!isAppError(error, "volume_already_exists")) throw error;

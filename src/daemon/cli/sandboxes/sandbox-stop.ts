@@ -90,11 +90,8 @@ export function registerRestart(program: Command, context: CliContext): void {
     .action((ids: string[], { timeout }: { timeout?: number }, command: Command) =>
       forEachSandbox(context, command, ids, async (client, id) => {
         const { status, delete_when } = (await client.json(sandboxPath(id))) as SandboxInfo;
-        if (delete_when !== undefined) {
-          throw new AppError("wrong_status", `sandbox ${id} has --rm, so its stop would delete it`);
-        }
         if (status === "PAUSED") await post(client, id, "resume", {});
-        await post(client, id, "stop", { grace_s: timeout });
+        await post(client, id, "stop", { grace_s: timeout, keep: delete_when && true });
         await post(client, id, "start", {});
       }),
     );

@@ -66,14 +66,23 @@ export class Sandboxes {
   readonly setNetwork = this.#awake("update", changeNetwork);
   readonly changeSettings = this.#locked(
     "update",
-    ({ driver }, sandbox, settings: SandboxSettings) => {
+    ({ driver }, sandbox, { client_data, ...settings }: SandboxSettings) => {
       if (hasRestartPolicy(settings)) assertCapability(driver, "restartPolicy");
       // A new policy does not start a sandbox that is stopped.
       const isHeld = settings.restart !== undefined && sandbox.info.status === "STOPPED";
-      return sandbox.commit({
-        type: "update",
-        fields: { ...settings, ...(isHeld && { stop_requested: true }) },
-      });
+      const spec =
+        client_data === undefined ? undefined : { ...sandbox.requireSpec(), client_data };
+      return sandbox.commit(
+        {
+          type: "update",
+          fields: {
+            ...settings,
+            ...(isHeld && { stop_requested: true }),
+            ...(spec && { has_config: true }),
+          },
+        },
+        { spec },
+      );
     },
   );
   readonly handOver: SandboxHandOver;

@@ -1,0 +1,30 @@
+/** Runs a command of this program as a process that outlives its caller. */
+import { spawn } from "node:child_process";
+import { constants, open, readFile } from "node:fs/promises";
+
+/** The words of this process, for a command that has `--detach`. */
+export const withoutDetach = (): string[] =>
+  process.argv.slice(2).filter((word) => word !== "--detach");
+
+/** @param options.isPrivate the log may be in a shared folder, and the caller reads the output */
+export async function startInBackground(
+  words: readonly string[],
+  logPath: string,
+  { isPrivate = false } = {},
+) {
+  const { O_WRONLY, O_CREAT, O_APPEND, O_NOFOLLOW } = constants;
+  const log = await open(
+    logPath,
+    O_WRONLY | O_CREAT | O_APPEND | (isPrivate ? O_NOFOLLOW : 0),
+    isPrivate ? 0o600 : 0o640,
+  );
+  const { size: logStart } = await log.stat();
+  const child = spawn(
+    process.execPath,
+    [...process.execArgv, ...process.argv.slice(1, 2), ...words],
+    { detached: true, stdio: ["ignore", isPrivate ? "pipe" : log.fd, log.fd] },
+  );
+  child.on("error", () => undefined).unref();
+  await log.close();
+  return { child, readLog: async () => (await readFile(logPath)).subarray(logStart).toString() };
+}

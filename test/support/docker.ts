@@ -1,0 +1,146 @@
+/** A `docker-api` for a project's user, with an image and docker's own clients. */
+import { createHash } from "node:crypto";
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { homedir, tmpdir } from "node:os";
+import { join } from "node:path";
+import { execa } from "execa";
+import { expect } from "vitest";
+import { findTool } from "../../scripts/lib/unpacked-tools.mjs";
+import { buildExecutable } from "./build.ts";
+import { startCli, type CliProcess } from "./cli-process.ts";
+import type { Row, TestDaemon } from "./daemon.ts";
+import { cli } from "./web-cluster.ts";
+
+export const BOX = "example.test/team/box:V1";
+
+/** Writes busybox as `docker save` would. */
+async function writeArchive(dir: string): Promise<void> {
+  for (const name of ["bin", "data"]) mkdirSync(join(dir, "root", name), { recursive: true });
+  copyFileSync("/bin/busybox", join(dir, "root/bin/busybox"));
+  for (const name of ["sh", "sleep", "cat", "stat", "httpd"])
+    symlinkSync("busybox", join(dir, "root/bin", name));
+  writeFileSync(join(dir, "root/data/index.html"), "from the image\n");
+  await execa("tar", ["-cf", "layer.tar", "-C", "root", "."], { cwd: dir });
+  const diff_ids = [
+    `sha256:${createHash("sha256")
+      .update(readFileSync(join(dir, "layer.tar")))
+      .digest("hex")}`,
+  ];
+  writeFileSync(
+    join(dir, "image.json"),
+    JSON.stringify({
+      architecture: "amd64",
+      os: "linux",
+      config: { Cmd: ["sleep", "600"] },
+      rootfs: { type: "layers", diff_ids },
+    }),
+  );
+  writeFileSync(
+    join(dir, "manifest.json"),
+    JSON.stringify([{ Config: "image.json", RepoTags: [BOX], Layers: ["layer.tar"] }]),
+  );
+  await execa("tar", ["-cf", "box.tar", "manifest.json", "image.json", "layer.tar"], { cwd: dir });
+}
+
+/** Installs the current clients from conda-forge, once. @returns the folder of their programs */
+export async function installCurrentClients(): Promise<string> {
+  const prefix = join(
+    process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"),
+    "templatecenter/docker-clients",
+  );
+  const done = join(prefix, "complete");
+  if (!existsSync(done)) {
+    const script = `[ -e "$1" ] || { micromamba create -qy -p "$0" -c conda-forge docker-cli docker-compose docker-py && : >"$1"; }`;
+    await execa("flock", [`${prefix}.lock`, "sh", "-c", script, prefix, done]);
+  }
+  return join(prefix, "bin");
+}
+
+export class DockerUser {
+  readonly dir = mkdtempSync(join(tmpdir(), "tc-docker-"));
+  readonly socket = join(this.dir, "docker.sock");
+  readonly env = {
+    DOCKER_HOST: `unix://${this.socket}`,
+    DOCKER_BUILDKIT: "0",
+    DOCKER_CONFIG: this.dir,
+    XDG_STATE_HOME: this.dir,
+  };
+  program = findTool("docker")!;
+  token = "";
+  #url = "";
+  #api: CliProcess | undefined;
+
+  /** Creates the project, and loads `BOX`. */
+  async open(daemon: TestDaemon, project = "acme"): Promise<void> {
+    await cli(daemon, `project create ${project}`);
+    this.#url = daemon.url;
+    this.token = String(
+      (
+        JSON.parse(
+          await cli(daemon, `token create --role write --project ${project} --json`),
+        ) as Row
+      )["token"],
+    );
+    await Promise.all([this.startApi(), writeArchive(this.dir)]);
+    expect(await this.docker("load -i box.tar")).toBe(`Loaded image: ${BOX}`);
+  }
+
+  /** Starts this product's command line. */
+  start = async (line: string, ...last: string[]): Promise<CliProcess> =>
+    startCli(
+      await buildExecutable(),
+      ["--server", this.#url, "--token", this.token, ...line.split(" "), ...last],
+      { env: this.env },
+    );
+
+  own = async (line: string, ...last: string[]): Promise<string> => {
+    const { code, stdout, stderr } = await (await this.start(line, ...last)).ended;
+    expect(code, `${line}: ${stderr}`).toBe(0);
+    return stdout;
+  };
+
+  async startApi(): Promise<void> {
+    this.#api = await this.start("docker-api --cpus 1 --memory 160m --socket", this.socket);
+    await this.#api.shows("export DOCKER_HOST=");
+  }
+
+  async killApi(): Promise<void> {
+    this.#api?.child.kill("SIGKILL");
+    await this.#api?.ended;
+  }
+
+  attempt = (line: string, last: string[] = [], input = "") =>
+    execa(this.program, [...line.split(" "), ...last], {
+      env: this.env,
+      cwd: this.dir,
+      input,
+      reject: false,
+      timeout: 400_000,
+    });
+
+  docker = async (line: string, ...last: string[]): Promise<string> => {
+    const { exitCode, stdout, stderr } = await this.attempt(line, last);
+    expect(exitCode, `${line}: ${stderr}${stdout.slice(-1_000)}`).toBe(0);
+    return stdout;
+  };
+
+  expectFailure = async (line: string, exitCode: number, text: string): Promise<void> => {
+    const result = await this.attempt(line);
+    expect(result.stdout + result.stderr).toContain(text);
+    expect(result.exitCode).toBe(exitCode);
+  };
+
+  async close(): Promise<void> {
+    await this.killApi();
+    rmSync(this.dir, { recursive: true });
+  }
+}
