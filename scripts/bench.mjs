@@ -19,6 +19,7 @@ const parts = {
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
   transfers: async () => (await import("./bench/transfers.mjs")).benchTransfers(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
+  environments: async () => (await import("./bench/environments.mjs")).benchEnvironments(),
   "disk-sync": async () => (await import("./bench/disk-sync.mjs")).benchDiskSync(),
   "disk-layers": async () => (await import("./bench/disk-layers.mjs")).benchDiskLayers(),
   density: async () => (await import("./bench/density.mjs")).benchDensity(),

@@ -45,7 +45,7 @@ test("run passes on input and the exit code, and the log keeps both outputs apar
 
 longTest("refuses or reports options by name, and gives 127 for a missing program", async () => {
   await expectFailure(`run --device /dev/null ${BOX}`, 125, "Devices");
-  await expectFailure(`run -v /tmp:/tmp ${BOX}`, 125, "the host's folder /tmp");
+  await expectFailure(`run -v ${socket}:/run/docker.sock ${BOX}`, 125, "no folder or regular file");
   await expectFailure(
     `run --rm --cap-drop ALL --name gone ${BOX} missing`,
     127,
@@ -209,6 +209,7 @@ longTest(
     );
     expect(await docker("diff work")).toBe("C /data\nD /data/index.html\nA /data/new");
     await docker("commit -c", "CMD echo $WORD; cat /data/new", "work", "made:1");
+    expect(await docker("image inspect -f {{.Config.Env}} made:1")).toContain("WORD=kept");
     await docker("save -o made.tar made:1");
     await docker("rmi made:1");
     await docker("load -i made.tar");
@@ -246,12 +247,12 @@ longTest("updates a policy, reports a lack of memory, and runs twice", async () 
 
 longTest("publishes no port that somebody else has written into the cluster", async () => {
   await docker(`create --name forged -p 80 ${BOX}`);
-  const path = `/v1/sandboxes/${encodeURIComponent("acme/forged")}`;
-  const client_data = String((await daemon.get(`${path}/config`))["client_data"]).replace(
+  const path = "/sandboxes/forged";
+  const client_data = String((await user.call("GET", `${path}/config`))["client_data"]).replace(
     '"port":80',
     '"port":81',
   );
-  expect((await daemon.request("PUT", `${path}/settings`, { client_data })).status).toBe(200);
+  await user.call("PUT", `${path}/settings`, { client_data });
   await docker("start forged");
   await expect(fetch(`http://${await docker("port forged 81")}`)).rejects.toMatchObject({
     cause: { code: "ECONNREFUSED" },

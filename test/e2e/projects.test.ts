@@ -36,6 +36,7 @@ async function createObjects(): Promise<void> {
   };
   await owner.json("POST", "/v1/webhooks", { name: `${MARK}-hook`, url: receiver.url });
   await owner.json("POST", "/v1/volumes", { name: `${MARK}-volume` });
+  await owner.json("POST", "/v1/networks", { name: `${MARK}-network` });
   const upload = createHash("sha256").update(SECRET).digest("hex");
   await owner.json("PUT", `/v1/uploads/${upload}`, SECRET, { "content-type": "application/x-tar" });
   const [sandbox, deleted] = [await run(`${MARK}-box`), await run(`${MARK}-gone`)];
@@ -63,6 +64,7 @@ async function createObjects(): Promise<void> {
     job: String(job["job_id"]),
     volume: `${MARK}-volume`,
     tag: `${MARK}-tag`,
+    network: `${MARK}-network`,
     webhook: `${MARK}-hook`,
   };
   const both = (name: string) => [name, `${PROJECT}/${name}`];
@@ -72,6 +74,7 @@ async function createObjects(): Promise<void> {
     template: [ids.template, ...both(`${MARK}-app`), `${PROJECT}/${ids.tag}`],
     volume: both(ids.volume),
     tag: both(ids.tag),
+    network: both(ids.network),
     webhook: both(ids.webhook),
     snapshot: [ids.snapshot, ...both(`${MARK}-snapshot`)],
     operation: [ids.operation],

@@ -18,6 +18,7 @@ import {
 } from "../../src/domain/index.ts";
 import { HEADER, emptyNode } from "../support/backup.ts";
 import { artifactRecord, jobRecord } from "../support/catalog-services.ts";
+import { networkRecord } from "../support/networks.ts";
 import { templateValue } from "../support/storage.ts";
 import { createRecords, holdBackNewKinds } from "../../src/daemon/control/records/records.ts";
 import { loneRegisters } from "../support/snapshot-node.ts";
@@ -108,6 +109,9 @@ const CASES: { readonly [K in LogicalKind]: Case<LogicalValues[K]> } = {
       last_error: "restored from a backup without its file",
       built_on: undefined,
     },
+  },
+  network: {
+    samples: { shop: networkRecord("shop"), "acme/shop": networkRecord("shop", { project }) },
   },
   project: { samples: { acme: { project: acme }, deleted: {} } },
   token: { samples: { 1: token, 2: ownedToken } },

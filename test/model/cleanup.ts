@@ -11,6 +11,7 @@ import { awaitAgreement } from "./finding.ts";
 import { fallsAsleep, NODES } from "./model.ts";
 import type { Operation, Runner } from "./operation.ts";
 import { readFile as readGuestFile } from "./operations/files.ts";
+import { deleteNetwork } from "./operations/networks.ts";
 import { deleteSandbox, resumeSandbox } from "./operations/sandboxes.ts";
 import { deleteSnapshot } from "./operations/snapshots.ts";
 import { deleteTemplate, toggleProtection } from "./operations/templates.ts";
@@ -33,6 +34,7 @@ export async function deleteEverything(runner: Runner): Promise<void> {
   const deleteAll = async (table: object, operation: Operation) => {
     for (const key of Object.keys(table)) await runner.perform(operation, key);
   };
+  for (const owner of runner.model.networks) await runner.perform(deleteNetwork, owner);
   await deleteAll(volumes, deleteVolume);
   await deleteAll(uploads, deleteUpload);
   await deleteAll(webhooks, deleteWebhook);

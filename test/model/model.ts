@@ -46,6 +46,8 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   restarts: boolean;
   maxMemoryMib: number;
   deniedNetwork?: string;
+  /** In the private network of its project. */
+  address?: string;
 }
 
 /** A template or a snapshot. */
@@ -109,8 +111,10 @@ export type Tables = { [Table in keyof Objects]: Record<string, Objects[Table]> 
 
 export interface Model extends Tables {
   projects: Record<string, Project>;
+  /** The owners that have a private network. All use one name, and so the same addresses. */
+  networks: string[];
   /** What the latest backup has. */
-  backup?: Pick<Tables, "sources" | "tags" | "webhooks">;
+  backup?: Pick<Model, "sources" | "tags" | "webhooks" | "networks">;
 }
 
 export const createModel = (): Model => ({
@@ -120,6 +124,7 @@ export const createModel = (): Model => ({
   tags: {},
   uploads: {},
   webhooks: {},
+  networks: [],
   projects: Object.fromEntries(PROJECTS.map((name) => [name, {}])),
 });
 

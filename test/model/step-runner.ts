@@ -7,6 +7,7 @@ import { awaitAgreement, Finding } from "./finding.ts";
 import { checkContents, startLoad } from "./guests.ts";
 import { compareLists, readLists } from "./lists.ts";
 import { createModel, fallsAsleep, isRunning, NODES, OPERATOR, PROJECTS } from "./model.ts";
+import { checkNetworks } from "./networks.ts";
 import type { Action, Operation, Runner } from "./operation.ts";
 import {
   acceptContents,
@@ -92,6 +93,7 @@ export class StepRunner implements Runner {
       .filter((one) => isRunning(one) && (!fallsAsleep(one) || changed.includes(one.key)))
       .map((one) => checkContents(this.#anyApi(one.project), one, this.model));
     await Promise.all(reads);
+    await checkNetworks(this.cluster.api(NODES[0]), this.model);
     this.#checkLogs();
   }
 

@@ -240,6 +240,28 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes", 201, {
     body: { template_id: "web", sandbox_id: "sb-two", volumes: [{ name: "data", path: "/data" }] },
   }),
+  post("/v1/sandboxes/{id}/volume-server", 200, {
+    path: { id: "sb-two" },
+    query: { volume: "data" },
+    body: "-",
+  }),
+  post("/v1/sandboxes/{id}/folder", 404, {
+    path: { id: "sb-two" },
+    query: { path: "/work" },
+    body: "-",
+  }),
+  post("/v1/networks", 201, { body: { name: "shop" } }),
+  put("/v1/sandboxes/{id}/networks/{network}", 200, {
+    path: { id: "sb-two", network: "shop" },
+    body: { aliases: ["db"] },
+  }),
+  get("/v1/networks", 200),
+  get("/v1/networks/{name}", 200, { path: { name: "shop" } }),
+  remove("/v1/sandboxes/{id}/networks/{network}", 204, { path: { id: "sb-two", network: "shop" } }),
+  post("/v1/networks/{name}/pause", 204, { path: { name: "shop" } }),
+  post("/v1/networks/{name}/resume", 204, { path: { name: "shop" } }),
+  post("/v1/networks/{name}/fork", 201, { path: { name: "shop" }, body: {} }),
+  remove("/v1/networks/{name}", 204, { path: { name: "shop" } }),
   post("/v1/sandboxes/{id}/stop", 200, { path: { id: "sb-two" }, body: { grace_s: 0 } }),
   remove("/v1/sandboxes/{id}", 204, { path: { id: "sb-two" } }),
   remove("/v1/volumes/{name}", 204, { path: { name: "data" } }),

@@ -108,6 +108,19 @@ export class DockerUser {
     return stdout;
   };
 
+  /** Sends a request to /v1 that must succeed. */
+  async call(method: string, path: string, body?: object): Promise<Row> {
+    const headers = { authorization: `Bearer ${this.token}`, "content-type": "application/json" };
+    const response = await fetch(`${this.#url}/v1${path}`, {
+      method,
+      headers,
+      body: JSON.stringify(body),
+    });
+    const text = await response.text();
+    expect(response.ok, text).toBe(true);
+    return JSON.parse(text) as Row;
+  }
+
   async startApi(): Promise<void> {
     this.#api = await this.start("docker-api --cpus 1 --memory 160m --socket", this.socket);
     await this.#api.shows("export DOCKER_HOST=");

@@ -50,6 +50,7 @@ import {
 import { fakeSnapshotOperations, fakeSnapshotReads } from "./fake-snapshots.ts";
 import { fakeAccessTokens, fakeAudit, fakeProjects, fakeUsage } from "./fake-access.ts";
 import { fakeTags } from "./fake-tags.ts";
+import { fakeNetworks } from "./networks.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
 export const SHA = `sha256:${"ab".repeat(32)}`;
@@ -698,6 +699,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       },
     },
     volumes: fakeVolumes(enter),
+    networks: fakeNetworks(),
     refs: {
       async list(id) {
         const items = service.refs.filter((ref) => ref.snapshot_id === id);

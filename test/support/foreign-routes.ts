@@ -8,7 +8,7 @@
  */
 export const PLACEHOLDERS = [
   ...["sandbox", "template", "snapshot", "volume", "tag", "job", "operation", "artifact"],
-  ...["upload", "webhook", "project"],
+  ...["upload", "webhook", "project", "network"],
 ] as const;
 export type Placeholder = (typeof PLACEHOLDERS)[number];
 
@@ -157,6 +157,18 @@ const SANDBOXES = {
   "PUT /v1/sandboxes/{id}/files": hidden({ ...FILE, body: "content" }),
   "DELETE /v1/sandboxes/{id}/files": hidden(FILE),
   "GET /v1/sandboxes/{id}/log": hidden(),
+
+  "POST /v1/networks": filtered(json({ name: "own-network" })),
+  "GET /v1/networks": filtered(),
+  "GET /v1/networks/{name}": hidden(),
+  "DELETE /v1/networks/{name}": hidden(),
+  "POST /v1/networks/{name}/pause": hidden(),
+  "POST /v1/networks/{name}/resume": hidden(),
+  "POST /v1/networks/{name}/fork": hidden(json()),
+  "PUT /v1/sandboxes/{id}/networks/{network}": hidden(json()),
+  "DELETE /v1/sandboxes/{id}/networks/{network}": hidden(),
+  "POST /v1/sandboxes/{id}/folder": hidden({ query: { path: "/work" }, body: "input" }),
+  "POST /v1/sandboxes/{id}/volume-server": hidden({ query: { volume: "data" }, body: "input" }),
 
   "POST /v1/volumes": filtered(json({ name: "own-volume" })),
   "GET /v1/volumes": filtered(),

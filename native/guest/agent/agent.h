@@ -6,6 +6,7 @@
 #ifndef AGENT_H
 #define AGENT_H
 
+#include <poll.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -17,10 +18,12 @@ enum { MARK_BYTES = 16, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 /* A frame: bytes of payload, type, stream, each 4 bytes, little-endian. */
 enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
-  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT, MOUNT, LIMIT
+  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT, MOUNT, LIMIT,
+  PART, MESSAGE, NETWORKS, FOLDER, EXPORT
 };
 enum agent_frame {
-  WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG
+  WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG,
+  GUEST_MESSAGE
 };
 
 /* Flags of START. A service is a program that the template starts beside its command. */
@@ -32,7 +35,14 @@ enum { IS_COMMAND = 32 };
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
 
-enum kind { PROCESS_STREAM, READ_STREAM, WRITE_STREAM, SOCKET_STREAM, WATCH_STREAM, ACCEPT_STREAM };
+/* Helpers stand between the agent and the pipes of the process. */
+enum { HAS_RELAYS = 2048 };
+
+enum kind {
+  PROCESS_STREAM, READ_STREAM, WRITE_STREAM, SOCKET_STREAM, WATCH_STREAM, ACCEPT_STREAM,
+  /* These two carry whole messages, without credit. */
+  NETWORK_STREAM, FOLDER_STREAM
+};
 
 struct stream {
   struct stream *next;
@@ -40,6 +50,7 @@ struct stream {
   enum kind kind;
   int input, output, errors;    /* descriptors, or -1 */
   int connecting;
+  int report;                   /* from a process that prepares the stream, or -1 */
   int flags;
   int pid;                      /* as this process sees it */
   uint32_t seen_pid;            /* as the guest's programs see it */
@@ -84,6 +95,7 @@ void unblock(int fd);
 /* processes.c */
 extern struct stream *main_process;
 void start_process(uint32_t id, struct reader);
+void finish_start(struct stream *);
 void list_processes(void);
 void leave_host(void);
 void note_exit(int pid, int status);
@@ -118,6 +130,40 @@ int enter_root(void);
 int mount_for_host(struct reader);
 int set_limits(struct reader);
 int apply_limits(void);
+
+/* helpers.c */
+int fork_helper(int count, int *descriptors);
+int leaves_root_disk(const char *path);
+void open_in_helper(uint32_t id, const char *path, int how, int mode, int uid, int gid,
+                    uint64_t offset);
+void read_report(struct stream *);
+
+/* pipe-relays.c */
+void add_relays(struct stream *);
+int relays_are_done(struct stream *);
+
+/* networks.c */
+enum { MAX_NETWORKS = 8 };
+void set_networks(uint32_t id, struct reader);
+void write_names(void);
+void take_packet(const uint8_t *packet, size_t bytes);
+int poll_networks(struct pollfd *);
+void serve_networks(const struct pollfd *);
+
+/* folders.c */
+enum { MAX_FOLDERS = 32 };
+extern int folder_count;
+void attach_folder(uint32_t id, struct reader);
+void take_response(uint32_t id, const uint8_t *response, size_t bytes);
+int poll_folders(struct pollfd *, int *timeout_ms);
+void serve_folders(const struct pollfd *);
+void close_folders(void);
+
+/* folder-mount.c */
+int mount_folder(struct reader, int device, int report, int notices);
+
+/* export.c */
+void export_folder(uint32_t id, struct reader);
 
 /* size.c */
 int write_text(const char *path, const char *text);

@@ -29,6 +29,10 @@ void open_file(uint32_t id, struct reader from) {
     how = O_WRONLY | O_CREAT | (flags & AT_END ? O_APPEND : O_TRUNC);
     if (flags & ONLY_NEW) how |= O_EXCL;
   }
+  if (leaves_root_disk(path)) {
+    open_in_helper(id, path, how, mode, uid, gid, offset);
+    return;
+  }
   struct stat found;
   int was_there = !stat(path, &found);
   int fd = open(path, how | O_NONBLOCK | O_CLOEXEC | O_NOCTTY, mode);
@@ -82,7 +86,10 @@ void watch(uint32_t id, struct reader from) {
   if (!one && (one = add_stream(id, WATCH_STREAM))) {
     one->output = inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
   }
-  int number = one ? inotify_add_watch(one->output, read_text(&from), what) : -1;
+  char *path = read_text(&from);
+  int number = -1;
+  if (leaves_root_disk(path)) errno = ENOTSUP;
+  else if (one) number = inotify_add_watch(one->output, path, what);
   uint32_t result[2] = {number < 0 ? errno : 0, number};
   send_frame(WATCHED, id, result, sizeof result);
 }

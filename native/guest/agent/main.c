@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 2, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 3, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
@@ -31,7 +31,10 @@ int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1, proc_f
 /* The host answers the end of the command with FORGET. A command may end while the host still sends
  * the requests of its start, and a host that writes to an ended VM loses what it has not read. */
 static int host_confirms_end;
-static struct pollfd polled[4 + 3 * MAX_STREAMS];
+static struct pollfd polled[4 + 3 * MAX_STREAMS + MAX_NETWORKS + MAX_FOLDERS];
+/* The start of a payload that is too long for a frame, or that contains the mark. */
+static uint8_t parts[8 * FRAME_BYTES];
+static size_t parts_bytes;
 
 uint32_t read_u32(struct reader *from) {
   uint32_t number = 0;
@@ -94,6 +97,14 @@ static void send_signal(struct stream *one, struct reader from) {
 }
 
 void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) {
+  if (type == HELLO) parts_bytes = 0;
+  if (type == PART || parts_bytes) {
+    if (bytes > sizeof parts - parts_bytes) bytes = sizeof parts - parts_bytes;
+    memcpy(parts + parts_bytes, payload, bytes);
+    parts_bytes += bytes;
+    if (type == PART) return;
+    payload = parts, bytes = parts_bytes, parts_bytes = 0;
+  }
   struct reader from = {payload, payload + bytes};
   struct stream *one = id ? find_stream(id) : 0;
   switch (type) {
@@ -106,6 +117,7 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case MOUNT: send_number(DONE, id, mount_for_host(from)); return;
   case LIMIT: send_number(DONE, id, set_limits(from)); return;
   case WATCH: watch(id, from); return;
+  case NETWORKS: set_networks(id, from); return;
   }
   if (!one) {
     if (type == START) start_process(id, from);
@@ -113,6 +125,8 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
     else if (type == DIAL) dial(id, from);
     else if (type == ACCEPT) await_connection(id, from);
     else if (type == FILE_WORK) file_work(id, from);
+    else if (type == FOLDER) attach_folder(id, from);
+    else if (type == EXPORT) export_folder(id, from);
     return;
   }
   switch (type) {
@@ -121,6 +135,10 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case CREDIT: one->credit += read_u32(&from); one->flags &= ~IS_UNHEARD; break;
   case SIGNAL: send_signal(one, from); break;
   case RESIZE: resize(one, from); break;
+  case MESSAGE:
+    if (one->kind == NETWORK_STREAM) take_packet(payload, bytes);
+    else take_response(id, payload, bytes);
+    break;
   case FORGET:
     if (one->kind == PROCESS_STREAM) one->flags |= IS_UNHEARD;
     else remove_stream(one);
@@ -138,6 +156,10 @@ static void connected(struct stream *one) {
   } else send_frame(STARTED, one->id, 0, 0);
 }
 
+static int awaits_report(const struct stream *one) {
+  return one->report >= 0 && (one->connecting || one->kind == WRITE_STREAM);
+}
+
 /* A descriptor without a wanted event is left out, because poll reports its end all the same. */
 static int poll_streams(int count) {
   int has_room = link_has_room();
@@ -146,9 +168,11 @@ static int poll_streams(int count) {
     if (one->kind == ACCEPT_STREAM) wants = has_room;
     if (one->flags & IS_COMMAND && !log_wants_more()) wants = 0;
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
+    if (one->connecting && one->report >= 0) has_input = 0;
+    int third = awaits_report(one) ? one->report : wants ? one->errors : -1;
     polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};
     polled[count++] = (struct pollfd){wants && !one->connecting ? one->output : -1, POLLIN, 0};
-    polled[count++] = (struct pollfd){wants ? one->errors : -1, POLLIN, 0};
+    polled[count++] = (struct pollfd){third, POLLIN, 0};
   }
   return count;
 }
@@ -177,7 +201,9 @@ static void serve_streams(int count) {
       else read_output(one, &one->output, OUTPUT, share);
     }
     if (polled[at + 2].revents && find_stream(id) == one) {
-      read_output(one, &one->errors, ERRORS, share);
+      if (!awaits_report(one)) read_output(one, &one->errors, ERRORS, share);
+      else if (one->kind == PROCESS_STREAM) finish_start(one);
+      else read_report(one);
     }
     one = next;
   }
@@ -268,8 +294,12 @@ int main(int count, char **words) {
     polled[1] = (struct pollfd){host_is_there || !is_in_guest ? link_fd : -1, link_events, 0};
     polled[2] = (struct pollfd){log_wants_more() ? log_fd : -1, POLLIN, 0};
     polled[3] = (struct pollfd){kernel_fd, POLLIN, 0};
-    int used = poll_streams(4);
-    if (poll(polled, used, is_ending ? 20 : -1) < 0) continue;
+    int used = poll_streams(4), timeout_ms = -1;
+    int first_folder = used + poll_networks(polled + used);
+    int all = first_folder + poll_folders(polled + first_folder, &timeout_ms);
+    if (poll(polled, all, is_ending ? 20 : timeout_ms) < 0) continue;
+    serve_networks(polled + used);
+    serve_folders(polled + first_folder);
     if (polled[0].revents) {
       struct signalfd_siginfo one;
       while (read(signal_fd, &one, sizeof one) == sizeof one) {}

@@ -165,6 +165,20 @@ static void run_child(const struct wanted *wanted, const struct ends *ends, int 
   _exit(127);
 }
 
+/* The report is closed without a word when the program runs. */
+void finish_start(struct stream *one) {
+  uint32_t failed[2], started[2] = {one->seen_pid, 0};
+  if (read(one->report, failed, sizeof failed) == sizeof failed) {
+    send_frame(DONE, one->id, failed, sizeof failed);
+    remove_stream(one);
+    return;
+  }
+  close(one->report);
+  one->report = -1;
+  one->connecting = 0;
+  send_frame(STARTED, one->id, started, sizeof started);
+}
+
 static void add_process(uint32_t id, const struct wanted *wanted, struct ends *ends, int child,
                         struct pids pids) {
   struct stream *one = add_stream(id, PROCESS_STREAM);
@@ -185,8 +199,11 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
     one->output = -1;
   }
   memset(ends->own, -1, sizeof ends->own);
-  uint32_t started[2] = {pids.seen, 0};
-  send_frame(STARTED, id, started, sizeof started);
+  one->report = ends->report[0];
+  ends->report[0] = -1;
+  one->connecting = 1;
+  if (folder_count) add_relays(one);
+  else finish_start(one);
 }
 
 /* Clients try bash first, which small images lack, and a failed start would cost two forks. Paths
@@ -194,6 +211,7 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
 static int is_missing(const struct wanted *wanted) {
   const char *program = wanted->words[0];
   if (!program || wanted->flags & IS_TOOL || strncmp(program, "/bin/", 5)) return 0;
+  if (leaves_root_disk(program) || leaves_root_disk(wanted->folder)) return 0;
   struct stat found;
   return lstat(program, &found) && errno == ENOENT && !stat(wanted->folder, &found) &&
          S_ISDIR(found.st_mode);
@@ -220,8 +238,8 @@ void start_process(uint32_t id, struct reader from) {
       close(ends.report[1]);
       ends.report[1] = -1;
       (void)!read(ends.report[0], &pids, sizeof pids);
-      /* Closed without a word when the program runs. */
-      if (read(ends.report[0], failed, sizeof failed) != sizeof failed) {
+      /* The program may be in a client's folder, whose requests this process must pass on. */
+      if (folder_count || read(ends.report[0], failed, sizeof failed) != sizeof failed) {
         add_process(id, &wanted, &ends, pid, pids);
         failed[0] = 0;
       } else waitpid(pid, 0, 0);
@@ -278,6 +296,7 @@ static void end_with_command(const struct stream *one) {
  * that it left behind may keep its output open; theirs is thrown away from then on. */
 static int tell_end(struct stream *one) {
   if (one->flags & IS_OVER) return one->output < 0 && one->errors < 0;
+  if (!relays_are_done(one)) return 0;
   int is_heard = !(one->flags & IS_UNHEARD);
   for (int i = 0; i < 2; i++) {
     int *fd = i ? &one->errors : &one->output;
@@ -320,12 +339,13 @@ void reap(void) {
 void tell_ends(void) {
   for (struct stream *one = streams, *next; one; one = next) {
     next = one->next;
-    if (!one->exited || one == main_process) continue;
+    if (!one->exited || one->connecting || one == main_process) continue;
     if (tell_end(one)) remove_stream(one);
   }
 }
 
 void power_off(void) {
+  close_folders();
   sync();
   mount(0, "/", 0, MS_REMOUNT | MS_RDONLY, 0);
   reboot(RB_POWER_OFF);

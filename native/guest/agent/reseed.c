@@ -46,6 +46,7 @@ void renew(struct reader from) {
     char *file = read_text(&from);
     write_identity(file, read_text(&from));
   }
+  write_names();
   send_frame(DONE, 0, 0, 0);
 }
 

@@ -28,7 +28,7 @@ struct stream *add_stream(uint32_t id, enum kind kind) {
   if (!one) return 0;
   one->id = id;
   one->kind = kind;
-  one->input = one->output = one->errors = -1;
+  one->input = one->output = one->errors = one->report = -1;
   one->next = streams;
   return streams = one;
 }
@@ -46,13 +46,15 @@ void remove_stream(struct stream *one) {
   shut(&one->input);
   shut(&one->output);
   shut(&one->errors);
+  shut(&one->report);
   free(one->waiting);
   free(one->note);
   free(one);
 }
 
 static void end_input(struct stream *one) {
-  if (one->kind == WRITE_STREAM) {
+  /* A helper reports the result. */
+  if (one->kind == WRITE_STREAM && one->report < 0) {
     /* Some file systems report a full disk only here. */
     int error = close(one->input) ? errno : 0;
     one->input = -1;
@@ -76,7 +78,7 @@ static ssize_t pass_input(struct stream *one, const uint8_t *bytes, size_t count
     ssize_t written = write(one->input, bytes + taken, count - taken);
     if (written < 0 && errno == EINTR) continue;
     if (written < 0 && errno == EAGAIN) break;
-    if (written < 0 && one->kind == WRITE_STREAM) {
+    if (written < 0 && one->kind == WRITE_STREAM && one->report < 0) {
       send_number(DONE, one->id, errno);
       remove_stream(one);
       return -1;
@@ -143,6 +145,8 @@ void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
   } while (count == FRAME_BYTES);
   if (count > 0) return;
   int error = count < 0 ? errno : 0;
+  /* A helper reports the result before it closes its output. */
+  if (one->kind == READ_STREAM && one->report >= 0 && read(one->report, &error, 4) != 4) error = EIO;
   if (one->kind == READ_STREAM || one->kind == SOCKET_STREAM) {
     send_number(DONE, one->id, error);
     remove_stream(one);

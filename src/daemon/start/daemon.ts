@@ -117,12 +117,15 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await core.work(opened);
   opened.push(guardDisk(state, runtime, work, disk.evictions));
   bucket?.start(opened);
+  const { packets } = core;
+  opened.push(packets.start(), core.networkMembers.start());
   const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({
     ...runtime,
     clock,
     autoDelete,
+    packets,
     readHealth: (id) => healthChecks.read(id),
   });
   const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });
@@ -156,7 +159,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
   const listening = await openListeners(
     deps,
-    { ...relayDeps, ...access, ...served, debugReport, queues },
+    { ...relayDeps, ...access, ...served, debugReport, queues, packets },
     opened,
   );
   http.listening = listening;

@@ -14,6 +14,8 @@ import {
 import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
 import type { Uploads } from "../control/builds/uploads.ts";
+import { readPackets } from "../control/networks/packet-pipes.ts";
+import { PacketSwitch } from "../control/networks/packet-switch.ts";
 import type { SandboxGuests } from "../control/sandboxes/guests.ts";
 import type { AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { readCertificate, watchCertificate } from "../host/tls-certificate.ts";
@@ -61,6 +63,7 @@ type ListenerDeps = RelayDeps & {
   store: Pick<ArtifactStore, "findDigest">;
   services: Services;
   guests: SandboxGuests;
+  packets: Pick<PacketSwitch, "receive">;
   awaitResponse?: AwaitResponse;
   backups: Backups;
   bucket: BucketService | undefined;
@@ -174,7 +177,9 @@ export async function openListeners(
     log: log.child({ module: "gateway" }),
     ownNames: config.allowed_hosts,
   });
-  const memberListener = openMemberListener({ app, gateway, clock });
+  const memberListener = openMemberListener({ app, gateway, clock }, (connection, first) =>
+    readPackets(connection, first, core.packets.receive),
+  );
   opened.push(async () => memberListener.close());
   core.transport.pipes?.accept((connection) => memberListener.accept(connection));
   const listening = await listenWith(deps, { app, gateway, sockets }, opened);

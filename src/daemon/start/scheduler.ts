@@ -7,6 +7,7 @@ import {
   type TemplateService,
   type VolumeService,
 } from "../../domain/index.ts";
+import { planNetworks } from "../control/networks/network-starts.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import { toOrder, type Moves } from "../control/ownership/moves/moves.ts";
 import { countHandovers } from "../control/replicas/only-copies.ts";
@@ -102,8 +103,15 @@ export function createScheduling(
   const durability = createDurability(state, moves, bucket);
   const sandboxes: SandboxService = {
     ...local,
-    run: async (request, context, options = {}) =>
-      scheduler.start(await scheduler.plan(request, context, options), context, options),
+    async run(given, context, options = {}) {
+      const { request, preferredNode } = given.networks
+        ? await planNetworks(state, given, context)
+        : { request: given };
+      return scheduler.start(await scheduler.plan(request, context, options), context, {
+        ...options,
+        preferredNode,
+      });
+    },
     fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
     move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),
     recover: (id, request) => durability.lostSandboxes.recover(id, request),

@@ -21,6 +21,10 @@ import type { HistoryRecorder } from "../control/history/recorder.ts";
 import { createCancelJob } from "../control/jobs/job-cancel.ts";
 import { createJobService } from "../control/jobs/job-service.ts";
 import { createOverview } from "../control/cluster/overview.ts";
+import { Environments } from "../control/networks/environments.ts";
+import { NetworkMembers } from "../control/networks/network-members.ts";
+import { createNetworkService } from "../control/networks/network-service.ts";
+import { PacketSwitch } from "../control/networks/packet-switch.ts";
 import { clockWarning, whyOutOfTouch } from "../control/records/agreement.ts";
 import { createRefService } from "../control/refs/ref-service.ts";
 import { createCompatService } from "../control/replicas/compat-service.ts";
@@ -58,6 +62,8 @@ export interface Control {
   /** Connects to the cluster of that key. */
   readonly connect: (presharedKey: string) => Promise<Transport>;
   readonly deletions: Deletions;
+  readonly packets: PacketSwitch;
+  readonly networkMembers: NetworkMembers;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
   readonly usage: Usage;
@@ -155,9 +161,12 @@ export function createControl(
     normalizeReference: (reference) => normalizedReference(parseReference(reference)),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });
+  const packets = new PacketSwitch({ ...state, sandboxes, driver });
+  const networkMembers = new NetworkMembers({ ...state, sandboxes, sandboxRpc, packets });
   const local = createSandboxService({
+    joinNetwork: networkMembers.join,
     ...state,
-    guests: createGuests({ ...runtime, clock: state.clock }),
+    guests: createGuests({ ...runtime, clock: state.clock, packets }),
     sandboxes,
     sandboxRpc,
     replicas,
@@ -221,6 +230,15 @@ export function createControl(
     snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, filterId }),
     sandboxes: scheduling.sandboxes,
     volumes: scheduling.volumes,
+    networks: createNetworkService({
+      ...state,
+      networkMembers,
+      environments: new Environments({
+        ...state,
+        networkMembers,
+        sandboxService: scheduling.sandboxes,
+      }),
+    }),
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
@@ -258,6 +276,8 @@ export function createControl(
     retention,
     usage,
     history: history.recorder,
+    packets,
+    networkMembers,
     moves,
     durability,
     awaitResponse,

@@ -26,6 +26,7 @@ export const quotaSchema = z.object({
   ),
   max_lifetime_s: limit("time that one sandbox may run, over all its resumes", 1, TEN_YEARS_S),
   max_paused_s: limit("time after which a paused sandbox is deleted", 1, TEN_YEARS_S),
+  max_networks: limit("private networks"),
   max_starts_per_minute: limit("starts, copies and resumes within any 60 seconds"),
 });
 export type Quota = z.infer<typeof quotaSchema>;

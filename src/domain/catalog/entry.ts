@@ -3,6 +3,7 @@
  * rule is: the higher version wins. A record's owner is the cluster and its version
  * comes from a quorum; a fact's owner is the only node that writes it.
  */
+import { type NetworkRecord, networkRecordSchema } from "../guest/private-network.ts";
 import { nodeFactSchema, type NodeFact } from "../node/node-fact.ts";
 import {
   replicaSchema,
@@ -46,6 +47,7 @@ export interface RecordValues {
   leader: LeaderRecord;
   resnapshot: ResnapshotRecord;
   tag: TagRecord;
+  network: NetworkRecord;
 }
 
 export interface FactValues {
@@ -70,6 +72,7 @@ const RECORD_SCHEMAS = {
   leader: leaderSchema,
   resnapshot: resnapshotSchema,
   tag: tagRecordSchema,
+  network: networkRecordSchema,
 } as const satisfies Record<RecordKind, unknown>;
 
 /**
@@ -85,6 +88,7 @@ export const KIND_LEVELS: Readonly<Record<RecordKind, number>> = {
   leader: 1,
   resnapshot: 1,
   tag: 1,
+  network: 4,
 };
 
 const FACT_SCHEMAS = {

@@ -4,8 +4,8 @@ import { AppError } from "../base/errors.ts";
 /** Oldest and newest version of the protocols between nodes. */
 export const WIRE = { min: 1, max: 1 } as const;
 
-/** Level of the records that this release reads. 0.2.0 has the same level, and 0.1.0 less. */
-export const RECORD_LEVEL = 3;
+/** Level of the records that this release reads. */
+export const RECORD_LEVEL = 4;
 /** Level of the previous release, which stays when a new kind of record raises RECORD_LEVEL. */
 const PREVIOUS_LEVEL = 3;
 

@@ -1,5 +1,6 @@
 /** The port to a sandbox's processes, files and local ports. Optional for drivers. */
 
+import type { GuestLinks } from "./guest-links.ts";
 import type { ProcessRow } from "./process-requests.ts";
 import type { GuestUse } from "./sandbox-stats.ts";
 
@@ -203,6 +204,9 @@ export interface GuestAccess {
    * @throws Error when the port is taken, or the connection to the sandbox is lost
    */
   accept(port: number): Promise<GuestConnection>;
+  readonly links: GuestLinks;
+  /** Responds to FUSE requests from the volume at that path. @throws AppError driver_unsupported */
+  exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection>;
   /**
    * @throws AppError command_not_found, command_not_executable; invalid_request for an unknown user
    *   or folder, and for a command that is too long for Linux

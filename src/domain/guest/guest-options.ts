@@ -22,6 +22,13 @@ const ulimitSchema = z
     "must not have a soft limit above its hard limit",
   );
 
+const guestFolderSchema = z.strictObject({
+  path: folder.refine((path) => !/\/\.{0,2}(\/|$)/.test(path), "must have no empty parts, . or .."),
+  is_file: z.boolean().optional(),
+  read_only: z.boolean().optional(),
+});
+export type GuestFolder = z.infer<typeof guestFolderSchema>;
+
 export const guestOptionsSchema = z
   .strictObject({
     hostname: word.max(64).describe("default: the sandbox's id"),
@@ -51,6 +58,14 @@ export const guestOptionsSchema = z
       .array(folder)
       .max(32)
       .describe("created if missing, and writable in spite of read_only"),
+    folders: z
+      .array(guestFolderSchema)
+      .max(32)
+      .refine(
+        (all) => new Set(all.map(({ path }) => path)).size === all.length,
+        "must not have a path twice",
+      )
+      .describe("served by a client through `folder`; the main command waits for them"),
     fill_volumes: z
       .boolean()
       .describe("an empty volume gets the files and owner of its folder in the image"),

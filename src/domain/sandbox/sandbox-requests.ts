@@ -1,9 +1,10 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
-import { withoutUndefined } from "../base/fields.ts";
+import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import { guestOptionsSchema } from "../guest/guest-options.ts";
 import { healthLogSchema } from "../guest/health-check.ts";
 import { graceSchema, mainRequestSchema, toMainCommand } from "../guest/main-command.ts";
+import { membershipSchema, startNetworksSchema } from "../guest/private-network.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import {
   sandboxSchema,
@@ -144,6 +145,9 @@ export const runSandboxSchema = z.strictObject({
         "node that gets the request, or another one if that node cannot start it",
     ),
   node_labels: nodeLabelsSchema.optional().describe("labels that its node must have"),
+  networks: startNetworksSchema
+    .optional()
+    .describe("private networks of its project, which it joins"),
   main: mainRequestSchema
     .optional()
     .describe("its main command, which is pending until a request to `start` or `main`"),
@@ -172,6 +176,7 @@ export const sandboxConfigSchema = z.object({
   guest: guestOptionsSchema.optional(),
   client_data: z.string().optional(),
   health: healthLogSchema.optional(),
+  networks: z.array(membershipSchema).optional(),
 });
 export type SandboxConfig = z.infer<typeof sandboxConfigSchema>;
 
@@ -188,10 +193,12 @@ export function withContainerFields(
   template: SandboxRequest,
   { main, guest, client_data }: RunSandboxRequest,
 ): SandboxRequest {
+  // Nobody serves the folders of a snapshot's sandbox to this sandbox.
+  const inherited = template.guest && withoutFields(template.guest, "folders");
   const spec = withoutUndefined({
     ...template,
     client_data,
-    guest: guest ? { ...template.guest, ...guest } : template.guest,
+    guest: guest ? { ...inherited, ...guest } : inherited,
   });
   if (main === undefined) return spec;
   const [first, ...others] = (spec.containers ?? []).filter((one) => one !== null);

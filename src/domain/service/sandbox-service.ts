@@ -26,6 +26,8 @@ export interface StartOptions {
   readonly capabilities?: readonly DriverCapability[];
   /** The only nodes that may start the sandbox. */
   readonly among?: readonly string[] | undefined;
+  /** Tried first, if it fits. */
+  readonly preferredNode?: string | undefined;
   /** The client may set an idle timeout later, so nodes of 0.2.0 are the last choice. */
   readonly prefersIdleTimeouts?: boolean;
   /** The result has the sandbox's tokens, which only its node knows. */

@@ -11,6 +11,7 @@ import type { CompatService } from "./compat-service.ts";
 import type { EventService } from "./event-service.ts";
 import type { HistoryService } from "./history-service.ts";
 import type { JobService } from "./job-service.ts";
+import type { NetworkService } from "./network-service.ts";
 import type { NodeService } from "./node-service.ts";
 import type { ProjectService } from "./project-service.ts";
 import type { RefService } from "./ref-service.ts";
@@ -34,6 +35,7 @@ export interface Services {
   readonly snapshots: SnapshotService;
   readonly sandboxes: SandboxService;
   readonly volumes: VolumeService;
+  readonly networks: NetworkService;
   readonly refs: RefService;
   readonly compat: CompatService;
   readonly retention: RetentionService;

@@ -23,6 +23,7 @@ export const BACKUP_KINDS = [
   "artifact",
   "outbox",
   "webhook",
+  "network",
   "bucket-folder",
 ] as const;
 export type BackupKind = (typeof BACKUP_KINDS)[number];

@@ -14,6 +14,8 @@ export const PROTOCOLS: readonly Protocol[] = [
   "sandboxes",
   "scheduler",
   "start",
+  "network",
+  "environment",
   "contents",
   "compat",
   "storage",

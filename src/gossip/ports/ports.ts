@@ -58,6 +58,10 @@ export type Protocol =
   | "scheduler"
   /** Starts of sandboxes that another node has scheduled. */
   | "start"
+  /** Quick requests about private networks. */
+  | "network"
+  /** Pauses and forks of the members of a private network. */
+  | "environment"
   /** What a project has, and is about to get, on a node. */
   | "quotas"
   /** What projects have consumed on a node. */

@@ -23,6 +23,7 @@ const GROUPS = {
     templates: { text: "Templates", key: "t", ...FOR_ALL },
     snapshots: { text: "Snapshots", key: "p", ...FOR_ALL },
     volumes: { text: "Volumes", key: "v", ...FOR_ALL },
+    networks: { text: "Networks", key: "e", ...FOR_ALL },
     jobs: { text: "Jobs", key: "j", ...FOR_ALL },
   },
   Hosts: {

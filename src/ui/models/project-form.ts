@@ -51,6 +51,13 @@ const LIMITS = [
     "With copies and resumes",
     "--max-starts-per-minute",
   ),
+  limit(
+    "max_networks",
+    "count",
+    "Networks",
+    "Private networks, with their forks",
+    "--max-networks",
+  ),
   limit("max_lifetime_s", "seconds", "Lifetime of a sandbox", "Such as 24h", "--max-lifetime"),
   limit(
     "max_paused_s",

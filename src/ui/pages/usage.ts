@@ -38,6 +38,7 @@ export function limitsTable({ limits, used }: QuotaStatus): Html {
       row("Disk", formatSize, limits.max_disk_bytes, used.disk_bytes),
       row("Starts a minute", String, limits.max_starts_per_minute, used.starts_per_minute),
       row("Lifetime of a sandbox", durationText, limits.max_lifetime_s),
+      row("Networks", String, limits.max_networks),
       row("Time paused", durationText, limits.max_paused_s),
     ],
   );

@@ -54,6 +54,11 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/snapshots/:id/export": "write",
   "/snapshots/:id/export/file": "write",
 
+  "/new-network": "use",
+  "/networks/:name/pause": "use",
+  "/networks/:name/resume": "use",
+  "/networks/:name/fork": "use",
+  "/networks/:name/delete": "use",
   "/new-volume": "write",
   "/volumes/:name/move": "write",
   "/volumes/:name/delete": "write",

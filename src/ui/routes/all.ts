@@ -69,6 +69,7 @@ import { registerHistory } from "./history.ts";
 import { registerDoctor } from "./doctor.ts";
 import { registerProjects } from "./projects.ts";
 import { registerRecovery } from "./recovery.ts";
+import { registerNetworks } from "./networks.ts";
 import { registerVolumes } from "./volumes.ts";
 import { registerWebhooks } from "./webhooks.ts";
 import { registerRun } from "./run.ts";
@@ -178,6 +179,7 @@ export function createUi(deps: UiDependencies): Hono & {
   registerDoctor(app, ui);
   registerProjects(app, ui);
   registerVolumes(app, ui);
+  registerNetworks(app, ui);
   registerRecovery(app, ui);
   registerWebhooks(app, ui);
   registerRun(app, ui);

@@ -9,6 +9,7 @@ import { agent, drivers } from "./guests.ts";
 import { connect, headers, multipart, tokens } from "./http.ts";
 import { certificates, manifests } from "./images.ts";
 import { frames, rows, wire } from "./members.ts";
+import { folders } from "./folders.ts";
 import { nbd } from "./nbd.ts";
 import { packages } from "./packages.ts";
 import { packets } from "./packets.ts";
@@ -36,6 +37,7 @@ export const TARGETS: Readonly<Record<string, Target>> = {
   agent,
   drivers,
   nbd,
+  folders,
   packets,
   api,
   page,

@@ -3,6 +3,7 @@ import type { Operation } from "../operation.ts";
 import { BACKUP_OPERATIONS } from "./backups.ts";
 import { FILE_OPERATIONS } from "./files.ts";
 import { MAINTENANCE_OPERATIONS } from "./maintenance.ts";
+import { NETWORK_OPERATIONS } from "./networks.ts";
 import { NODE_OPERATIONS } from "./nodes.ts";
 import { PROJECT_OPERATIONS } from "./projects.ts";
 import { SANDBOX_OPERATIONS } from "./sandboxes.ts";
@@ -20,6 +21,7 @@ export const GROUPS: Readonly<Record<string, readonly Operation[]>> = {
   backups: BACKUP_OPERATIONS,
   files: FILE_OPERATIONS,
   maintenance: MAINTENANCE_OPERATIONS,
+  networks: NETWORK_OPERATIONS,
   nodes: NODE_OPERATIONS,
   projects: PROJECT_OPERATIONS,
   sandboxes: SANDBOX_OPERATIONS,

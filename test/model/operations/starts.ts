@@ -182,7 +182,7 @@ const forkSandbox = onSandbox<SandboxInfo[]>({
         exceedsQuota(model, sandbox.project, sandbox.memoryMib) && "quota_exceeded",
       ],
       apply(sandbox, model, [fork]) {
-        const own = { key: newKey, id: fork!.sandbox_id, name: undefined };
+        const own = { key: newKey, id: fork!.sandbox_id, name: undefined, address: undefined };
         model.sandboxes[newKey] = { ...structuredClone(sandbox), ...own, timeout: "fixed" };
       },
     };

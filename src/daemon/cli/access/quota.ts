@@ -85,6 +85,13 @@ const OPTIONS = {
     format: String,
     used: "starts_per_minute",
   },
+  maxNetworks: {
+    field: "max_networks",
+    flags: "--max-networks <count>",
+    help: "private networks",
+    parse: wholeNumber,
+    format: String,
+  },
 } as const satisfies Record<string, LimitOption>;
 
 export type QuotaFlags = { readonly [Name in keyof typeof OPTIONS]?: number | typeof NONE };

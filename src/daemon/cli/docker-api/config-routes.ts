@@ -1,5 +1,7 @@
 /** Routes that create a container, and change its configuration. */
 import { ANY_NODE } from "../../../domain/index.ts";
+import { toGuestFolder } from "../folders/host-folder.ts";
+import { splitMounts } from "../sandboxes/mount-flag.ts";
 import { createMissingVolumes, requestSandbox } from "../sandboxes/run-command.ts";
 import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
 import {
@@ -11,14 +13,22 @@ import {
   unsupported,
 } from "./container-config.ts";
 import { toMounts } from "./container-views.ts";
-import { CONTAINER_LABEL, type ClientData } from "./containers.ts";
+import { CONTAINER_LABEL, clientDataSchema } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { checkPlatform, getImage } from "./images.ts";
 import { deleteSandbox } from "../sandboxes/sandbox-stop.ts";
-import { toRestart, toSandboxRequest, toSize, withImageDefaults } from "./sandbox-request.ts";
+import { listStartNetworks } from "./network-routes.ts";
+import {
+  listMounts,
+  toRestart,
+  toSandboxRequest,
+  toSize,
+  withImageDefaults,
+} from "./sandbox-request.ts";
+import { SHARES_LABEL } from "./shared-volumes.ts";
 
 const nameConflict = (name: string) =>
   replaceError(
@@ -43,52 +53,87 @@ async function withOthersMounts(
     );
     if (anonymous !== undefined)
       throw unsupported(`VolumesFrom for the anonymous volume ${anonymous}`);
-    for (const { Type, Name, Destination, RW } of mounts)
-      all.push({ Type, Source: Name, Target: Destination, ReadOnly: !RW || mode === "ro" });
+    for (const { Type, Name, Source, Destination, RW } of mounts)
+      all.push({
+        Type,
+        Source: Name ?? Source,
+        Target: Destination,
+        ReadOnly: !RW || mode === "ro",
+      });
   }
   return { ...config, HostConfig: { ...config.HostConfig, Mounts: all } };
 }
 
+/** Starts the container's sandbox, whose command is pending. */
+async function startSandbox(
+  engine: Engine,
+  call: Exchange,
+  config: ContainerConfig,
+  templateId: string,
+) {
+  const { io, client, ports, size, containers } = engine;
+  const { guest, ...request } = toSandboxRequest(config);
+  const networks = await listStartNetworks(engine, config);
+  const { volumes: named = [], folders: binds } = splitMounts(listMounts(config.HostConfig));
+  const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
+  const name = call.text("name").replace(/^\//, "");
+  return containers.volumes.divide(named, async (volumes, shares) => {
+    const data = clientDataSchema.parse({
+      config: { ...kept, Env: Env.filter((one) => !one.includes("=")) },
+      entrypointLength: Entrypoint.length,
+      ports: await ports.choose(config),
+      binds,
+      shares,
+    });
+    const body = {
+      ...request,
+      template_id: templateId,
+      name: name || undefined,
+      networks,
+      guest: { ...guest, folders: [...binds, ...shares].map(toGuestFolder) },
+      ...(volumes.length > 0 ? { volumes } : { node: ANY_NODE }),
+      cpus: request.cpus ?? size.cpus,
+      memory: request.memory ?? size.memory,
+      labels: {
+        ...Labels,
+        [CONTAINER_LABEL]: "",
+        ...(shares.length > 0 && { [SHARES_LABEL]: shares.map((one) => one.name).join() }),
+      },
+      client_data: JSON.stringify(data),
+    };
+    await createMissingVolumes(
+      client,
+      { template_id: templateId, volumes: [...shares, ...volumes] },
+      (volume) => ({
+        ...config.HostConfig.Mounts?.find(({ Source }) => Source === volume)?.VolumeOptions?.Labels,
+        [CONTAINER_LABEL]: "",
+      }),
+    );
+    return {
+      ...data,
+      sandbox: await requestSandbox(io, client, body, { isNew: true, signal: call.signal }).catch(
+        nameConflict(name),
+      ),
+    };
+  });
+}
+
 async function create(engine: Engine, call: Exchange): Promise<void> {
-  const { io, client, containers, ports, sign, size, watch } = engine;
+  const { client, containers, sign, watch } = engine;
   const given = containerConfigSchema.parse(await call.json());
   const Warnings = checkOptions(given);
   checkPlatform(call);
   const image = await getImage(client, given.Image);
-  const config = withImageDefaults(await withOthersMounts(engine, given), image);
-  const request = toSandboxRequest(config);
-  const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
-  const data: ClientData = {
-    config: { ...kept, Env: Env.filter((one) => !one.includes("=")) },
-    entrypointLength: Entrypoint.length,
-    ports: await ports.choose(config),
-  };
-  const name = call.text("name").replace(/^\//, "");
-  const body = {
-    ...request,
-    template_id: image.template_id,
-    name: name || undefined,
-    node: request.volumes === undefined ? ANY_NODE : undefined,
-    cpus: request.cpus ?? size.cpus,
-    memory: request.memory ?? size.memory,
-    labels: { ...Labels, [CONTAINER_LABEL]: "" },
-    client_data: JSON.stringify(data),
-  };
-  await createMissingVolumes(client, body, (volume) => ({
-    ...config.HostConfig.Mounts?.find(({ Source }) => Source === volume)?.VolumeOptions?.Labels,
-    [CONTAINER_LABEL]: "",
-  }));
-  const sandbox = await requestSandbox(io, client, body, {
-    isNew: true,
-    signal: call.signal,
-  }).catch(nameConflict(name));
-  const { sandbox_id, warning = [] } = sandbox;
+  const made = await startSandbox(
+    engine,
+    call,
+    withImageDefaults(await withOthersMounts(engine, given), image),
+    image.template_id,
+  );
+  const { sandbox_id, warning = [] } = made.sandbox;
   try {
-    if (data.ports.length > 0)
-      await containers.store(sandboxPath(sandbox_id), {
-        ...data,
-        signature: sign({ ...data, sandbox }),
-      });
+    if ([...made.ports, ...made.binds, ...made.shares].length > 0)
+      await containers.store(sandboxPath(sandbox_id), { ...made, signature: sign(made) });
   } catch (error) {
     await deleteSandbox(client, sandbox_id, true);
     throw error;

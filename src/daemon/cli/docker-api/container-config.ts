@@ -11,6 +11,13 @@ const keys = z.record(text, z.unknown());
 
 const volumeOptionsSchema = z.looseObject({ Labels: pairs }).partial();
 const tmpfsOptionsSchema = z.looseObject({ SizeBytes: z.number(), Mode: z.number() }).partial();
+const bindOptionsSchema = z
+  .looseObject({ CreateMountpoint: z.boolean(), Propagation: z.enum(["", "private", "rprivate"]) })
+  .partial();
+const addressSchema = z.looseObject({ IPv4Address: text }).partial();
+export const endpointSchema = z
+  .looseObject({ Aliases: texts, IPAMConfig: addressSchema, IPAddress: text, NetworkID: text })
+  .partial();
 const mountSchema = z.looseObject({
   Type: text,
   Source: text.default(""),
@@ -18,6 +25,8 @@ const mountSchema = z.looseObject({
   ReadOnly: z.boolean().optional(),
   VolumeOptions: volumeOptionsSchema.optional(),
   TmpfsOptions: tmpfsOptionsSchema.optional(),
+  BindOptions: bindOptionsSchema.optional(),
+  Consistency: text.optional(),
 });
 
 const hostSchema = z
@@ -82,6 +91,7 @@ export const containerConfigSchema = z
     ExposedPorts: keys,
     Volumes: keys,
     NetworkDisabled: z.boolean(),
+    NetworkingConfig: z.object({ EndpointsConfig: z.record(text, endpointSchema).default({}) }),
     StopSignal: text,
     StopTimeout: z.number(),
     Healthcheck: dockerHealthCheckSchema,
@@ -106,11 +116,33 @@ export const isSet = (value: unknown): boolean =>
 export const unsupported = (what: string): DockerError =>
   new DockerError(400, `${what} is not supported by templatecenter`);
 
+const listOthers = (given: object, known: object) =>
+  Object.entries(given).filter(([name, value]) => !(name in known) && isSet(value));
+
+/** @throws DockerError for the first option that is set, and that the schema lacks */
+export function refuseOthers(
+  given: object | undefined,
+  { shape }: { shape: object },
+  owner: string,
+): void {
+  for (const [name] of listOthers(given ?? {}, shape))
+    throw unsupported(`the option ${name} of ${owner}`);
+}
+
+/** Returns the request for a sandbox's place in a network. @throws DockerError */
+export function toJoinRequest({
+  DriverOpts: _driver,
+  MacAddress: _mac,
+  ...endpoint
+}: z.infer<typeof endpointSchema> = {}) {
+  refuseOthers(endpoint, endpointSchema, "an endpoint");
+  refuseOthers(endpoint.IPAMConfig, addressSchema, "an endpoint");
+  return { aliases: endpoint.Aliases, address: endpoint.IPAMConfig?.IPv4Address || undefined };
+}
+
 /** @returns warnings @throws DockerError for the first option that can't be honoured */
 export function checkOptions(config: ContainerConfig): string[] {
   const { HostConfig: host } = config;
-  const listOthers = (given: object, known: object) =>
-    Object.entries(given).filter(([name, value]) => !(name in known) && isSet(value));
   const warnings = [
     ...listOthers(config, containerConfigSchema.shape),
     ...listOthers(host, hostSchema.shape),
@@ -119,7 +151,7 @@ export function checkOptions(config: ContainerConfig): string[] {
       throw unsupported(`the option ${name}`);
     return `${name} has no effect: the container is a VM with its own kernel`;
   });
-  if (!/^(|default|bridge|none)$/.test(host.NetworkMode ?? ""))
+  if (/^(host$|container:)/.test(host.NetworkMode ?? ""))
     throw unsupported(`the network ${host.NetworkMode}`);
   if (!/^(|json-file|local|none)$/.test(host.LogConfig?.Type ?? ""))
     throw new DockerError(
@@ -127,14 +159,17 @@ export function checkOptions(config: ContainerConfig): string[] {
       `logger: no log driver named '${host.LogConfig?.Type}' is registered`,
     );
   for (const mount of host.Mounts ?? []) {
-    const { Type, VolumeOptions = {}, TmpfsOptions = {} } = mount;
-    if (Type !== "volume" && Type !== "tmpfs") throw unsupported(`a mount of type ${Type}`);
-    for (const [name] of [
-      ...listOthers(mount, mountSchema.shape),
-      ...listOthers(VolumeOptions, volumeOptionsSchema.shape),
-      ...listOthers(TmpfsOptions, tmpfsOptionsSchema.shape),
-    ])
-      throw unsupported(`the option ${name} of a mount`);
+    if (!/^(volume|tmpfs|bind)$/.test(mount.Type))
+      throw unsupported(`a mount of type ${mount.Type}`);
+    refuseOthers(mount, mountSchema, "a mount");
+    refuseOthers(mount.VolumeOptions, volumeOptionsSchema, "a mount");
+    refuseOthers(mount.TmpfsOptions, tmpfsOptionsSchema, "a mount");
+    refuseOthers(mount.BindOptions, bindOptionsSchema, "a mount");
+  }
+  for (const endpoint of Object.values(config.NetworkingConfig?.EndpointsConfig ?? {})) {
+    for (const name of ["DriverOpts", "MacAddress"])
+      if (isSet(endpoint[name]))
+        warnings.push(`${name} has no effect: a network passes only IP packets`);
   }
   if (isSet(host.LogConfig?.Config) || host.LogConfig?.Type === "none")
     warnings.push("LogConfig has no effect: the last 1 to 2 MiB of the log are kept");

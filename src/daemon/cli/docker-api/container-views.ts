@@ -2,7 +2,7 @@
 import { findMainEnd, isMainRunning, toExitCode, wantsRestart } from "../../../domain/index.ts";
 import type { Container } from "./containers.ts";
 import { describeStartError } from "./errors.ts";
-import { toImageId } from "./ids.ts";
+import { toDockerId, toImageId } from "./ids.ts";
 import { toEnvironment } from "./sandbox-request.ts";
 
 const NEVER = "0001-01-01T00:00:00Z";
@@ -43,17 +43,41 @@ export function toContainerState({ sandbox, stored }: Container, nowMs: number) 
   };
 }
 
-export const toMounts = ({ sandbox: { volumes = [] } }: Container) =>
-  volumes.map(({ name, path, read_only }) => ({
-    Type: "volume",
-    Name: name,
-    Source: "",
-    Destination: path,
-    Driver: "local",
+export const toMounts = ({ sandbox: { volumes = [] }, binds, shares }: Container) =>
+  [...volumes, ...shares, ...binds].map((one) => ({
+    ...("name" in one
+      ? { Type: "volume", Name: one.name, Source: "", Driver: "local", Propagation: "" }
+      : { Type: "bind", Name: undefined, Source: one.source, Propagation: "rprivate" }),
+    Destination: one.path,
     Mode: "",
-    RW: read_only !== true,
-    Propagation: "",
+    RW: one.read_only !== true,
   }));
+
+/** No address of a guest can be reached from the client's machine, so the bridge shows none. */
+function toEndpoints({ id, config, stored: { networks = [] } }: Container) {
+  const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
+  const given = config.NetworkingConfig?.EndpointsConfig ?? {};
+  return Object.fromEntries<{ NetworkID: string; IPAddress: string }>([
+    ...(["bridge", "none"].includes(mode)
+      ? [[mode, { NetworkID: toDockerId(mode), IPAddress: "" }] as const]
+      : []),
+    ...networks.map(
+      ({ name, network_id, address, subnet, aliases }) =>
+        [
+          name,
+          {
+            NetworkID: toDockerId(network_id),
+            EndpointID: id,
+            IPAddress: address,
+            IPPrefixLen: Number(subnet.split("/")[1]),
+            Gateway: "",
+            Aliases: aliases,
+            DriverOpts: given[name]?.["DriverOpts"] ?? null,
+          },
+        ] as const,
+    ),
+  ]);
+}
 
 const listOpenPorts = ({ sandbox, ports }: Container) =>
   isMainRunning(sandbox) && sandbox.forked_from === undefined ? ports : [];
@@ -66,7 +90,7 @@ export function inspectContainer(container: Container, nowMs: number) {
     sandbox,
     stored,
     entrypointLength,
-    config: { HostConfig, ...config },
+    config: { HostConfig, NetworkingConfig: _networks, ...config },
   } = container;
   const command = stored.main?.command ?? [];
   const Ports: Record<string, object[] | null> = {};
@@ -101,6 +125,7 @@ export function inspectContainer(container: Container, nowMs: number) {
     },
     HostConfig: {
       NetworkMode: "default",
+      Runtime: config["Runtime"],
       PortBindings: {},
       RestartPolicy: { Name: "no", MaximumRetryCount: 0 },
       ...HostConfig,
@@ -109,8 +134,7 @@ export function inspectContainer(container: Container, nowMs: number) {
         Config: HostConfig.LogConfig?.Config ?? {},
       },
     },
-    // No address of a guest can be reached from the client's machine.
-    NetworkSettings: { IPAddress: "", Gateway: "", Ports, Networks: {} },
+    NetworkSettings: { IPAddress: "", Gateway: "", Ports, Networks: toEndpoints(container) },
   };
 }
 
@@ -152,7 +176,7 @@ export function summarizeContainer(container: Container, nowMs: number) {
     State: state.Status,
     Status: describeStatus(state, nowMs),
     HostConfig: { NetworkMode: config.HostConfig.NetworkMode ?? "default" },
-    NetworkSettings: { Networks: {} },
+    NetworkSettings: { Networks: toEndpoints(container) },
     Mounts: toMounts(container),
   };
 }

@@ -1,4 +1,4 @@
-/** Follows the containers of the cluster. Their changes become events, and open and close ports. */
+/** Follows the containers of the cluster. Their changes become events, and open ports and folders. */
 import type { IncomingMessage } from "node:http";
 import { createParser } from "eventsource-parser";
 import {
@@ -17,6 +17,7 @@ import { plain } from "../kit/table.ts";
 import { type Container, Containers } from "./containers.ts";
 import { ignoreErrors } from "./errors.ts";
 import { PublishedPorts } from "./published-ports.ts";
+import { ServedFolders } from "./served-folders.ts";
 
 const MAX_EVENTS_KEPT = 1_000;
 
@@ -31,6 +32,7 @@ interface WatchDeps {
   readonly io: CliIo;
   readonly client: Client;
   readonly containers: Containers;
+  readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
 }
 
@@ -79,7 +81,7 @@ export class ContainerWatch {
 
   /** Asks the sandbox's node, because gossip may be behind a request of this process. */
   refresh(sandboxId: string): Promise<void> {
-    const { client, containers, ports } = this.#deps;
+    const { client, containers, folders, ports } = this.#deps;
     const compare = async (): Promise<void> => {
       const before = this.#known.get(sandboxId);
       let now = await containers.find(sandboxId);
@@ -92,6 +94,8 @@ export class ContainerWatch {
         this.#known.delete(sandboxId);
       } else this.#known.set(sandboxId, now);
       for (const action of listActions(before?.sandbox, now.sandbox)) this.#publish(action, now);
+      if (["STOPPED", "DELETED"].includes(now.sandbox.status)) folders.close(sandboxId);
+      else folders.open(now);
       if (isMainRunning(now.sandbox)) await ports.open(now);
       else ports.close(sandboxId);
     };

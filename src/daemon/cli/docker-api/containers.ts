@@ -3,22 +3,36 @@ import PQueue from "p-queue";
 import { z } from "zod";
 import { type SandboxConfig, type SandboxInfo, isMainRunning } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
+import type { CliIo } from "../kit/io.ts";
 import { allPages } from "../kit/template-args.ts";
 import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
 import { containerConfigSchema } from "./container-config.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId } from "./ids.ts";
+import { SHARES_LABEL, SharedVolumes } from "./shared-volumes.ts";
 
 /** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
 export const CONTAINER_LABEL = "templatecenter.docker";
 
-const clientDataSchema = z.object({
+export const clientDataSchema = z.object({
   /** Without variables, labels and the command, which the sandbox has. */
   config: containerConfigSchema,
   entrypointLength: z.number(),
   /** Of the docker-api that has created it, which alone opens its machine to the container. */
   signature: z.string().optional(),
   ports: z.array(z.object({ port: z.number(), host: z.string(), local: z.number() })),
+  binds: z.array(
+    z.object({
+      source: z.string(),
+      path: z.string(),
+      is_file: z.boolean().optional(),
+      read_only: z.boolean().optional(),
+    }),
+  ),
+  /** Volumes that another sandbox serves, because only one guest can have a volume's disk. */
+  shares: z.array(
+    z.object({ name: z.string(), path: z.string(), read_only: z.boolean().optional() }),
+  ),
 });
 export type ClientData = z.infer<typeof clientDataSchema>;
 
@@ -34,10 +48,16 @@ export interface Container extends ClientData {
 }
 
 export class Containers {
+  readonly volumes: SharedVolumes;
   readonly #client: Client;
   readonly #project: string | undefined;
 
-  constructor(client: Client, project: string | undefined) {
+  constructor(io: CliIo, client: Client, project: string | undefined) {
+    this.volumes = new SharedVolumes({
+      io,
+      client,
+      listAllSandboxes: () => this.listAllSandboxes(),
+    });
     this.#client = client;
     this.#project = project;
   }
@@ -68,7 +88,7 @@ export class Containers {
   /** Undefined if it is gone, or was not created by docker-api. */
   async #complete(sandbox: SandboxInfo): Promise<Container | undefined> {
     const { sandbox_id, name = sandbox_id } = sandbox;
-    const { [CONTAINER_LABEL]: _mark, ...labels } = sandbox.labels;
+    const { [CONTAINER_LABEL]: _mark, [SHARES_LABEL]: _shares, ...labels } = sandbox.labels;
     const path = sandboxPath(sandbox_id);
     const stored = (await this.#client
       .json(`${path}/config`)
@@ -126,10 +146,16 @@ export class Containers {
   post = ({ path }: Pick<Container, "path">, action: string, body: object = {}) =>
     this.#client.json(`${path}/${action}`, { method: "POST", body, silenceMs: 0 });
 
+  /** Leaves the command pending. */
+  boot = (container: Container) =>
+    this.volumes.withDisks(container.sandbox.volumes ?? [], () =>
+      this.post(container, "start", { idle: true }),
+    );
+
   /** Gives a stopped container a guest for the work, in which its command does not run. */
   async withGuest<T>(container: Container, work: () => Promise<T>): Promise<T> {
     if (container.sandbox.status !== "STOPPED") return work();
-    await this.post(container, "start", { idle: true });
+    await this.boot(container);
     return work().finally(async () => {
       const now = await this.find(container.id);
       if (now?.sandbox.main?.pending === true)

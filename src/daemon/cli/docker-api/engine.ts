@@ -6,6 +6,7 @@ import { ContainerWatch } from "./container-watch.ts";
 import { Containers } from "./containers.ts";
 import { Exchange } from "./exchange.ts";
 import { PublishedPorts } from "./published-ports.ts";
+import { ServedFolders } from "./served-folders.ts";
 import type { Signer } from "./signatures.ts";
 
 export interface Engine {
@@ -17,6 +18,7 @@ export interface Engine {
   readonly size: { readonly cpus?: string; readonly memory?: string };
   readonly containers: Containers;
   readonly sign: Signer;
+  readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
   readonly watch: ContainerWatch;
   /** Clients that have attached before the start, by the container's id. */

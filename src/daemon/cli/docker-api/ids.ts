@@ -4,7 +4,7 @@ import { DockerError } from "./errors.ts";
 
 /** The random digits come first, because clients shorten ids. A sandbox's begin with its node's. */
 export function toDockerId(id: string): string {
-  const digits = id.slice(-24);
+  const digits = /[0-9a-f]{24}$/.exec(id)?.[0] ?? "";
   return (
     digits.slice(6) +
     digits.slice(0, 6) +

@@ -24,7 +24,7 @@ const SIGKILL = 9;
 const WAIT_RETRY = { times: 60, pauseMs: 500 };
 
 async function start(
-  { client, containers, ports, watch, waiting }: Engine,
+  { client, containers, folders, ports, watch, waiting }: Engine,
   container: Container,
 ): Promise<void> {
   const { id, path, sandbox, config, stored } = container;
@@ -34,7 +34,8 @@ async function start(
   await watch.change(container, async () => {
     try {
       await ports.open(container);
-      if (sandbox.status === "STOPPED") await containers.post(container, "start", { idle: true });
+      if (sandbox.status === "STOPPED") await containers.boot(container);
+      folders.open(container);
       const response = await client.open(`${path}/main`, { method: "POST", silenceMs: 0 });
       if (attachments.length === 0) response.destroy();
       else void relayProcess(client, { path, response }, attachments).then(endAll);

@@ -8,7 +8,12 @@ import {
 import { isSameName } from "../../images/source/reference.ts";
 import { allPages } from "../kit/template-args.ts";
 import { unsupported } from "./container-config.ts";
-import { inspectContainer, summarizeContainer, toContainerState } from "./container-views.ts";
+import {
+  inspectContainer,
+  summarizeContainer,
+  toContainerState,
+  toMounts,
+} from "./container-views.ts";
 import type { ContainerEvent } from "./container-watch.ts";
 import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
@@ -33,8 +38,12 @@ async function list({ io, containers }: Engine, call: Exchange) {
     ancestor: ({ config, sandbox }, value) =>
       isSameName(config.Image, value) ||
       toDockerId(sandbox.template_id).startsWith(value.replace("sha256:", "")),
-    volume: ({ sandbox: { volumes = [] } }, value) =>
-      volumes.some(({ name, path }) => name === value || path === value),
+    volume: (one, value) =>
+      toMounts(one).some(({ Name, Destination }) => Name === value || Destination === value),
+    network: ({ stored: { networks = [] } }, value) =>
+      networks.some(
+        ({ name, network_id }) => name === value || toDockerId(network_id).startsWith(value),
+      ),
   });
   const limit = Math.max(0, Number(call.text("limit"))) || undefined;
   const showsAll = call.flag("all") || limit !== undefined || "status" in readFilters(call);
@@ -134,6 +143,7 @@ async function info({ io, client, containers }: Engine) {
     IndexServerAddress: "https://index.docker.io/v1/",
     MemoryLimit: true,
     Debug: false,
+    ExperimentalBuild: false,
     Labels: [],
     Runtimes: {},
     Swarm: { LocalNodeState: "inactive" },

@@ -1,8 +1,9 @@
 /** Translates the configuration of a container into the request for its sandbox. */
+import { posix } from "node:path";
+import type { Mount } from "../sandboxes/mount-flag.ts";
 import {
   type ImageInfo,
   MIN_GUEST_MEMORY_MIB,
-  type VolumeMount,
   fromDockerHealthCheck,
   toDockerHealthCheck,
 } from "../../../domain/index.ts";
@@ -46,23 +47,34 @@ export function withImageDefaults(
   };
 }
 
-function toVolumes({ Binds = [], Mounts = [] }: Host): VolumeMount[] {
-  const bound = Binds.map((bind) => {
-    const [name = "", path = "", modes = "rw"] = bind.split(":");
-    if (name.startsWith("/")) throw unsupported(`a bind of the host's folder ${name}`);
+export function listMounts({ Binds = [], Mounts = [] }: Host): Mount[] {
+  const bound = Binds.map((text): Mount => {
+    const [name = "", path = "", modes = "rw"] = text.split(":");
+    if (!path.startsWith("/"))
+      throw new DockerError(400, `invalid volume specification: '${text}'`);
     for (const mode of modes.split(","))
-      if (!/^(ro|rw|z|Z)$/.test(mode)) throw unsupported(`the mode ${mode} of a volume`);
-    return { name, path, read_only: modes.includes("ro") };
+      if (!/^(ro|rw|z|Z|r?private|cached|delegated|consistent)$/.test(mode))
+        throw unsupported(`the mode ${mode} of a volume`);
+    return {
+      name,
+      path,
+      read_only: modes.split(",").includes("ro"),
+      ...(name.startsWith("/") && { bind: "created" }),
+    };
   });
-  const named = Mounts.filter(({ Type, Source }) => Type === "volume" && Source !== "");
-  return [
-    ...bound,
-    ...named.map(({ Source, Target, ReadOnly }) => ({
+  const others = Mounts.filter(
+    ({ Type, Source }) => Type === "bind" || (Type === "volume" && Source !== ""),
+  ).map(({ Type, Source, Target, ReadOnly, BindOptions }): Mount => {
+    if (Type === "bind" && !Source.startsWith("/"))
+      throw new DockerError(400, `invalid mount path: '${Source}' mount path must be absolute`);
+    return {
       name: Source,
       path: Target,
       read_only: ReadOnly,
-    })),
-  ];
+      ...(Type === "bind" && { bind: BindOptions?.CreateMountpoint ? "created" : "existing" }),
+    };
+  });
+  return [...bound, ...others].map((one) => ({ ...one, path: posix.resolve("/", one.path) }));
 }
 
 function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerConfig) {
@@ -89,7 +101,10 @@ function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerC
     ],
     shm_bytes: host.ShmSize || undefined,
     read_only: host.ReadonlyRootfs,
-    writable_folders: [...Object.keys(Volumes), ...unnamed("volume").map(({ Target }) => Target)],
+    writable_folders: [
+      ...Object.keys(Volumes),
+      ...unnamed("volume").map(({ Target }) => Target),
+    ].filter((path) => !listMounts(host).some((one) => one.path === path)),
     fill_volumes: true,
     ulimits: host.Ulimits?.map(({ Name, Soft, Hard }) => ({ name: Name, soft: Soft, hard: Hard })),
     pids_limit: Math.max(0, host.PidsLimit ?? 0) || undefined,
@@ -123,7 +138,6 @@ export function toSandboxRequest(config: ContainerConfig) {
   const { Entrypoint = [], Cmd = [], HostConfig: host, StopSignal, StopTimeout } = config;
   const command = [...Entrypoint, ...Cmd];
   if (command.length === 0) throw new DockerError(400, "no command specified");
-  const volumes = toVolumes(host);
   return {
     idle: true,
     env: toEnvironment(config.Env),
@@ -138,7 +152,7 @@ export function toSandboxRequest(config: ContainerConfig) {
       health_check: fromDockerHealthCheck(config.Healthcheck, {}),
     },
     guest: toGuestOptions(config),
-    volumes: volumes.length > 0 ? volumes : undefined,
+
     network:
       host.NetworkMode === "none" || config.NetworkDisabled
         ? { allow_internet_access: false }

@@ -3,7 +3,8 @@ import { once } from "node:events";
 import { lstat, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { connect, type Socket } from "node:net";
-import { AppError } from "../../../domain/index.ts";
+import { AppError, isAppError } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
 import { plain } from "../kit/table.ts";
 import { archiveRoutes } from "./archive-routes.ts";
 import { buildRoutes } from "./build-routes.ts";
@@ -19,12 +20,16 @@ import { createExecRoutes } from "./exec-routes.ts";
 import { exportRoutes } from "./export-routes.ts";
 import { imageRoutes } from "./image-routes.ts";
 import { lifecycleRoutes } from "./lifecycle-routes.ts";
+import { dockerNetworkRoutes } from "./network-routes.ts";
 import { outputRoutes } from "./output-routes.ts";
 import { pruneRoutes } from "./prune-routes.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { reportRoutes } from "./report-routes.ts";
+import { ServedFolders } from "./served-folders.ts";
 import { createSigner } from "./signatures.ts";
 import { volumeRoutes } from "./volume-routes.ts";
+
+const RETRY = { times: 8, pauseMs: 100 };
 
 function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
   const table = {
@@ -36,6 +41,7 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
     ...imageRoutes,
     ...buildRoutes,
     ...volumeRoutes,
+    ...dockerNetworkRoutes,
     ...commitRoutes,
     ...exportRoutes,
     ...pruneRoutes,
@@ -69,6 +75,28 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
   };
 }
 
+/** In a burst, a busy node may miss the search for its sandbox. The request was not sent then. */
+function withRetries({ io, client }: Pick<Engine, "io" | "client">): Client {
+  const retrying =
+    <T>(send: (...input: Parameters<Client["json"]>) => Promise<T>) =>
+    async (...[path, call]: Parameters<Client["json"]>) => {
+      for (let left = RETRY.times; ; left--) {
+        try {
+          return await send(path, call);
+        } catch (error) {
+          const wasNotSent = isAppError(error, "peer_unreachable") && "nodes" in error.meta;
+          if (left === 0 || !wasNotSent || call?.stream !== undefined) throw error;
+          await io.clock.sleep(RETRY.pauseMs);
+        }
+      }
+    };
+  return {
+    ...client,
+    json: retrying(client.json.bind(client)),
+    open: retrying(client.open.bind(client)),
+  };
+}
+
 /** Replaces only a socket on which nobody listens. @throws AppError config_invalid */
 async function listen(server: Server, path: string): Promise<void> {
   if ((await lstat(path).catch(() => undefined))?.isSocket() === true) {
@@ -93,14 +121,18 @@ export async function serveEngine(
   path: string,
   onReady: () => void,
 ): Promise<void> {
-  const { io, client } = deps;
+  const { io } = deps;
+  const client = withRetries(deps);
   const { project } = (await client.json("/v1/caller")) as { project?: string };
-  const containers = new Containers(client, project);
+  const containers = new Containers(io, client, project);
   const sign = createSigner(io, path);
   const ports = new PublishedPorts(io, client, sign);
-  const watch = new ContainerWatch({ io, client, containers, ports });
+  const folders = new ServedFolders({ io, client, containers, sign });
+  const watch = new ContainerWatch({ io, folders, client, containers, ports });
   const handle = createRouter({
     ...deps,
+    client,
+    folders,
     project,
     containers,
     sign,

@@ -3,15 +3,14 @@
  * the project can write there.
  */
 import { createHmac, randomBytes } from "node:crypto";
-import { existsSync, linkSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { homedir, hostname } from "node:os";
-import { dirname, join } from "node:path";
+import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { hostname } from "node:os";
 import type { CliIo } from "../kit/io.ts";
+import { toStatePath } from "../kit/state-folder.ts";
 import type { Container } from "./containers.ts";
 
 function readKey(path: string): Buffer {
   if (existsSync(path)) return readFileSync(path);
-  mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
   const own = `${path}.${process.pid}`;
   writeFileSync(own, randomBytes(32), { mode: 0o600, flush: true });
   try {
@@ -25,20 +24,19 @@ function readKey(path: string): Buffer {
   return readFileSync(path);
 }
 
-export type Signer = (container: Pick<Container, "sandbox" | "ports">) => string;
+export type Signer = (
+  container: Pick<Container, "sandbox" | "ports" | "binds" | "shares">,
+) => string;
 
 /** A signature holds for one sandbox and one socket, also after a restart of docker-api. */
-export function createSigner({ env }: CliIo, socketPath: string): Signer {
+export function createSigner(io: CliIo, socketPath: string): Signer {
   let key: Buffer | undefined;
-  return ({ sandbox: { sandbox_id, created_at }, ports }) => {
-    key ??= readKey(
-      join(
-        env["XDG_STATE_HOME"] || join(homedir(), ".local/state"),
-        "templatecenter/docker-api.key",
-      ),
-    );
+  return ({ sandbox: { sandbox_id, created_at }, ports, binds, shares }) => {
+    key ??= readKey(toStatePath(io, "docker-api.key"));
     return createHmac("sha256", key)
-      .update(JSON.stringify([hostname(), socketPath, sandbox_id, created_at, ports]))
+      .update(
+        JSON.stringify([hostname(), socketPath, sandbox_id, created_at, ports, binds, shares]),
+      )
       .digest("hex");
   };
 }

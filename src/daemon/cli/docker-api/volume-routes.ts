@@ -1,12 +1,7 @@
 /** Routes of `docker volume`. */
 import { randomBytes } from "node:crypto";
 import { z } from "zod";
-import {
-  type SandboxInfo,
-  type VolumeInfo,
-  type VolumeList,
-  labelFilter,
-} from "../../../domain/index.ts";
+import { type VolumeInfo, type VolumeList, labelFilter } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { unsupported } from "./container-config.ts";
 import { CONTAINER_LABEL } from "./containers.ts";
@@ -14,6 +9,7 @@ import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { compileFilters, isTrue } from "./filters.ts";
 import { toDockerId } from "./ids.ts";
+import { usesVolume } from "./shared-volumes.ts";
 
 const pairs = z.record(z.string(), z.string());
 const createSchema = z.object({
@@ -46,9 +42,6 @@ const describe = ({
 const inspect = async (client: Client, name: string) =>
   describe((await client.json(toPath(name)).catch(missing(name))) as VolumeInfo);
 
-const namesVolume = (name: string) => (sandbox: SandboxInfo) =>
-  sandbox.volumes?.some((one) => one.name === name);
-
 /** Like sandboxes, other volumes stay hidden. They can be used by their name. */
 export async function listVolumes({ client, containers, project }: Engine) {
   const { items } = (await client.json("/v1/volumes")) as VolumeList;
@@ -57,18 +50,20 @@ export async function listVolumes({ client, containers, project }: Engine) {
     .filter((one) => one.project === project && CONTAINER_LABEL in (one.labels ?? {}))
     .map((one) => ({
       ...one,
-      isUnused: !one.unreachable && !sandboxes.some(namesVolume(one.name)),
+      isUnused: !one.unreachable && !sandboxes.some(usesVolume(one.name)),
     }));
 }
 
 /** A node lets the volume of a stopped sandbox be deleted, and docker does not. */
 export async function removeVolume({ client, containers }: Engine, name: string): Promise<void> {
   const users = (await containers.listAllSandboxes())
-    .filter(namesVolume(name))
+    .filter(usesVolume(name))
     .map(({ sandbox_id }) => toDockerId(sandbox_id));
   if (users.length > 0)
     throw new DockerError(409, `remove ${name}: volume is in use - [${users.join(", ")}]`);
-  await client.json(toPath(name), { method: "DELETE" });
+  await containers.volumes.withDisks([{ name }], () =>
+    client.json(toPath(name), { method: "DELETE" }),
+  );
 }
 
 export const volumeRoutes: EngineRoutes = {

@@ -9,6 +9,7 @@ import {
 } from "../../../domain/core.ts";
 import type {
   JobInfo,
+  NetworkRecord,
   SandboxInfo,
   SnapshotInfo,
   TemplateInfo,
@@ -248,4 +249,17 @@ export const JOB_VIEW: ListView<JobInfo> = {
     template: (one, typed) => isIdOf(one.template_id, typed),
     owner: hasOwner,
   },
+};
+
+export const NETWORK_VIEW: ListView<NetworkRecord> = {
+  id: (one) => qualifiedName(one.project, one.name),
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => qualifiedName(one.project, one.name),
+    Subnet: (one) => one.subnet,
+    Internal: (one) => String(one.internal),
+    Sandboxes: (one) => String(one.members.length),
+  },
+  columns: ["Name", "Subnet", "Internal", "Sandboxes", "Age"],
+  filters: { name: (one, typed) => hasName(one.name, typed) },
 };

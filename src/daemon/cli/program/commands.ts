@@ -23,6 +23,7 @@ import { registerCompletion } from "../kit/completion.ts";
 import type { CliContext, CommandTable } from "../kit/context.ts";
 import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
+import { registerNetworks } from "../sandboxes/network.ts";
 import { registerVolume } from "../sandboxes/volume.ts";
 import { registerSnapshot } from "../snapshots/snapshot.ts";
 import { registerArtifact } from "../templates/artifact.ts";
@@ -46,6 +47,7 @@ const COMMANDS: CommandTable = [
   [["port-forward"], registerPortForward],
   [["docker-api"], registerDockerApi],
   [["volume"], registerVolume],
+  [["network"], registerNetworks],
   [["snapshot", "snap"], registerSnapshot],
   [["import"], registerImport],
   [["backup", "restore"], registerBackup],

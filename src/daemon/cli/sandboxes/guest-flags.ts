@@ -1,6 +1,7 @@
 /** Docker's options for the names, mounts and limits inside a sandbox. The daemon checks them. */
 import { Command, InvalidArgumentError } from "commander";
 import { parseSizeBytes } from "../../../domain/core.ts";
+import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
 import { collect } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 
@@ -48,7 +49,10 @@ export const addGuestFlags = (command: Command): Command =>
     .option("--privileged", "changes nothing, as --cap-add");
 
 /** Undefined without any of the flags. */
-export function toGuestField(flags: GuestFlags): object | undefined {
+export function toGuestField(
+  flags: GuestFlags,
+  folders: readonly HostFolder[],
+): object | undefined {
   const guest = {
     hostname: flags.hostname,
     hosts: flags.addHost?.map(parseExtraHost),
@@ -61,6 +65,7 @@ export function toGuestField(flags: GuestFlags): object | undefined {
     ulimits: flags.ulimit,
     pids_limit: flags.pidsLimit,
     read_only: flags.readOnly,
+    folders: folders.length > 0 ? folders.map(toGuestFolder) : undefined,
   };
   return Object.values(guest).some((value) => value !== undefined) ? guest : undefined;
 }

@@ -8,6 +8,9 @@ import {
   toExitCode,
 } from "../../../domain/core.ts";
 import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
+import type { LinkDeps } from "../folders/folder-link.ts";
+import type { HostFolder } from "../folders/host-folder.ts";
+import { mountInBackground } from "../folders/mount.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
@@ -30,6 +33,7 @@ type StartRequest = Pick<RunSandboxRequest, "template_id" | "ports" | "volumes" 
 export interface Run {
   readonly request: StartRequest;
   readonly argv: readonly string[];
+  readonly folders: readonly HostFolder[];
   readonly flags: CommandFlags &
     ImageFlags & { readonly count?: number; readonly restart?: string };
   /** Whether `template_id` may be an image, and missing volumes are created. */
@@ -192,6 +196,18 @@ function withOptionHint(error: unknown, [program = ""]: readonly string[]): unkn
   return new AppError(error.code, error.message, { meta: { hint } });
 }
 
+/** @param endsHere the sandbox is deleted when this process ends */
+async function serveFolders(
+  deps: LinkDeps,
+  folders: readonly HostFolder[],
+  endsHere: boolean,
+): Promise<void> {
+  if (folders.length === 0) return;
+  if (!endsHere) return mountInBackground(deps.io, deps.client, deps.sandbox.sandbox_id, folders);
+  const { serveFolder, warnUnserved } = await import("../folders/folder-link.ts");
+  for (const folder of folders) serveFolder(deps, folder).catch(warnUnserved(deps, folder.path));
+}
+
 /** @throws ExitCode with the command's exit code; AppError when it cannot be run */
 export async function runInSandbox(context: CliContext, client: Client, run: Run): Promise<void> {
   const { io } = context;
@@ -216,6 +232,8 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     delete_when: flags.rm === true ? (isAttached ? "detached" : "stopped") : undefined,
   };
   if (count !== undefined) {
+    if (run.folders.length > 0)
+      throw new AppError("invalid_request", "--count serves no host folders");
     if (command.length === 0)
       return runBatch(io, client, { ...request, count }, flags.json === true);
     throw new AppError(
@@ -225,12 +243,18 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   }
   if (takesImages) await createMissingVolumes(client, request);
   const signals = catchSignals(io);
+  const ended = new AbortController();
   try {
     const isNew = target.image?.job_id !== undefined;
     const sandbox = await requestSandbox(io, client, request, { isNew, signal: signals.signal });
     const { sandbox_id: sandboxId, warning } = sandbox;
     if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
+    await serveFolders(
+      { io, client, sandbox, signal: ended.signal },
+      run.folders,
+      isAttached && flags.rm === true,
+    );
     const wanted = { sandboxId, command, flags };
     const code =
       command.length === 0 || onlyCreates ? 0 : await runMainCommand(io, client, wanted, signals);
@@ -241,5 +265,6 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     throw error;
   } finally {
     signals.release();
+    ended.abort();
   }
 }

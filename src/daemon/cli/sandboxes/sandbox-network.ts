@@ -6,7 +6,8 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
 
 export interface NetworkFlags {
-  network?: string;
+  network?: string[];
+  networkAlias?: string[];
   allowInternetAccess?: boolean;
   allowOut?: string[];
   denyOut?: string[];
@@ -43,9 +44,19 @@ export function registerNetwork(group: Command, context: CliContext): void {
     );
 }
 
+/** Undefined without a private network. */
+export function toNetworks({ network = [], networkAlias: aliases }: NetworkFlags) {
+  if (network.includes("host"))
+    throw new AppError("invalid_request", "a sandbox cannot have the host's network");
+  const names = network.filter((name) => !["none", "bridge", "default"].includes(name));
+  if (names.length > 0) return names.map((name) => ({ name, aliases }));
+  if (aliases === undefined) return undefined;
+  throw new AppError("invalid_request", "--network-alias needs --network NAME");
+}
+
 /** Undefined when no flag gives a rule. */
 export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined {
-  if (flags.network === "none") {
+  if (flags.network?.includes("none") === true) {
     if (flags.allowOut === undefined) return { allow_internet_access: false };
     throw new AppError("invalid_request", "--network none allows nothing: leave out --allow-out");
   }

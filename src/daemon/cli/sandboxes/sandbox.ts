@@ -1,6 +1,7 @@
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import { AppError, endText, formatLimits, restartText } from "../../../domain/core.ts";
-import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
+import type { SandboxInfo, SandboxPage } from "../../../domain/index.ts";
+import { registerMount } from "../folders/mount.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import type { Client } from "../kit/client.ts";
@@ -8,7 +9,7 @@ import type { CliIo } from "../kit/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
 import { type GuestFlags, addGuestFlags, toGuestField } from "./guest-flags.ts";
 import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
-import { mountFlag } from "./mount-flag.ts";
+import { type Mount, mountFlag, splitMounts, volumeFlag } from "./mount-flag.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { portsText } from "../lists/cells.ts";
 import { deleteSandbox, registerStop } from "./sandbox-stop.ts";
@@ -31,11 +32,12 @@ import {
 } from "./sandbox-lifecycle.ts";
 import { addLimitFlags, toLimits, type LimitFlags } from "./sandbox-limits.ts";
 import {
+  type NetworkFlags,
   addNetworkFlags,
   networkRows,
   registerNetwork,
   toNetworkConfig,
-  type NetworkFlags,
+  toNetworks,
 } from "./sandbox-network.ts";
 import {
   addSizeFlags,
@@ -49,7 +51,7 @@ import { tableWithProjects } from "../kit/owner-text.ts";
 import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { json, lines } from "../kit/table.ts";
-import { mountsText, volumeMount } from "./volume.ts";
+import { mountsText } from "./volume.ts";
 
 const EXAMPLES = `
 Examples:
@@ -72,6 +74,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
   registerExec(group, context);
   registerLogs(group, context);
   registerCopy(group, context);
+  registerMount(group, context);
   registerNetwork(group, context);
   registerStop(group, context);
   registerLifecycle(group, context);
@@ -163,8 +166,8 @@ interface RunFlags
   env?: string[];
   envFile?: string[];
   publicPorts?: boolean;
-  volume?: VolumeMount[];
-  mount?: VolumeMount[];
+  volume?: Mount[];
+  mount?: Mount[];
   count?: number;
   node?: string;
   nodeLabel?: string[];
@@ -219,27 +222,30 @@ export function registerRun(
     .option("--public-ports", "its ports need no token")
     .option(
       "-v, --volume <name:/folder[:ro]>",
-      "volume, :ro to read; it starts on the volume's node (repeat)",
-      volumeMount,
+      "volume, on whose node it starts, or a ./folder or file of this machine (repeat)",
+      volumeFlag,
     )
     .option(
       "--mount <fields>",
-      "volume, as source=NAME,target=/FOLDER[,readonly] (repeat)",
+      "as [type=bind,]source=NAME,target=/FOLDER[,readonly] (repeat)",
       mountFlag,
     )
-    .addOption(
-      new Option("--network <mode>", "none denies all outgoing traffic").choices([
-        "none",
-        "bridge",
-        "default",
-      ]),
+    .option(
+      "--network <name>",
+      "private network (repeat); none denies all outgoing traffic",
+      collect,
     )
+    .option("--network-alias <name>", "further name in its private networks (repeat)", collect)
     .action(
       async (template: string | undefined, argv: string[], flags: RunFlags, command: Command) =>
         context.withClient(command, async (client) => {
           const template_id = template ?? flags.templateId;
           if (template_id === undefined) throw new AppError("template_id_required");
           const env = await readVariables(context.io, flags);
+          const { volumes, folders } = splitMounts([
+            ...(flags.volume ?? []),
+            ...(flags.mount ?? []),
+          ]);
           const body = {
             template_id,
             sandbox_id: flags.id,
@@ -247,9 +253,10 @@ export function registerRun(
             network: toNetworkConfig(flags),
             labels: await readLabels(flags),
             public_ports: flags.publicPorts,
-            volumes: flags.mount ? [...(flags.volume ?? []), ...flags.mount] : flags.volume,
+            volumes,
+            networks: toNetworks(flags),
             limits: toLimits(flags),
-            guest: toGuestField(flags),
+            guest: toGuestField(flags, folders),
             ...toSizeFields(flags),
             // As with docker, a command takes the place of the template's, where that is possible.
             idle: argv.length > 0 || flags.idle,
@@ -262,10 +269,11 @@ export function registerRun(
           const { rm, detach, quiet, interactive, tty, user, workdir } = flags;
           const usesDockerFlag =
             (rm ?? detach ?? quiet ?? interactive ?? tty ?? user ?? workdir) !== undefined;
-          if (takesImages || argv.length > 0 || usesDockerFlag) {
+          if (takesImages || argv.length > 0 || usesDockerFlag || folders.length > 0) {
             const { runInSandbox } = await import("./run-command.ts");
             return runInSandbox(context, client, {
               request: body,
+              folders,
               argv,
               flags,
               takesImages,

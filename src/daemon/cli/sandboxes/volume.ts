@@ -23,20 +23,6 @@ function size(text: string): number {
   throw new InvalidArgumentError("must be a size such as 512MiB or 10GiB.");
 }
 
-/** Reads `NAME:/FOLDER` or `NAME:/FOLDER:ro`, one for each use of the option. */
-export function volumeMount(text: string, before: readonly VolumeMount[] = []): VolumeMount[] {
-  const [, name, path, mode] = /^([^:]+):(\/[^:]*)(?::(ro|rw))?$/.exec(text) ?? [];
-  if (/^[./~]/.test(text)) {
-    throw new InvalidArgumentError(
-      "folders of the host cannot be mounted: name a volume, or copy files with templatecenter cp.",
-    );
-  }
-  if (name === undefined || path === undefined) {
-    throw new InvalidArgumentError("must be NAME:/FOLDER or NAME:/FOLDER:ro.");
-  }
-  return [...before, { name, path, ...(mode === "ro" ? { read_only: true } : {}) }];
-}
-
 /** Describes the volumes of a sandbox as the option names them. */
 export const mountsText = (volumes: readonly VolumeMount[] = []): string | undefined =>
   volumes.length === 0

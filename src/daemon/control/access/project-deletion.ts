@@ -22,6 +22,7 @@ async function listOwned({ records, services }: ProjectDeletionDeps, project: st
     "active tokens": tokens.some((token) => token.project === project),
     sandboxes: sandboxes.items.length > 0,
     volumes: volumes.items.some((volume) => volume.project === project),
+    networks: [...records.list("network")].some((network) => network.project === project),
     templates: has("template"),
     snapshots: has("snapshot"),
     webhooks: [...records.list("webhook")].some((webhook) => webhook.project === project),

@@ -83,6 +83,8 @@ export async function restoreRecords(
   // Tokens come first, so that nothing that they protect is ever open.
   const tokens = await restoreTokens(deps, saved, isInUse);
   await writeAll(deps, "project", [...saved.project], ifMissing());
+  // The members stay for durable sandboxes that return. The others are removed later.
+  await writeAll(deps, "network", [...saved.network], ifMissing());
   const nodes = deps.nodes.all();
   // Templates precede tags and artifacts, which are deleted when no template belongs to them.
   const whole = [...saved.template].filter(([, { status }]) => status !== "CREATING");

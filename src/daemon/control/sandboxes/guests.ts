@@ -12,6 +12,7 @@ import {
   type ProcessInfo,
   type RuntimeDriver,
   type SandboxConfig,
+  type SandboxInfo,
   type SandboxTokens,
   type StartProcessRequest,
   assertCapability,
@@ -49,7 +50,7 @@ interface OpenRequest {
 
 export interface SandboxGuests {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported */
-  access(sandboxId: string): Promise<GuestAccess>;
+  access(sandboxId: string, options?: { resumes?: boolean }): Promise<GuestAccess>;
   /** Like `access`, for reading files, which a stopped sandbox allows as well. */
   readAccess(sandboxId: string): Promise<GuestFiles>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
@@ -95,7 +96,13 @@ export function createGuests({
   autoDelete,
   clock,
   readHealth,
+  packets,
 }: {
+  /** Absent where there are no private networks. */
+  readonly packets?: {
+    connect(sandboxId: string): Promise<void>;
+    describe(sandbox: SandboxInfo): SandboxConfig["networks"];
+  };
   readonly clock: Clock;
   /** Absent where no health checks run. */
   readonly readHealth?: (sandboxId: string) => HealthLog | undefined;
@@ -104,12 +111,18 @@ export function createGuests({
   /** Absent where no client can attach. */
   readonly autoDelete?: Pick<AutoDelete, "attach">;
 }): SandboxGuests {
-  const access = async (idOrName: string): Promise<GuestAccess> => {
+  const access = async (
+    idOrName: string,
+    options?: { resumes?: boolean },
+  ): Promise<GuestAccess> => {
     const sandboxId = sandboxes.resolveId(idOrName);
-    await sandboxes.wake(sandboxId);
+    await sandboxes.wake(sandboxId, options);
     sandboxes.running(sandboxId);
     assertCapability(driver, "guestAccess");
-    return driver.guest(sandboxId);
+    const guest = await driver.guest(sandboxId);
+    // A guest that has just booted or woken lacks addresses or names. The switch retries a failure.
+    await packets?.connect(sandboxId).catch(() => undefined);
+    return guest;
   };
   const defaults = (sandboxId: string): CommandDefaults => {
     const { spec } = sandboxes.running(sandboxId);
@@ -139,6 +152,8 @@ export function createGuests({
     guest: GuestAccess,
     request: StartProcessRequest,
   ) => {
+    const { folders } = sandboxes.read(sandboxId).spec.guest ?? {};
+    if (folders !== undefined) await guest.links.awaitFolders(folders);
     const { working_dir: folder, user = defaults(sandboxId).user } = request;
     if (folder?.startsWith("/") === true && folder !== "/")
       await guest.folders.make(folder, { user });
@@ -220,6 +235,7 @@ export function createGuests({
         guest,
         client_data,
         health: readHealth?.(info.sandbox_id),
+        networks: packets?.describe(info),
       };
     },
     noteUse(idOrName, client) {

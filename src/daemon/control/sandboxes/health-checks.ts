@@ -25,6 +25,7 @@ const MIN_INTERVAL_MS = 100;
 const MAX_CHECKS_KEPT = 5;
 const MAX_OUTPUT_LENGTH = 4_096;
 const SIGKILL = 9;
+const STOP_MS = 3_000;
 
 export interface HealthCheckDeps extends NodeDeps<"queues" | "clock"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "read" | "update">;
@@ -102,6 +103,8 @@ export class HealthChecks {
       exit_code: -1,
       output: errorText(error),
     }));
+    // A stop kills the check a moment before the sandbox is known to have ended.
+    if ([-1, 128 + SIGKILL].includes(result.exit_code)) await clock.sleep(STOP_MS);
     // A pause or a stop has ended the check.
     if (this.#find(id)?.startedAt !== startedAt) return;
     const known = this.#logs.get(id);

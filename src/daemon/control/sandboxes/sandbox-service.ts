@@ -3,6 +3,7 @@ import {
   AppError,
   type DurableSetting,
   type NamedTemplate,
+  type NetworkService,
   type SandboxService,
   type SleepSetting,
   type TemplateService,
@@ -36,6 +37,7 @@ import type { NodeVolumes } from "../volumes/volume-service.ts";
 export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly guests: Pick<SandboxGuests, "access" | "restartMain" | "startPendingMain">;
   readonly nodeId: string;
+  readonly joinNetwork: NetworkService["join"];
   /** The id, name and tags of a template. */
   readonly templateNames: (templateId: string) => NamedTemplate;
   /** Whether a generation of a template continues from the memory of a sandbox. */
@@ -124,12 +126,16 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       };
       const started = await sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
-      if (request.boot !== true || request.idle === true || request.main) return started;
-      await deps.guests.restartMain(started.sandbox_id).catch(async (error: unknown) => {
+      try {
+        for (const one of request.networks ?? [])
+          await deps.joinNetwork(started.sandbox_id, one.name, one, context);
+        if (request.boot === true && request.idle !== true && !request.main)
+          await deps.guests.restartMain(started.sandbox_id);
+      } catch (error) {
         // The caller does not learn the id, and so could not delete the sandbox.
         await sandboxes.remove(started.sandbox_id, context.actor);
         throw error;
-      });
+      }
       return started;
     },
     async delete(id, { actor, caller }) {

@@ -216,9 +216,10 @@ export class Sandboxes {
    * sandbox with `auto_resume`, or after its host's shutdown.
    * @throws AppError sandbox_not_found, and as `resume`
    */
-  async wake(idOrName: string): Promise<void> {
+  async wake(idOrName: string, { resumes = true } = {}): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
     await this.#endSleep(sandbox);
+    if (!resumes) return;
     const { status, auto_resume, pause_mode, auto_resume_timeout_s, shutdown_pause } = sandbox.info;
     const isPaused = status === "PAUSED" || sandbox.operation === "pause";
     // A boot takes too long for a waiting request, and would not bring back the processes.

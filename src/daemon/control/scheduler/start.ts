@@ -100,7 +100,7 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
   return [
     ...(options.capabilities ?? []),
     // A sandbox without its template's command is for commands that a client starts.
-    ...(request.idle === true ? (["guestAccess"] as const) : []),
+    ...(request.idle === true || request.networks ? (["guestAccess"] as const) : []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
     ...(request.boot === true ? (["bootSnapshot"] as const) : []),
     ...(hasRestartPolicy(request) ? (["restartPolicy"] as const) : []),
@@ -174,13 +174,16 @@ export class Scheduler {
     const { candidates, nodeId: self, log } = this.#deps;
     const { request, needs } = plan;
     const refusals = new Map<string, AppError>();
-    if (plan.prefersThisNode && this.#mayTryHere(plan, options)) {
+    const first =
+      this.#findPreferred(plan, options) ??
+      (plan.prefersThisNode && this.#mayTryHere(plan, options) ? self : undefined);
+    if (first !== undefined) {
       try {
-        return await this.#send(self, request, context, options);
+        return await this.#send(first, request, context, options);
       } catch (error) {
         const isOnlyChoice = needs.nodeId !== undefined || candidates.nodeIds().length === 1;
         if (isOnlyChoice || !hasCode(error, REFUSALS)) throw error;
-        refusals.set(self, error);
+        refusals.set(first, error);
       }
     }
     for (let failures = 0; ;) {
@@ -197,6 +200,16 @@ export class Scheduler {
       );
       if (started !== undefined) return started;
     }
+  }
+
+  #findPreferred(
+    { request, needs }: StartPlan,
+    { preferredNode }: StartOptions,
+  ): string | undefined {
+    if (preferredNode === undefined || needs.nodeId !== undefined) return undefined;
+    const { candidates, random } = this.#deps;
+    const describe = (nodeId: string) => candidates.describe(nodeId, request.template_id);
+    return sampleNodes({ nodeIds: [preferredNode], describe, needs, count: 1, random })[0]?.nodeId;
   }
 
   /** The node's own checks are more recent than its facts, and their errors say more. */

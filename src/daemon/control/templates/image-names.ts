@@ -183,7 +183,9 @@ export class ImageNames {
       const names = (byTemplate.get(template_id) ?? []).map(([name]) => name).sort();
       const { caller } = this.#context;
       const env =
-        caller === undefined || this.#templates.showsValues(template_id, caller) ? config.env : [];
+        caller?.role !== "use" || this.#templates.showsValues(template_id, caller)
+          ? config.env
+          : [];
       return [
         {
           template_id,

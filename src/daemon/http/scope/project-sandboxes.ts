@@ -1,9 +1,10 @@
-/** Sandboxes and volumes as a project sees them. */
+/** Sandboxes, volumes and networks as a project sees them. */
 import {
-  maySee,
+  type NetworkService,
   type RunSandboxRequest,
   type SandboxService,
   type VolumeService,
+  maySee,
 } from "../../../domain/index.ts";
 import { invalidField } from "../kit/response.ts";
 import type { ProjectScope } from "./project-scope.ts";
@@ -58,5 +59,21 @@ export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
     setCopies: (name, ...rest) => volumes.setCopies(own(name), ...rest),
     rollback: (name, ...rest) => volumes.rollback(own(name), ...rest),
     delete: (name, context) => volumes.delete(own(name), context),
+  };
+}
+
+export function projectNetworks(scope: ProjectScope): NetworkService {
+  const { reference: own } = scope;
+  const { networks } = scope.services;
+  return {
+    list: () => networks.list().filter((network) => maySee(scope, network)),
+    get: (name) => networks.get(own(name)),
+    create: (request, context) => networks.create(request, context),
+    delete: (name, context) => networks.delete(own(name), context),
+    join: async (id, ...rest) => networks.join(scope.sandbox(id).sandbox_id, ...rest),
+    leave: async (id, name) => networks.leave(scope.sandbox(id).sandbox_id, name),
+    pause: (name, context) => networks.pause(own(name), context),
+    resume: (name, context) => networks.resume(own(name), context),
+    fork: (name, ...rest) => networks.fork(own(name), ...rest),
   };
 }

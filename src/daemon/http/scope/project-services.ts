@@ -6,7 +6,7 @@
 import { AppError, mapServices, type NodeFact, type Services } from "../../../domain/index.ts";
 import { projectEvents } from "./project-events.ts";
 import { projectJobs } from "./project-jobs.ts";
-import { projectSandboxes, projectVolumes } from "./project-sandboxes.ts";
+import { projectNetworks, projectSandboxes, projectVolumes } from "./project-sandboxes.ts";
 import { projectRefs, projectSnapshots } from "./project-snapshots.ts";
 import { projectTags } from "./project-tags.ts";
 import { projectArtifacts, projectTemplates } from "./project-templates.ts";
@@ -56,6 +56,7 @@ function listOffered(scope: ProjectScope): Offered {
     snapshots: projectSnapshots(scope),
     sandboxes: projectSandboxes(scope),
     volumes: projectVolumes(scope),
+    networks: projectNetworks(scope),
     refs: projectRefs(scope),
     events: projectEvents(scope),
     // No import: a bundle chooses the ids of its artifacts, and QEMU would load its device state.

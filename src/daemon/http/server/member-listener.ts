@@ -7,8 +7,13 @@ export interface MemberListener {
   close(): void;
 }
 
-export function openMemberListener(deps: ListenerDeps): MemberListener {
+/** @param onPackets takes over a connection for the packets of private networks */
+export function openMemberListener(
+  deps: ListenerDeps,
+  onPackets: (connection: Duplex, first: Buffer) => void,
+): MemberListener {
   const server = createListener(deps, "member");
+  server.on("connect", (_request, connection, first) => onPackets(connection, first));
   const open = new Set<Duplex>();
   return {
     accept(connection) {

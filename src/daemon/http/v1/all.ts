@@ -1,5 +1,7 @@
 /** Lists every route of the API, in matching order. */
 import type { Route } from "../kit/route.ts";
+import { folderRoutes } from "./folders.ts";
+import { networkRoutes } from "./networks.ts";
 import { logRoutes } from "./sandbox-log.ts";
 import { accessRoutes } from "./tokens.ts";
 import { artifactRoutes } from "./artifacts.ts";
@@ -59,6 +61,8 @@ export const ROUTES: readonly Route[] = [
   ...tunnelRoutes,
   ...logRoutes,
   ...volumeRoutes,
+  ...networkRoutes,
+  ...folderRoutes,
   ...moveRoutes,
   ...runtimeRefRoutes,
   ...snapshotRoutes,

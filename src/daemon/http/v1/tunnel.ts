@@ -1,5 +1,6 @@
 /** The route that carries one TCP connection to a port of a sandbox. */
 import { AppError, type GuestConnection } from "../../../domain/index.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { count, param, route, type Route } from "../kit/route.ts";
 import { borrowBody } from "../kit/upload.ts";
@@ -10,6 +11,14 @@ const portSchema = count(1, 65_535);
 async function sendInput(body: AsyncIterable<Uint8Array>, connection: GuestConnection) {
   for await (const part of body) if (!(await connection.write(part))) break;
   connection.endInput();
+}
+
+/** Joins both bodies of the request to the connection. */
+export function relayConnection(c: AppContext, connection: GuestConnection): Response {
+  onResponseEnd(c, () => connection.close());
+  sendInput(borrowBody(c), connection).catch(() => c.env.outgoing?.destroy());
+  const headers = { ...API_HEADERS, "content-type": BYTES, "x-accel-buffering": "no" };
+  return new Response(toResponseBody(c, connection.output()), { headers });
 }
 
 const tunnel = route(
@@ -31,11 +40,7 @@ const tunnel = route(
       throw new AppError("invalid_request", "a port is a number from 1 to 65535");
     c.set("object", String(port));
     const guest = await requireGuests(deps, c).access(param(c));
-    const connection = await guest.connect(port);
-    onResponseEnd(c, () => connection.close());
-    sendInput(borrowBody(c), connection).catch(() => c.env.outgoing?.destroy());
-    const headers = { ...API_HEADERS, "content-type": BYTES, "x-accel-buffering": "no" };
-    return new Response(toResponseBody(c, connection.output()), { headers });
+    return relayConnection(c, await guest.connect(port));
   },
 );
 

@@ -17,8 +17,10 @@ import {
   type TerminalSize,
   isAppError,
 } from "../../../domain/index.ts";
+import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
+import { assertProtocol } from "./guest-options.ts";
 import { listGuestProcesses } from "./guest-processes.ts";
-import { acceptPort, connectPort } from "./port-connection.ts";
+import { acceptPort, connectPort, toConnection } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
 import { REQUEST, type Part } from "./frames.ts";
 import { readAccounts } from "./guest-accounts.ts";
@@ -114,10 +116,12 @@ export class AgentClient implements GuestAccess {
   /** The template's command, and the command that has taken its part. */
   readonly #main: { template?: GuestStream; own?: GuestStream } = {};
   readonly folders: AgentFolders;
+  readonly links: AgentLinks;
 
   private constructor(connection: AgentConnection, found: readonly Found[]) {
     this.#connection = connection;
     this.folders = new AgentFolders(connection);
+    this.links = new AgentLinks(connection);
     for (const one of found) {
       if ((one.flags & IS_COMMAND) !== 0) this.#main.own = one.stream;
       if ((one.flags & IS_MAIN) !== 0) {
@@ -191,6 +195,15 @@ export class AgentClient implements GuestAccess {
       }
       await clock.sleep(PORT_RETRY_MS);
     }
+  }
+
+  async exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection> {
+    assertProtocol(this.#connection, LINKS_PROTOCOL, "shared volumes");
+    const stream = this.#connection.open(REQUEST.export, path, Number(isReadOnly));
+    await stream.started.catch((error: unknown) => {
+      throw error instanceof GuestError ? fileError(path, error.errno) : error;
+    });
+    return toConnection(stream);
   }
 
   accept(port: number): Promise<GuestConnection> {

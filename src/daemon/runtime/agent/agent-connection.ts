@@ -45,6 +45,9 @@ export const IS_MAIN = 4;
 /** Flag of a process that was started with `GuestCommand.isMain`. */
 export const IS_COMMAND = 32;
 
+/** Streams on which the guest speaks first, and which therefore let it sleep. */
+const WAITING_FOR_GUEST: readonly number[] = [REQUEST.accept, REQUEST.networks, REQUEST.folder];
+
 export interface AgentConnectionDeps {
   readonly clock: Clock;
   readonly random: Random;
@@ -310,12 +313,32 @@ export class AgentConnection implements Sender {
     });
   }
 
+  /** Bytes that wait for the guest. */
+  get backlog(): number {
+    return this.#held === undefined
+      ? this.#channel.writableLength
+      : this.#held.length * FRAME_BYTES;
+  }
+
+  /** Sends parts ahead until the rest fits into a frame, and lacks the mark. @returns the rest */
+  #sendParts(payload: Uint8Array): Buffer {
+    for (let rest = Buffer.from(payload.buffer, payload.byteOffset, payload.length); ;) {
+      const mark = rest.indexOf(MARK);
+      const length = Math.min(FRAME_BYTES, mark < 0 ? rest.length : mark + MARK.length / 2);
+      if (length === rest.length) return rest;
+      this.send(REQUEST.part, 0, rest.subarray(0, length));
+      rest = rest.subarray(length);
+    }
+  }
+
   send(type: number, stream: number, payload: Uint8Array): void {
     if (!this.#isOpen) return;
+    const isData = type === REQUEST.input || type === REQUEST.message;
+    if (type === REQUEST.message || type === REQUEST.networks) payload = this.#sendParts(payload);
     if (payload.length > FRAME_BYTES) {
       throw new AppError("invalid_request", "the names and values of the request are over 64 KiB");
     }
-    if (type !== REQUEST.input && Buffer.from(payload).includes(MARK)) {
+    if (!isData && Buffer.from(payload).includes(MARK)) {
       throw new AppError("invalid_request", "a name or argument has forbidden bytes");
     }
     this.#handshakeResponses = undefined;
@@ -325,7 +348,7 @@ export class AgentConnection implements Sender {
     if (this.#held !== undefined) return void this.#held.push(frame);
     const channel = this.#channel;
     // The parts of a large input share one system call.
-    if (type === REQUEST.input && channel.writableCorked === 0) {
+    if (isData && channel.writableCorked === 0) {
       channel.cork();
       process.nextTick(() => channel.uncork());
     }
@@ -386,7 +409,7 @@ export class AgentConnection implements Sender {
     while (this.#streams.has(this.#next)) this.#next++;
     const stream = new GuestStream(this.#next++, this, {
       isProcess: type === REQUEST.start,
-      isAwaited: type !== REQUEST.accept,
+      isAwaited: !WAITING_FOR_GUEST.includes(type),
     });
     const bytes = encode(...payload);
     if (isProbe) this.#probes.add(stream);

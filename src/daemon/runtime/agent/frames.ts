@@ -33,6 +33,11 @@ export const REQUEST = {
   enterRoot: 18,
   mount: 19,
   limit: 20,
+  part: 21,
+  message: 22,
+  networks: 23,
+  folder: 24,
+  export: 25,
 } as const;
 
 export const RESPONSE = {
@@ -48,6 +53,7 @@ export const RESPONSE = {
   watched: 41,
   time: 42,
   log: 43,
+  message: 44,
 } as const;
 
 export interface Frame {

@@ -37,16 +37,20 @@ const MAX_OPEN_FILES = 1_048_576;
 const refusal = (what: string, errno: number): AppError =>
   new AppError("invalid_request", `the guest refuses ${what}: ${describeErrno(errno)}`);
 
+/** @throws AppError driver_unsupported */
+export function assertProtocol({ protocol }: AgentConnection, needed: number, what: string): void {
+  if (protocol >= needed) return;
+  const advice = "run `guest install`, and make the template again (`tpl redo`)";
+  throw new AppError(
+    "driver_unsupported",
+    `the template's guest is too old for ${what}: ${advice}`,
+  );
+}
+
 /** @throws AppError invalid_request, driver_unsupported */
 async function send(connection: AgentConnection, what: string, type: number, ...payload: Part[]) {
   await connection.ready;
-  if (connection.protocol < MIN_PROTOCOL) {
-    const advice = "run `guest install`, and make the template again (`tpl redo`)";
-    throw new AppError(
-      "driver_unsupported",
-      `the template's guest is too old for ${what}: ${advice}`,
-    );
-  }
+  assertProtocol(connection, MIN_PROTOCOL, what);
   const { error } = (await connection.open(type, ...payload).collect()).end;
   if (error !== 0) throw refusal(what, error);
 }
@@ -81,8 +85,13 @@ function parseMountOptions(text = "") {
 
 async function applyMounts(
   connection: AgentConnection,
-  { tmpfs = [], writable_folders = [], shm_bytes, read_only = false }: GuestOptions,
+  { tmpfs = [], writable_folders = [], shm_bytes, read_only = false, folders = [] }: GuestOptions,
 ) {
+  // These are mounted later, when a read-only root takes no new mount point.
+  for (const { path, is_file } of read_only ? folders : []) {
+    await makeFolder(connection, is_file ? path.replace(/[^/]+$/, "") : path);
+    if (is_file) await writeBytes(connection, path, Buffer.alloc(0), { onlyNew: true });
+  }
   for (const path of writable_folders) {
     await makeFolder(connection, path);
     if (read_only)

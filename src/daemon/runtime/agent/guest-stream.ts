@@ -53,6 +53,8 @@ export class GuestStream {
   readonly isProcess: boolean;
   /** Called when the guest was paused, and this stream goes on afterwards. */
   onPause: ((error: Error) => void) | undefined;
+  /** The message is only valid during the call. */
+  onMessage: ((message: Buffer) => void) | undefined;
   #isAwaited: boolean;
   readonly #connection: Sender;
   readonly #queue: Output[] = [];
@@ -108,6 +110,9 @@ export class GuestStream {
     switch (type) {
       case RESPONSE.started:
         this.#onStarted(Buffer.from(payload));
+        return false;
+      case RESPONSE.message:
+        this.onMessage?.(payload);
         return false;
       case RESPONSE.watched: {
         const requested = this.#requests.shift();

@@ -1,12 +1,9 @@
 /** Connections to ports of a guest, made by its agent. */
-import { AppError, type GuestConnection } from "../../../domain/index.ts";
+import { AppError, type GuestConnection, toAddressNumber } from "../../../domain/index.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
 import { OWN_ADDRESS } from "./identity.ts";
-
-const toNumber = (address: string): number =>
-  address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
 
 /**
  * Where a server may listen, in the order of the attempts: both loopback addresses, and the guest's
@@ -15,7 +12,7 @@ const toNumber = (address: string): number =>
 export const LOCAL_ADDRESSES = [
   [4, 0],
   [6, 0],
-  [4, toNumber(OWN_ADDRESS)],
+  [4, toAddressNumber(OWN_ADDRESS)],
 ] as const;
 
 async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
@@ -27,7 +24,7 @@ async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void
   }
 }
 
-const toConnection = (stream: GuestStream): GuestConnection => ({
+export const toConnection = (stream: GuestStream): GuestConnection => ({
   output: () => readOutput(stream),
   write: (bytes) => stream.write(bytes),
   endInput: () => stream.endInput(),

@@ -1,0 +1,93 @@
+/* Mounts a client's folder. A helper puts it in place, and then passes on the client's notices of
+ * changes: both may wait for responses to other requests. */
+#define _GNU_SOURCE
+#include "agent.h"
+#include "fuse.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+/* The mount calls of Linux 5.2 and their flags, which musl does not name. */
+enum { OPEN_TREE = 428, MOVE_MOUNT, FSOPEN, FSCONFIG, FSMOUNT };
+enum { SET_FLAG, SET_TEXT, CREATE = 6, CLOSE_ON_EXEC = 1, NO_SUID_DEV_ATIME = 0x16 };
+enum { CLONE_WITH_CHILDREN = 0x8001, FROM_DESCRIPTOR_THROUGH_LINKS = 0x14 };
+enum { IS_FILE = 1, IS_READ_ONLY = 2, MAX_INNER = 128 };
+
+/* Returns a mount that has no place yet, or -1. */
+static int create_mount(int device, int flags) {
+  char number[16], most[16];
+  snprintf(number, sizeof number, "%d", device);
+  snprintf(most, sizeof most, "%d", FUSE_DATA_BYTES);
+  const char *options[][2] = {
+    {"source", "client"}, {"fd", number}, {"rootmode", flags & IS_FILE ? "100000" : "40000"},
+    {"user_id", "0"}, {"group_id", "0"}, {"max_read", most}, {"allow_other", 0},
+  };
+  int context = syscall(FSOPEN, "fuse", CLOSE_ON_EXEC), failed = context < 0;
+  for (size_t i = 0; i < sizeof options / sizeof *options && !failed; i++) {
+    const char *value = options[i][1];
+    failed = syscall(FSCONFIG, context, value ? SET_TEXT : SET_FLAG, options[i][0], value, 0);
+  }
+  failed = failed || syscall(FSCONFIG, context, CREATE, 0L, 0L, 0);
+  int attributes = NO_SUID_DEV_ATIME | !!(flags & IS_READ_ONLY);
+  int fd = failed ? -1 : syscall(FSMOUNT, context, CLOSE_ON_EXEC, attributes);
+  if (context >= 0) close(context);
+  return fd;
+}
+
+static int put_mount(int fd, char *path, int is_file) {
+  for (char *slash = path; *slash && (slash = strchr(slash + 1, '/')); *slash = '/') {
+    *slash = 0;
+    mkdir(path, 0755);
+  }
+  if (is_file) close(open(path, O_WRONLY | O_CREAT | O_EXCL, 0644));
+  else mkdir(path, 0755);
+  return syscall(MOVE_MOUNT, fd, "", AT_FDCWD, path, FROM_DESCRIPTOR_THROUGH_LINKS);
+}
+
+/* Returns an error number, or 0. */
+static int place(int fd, char *path, int flags, struct reader inner) {
+  int kept[MAX_INNER], count = 0;
+  for (struct reader from = inner; from.at < from.end && count < MAX_INNER; count++) {
+    kept[count] = syscall(OPEN_TREE, AT_FDCWD, read_text(&from), CLONE_WITH_CHILDREN);
+  }
+  if (put_mount(fd, path, flags & IS_FILE)) return errno;
+  for (int i = 0; i < count; close(kept[i++])) {
+    if (put_mount(kept[i], read_text(&inner), 0)) return errno;
+  }
+  struct stat found;
+  char setting[64];
+  if (fstat(fd, &found)) return 0;
+  /* By default the kernel would keep only two requests under way. */
+  snprintf(setting, sizeof setting, "/sys/class/bdi/0:%u/read_ahead_kb", minor(found.st_dev));
+  write_text(setting, "1200");
+  return 0;
+}
+
+static void pass_notices(int from, int device) {
+  union { struct fuse_response head; char bytes[PIPE_BUF]; } notice;
+  size_t head = sizeof notice.head;
+  while (read(from, &notice, head) > 0 && notice.head.bytes - head <= sizeof notice - head) {
+    if (read(from, notice.bytes + head, notice.head.bytes - head) < 0) return;
+    (void)!write(device, &notice, notice.head.bytes);
+  }
+}
+
+/* The path, flags, and then the paths below it that stay as they are, such as those of volumes.
+ * Returns the helper's pid, or -1 with `errno`. */
+int mount_folder(struct reader from, int device, int report, int notices) {
+  char *path = read_text(&from);
+  int flags = read_u32(&from), fd = create_mount(device, flags);
+  if (fd < 0) return -1;
+  int pid = fork_helper(4, (int[]){notices, report, device, fd});
+  if (pid) return close(fd), pid;
+  uint32_t result[4] = {place(3, path, flags, from)};
+  close(3);
+  (void)!write(1, result, result[0] ? sizeof *result : sizeof result);
+  if (!result[0]) pass_notices(0, 2);
+  _exit(0);
+}

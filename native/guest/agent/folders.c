@@ -1,0 +1,180 @@
+/* Folders that a client serves: FUSE mounts whose requests travel over the link. A request is kept
+ * until its response, so that the client's next connection gets it again. */
+#define _GNU_SOURCE
+#include "agent.h"
+#include "fuse.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { MAX_REQUESTS = 64, NOTICES_BYTES = 1048576 };
+/* Requests fail after this silence. The first time lets a daemon restart. */
+enum { DETACHED_MS = 30000, ATTACHED_MS = 60000 };
+/* ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, DO_READDIRPLUS and PARALLEL_DIROPS. */
+enum { FEATURES = 1 << 0 | 1 << 5 | 1 << 12 | 1 << 13 | 1 << 18 };
+
+static struct folder {
+  char *path;
+  int device, notices, helper;
+  uint32_t stream_id;
+  struct fuse_request *requests[MAX_REQUESTS];
+  int count, sent;              /* the first `sent` have gone to the present stream */
+  long silent_since;
+  int is_lost;                  /* requests fail at once */
+} folders[MAX_FOLDERS];
+int folder_count;
+
+static int is_attached(const struct folder *folder) {
+  struct stream *one = find_stream(folder->stream_id);
+  return one && one->kind == FOLDER_STREAM;
+}
+
+static void drop_request(struct folder *folder, int at) {
+  free(folder->requests[at]);
+  memmove(folder->requests + at, folder->requests + at + 1, (--folder->count - at) * sizeof(void *));
+  if (at < folder->sent) folder->sent--;
+}
+
+static void fail_requests(struct folder *folder) {
+  for (; folder->count; drop_request(folder, 0)) {
+    struct fuse_response response = {sizeof response, -EIO, folder->requests[0]->unique};
+    (void)!write(folder->device, &response, sizeof response);
+  }
+}
+
+static void close_folder(struct folder *folder) {
+  if (folder->device < 0) return;
+  fail_requests(folder);
+  /* A helper that has ended no longer reads the pipe, and its number may be another's. */
+  struct pollfd reader = {folder->notices, 0, 0};
+  if (folder->helper > 0 && !poll(&reader, 1, 0)) kill(folder->helper, SIGKILL);
+  close(folder->device), close(folder->notices);
+  folder->device = folder->notices = -1;
+}
+
+void close_folders(void) {
+  for (int at = 0; at < folder_count; at++) close_folder(folders + at);
+}
+
+/* Returns an error number, or 0. The helper reports to the stream when the folder is in place. */
+static int open_folder(struct folder *folder, struct stream *one, struct reader from) {
+  int report[2] = {-1, -1}, notices[2] = {-1, -1};
+  if ((folder->device = open("/dev/fuse", O_RDWR | O_NONBLOCK | O_CLOEXEC)) < 0) return errno;
+  int failed = pipe2(report, O_CLOEXEC) || pipe2(notices, O_CLOEXEC);
+  folder->helper = failed ? -1 : mount_folder(from, folder->device, report[1], notices[0]);
+  int error = folder->helper < 0 ? errno : 0;
+  close(report[1]), close(notices[0]);
+  unblock(folder->notices = notices[1]);
+  fcntl(folder->notices, F_SETPIPE_SZ, NOTICES_BYTES);
+  one->report = report[0];
+  one->connecting = 1;
+  if (error) close_folder(folder);
+  return error;
+}
+
+/* The stream serves the folder from now on. The payload is that of `mount_folder`. */
+void attach_folder(uint32_t id, struct reader from) {
+  struct reader head = from;
+  char *path = read_text(&head);
+  struct folder *folder = folders, *end = folders + folder_count;
+  while (folder < end && strcmp(folder->path, path)) folder++;
+  int error = !is_init || !main_process ? EPERM : folder == folders + MAX_FOLDERS ? ENOSPC : 0;
+  if (!error && folder == end) {
+    *folder = (struct folder){.path = strdup(path), .device = -1};
+    if (folder->path) folder_count++;
+    else error = ENOMEM;
+    for (struct stream *other = streams; other; other = other->next) add_relays(other);
+  }
+  if (!error && is_attached(folder)) {
+    send_number(DONE, folder->stream_id, EBUSY);
+    remove_stream(find_stream(folder->stream_id));
+  }
+  struct stream *one = error ? 0 : add_stream(id, FOLDER_STREAM);
+  if (one && folder->device >= 0) send_frame(STARTED, id, 0, 0);
+  else if (one && (error = open_folder(folder, one, from))) remove_stream(one);
+  if (!one || error) {
+    send_number(DONE, id, error ? error : ENOMEM);
+    return;
+  }
+  /* A later host may give a stream the number that an earlier host gave another. */
+  for (struct folder *other = folders; other < end; other++) {
+    if (other->stream_id == id) other->stream_id = 0;
+  }
+  folder->stream_id = id;
+  folder->sent = folder->is_lost = 0;
+  folder->silent_since = now_ms();
+}
+
+void take_response(uint32_t id, const uint8_t *bytes, size_t count) {
+  struct fuse_response response;
+  struct folder *folder = folders, *end = folders + folder_count;
+  while (folder < end && folder->stream_id != id) folder++;
+  if (folder == end || count < sizeof response) return;
+  memcpy(&response, bytes, sizeof response);
+  folder->is_lost = 0;
+  folder->silent_since = now_ms();
+  if (!response.unique) (void)!write(folder->notices, bytes, count);
+  for (int at = 0; at < folder->count; at++) {
+    if (folder->requests[at]->unique != response.unique) continue;
+    (void)!write(folder->device, bytes, count);
+    drop_request(folder, at);
+    return;
+  }
+}
+
+/* A failure of this request would end the mount for good, so it does not wait for the client. */
+static void respond_to_init(int device, uint64_t unique) {
+  struct {
+    struct fuse_response head;
+    uint32_t major, minor, read_ahead, features;
+    uint16_t max_background, congestion;
+    uint32_t max_write, time_step, unused[9];
+  } response = {{sizeof response, 0, unique}, 7, 31, ~0U, FEATURES, 48, 48, FUSE_DATA_BYTES, 1, {0}};
+  (void)!write(device, &response, sizeof response);
+}
+
+static void read_requests(struct folder *folder) {
+  static union { struct fuse_request head; uint8_t bytes[FRAME_BYTES]; } next;
+  while (folder->count < MAX_REQUESTS) {
+    ssize_t bytes = read(folder->device, &next, sizeof next);
+    if (bytes < 0 && errno == ENODEV) close_folder(folder);
+    if (bytes <= 0) return;
+    if (next.head.opcode == FUSE_INIT) respond_to_init(folder->device, next.head.unique);
+    void *copy = next.head.opcode == FUSE_INTERRUPT ? 0 : malloc(bytes);
+    if (!copy) continue;
+    if (!folder->count) folder->silent_since = now_ms();
+    folder->requests[folder->count++] = memcpy(copy, &next, bytes);
+  }
+}
+
+static int can_send(const struct folder *folder) {
+  return folder->sent < folder->count && link_has_room() && is_attached(folder);
+}
+
+int poll_folders(struct pollfd *polled, int *timeout_ms) {
+  for (int at = 0; at < folder_count; at++) {
+    struct folder *folder = folders + at;
+    polled[at] = (struct pollfd){folder->count < MAX_REQUESTS ? folder->device : -1, POLLIN, 0};
+    if (folder->count && *timeout_ms) *timeout_ms = can_send(folder) ? 0 : 1000;
+  }
+  return folder_count;
+}
+
+void serve_folders(const struct pollfd *polled) {
+  for (int at = 0; at < folder_count; at++) {
+    struct folder *folder = folders + at;
+    if (polled[at].revents) read_requests(folder);
+    if (!folder->count) continue;
+    long limit = is_attached(folder) ? ATTACHED_MS : DETACHED_MS;
+    if ((folder->is_lost |= now_ms() - folder->silent_since > limit)) fail_requests(folder);
+    while (can_send(folder)) {
+      struct fuse_request *request = folder->requests[folder->sent++];
+      send_frame(GUEST_MESSAGE, folder->stream_id, request, request->bytes);
+      request->is_repeated = 1;
+      if (!needs_response(request->opcode)) drop_request(folder, folder->sent - 1);
+    }
+  }
+}

@@ -1,0 +1,58 @@
+/** `sandbox mount`, which `run` also starts in the background for a sandbox that outlives it. */
+import type { Command } from "commander";
+import { AppError } from "../../../domain/core.ts";
+import type { SandboxInfo } from "../../../domain/index.ts";
+import { startInBackground } from "../kit/background.ts";
+import type { Client } from "../kit/client.ts";
+import type { CliContext } from "../kit/context.ts";
+import type { CliIo } from "../kit/io.ts";
+import { toStatePath } from "../kit/state-folder.ts";
+import { type Mount, splitMounts, volumeFlag } from "../sandboxes/mount-flag.ts";
+import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import type { HostFolder } from "./host-folder.ts";
+
+export function registerMount(group: Command, context: CliContext): void {
+  group
+    .command("mount")
+    .description("serve the host folders of run -v again, until the sandbox is deleted")
+    .argument("<sandbox>", "sandbox id or name")
+    .argument("<folders...>", "./SOURCE:/FOLDER[:ro]", volumeFlag)
+    .action((id: string, mounts: Mount[], _flags: object, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { io } = context;
+        const { volumes, folders } = splitMounts(mounts);
+        if (volumes !== undefined)
+          throw new AppError("invalid_request", "a source must begin with / or ./");
+        const sandbox = (await client.json(sandboxPath(id))) as SandboxInfo;
+        const { serveFolder } = await import("./folder-link.ts");
+        await Promise.all(
+          folders.map((folder) =>
+            serveFolder({ io, client, sandbox, signal: io.interrupted }, folder),
+          ),
+        );
+      }),
+    );
+}
+
+/** The process ends with the sandbox. Its token is in its environment, which others cannot read. */
+export async function mountInBackground(
+  io: CliIo,
+  { target }: Client,
+  sandboxId: string,
+  folders: readonly HostFolder[],
+): Promise<void> {
+  const words = folders.map(
+    ({ source, path, read_only }) => `${source}:${path}:${read_only ? "ro" : "rw"}`,
+  );
+  const env = {
+    ...io.env,
+    TEMPLATECENTER_SERVER: target.socketPath === undefined ? target.origin : "",
+    TEMPLATECENTER_TOKEN: target.token,
+    TEMPLATECENTER_DATA_DIR: target.dataDir,
+  };
+  await startInBackground(
+    ["sandbox", "mount", sandboxId, ...words],
+    toStatePath(io, "mounts.log"),
+    { env },
+  );
+}

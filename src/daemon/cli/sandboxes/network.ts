@@ -1,0 +1,192 @@
+/** `network`: private networks between sandboxes. */
+import type { Command } from "commander";
+import { qualifiedName } from "../../../domain/core.ts";
+import type { NetworkRecord } from "../../../domain/index.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { positive } from "../kit/create-options.ts";
+import { json, lines, table } from "../kit/table.ts";
+import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
+import { sandboxPath } from "./sandbox-lifecycle.ts";
+import { deleteSandbox } from "./sandbox-stop.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter network create shop
+  templatecenter run -d --network shop --network-alias db redis:8
+  templatecenter network fork shop --count 3
+`;
+
+export const networkPath = (name: string): string => `/v1/networks/${encodeURIComponent(name)}`;
+export const memberPath = (sandbox: string, network: string): string =>
+  `${sandboxPath(sandbox, "networks")}/${encodeURIComponent(network)}`;
+
+const nameLine = ({ project, name }: NetworkRecord): string => `${qualifiedName(project, name)}\n`;
+
+const networkText = (one: NetworkRecord): string =>
+  lines([
+    ["name", one.name],
+    ["project", one.project],
+    ["subnet", one.subnet],
+    ["internal", one.internal],
+    ["forked_from", one.forked_from],
+    ["created_at", one.created_at],
+  ]) +
+  table(
+    ["SANDBOX_ID", "NODE_ID", "ADDRESS", "NAMES"],
+    one.members.map(({ sandbox_id, node_id, address, name, hostname, aliases }) => [
+      sandbox_id,
+      node_id,
+      address,
+      [name ?? [], hostname ?? [], aliases].flat().join(","),
+    ]),
+  );
+
+const networkTable = (items: readonly NetworkRecord[]): string =>
+  table(
+    ["NAME", "SUBNET", "INTERNAL", "SANDBOXES", "CREATED_AT"],
+    items.map((one) => [
+      qualifiedName(one.project, one.name),
+      one.subnet,
+      String(one.internal),
+      String(one.members.length),
+      one.created_at,
+    ]),
+  );
+
+export function registerNetworks(program: Command, context: CliContext): void {
+  const { io } = context;
+  const group = program
+    .command("network")
+    .description("private networks between sandboxes")
+    .addHelpText("before", EXAMPLES);
+
+  withJson(group.command("create"))
+    .description("create a network, and print its name")
+    .argument("<name>")
+    .option("--internal", "sandboxes that start only in such networks have no way out")
+    .option("--subnet <cidr>", "its addresses (default: a free /24 of 10.88.0.0/13)")
+    .action(
+      (name: string, flags: { internal?: true; subnet?: string; json?: true }, command: Command) =>
+        context.withClient(command, async (client) => {
+          const body = { name, internal: flags.internal, subnet: flags.subnet };
+          io.out(
+            (flags.json ? json : nameLine)(
+              (await client.json("/v1/networks", { method: "POST", body })) as NetworkRecord,
+            ),
+          );
+        }),
+    );
+
+  addListFlags(withJson(group.command("list").alias("ls")), "name")
+    .description("list the networks")
+    .action((flags: ListFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { printList, NETWORK_VIEW } = await import("../lists/views.ts");
+        printList(
+          io,
+          NETWORK_VIEW,
+          (await client.json("/v1/networks")) as { items: NetworkRecord[] },
+          flags,
+          networkTable,
+        );
+      }),
+    );
+
+  withJson(group.command("info").alias("inspect"))
+    .description("show a network, with the addresses and names of its sandboxes")
+    .argument("<name>")
+    .action((name: string, flags: { json?: true }, command: Command) =>
+      context.withClient(command, async (client) =>
+        io.out(
+          (flags.json ? json : networkText)(
+            (await client.json(networkPath(name))) as NetworkRecord,
+          ),
+        ),
+      ),
+    );
+
+  group
+    .command("delete")
+    .alias("rm")
+    .description("delete networks")
+    .argument("<names...>")
+    .option("--with-sandboxes", "first delete their sandboxes, with their disks")
+    .action((names: string[], flags: { withSandboxes?: true }, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const name of names) {
+          const { members = [] } = flags.withSandboxes
+            ? ((await client.json(networkPath(name))) as NetworkRecord)
+            : {};
+          for (const { sandbox_id } of members) await deleteSandbox(client, sandbox_id, true);
+          await client.json(networkPath(name), { method: "DELETE" });
+          io.out(`network deleted: ${name}\n`);
+        }
+      }),
+    );
+
+  registerMembers(group, context);
+  registerEnvironment(group, context);
+}
+
+function registerMembers(group: Command, context: CliContext): void {
+  group
+    .command("connect")
+    .description("add a sandbox to a network, and print its address")
+    .argument("<name>")
+    .argument("<sandbox>", "sandbox id or name")
+    .option("--alias <name>", "further name (repeat)", collect)
+    .option("--ip <address>", "its address (default: the first free address)")
+    .action(
+      (name: string, id: string, flags: { alias?: string[]; ip?: string }, command: Command) =>
+        context.withClient(command, async (client) => {
+          const body = { aliases: flags.alias, address: flags.ip };
+          const { members } = (await client.json(memberPath(id, name), {
+            method: "PUT",
+            body,
+          })) as NetworkRecord;
+          context.io.out(`${members[0]?.address}\n`);
+        }),
+    );
+
+  group
+    .command("disconnect")
+    .description("take a sandbox out of a network")
+    .argument("<name>")
+    .argument("<sandbox>", "sandbox id or name")
+    .action(async (name: string, id: string, _flags: object, command: Command) => {
+      await context.withClient(command, (client) =>
+        client.json(memberPath(id, name), { method: "DELETE" }),
+      );
+    });
+}
+
+function registerEnvironment(group: Command, context: CliContext): void {
+  const post = (command: Command, name: string, body?: object) =>
+    context.withClient(command, (client) =>
+      client.json(`${networkPath(name)}/${command.name()}`, { method: "POST", body, silenceMs: 0 }),
+    );
+
+  for (const verb of ["pause", "resume"]) {
+    group
+      .command(verb)
+      .description(
+        `${verb} all sandboxes of a network, and of the networks that they connect it to`,
+      )
+      .argument("<name>")
+      .action(async (name: string, _flags: object, command: Command) => {
+        await post(command, name);
+        context.io.out(`${name}\n`);
+      });
+  }
+
+  withJson(group.command("fork"))
+    .description("copy a network with its running sandboxes, and print the new networks")
+    .argument("<name>")
+    .option("--count <n>", "number of copies (default: 1)", positive)
+    .action(async (name: string, flags: { count?: number; json?: true }, command: Command) => {
+      const made = (await post(command, name, { count: flags.count })) as {
+        items: NetworkRecord[];
+      };
+      context.io.out(flags.json ? json(made) : made.items.map(nameLine).join(""));
+    });
+}

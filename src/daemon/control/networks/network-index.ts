@@ -1,0 +1,63 @@
+/** The networks of the catalog, in the forms in which packets and sandboxes look them up. */
+import {
+  type NetworkMember,
+  type NetworkRecord,
+  type SandboxInfo,
+  toAddressNumber,
+} from "../../../domain/index.ts";
+
+export interface Membership {
+  readonly network: NetworkRecord;
+  readonly member: NetworkMember;
+}
+
+export class NetworkIndex {
+  readonly #byKey = new Map<string, NetworkRecord>();
+  /** By the network's id, and then by address. */
+  readonly #addresses = new Map<string, Map<number, NetworkMember>>();
+  /** By the sandbox's id, and then by the network's key. */
+  readonly #memberships = new Map<string, Map<string, Membership>>();
+
+  /** @returns the ids of the earlier and the present members */
+  set(key: string, network: NetworkRecord | undefined): string[] {
+    const before = this.#byKey.get(key);
+    this.#byKey.delete(key);
+    this.#addresses.delete(before?.network_id ?? "");
+    for (const { sandbox_id } of before?.members ?? []) {
+      const own = this.#memberships.get(sandbox_id);
+      if (own?.delete(key) === true && own.size === 0) this.#memberships.delete(sandbox_id);
+    }
+    if (network !== undefined) {
+      this.#byKey.set(key, network);
+      this.#addresses.set(
+        network.network_id,
+        new Map(network.members.map((one) => [toAddressNumber(one.address), one])),
+      );
+      for (const member of network.members) {
+        const own = this.#memberships.get(member.sandbox_id) ?? new Map<string, Membership>();
+        this.#memberships.set(member.sandbox_id, own.set(key, { network, member }));
+      }
+    }
+    return [
+      ...new Set(
+        [before, network].flatMap((one) => one?.members.map(({ sandbox_id }) => sandbox_id) ?? []),
+      ),
+    ];
+  }
+
+  findMember = (networkId: string, address: number) => this.#addresses.get(networkId)?.get(address);
+
+  /** Also those of an earlier sandbox with this id. */
+  listById = (sandboxId: string): Membership[] => [
+    ...(this.#memberships.get(sandboxId)?.values() ?? []),
+  ];
+
+  /** A copy of the sandbox that a takeover has left behind is no member. */
+  list = ({ sandbox_id, created_at, project, move_count = 0 }: SandboxInfo): Membership[] =>
+    this.listById(sandbox_id).filter(
+      ({ network, member }) =>
+        network.project === project &&
+        member.created_at === created_at &&
+        (member.move_count ?? 0) <= move_count,
+    );
+}

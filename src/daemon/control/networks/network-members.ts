@@ -1,0 +1,248 @@
+/** Keeps the members in the records of networks: joins, moves, renames and deletions. */
+import { z } from "zod";
+import {
+  AppError,
+  type CallContext,
+  KeyedLock,
+  MAX_SANDBOX_NETWORKS,
+  type NetworkMember,
+  type NetworkRecord,
+  type NetworkService,
+  type SandboxInfo,
+  addMember,
+  isAppError,
+  mayWorkIn,
+  networkKey,
+  ownReference,
+  ownerRecordId,
+  splitName,
+  subnetsOverlap,
+  withoutUndefined,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { type RpcHandlers, defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
+import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
+import { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { WorkQueue } from "../work/work-queue.ts";
+import { PacketSwitch } from "./packet-switch.ts";
+
+/** A join waits this long for the other members to learn the new name. */
+const REFRESH_MS = 5_000;
+const SWEEP_MS = 5 * 60_000;
+
+export const networkProtocol = defineProtocol({
+  id: "network",
+  subject: "a request about a private network",
+  methods: {
+    refresh: {
+      request: z.object({ key: z.string().max(256) }),
+      response: z.looseObject({}),
+      timeoutMs: 2 * REFRESH_MS,
+    },
+    hold: {
+      request: z.object({
+        hold_id: z.string().max(64),
+        network_ids: z.array(z.string().max(64)),
+        ms: z.number().min(0).max(600_000),
+      }),
+      response: z.looseObject({ was_held: z.boolean() }),
+      timeoutMs: 2 * REFRESH_MS,
+    },
+  },
+});
+
+export interface MemberDeps extends NodeDeps<
+  "nodeId" | "clock" | "catalog" | "records" | "queues" | "hub" | "nodes" | "members" | "transport"
+> {
+  readonly packets: PacketSwitch;
+  readonly sandboxes: Pick<Sandboxes, "list" | "read" | "ended">;
+  readonly sandboxRpc: Pick<SandboxRpc, "find">;
+}
+
+export const networkNotFound = (key: string): AppError =>
+  new AppError("network_not_found", `network ${JSON.stringify(splitName(key).name)} not found`);
+
+/** A member reaches every port of the others, so the rule is that for their sandboxes. */
+export function assertMayUseNetwork({ caller }: CallContext, network: NetworkRecord): void {
+  if (caller === undefined || mayWorkIn(caller, network)) return;
+  const text = `${caller.actor} did not create the network ${network.name}: other networks need the role write`;
+  throw new AppError("forbidden", text, { meta: { role_needed: "write" } });
+}
+
+export const describeMember = ({
+  sandbox_id,
+  created_at,
+  node_id,
+  move_count,
+  name,
+}: SandboxInfo) => ({ sandbox_id, created_at, node_id, move_count, name });
+
+const isOf = (member: NetworkMember) => (other: Pick<NetworkMember, "sandbox_id" | "created_at">) =>
+  other.sandbox_id === member.sandbox_id && other.created_at === member.created_at;
+
+export class NetworkMembers {
+  readonly rpc;
+  readonly #deps: MemberDeps;
+  readonly #joins = new KeyedLock();
+
+  constructor(deps: MemberDeps) {
+    const { records, packets, clock } = (this.#deps = deps);
+    const handlers: RpcHandlers<typeof networkProtocol.methods> = {
+      async refresh({ key }) {
+        await records.read("network", key);
+        await Promise.race([
+          Promise.allSettled(packets.follow(key).map((id) => packets.connect(id))),
+          clock.sleep(REFRESH_MS),
+        ]);
+        return {};
+      },
+      hold: ({ hold_id, network_ids, ms }) => ({
+        was_held: packets.hold(hold_id, network_ids, ms),
+      }),
+    };
+    serveRpc(deps.transport, networkProtocol, handlers);
+    this.rpc = createRpcClient(deps, networkProtocol, handlers);
+  }
+
+  /** @returns the function that stops it */
+  start(): () => Promise<void> {
+    const { queues, hub, catalog, packets, records, nodeId, members } = this.#deps;
+    const listKeys = () => [...records.list("network")].map(networkKey);
+    const changes: WorkQueue = queues.start({
+      name: "network-members",
+      concurrency: 4,
+      list: listKeys,
+      watch: () => [
+        catalog.subscribe(({ kind, id }) => kind === "network" && changes.add(id)),
+        hub.subscribe(({ type, subject, node_id }) => {
+          if (type !== "sandbox" || node_id !== undefined) return;
+          for (const { network } of packets.index.listById(subject))
+            changes.add(networkKey(network));
+        }),
+      ],
+      run: (key) => this.#publishChanges(key),
+    });
+    // For sandboxes that were lost with a disk or a node, and for the members of a backup.
+    const stopSweeps = queues.every("network-sweep", SWEEP_MS, async () => {
+      const isOwn = ({ node_id }: NetworkMember) =>
+        (members.has(node_id) ? node_id : members.nodes()[0]) === nodeId;
+      for (const key of listKeys()) await this.removeMissing(key, isOwn);
+    });
+    return async () => {
+      void changes.stop();
+      await stopSweeps();
+    };
+  }
+
+  /** Gossip would bring the record as well, but perhaps after the new member's first packet. */
+  async announce(network: NetworkRecord): Promise<void> {
+    const { nodeId, nodes } = this.#deps;
+    const ids = new Set([nodeId, ...network.members.map(({ node_id }) => node_id)]);
+    await Promise.allSettled(
+      [...ids]
+        .filter((id) => nodes.get(id)?.healthy)
+        .map((id) => this.rpc.call(id, "refresh", { key: networkKey(network) })),
+    );
+  }
+
+  join: NetworkService["join"] = async (idOrName, name, { aliases = [], address }, context) => {
+    const { sandboxes, packets, records } = this.#deps;
+    const { info, spec } = sandboxes.read(idOrName);
+    const key = ownReference(info.project, name);
+    const add = (network: NetworkRecord | undefined) => {
+      if (network === undefined || network.project !== info.project) throw networkNotFound(key);
+      assertMayUseNetwork(context, network);
+      const others = packets.index
+        .list(info)
+        .map((one) => one.network)
+        .filter((one) => one.name !== network.name);
+      const clash = others.find(({ subnet }) => subnetsOverlap(subnet, network.subnet));
+      if (clash !== undefined)
+        throw new AppError(
+          "network_conflict",
+          `the networks ${clash.name} and ${network.name} have the same addresses`,
+        );
+      if (others.length >= MAX_SANDBOX_NETWORKS)
+        throw new AppError(
+          "network_conflict",
+          `a sandbox can be in ${MAX_SANDBOX_NETWORKS} networks`,
+        );
+      return addMember(network, {
+        ...describeMember(info),
+        hostname: spec.guest?.hostname,
+        aliases,
+        address,
+      });
+    };
+    return this.#joins.run(info.sandbox_id, async () => {
+      const network = await records.update("network", key, add);
+      if (network === undefined) throw networkNotFound(key);
+      await this.announce(network);
+      await packets.connect(info.sandbox_id).catch(async (error: unknown) => {
+        // After other errors, such as a pause, the guest gets its address later.
+        if (!isAppError(error, "driver_unsupported")) return;
+        await this.leave(info.sandbox_id, name);
+        throw error;
+      });
+      return network;
+    });
+  };
+
+  leave: NetworkService["leave"] = async (idOrName, name) => {
+    const { sandbox_id, project } = this.#deps.sandboxes.read(idOrName).info;
+    const key = ownReference(project, name);
+    const network = await this.#change(key, (member) =>
+      member.sandbox_id === sandbox_id ? [] : member,
+    );
+    if (network === undefined) throw networkNotFound(key);
+    await this.announce(network);
+  };
+
+  /** Removes the members of which it is certain that they are gone. */
+  async removeMissing(
+    key: string,
+    isChecked: (member: NetworkMember) => boolean = () => true,
+  ): Promise<void> {
+    const { records, sandboxRpc, sandboxes } = this.#deps;
+    for (const member of records.get("network", key)?.members.filter(isChecked) ?? []) {
+      const { sandbox_id, created_at } = member;
+      const [own] = sandboxes.list([sandbox_id]);
+      if (own?.created_at === created_at) continue;
+      if (own === undefined) {
+        const { location, unanswered } = await sandboxRpc.find(sandbox_id);
+        // A sandbox with an owner record may be between two nodes, or return from a copy.
+        const mayReturn =
+          unanswered.length > 0 ||
+          records.get("owner", ownerRecordId("sandbox", sandbox_id, created_at)) !== undefined;
+        if (location === undefined ? mayReturn : !location.isEnded) continue;
+      }
+      await this.#change(key, (one) => (isOf(member)(one) ? [] : one));
+    }
+  }
+
+  async #publishChanges(key: string): Promise<void> {
+    const { records, sandboxes, nodeId, members } = this.#deps;
+    const update = (member: NetworkMember): NetworkMember | [] => {
+      const isHere = member.node_id === nodeId;
+      const info = sandboxes.list([member.sandbox_id]).find(isOf(member));
+      if (info === undefined) return isHere && sandboxes.ended().some(isOf(member)) ? [] : member;
+      const hasArrived =
+        (info.move_count ?? 0) > (member.move_count ?? 0) ||
+        (!isHere && !members.has(member.node_id));
+      return hasArrived || (isHere && info.name !== member.name)
+        ? withoutUndefined({ ...member, ...describeMember(info), node_id: nodeId })
+        : member;
+    };
+    if (records.get("network", key)?.members.some((member) => update(member) !== member))
+      await this.#change(key, update);
+  }
+
+  #change(key: string, change: (member: NetworkMember) => NetworkMember | []) {
+    return this.#deps.records.update(
+      "network",
+      key,
+      (network) => network && { ...network, members: network.members.flatMap(change) },
+    );
+  }
+}

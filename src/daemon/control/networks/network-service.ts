@@ -1,0 +1,160 @@
+/** Creates, deletes and forks the records of networks. */
+import {
+  AppError,
+  type CallContext,
+  KeyedLock,
+  type NetworkRecord,
+  type NetworkService,
+  chooseSubnet,
+  findEnvironment,
+  listMemberNames,
+  networkKey,
+  splitName,
+  timestampNow,
+  withoutUndefined,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { Environments } from "./environments.ts";
+import { NetworkMembers, assertMayUseNetwork, networkNotFound } from "./network-members.ts";
+
+/** Every node holds all records, so a project without a quota has this limit. */
+const MAX_NETWORKS = 2_048;
+
+export interface NetworkServiceDeps extends NodeDeps<"clock" | "random" | "records"> {
+  readonly networkMembers: NetworkMembers;
+  readonly environments: Environments;
+}
+
+const listOwn = ({ records }: NetworkServiceDeps, project: string | undefined) =>
+  [...records.list("network")].filter((one) => one.project === project);
+
+/** A node without a quorum uses its own catalog. @throws AppError network_not_found */
+export async function readNetwork(
+  { records }: NodeDeps<"records">,
+  key: string,
+): Promise<NetworkRecord> {
+  const network = !/^[\w./-]{1,256}$/.test(key)
+    ? undefined
+    : await records.read("network", key).catch(() => records.get("network", key));
+  if (network === undefined) throw networkNotFound(key);
+  return network;
+}
+
+/** @throws AppError quota_exceeded */
+function assertFits(
+  deps: NetworkServiceDeps,
+  project: string | undefined,
+  requested: number,
+): void {
+  const limit = deps.records.get("project", project ?? "")?.project?.max_networks ?? MAX_NETWORKS;
+  const used = listOwn(deps, project).length;
+  if (used + requested <= limit) return;
+  const owner = project === undefined ? "the operator" : `project ${project}`;
+  const meta = { project, quota: "max_networks", limit, used, requested, hint: "delete networks" };
+  throw new AppError(
+    "quota_exceeded",
+    `${owner} may have ${limit} networks (max_networks); it has ${used}`,
+    { meta },
+  );
+}
+
+const describeNew = ({ clock, random }: NetworkServiceDeps, { actor, caller }: CallContext) => ({
+  network_id: `net-${Buffer.from(random.bytes(12)).toString("hex")}`,
+  created_at: timestampNow(clock),
+  created_by: actor,
+  token_id: caller?.token_id,
+});
+
+async function add({ records }: NetworkServiceDeps, wanted: NetworkRecord): Promise<NetworkRecord> {
+  const stored = await records.update("network", networkKey(wanted), (current) =>
+    current === undefined ? withoutUndefined(wanted) : undefined,
+  );
+  if (stored?.network_id === wanted.network_id) return stored;
+  throw new AppError("network_already_exists", `network ${wanted.name} already exists`);
+}
+
+async function readEnvironment(deps: NetworkServiceDeps, key: string, context: CallContext) {
+  const first = await readNetwork(deps, key);
+  const known = findEnvironment(first, listOwn(deps, first.project));
+  for (const one of known) await deps.networkMembers.removeMissing(networkKey(one));
+  const networks = await Promise.all(known.map((one) => readNetwork(deps, networkKey(one))));
+  for (const network of networks) assertMayUseNetwork(context, network);
+  return networks;
+}
+
+async function fork(deps: NetworkServiceDeps, key: string, count: number, context: CallContext) {
+  const { environments, networkMembers, records, random } = deps;
+  const networks = await readEnvironment(deps, key, context);
+  assertFits(deps, splitName(key).project, count * networks.length);
+  return environments.fork(networks, count, async (copies) => {
+    const wanted = Array.from({ length: count }, () => random.uuid().slice(0, 8)).flatMap(
+      (suffix, index) =>
+        networks.map((network) => ({
+          ...network,
+          ...describeNew(deps, context),
+          name: `${network.name.slice(0, 119)}-${suffix}`,
+          labels: {},
+          forked_from: network.name,
+          members: network.members.flatMap((member) => {
+            const copy = copies.get(member.sandbox_id)?.[index];
+            return copy === undefined
+              ? []
+              : { ...copy, address: member.address, aliases: listMemberNames(member) };
+          }),
+        })),
+    );
+    const made: NetworkRecord[] = [];
+    try {
+      for (const network of wanted) made.push(await add(deps, network));
+    } catch (error) {
+      await Promise.allSettled(
+        made.map((one) => records.update("network", networkKey(one), () => null)),
+      );
+      throw error;
+    }
+    await Promise.all(made.map((one) => networkMembers.announce(one)));
+    return made;
+  });
+}
+
+export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
+  const { records, networkMembers, environments } = deps;
+  const creations = new KeyedLock();
+  const change = (operation: "pause" | "resume") => async (key: string, context: CallContext) =>
+    environments.change(operation, await readEnvironment(deps, key, context));
+  return {
+    list: () => [...records.list("network")],
+    get: (key) => readNetwork(deps, key),
+    create: ({ name, subnet, internal = false, labels = {} }, context) =>
+      creations.run(context.caller?.project ?? "", async () => {
+        const project = context.caller?.project;
+        assertFits(deps, project, 1);
+        return add(deps, {
+          ...describeNew(deps, context),
+          name,
+          project,
+          subnet: subnet ?? chooseSubnet(name, listOwn(deps, project)),
+          internal,
+          labels,
+          members: [],
+        });
+      }),
+    async delete(key, context) {
+      assertMayUseNetwork(context, await readNetwork(deps, key));
+      await networkMembers.removeMissing(key);
+      await records.update("network", key, (network) => {
+        if (network === undefined || network.members.length === 0) return network && null;
+        const names = network.members.slice(0, 10).map(({ sandbox_id, name = sandbox_id }) => name);
+        throw new AppError(
+          "network_in_use",
+          `network ${network.name} still has sandboxes: ${names.join(", ")}`,
+        );
+      });
+    },
+    join: networkMembers.join,
+    leave: networkMembers.leave,
+    pause: change("pause"),
+    resume: change("resume"),
+    fork: (...input) => fork(deps, ...input),
+  };
+}

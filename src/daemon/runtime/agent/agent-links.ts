@@ -1,0 +1,121 @@
+/** The host's side of the agent's private networks and clients' folders. */
+import { constants } from "node:os";
+import {
+  AppError,
+  type GuestFolder,
+  type GuestLinks,
+  type GuestMessages,
+  type GuestNetworks,
+  untilAborted,
+} from "../../../domain/index.ts";
+import { AgentConnection } from "./agent-connection.ts";
+import { describeErrno } from "./errors.ts";
+import { REQUEST, encode } from "./frames.ts";
+import { assertProtocol } from "./guest-options.ts";
+import { GuestError, GuestStream, numberAt } from "./guest-stream.ts";
+
+export const LINKS_PROTOCOL = 3;
+/** For the guest to load a module on a busy host, and for a client to connect. */
+const WAIT_MS = 30_000;
+const FOLDER_FLAG = { file: 1, readOnly: 2 };
+
+const encodeNetworks = ({ addresses, hosts }: GuestNetworks): Buffer =>
+  encode(
+    addresses.length,
+    ...addresses.flatMap(({ address, mask }) => [address, mask]),
+    hosts.map((line) => `${line} # network\n`).join(""),
+  );
+
+export class AgentLinks implements GuestLinks {
+  readonly #connection: AgentConnection;
+  /** By path: resolves with the guest's error number, or 0. */
+  readonly #mounts = new Map<
+    string,
+    { result: Promise<number>; resolve: (error: number) => void }
+  >();
+
+  constructor(connection: AgentConnection) {
+    this.#connection = connection;
+  }
+
+  openNetworks: GuestLinks["openNetworks"] = async (first, onPacket) => {
+    assertProtocol(this.#connection, LINKS_PROTOCOL, "private networks");
+    const stream = this.#connection.open(REQUEST.networks, encodeNetworks(first));
+    const link = this.#toMessages(stream, onPacket);
+    const check = async (response: Promise<Buffer>): Promise<void> => {
+      try {
+        const error = numberAt(await this.#within(response, "the guest does not respond"), 0);
+        if (error !== 0)
+          throw new AppError(
+            "driver_unsupported",
+            `the guest refuses a network: ${describeErrno(error)}`,
+          );
+      } catch (error) {
+        link.close();
+        throw error;
+      }
+    };
+    await check(stream.started);
+    return {
+      ...link,
+      configure: (next) => check(stream.request(REQUEST.networks, encodeNetworks(next))),
+    };
+  };
+
+  attachFolder: GuestLinks["attachFolder"] = ({ path, is_file, read_only }, inner, onRequest) => {
+    assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
+    const flags = (is_file ? FOLDER_FLAG.file : 0) | (read_only ? FOLDER_FLAG.readOnly : 0);
+    const stream = this.#connection.open(REQUEST.folder, path, flags, ...inner);
+    const { resolve } = this.#getMount(path);
+    stream.started.then(
+      () => resolve(0),
+      (error: unknown) => {
+        // Other errors concern only this connection of the client.
+        if (error instanceof GuestError && ![0, constants.errno.EBUSY].includes(error.errno))
+          resolve(error.errno);
+      },
+    );
+    return this.#toMessages(stream, onRequest);
+  };
+
+  async awaitFolders(folders: readonly GuestFolder[]): Promise<void> {
+    for (const { path } of folders) {
+      assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
+      const late = `no client serves ${path}: start its docker-api, or \`templatecenter sandbox mount\``;
+      const error = await this.#within(this.#getMount(path).result, late);
+      if (error !== 0)
+        throw new AppError("file_failed", `${path} cannot be mounted: ${describeErrno(error)}`);
+    }
+  }
+
+  #getMount(path: string) {
+    let resolve: (error: number) => void = () => undefined;
+    const result = new Promise<number>((done) => (resolve = done));
+    const mount = this.#mounts.get(path) ?? { result, resolve };
+    this.#mounts.set(path, mount);
+    return mount;
+  }
+
+  #within<T>(awaited: Promise<T>, message: string): Promise<T> {
+    const late = new AbortController();
+    const timer = this.#connection.clock.after(WAIT_MS, () =>
+      late.abort(new AppError("sandbox_unavailable", message)),
+    );
+    return untilAborted(awaited, late.signal).finally(() => timer.cancel());
+  }
+
+  #toMessages(stream: GuestStream, onMessage: (message: Uint8Array) => void): GuestMessages {
+    const connection = this.#connection;
+    stream.onMessage = onMessage;
+    return {
+      send(message) {
+        if (!stream.isOver) connection.send(REQUEST.message, stream.id, message);
+      },
+      backlog: () => connection.backlog,
+      drained: () => connection.drained(),
+      closed: stream.over,
+      close: () =>
+        stream.drop(new AppError("sandbox_unavailable", "the link to the guest was closed")),
+    };
+  }
+}

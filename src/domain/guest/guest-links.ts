@@ -1,0 +1,39 @@
+/** What travels over the link to a guest's agent as whole messages: packets, and FUSE requests. */
+import type { GuestFolder } from "./guest-options.ts";
+
+/** Ends with a pause or a move, and with the daemon. The guest keeps its side for the next one. */
+export interface GuestMessages {
+  /** Wakes a sleeping guest. */
+  send(message: Uint8Array): void;
+  /** Bytes that the guest has not read yet. */
+  readonly backlog: () => number;
+  drained(): Promise<void>;
+  readonly closed: Promise<unknown>;
+  close(): void;
+}
+
+export interface GuestNetworks {
+  readonly addresses: readonly { readonly address: number; readonly mask: number }[];
+  /** Lines for /etc/hosts. */
+  readonly hosts: readonly string[];
+}
+
+export interface NetworkLink extends GuestMessages {
+  /** @throws AppError sandbox_unavailable, driver_unsupported */
+  configure(networks: GuestNetworks): Promise<void>;
+}
+
+/** A message is only valid during the call of its listener. */
+type OnMessage = (message: Uint8Array) => void;
+
+/** The methods throw AppError driver_unsupported for the guest of an earlier release. */
+export interface GuestLinks {
+  openNetworks(networks: GuestNetworks, onPacket: OnMessage): Promise<NetworkLink>;
+  /**
+   * Mounts the folder unless it is mounted, and replaces its earlier connection.
+   * @param inner paths below it that keep their present content
+   */
+  attachFolder(folder: GuestFolder, inner: readonly string[], onRequest: OnMessage): GuestMessages;
+  /** @throws AppError sandbox_unavailable if no client comes in time; file_failed */
+  awaitFolders(folders: readonly GuestFolder[]): Promise<void>;
+}

@@ -1,0 +1,189 @@
+/** Private networks between the sandboxes of a project: their records, addresses and names. */
+import { z } from "zod";
+import { qualifiedName } from "../access/ownership.ts";
+import { AppError } from "../base/errors.ts";
+import { withoutUndefined } from "../base/fields.ts";
+import { stringMapSchema } from "../base/schema-fields.ts";
+
+export const MAX_SANDBOX_NETWORKS = 8;
+const MAX_MEMBERS = 250;
+/** Each change sends the whole record to all nodes. */
+const MAX_RECORD_CHARACTERS = 96 * 1_024;
+/** 2,048 subnets of 256 addresses. */
+const POOL = { first: "10.88.0.0", count: 2_048 };
+const PRIVATE = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
+/** Every guest has this subnet for its way out. */
+const OUTGOING = "10.0.2.0/24";
+
+export const toAddressNumber = (address: string): number =>
+  address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
+const toAddressText = (number: number): string =>
+  [24, 16, 8, 0].map((shift) => (number >>> shift) & 255).join(".");
+
+export function parseSubnet(subnet: string) {
+  const [address = "", bits] = subnet.split("/");
+  const size = 2 ** (32 - Number(bits));
+  return { first: toAddressNumber(address), size, mask: 2 ** 32 - size };
+}
+
+export function subnetsOverlap(one: string, other: string): boolean {
+  const [a, b] = [parseSubnet(one), parseSubnet(other)];
+  return a.first < b.first + b.size && b.first < a.first + a.size;
+}
+
+function isUsable(subnet: string): boolean {
+  const { first, size } = parseSubnet(subnet);
+  return (
+    first % size === 0 &&
+    size >= 8 &&
+    size <= 65_536 &&
+    PRIVATE.some((one) => subnetsOverlap(one, subnet)) &&
+    !subnetsOverlap(OUTGOING, subnet)
+  );
+}
+
+const word = z
+  .string()
+  .regex(
+    /^[a-zA-Z0-9][\w.-]{0,127}$/,
+    "must be up to 128 letters, digits, dots, dashes and underscores",
+  );
+
+export const createNetworkSchema = z.strictObject({
+  name: word.refine((name) => !/^(none|host|bridge|default)$/.test(name), "is reserved"),
+  subnet: z
+    .cidrv4()
+    .refine(isUsable, `must be a private subnet from /16 to /29, outside of ${OUTGOING}`)
+    .optional()
+    .describe("default: a free /24 of 10.88.0.0/13"),
+  internal: z
+    .boolean()
+    .optional()
+    .describe("a sandbox that starts only in such networks has no way out"),
+  labels: stringMapSchema
+    .refine((labels) => JSON.stringify(labels).length <= 8_192, "must have at most 8 KiB")
+    .optional(),
+});
+export type CreateNetworkRequest = z.infer<typeof createNetworkSchema>;
+
+export const joinNetworkSchema = z.strictObject({
+  aliases: z.array(word).max(16).optional().describe("besides the sandbox's name and host name"),
+  address: z.ipv4().optional().describe("default: the first free address"),
+});
+export type JoinNetworkRequest = z.infer<typeof joinNetworkSchema>;
+
+export const startNetworksSchema = z
+  .array(joinNetworkSchema.extend({ name: word }))
+  .max(MAX_SANDBOX_NETWORKS);
+
+const memberSchema = z.looseObject({
+  sandbox_id: z.string(),
+  created_at: z.string().describe("of the sandbox, whose id a later sandbox may get"),
+  node_id: z.string(),
+  move_count: z.number().optional(),
+  name: z.string().optional(),
+  hostname: z.string().optional(),
+  aliases: z.array(z.string()),
+  address: z.ipv4(),
+});
+export type NetworkMember = z.infer<typeof memberSchema>;
+
+export const networkRecordSchema = z.looseObject({
+  network_id: z.string().regex(/^net-[0-9a-f]{24}$/),
+  name: z.string(),
+  project: z.string().optional(),
+  subnet: z.cidrv4(),
+  internal: z.boolean(),
+  labels: z.record(z.string(), z.string()),
+  members: z.array(memberSchema).describe("newest first"),
+  forked_from: z.string().optional(),
+  created_at: z.string(),
+  created_by: z.string(),
+  token_id: z.string().optional(),
+});
+export type NetworkRecord = z.infer<typeof networkRecordSchema>;
+
+/** A sandbox's place in a network. */
+export const membershipSchema = z.object({
+  ...networkRecordSchema.pick({ network_id: true, name: true, subnet: true, internal: true }).shape,
+  ...memberSchema.pick({ address: true, aliases: true }).shape,
+});
+
+export const forkNetworkSchema = z.strictObject({
+  count: z.number().int().min(1).max(100).optional().describe("default: 1"),
+});
+
+export const networkKey = ({ project, name }: Pick<NetworkRecord, "project" | "name">): string =>
+  qualifiedName(project, name);
+
+export const listMemberNames = ({
+  sandbox_id,
+  hostname = sandbox_id,
+  name = hostname,
+  aliases,
+}: NetworkMember): string[] => [...new Set([hostname, name, ...aliases])];
+
+/**
+ * The search begins at a place that follows from the name, so that nodes seldom choose the same
+ * subnet at the same time.
+ * @throws AppError no_capacity
+ */
+export function chooseSubnet(name: string, others: readonly NetworkRecord[]): string {
+  const start = name
+    .split("")
+    .reduce((hash, letter) => (hash * 31 + letter.charCodeAt(0)) % POOL.count, 0);
+  const taken = others.map(({ subnet }) => parseSubnet(subnet));
+  for (let step = 0; step < POOL.count; step++) {
+    const first = toAddressNumber(POOL.first) + ((start + step) % POOL.count) * 256;
+    if (taken.every((one) => one.first >= first + 256 || one.first + one.size <= first))
+      return `${toAddressText(first)}/24`;
+  }
+  throw new AppError("no_capacity", "all subnets are taken: delete networks, or name a subnet");
+}
+
+/** A member keeps its address unless it asks for another. @throws AppError network_conflict */
+export function addMember(
+  network: NetworkRecord,
+  wanted: Pick<NetworkMember, "sandbox_id" | "created_at" | "node_id" | "aliases"> &
+    Partial<NetworkMember>,
+): NetworkRecord {
+  const refusal = (why: string) =>
+    new AppError("network_conflict", `network ${network.name} ${why}`);
+  const others = network.members.filter((one) => one.sandbox_id !== wanted.sandbox_id);
+  const chosen =
+    wanted.address ?? network.members.find((one) => one.sandbox_id === wanted.sandbox_id)?.address;
+  const taken = new Set(others.map(({ address }) => toAddressNumber(address)));
+  const { first, size } = parseSubnet(network.subnet);
+  // Docker's clients take the first address for a gateway.
+  let number = chosen === undefined ? first + 2 : toAddressNumber(chosen);
+  while (chosen === undefined && taken.has(number)) number++;
+  if (taken.has(number) || number <= first || number >= first + size - 1)
+    throw refusal(`has no free address ${chosen ?? "left"} in ${network.subnet}`);
+  const next = {
+    ...network,
+    members: [withoutUndefined({ ...wanted, address: toAddressText(number) }), ...others],
+  };
+  if (others.length >= MAX_MEMBERS || JSON.stringify(next).length > MAX_RECORD_CHARACTERS)
+    throw refusal(`is full, with ${others.length} sandboxes`);
+  return next;
+}
+
+/** Returns the network, and all that are connected to it through members. */
+export function findEnvironment(
+  first: NetworkRecord,
+  all: readonly NetworkRecord[],
+): NetworkRecord[] {
+  const found = new Map([[first.network_id, first]]);
+  for (const { members } of found.values()) {
+    const ids = new Set(members.map(({ sandbox_id }) => sandbox_id));
+    for (const other of all) {
+      if (
+        other.project === first.project &&
+        !found.has(other.network_id) &&
+        other.members.some(({ sandbox_id }) => ids.has(sandbox_id))
+      )
+        found.set(other.network_id, other);
+    }
+  }
+  return [...found.values()];
+}

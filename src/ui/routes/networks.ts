@@ -1,0 +1,111 @@
+/** Pages and forms about private networks. */
+import type { Hono } from "hono";
+import { createNetworkSchema, networkKey } from "../../domain/index.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { networkPath, networksPage } from "../pages/networks.ts";
+import { act, showConfirmation, withNotice } from "./actions.ts";
+import { redirectToJson } from "./addresses.ts";
+import type { Ui, UiEnv } from "./context.ts";
+import { registerForm } from "./forms.ts";
+import { createSubmissions } from "./submissions.ts";
+
+const LIST = "/ui/networks";
+const CONNECTED = "This includes the networks that its sandboxes connect it to.";
+const ACTIONS = {
+  pause: { verb: "Pause", effects: ["Its sandboxes are saved with their connections.", CONNECTED] },
+  resume: { verb: "Resume", effects: ["Its paused sandboxes continue.", CONNECTED] },
+  fork: {
+    verb: "Fork",
+    effects: [
+      "Its running sandboxes are copied into a new network with the same names and addresses.",
+      CONNECTED,
+    ],
+  },
+  delete: { verb: "Delete", effects: ["Its name and addresses become free."] },
+};
+
+export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
+  const { services, clock } = ui;
+  const submissions = createSubmissions<string>();
+
+  app.get(
+    "/networks",
+    (c) =>
+      redirectToJson(c, "/v1/networks") ??
+      ui.show(c, {
+        title: "Networks",
+        tone: "idle",
+        section: "networks",
+        path: LIST,
+        jsonUrl: "/v1/networks",
+        command: commandLines.of("network", "list"),
+        body: networksPage(services.networks.list(), clock.now()),
+      }),
+  );
+
+  registerForm(app, ui, {
+    path: "/new-network",
+    section: "networks",
+    schema: createNetworkSchema,
+    describe: () => ({
+      title: "New network",
+      lead: "Nothing outside of a network reaches its addresses.",
+      back: { href: LIST, text: "Networks" },
+      verb: "Create network",
+      command: "network create",
+      inputs: [
+        {
+          name: "name",
+          label: "Name",
+          hint: "Letters, digits, dots, dashes and underscores",
+          required: true,
+          flag: "",
+        },
+        {
+          name: "subnet",
+          label: "Addresses",
+          hint: "Default: a free /24 of 10.88.0.0/13",
+          flag: "--subnet",
+        },
+        {
+          name: "internal",
+          label: "Internal",
+          hint: "Its sandboxes have no way out",
+          kind: "checkbox",
+          flag: "--internal",
+        },
+      ],
+    }),
+    async submit(request, context, c) {
+      c.set("subject", request.name);
+      await services.networks.create(request, context);
+      return withNotice(LIST, "network-create");
+    },
+  });
+
+  for (const action of Object.keys(ACTIONS) as (keyof typeof ACTIONS)[]) {
+    const { verb, effects } = ACTIONS[action];
+    app.get(`/networks/:name/${action}`, async (c) => {
+      const network = await services.networks.get(c.req.param("name"));
+      const key = networkKey(network);
+      return showConfirmation(ui, c, "networks", {
+        title: `${verb} network ${key}?`,
+        effects,
+        action: networkPath(network, action),
+        verb,
+        kind: action === "delete" ? "danger" : "primary",
+        command: commandLines.of("network", action, key),
+        back: LIST,
+      });
+    });
+    app.post(`/networks/:name/${action}`, (c) =>
+      act(c, submissions, async (_form, context) => {
+        const name = c.req.param("name");
+        await (action === "fork"
+          ? services.networks.fork(name, 1, context)
+          : services.networks[action](name, context));
+        return withNotice(LIST, `network-${action}`);
+      }),
+    );
+  }
+}
