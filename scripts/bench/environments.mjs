@@ -113,7 +113,7 @@ export async function benchEnvironments() {
   const server = createServer((socket) => socket.on("error", () => undefined).end(content));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const dir = mkdtempSync(join(tmpdir(), "tc-bench-folder-"));
-  const { daemons, stop } = await startCluster(2, ["--driver", "qemu", "--guest-network", "all"]);
+  const { daemons, stop } = await startCluster(2, ["--driver", "qemu", "--guest-network", "open"]);
   const [daemon] = daemons;
   const cli = (line) =>
     execa(process.execPath, [

@@ -17,7 +17,7 @@ const compose = (line: string, ...last: string[]) =>
   docker(`compose -f shop/compose.yaml ${line}`, ...last);
 const sh = (service: string, script: string) => compose(`exec -T ${service} sh -ec`, script);
 const readNetwork = async (name: string) =>
-  (await user.call("GET", `/networks/${name}`)) as NetworkRecord;
+  (await user.call("GET", `/networks/${encodeURIComponent(name)}`)) as NetworkRecord;
 
 async function move(name: string, node: string): Promise<void> {
   if ((await own(`inspect -f {{.node_id}} ${name}`)).trim() !== node)

@@ -12,9 +12,8 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
+import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
-import { getSystemErrorName } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
 import { FolderServer } from "../../src/daemon/cli/folders/folder-server.ts";
 import {
@@ -37,7 +36,9 @@ function serve({ file = "", read_only = false } = {}) {
   });
   const respond = async (request: Buffer) => {
     const error = (await server.respond(request))!.readInt32LE(4);
-    return error === 0 ? "done" : getSystemErrorName(error);
+    return error === 0
+      ? "done"
+      : Object.entries(constants.errno).find(([, number]) => number === -error)?.[0];
   };
   return {
     at,

@@ -73,7 +73,7 @@ export const joinNetworkSchema = z.strictObject({
 export type JoinNetworkRequest = z.infer<typeof joinNetworkSchema>;
 
 export const startNetworksSchema = z
-  .array(joinNetworkSchema.extend({ name: word }))
+  .array(joinNetworkSchema.extend({ name: z.string().min(1).max(256) }))
   .max(MAX_SANDBOX_NETWORKS);
 
 const memberSchema = z.looseObject({

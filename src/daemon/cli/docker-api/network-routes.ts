@@ -96,7 +96,7 @@ const listNetworks = async ({ client, project }: Engine) =>
 /** Like volumes, other networks can be used by their name. */
 const isDockers = ({ labels }: NetworkRecord): boolean => CONTAINER_LABEL in labels;
 
-async function getNetwork(engine: Engine, text: string): Promise<NetworkRecord> {
+async function getNetwork(engine: Engine, text: string, status = 404): Promise<NetworkRecord> {
   const all = await listNetworks(engine);
   const found =
     all.find(({ name, network_id }) => name === text || toDockerId(network_id) === text) ??
@@ -108,7 +108,7 @@ async function getNetwork(engine: Engine, text: string): Promise<NetworkRecord> 
   if (found !== undefined) return found;
   if (BUILT_IN.some(({ Name }) => Name === text))
     throw new DockerError(403, `${text} is a pre-defined network and cannot be changed`);
-  throw new DockerError(404, `network ${text} not found`);
+  throw new DockerError(status, `network ${text} not found`);
 }
 
 /** Undefined without a private network. */
@@ -123,7 +123,8 @@ export async function listStartNetworks(
   })) {
     const request = toJoinRequest(endpoint);
     if (/^(|default|bridge|none)$/.test(text)) continue;
-    const { name } = await getNetwork(engine, text);
+    // After a 404, clients would pull the image.
+    const { name } = await getNetwork(engine, text, 400);
     wanted.set(name, { name, ...request });
   }
   return wanted.size > 0 ? [...wanted.values()] : undefined;

@@ -60,6 +60,9 @@ export interface MemberDeps extends NodeDeps<
   readonly sandboxRpc: Pick<SandboxRpc, "find">;
 }
 
+/** Voters refuse other ids as invalid messages. */
+export const isNetworkKey = (key: string): boolean => /^[\w./-]{1,256}$/.test(key);
+
 export const networkNotFound = (key: string): AppError =>
   new AppError("network_not_found", `network ${JSON.stringify(splitName(key).name)} not found`);
 
@@ -150,6 +153,7 @@ export class NetworkMembers {
     const { sandboxes, packets, records } = this.#deps;
     const { info, spec } = sandboxes.read(idOrName);
     const key = ownReference(info.project, name);
+    if (!isNetworkKey(key)) throw networkNotFound(key);
     const add = (network: NetworkRecord | undefined) => {
       if (network === undefined || network.project !== info.project) throw networkNotFound(key);
       assertMayUseNetwork(context, network);
@@ -192,6 +196,7 @@ export class NetworkMembers {
   leave: NetworkService["leave"] = async (idOrName, name) => {
     const { sandbox_id, project } = this.#deps.sandboxes.read(idOrName).info;
     const key = ownReference(project, name);
+    if (!isNetworkKey(key)) throw networkNotFound(key);
     const network = await this.#change(key, (member) =>
       member.sandbox_id === sandbox_id ? [] : member,
     );

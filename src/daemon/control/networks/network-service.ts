@@ -15,7 +15,12 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { Environments } from "./environments.ts";
-import { NetworkMembers, assertMayUseNetwork, networkNotFound } from "./network-members.ts";
+import {
+  NetworkMembers,
+  assertMayUseNetwork,
+  isNetworkKey,
+  networkNotFound,
+} from "./network-members.ts";
 
 /** Every node holds all records, so a project without a quota has this limit. */
 const MAX_NETWORKS = 2_048;
@@ -33,7 +38,7 @@ export async function readNetwork(
   { records }: NodeDeps<"records">,
   key: string,
 ): Promise<NetworkRecord> {
-  const network = !/^[\w./-]{1,256}$/.test(key)
+  const network = !isNetworkKey(key)
     ? undefined
     : await records.read("network", key).catch(() => records.get("network", key));
   if (network === undefined) throw networkNotFound(key);

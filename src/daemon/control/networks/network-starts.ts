@@ -4,7 +4,7 @@ import {
   type CallContext,
   type RunSandboxRequest,
   candidateOrder,
-  qualifiedName,
+  ownReference,
   withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -19,7 +19,7 @@ export async function planNetworks(
 ): Promise<{ request: RunSandboxRequest; preferredNode?: string }> {
   const networks = await Promise.all(
     (request.networks ?? []).map(({ name }) =>
-      readNetwork(deps, qualifiedName(context.caller?.project, name)),
+      readNetwork(deps, ownReference(context.caller?.project, name)),
     ),
   );
   const [first] = networks;
