@@ -88,11 +88,11 @@ sqlite3 data 'pragma integrity_check; select count(*) from t'`;
 });
 
 /** A temporary table exists only for its connection. */
-const LOAD = `{ echo 'create temporary table t (n serial);'; yes 'insert into t default values returning n;'; } | psql -qAt -v ON_ERROR_STOP=1 >/tmp/rows 2>&1`;
+const LOAD = `{ echo 'create temporary table t (n serial);'; yes 'insert into t default values returning n;'; } | psql -qAt -v ON_ERROR_STOP=1 >/tmp/inserted 2>&1`;
 
 async function expectMoreRows(sandbox: string): Promise<void> {
   const count = async () => {
-    const rows = (await own(`exec ${sandbox} sh -c`, "cat /tmp/rows; true"))
+    const rows = (await own(`exec ${sandbox} sh -c`, "cat /tmp/inserted; true"))
       .split("\n")
       .slice(0, -1);
     expect(rows.find((row, index) => row !== String(index + 1))).toBeUndefined();

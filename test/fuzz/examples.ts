@@ -7,6 +7,7 @@ const HEX = "ab".repeat(32);
 /** One of these fits nearly every field. */
 const SCALARS = [
   ...["web", "/srv/a", "1", "64Mi", "8080", "10.0.0.0/8", "dGV4dA==", "template/a"],
+  ...["10.0.0.2", `net-${HEX.slice(0, 24)}`],
   ...[HEX, `sha256:${HEX}`, "2026-01-02T03:04:05.000Z", 1, 3, 8_080, 2 ** 26, true, false],
 ];
 

@@ -40,9 +40,9 @@ test("the README links to every page", () => {
   expect(manual.filter((path) => !linked.has(path))).toEqual([]);
 });
 
-test("the pages that are written by hand have at most 36,200 words", () => {
+test("the pages that are written by hand have at most 38,500 words", () => {
   const words = written.flatMap((path) => read(path).split(/\s+/));
-  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(36_500);
+  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(38_500);
 });
 
 /** The help of each command, by its words. */

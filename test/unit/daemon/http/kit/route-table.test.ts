@@ -104,10 +104,15 @@ test("the role read allows only GET, and POST requests that change nothing", () 
 
 test("the role use reaches only its own sandboxes, and starts new ones", () => {
   expect(select(({ role, ownership }) => role === "use" && ownership === "none")).toEqual([
+    "DELETE /v1/networks/{name}",
     "GET /v1/images",
     "POST /cubeapi/sandboxes",
     "POST /e2b/sandboxes",
     "POST /v1/images/template",
+    "POST /v1/networks",
+    "POST /v1/networks/{name}/fork",
+    "POST /v1/networks/{name}/pause",
+    "POST /v1/networks/{name}/resume",
     "POST /v1/sandbox-batches",
     "POST /v1/sandboxes",
   ]);
