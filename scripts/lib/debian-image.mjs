@@ -7,21 +7,20 @@ import { join } from "node:path";
 import { openRoot } from "./debian-root.mjs";
 import { assembleOciLayout } from "./oci-layout.mjs";
 
-const SUITE = "bookworm";
 const LEFT_OUT = ["var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/locale"];
 
 /**
  * Returns the image's reference. Its command is `sleep`; `setup` is a shell command for its root.
  */
-export async function assembleDebianImage(name, packages, setup = "true") {
+export async function assembleDebianImage(name, packages, setup = "true", suite = "bookworm") {
   const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "templatecenter");
   const key = createHash("sha256")
-    .update([SUITE, ...packages].join())
+    .update([suite, ...packages].join())
     .digest("hex");
   const dir = join(cache, `${name}-${key.slice(0, 12)}`);
   if (existsSync(dir)) return `oci:${dir}`;
   const tree = join(cache, `${name}-root`);
-  const root = openRoot(tree, SUITE);
+  const root = openRoot(tree, suite);
   root.install(packages);
   root.run(setup);
   const excludes = LEFT_OUT.map((path) => `--exclude=./${path}/*`);

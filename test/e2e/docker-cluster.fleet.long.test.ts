@@ -74,7 +74,9 @@ test(
     const ids = await Promise.all(Array.from({ length: 100 }, () => docker(`run -d ${BOX}`)));
     expect((await docker("ps -q --no-trunc")).split("\n").sort()).toEqual(ids.sort());
     for (const node of nodes)
-      expect((await node.items("/v1/sandboxes")).length).toBeGreaterThanOrEqual(20);
+      expect(
+        (JSON.parse(await cli(node, "sandbox list --json")) as { items: object[] }).items.length,
+      ).toBeGreaterThanOrEqual(20);
     await docker("rm -f", ...ids);
   },
 );

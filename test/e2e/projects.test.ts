@@ -37,6 +37,7 @@ async function createObjects(): Promise<void> {
   await owner.json("POST", "/v1/webhooks", { name: `${MARK}-hook`, url: receiver.url });
   await owner.json("POST", "/v1/volumes", { name: `${MARK}-volume` });
   await owner.json("POST", "/v1/networks", { name: `${MARK}-network` });
+  await owner.json("POST", "/v1/secrets", { name: `${MARK}-key`, value: "v", hosts: [] });
   const upload = createHash("sha256").update(SECRET).digest("hex");
   await owner.json("PUT", `/v1/uploads/${upload}`, SECRET, { "content-type": "application/x-tar" });
   const [sandbox, deleted] = [await run(`${MARK}-box`), await run(`${MARK}-gone`)];
@@ -65,6 +66,7 @@ async function createObjects(): Promise<void> {
     volume: `${MARK}-volume`,
     tag: `${MARK}-tag`,
     network: `${MARK}-network`,
+    secret: `${MARK}-key`,
     webhook: `${MARK}-hook`,
   };
   const both = (name: string) => [name, `${PROJECT}/${name}`];
@@ -75,6 +77,7 @@ async function createObjects(): Promise<void> {
     volume: both(ids.volume),
     tag: both(ids.tag),
     network: both(ids.network),
+    secret: both(ids.secret),
     webhook: both(ids.webhook),
     snapshot: [ids.snapshot, ...both(`${MARK}-snapshot`)],
     operation: [ids.operation],

@@ -19,6 +19,7 @@ import {
 import { HEADER, emptyNode } from "../support/backup.ts";
 import { artifactRecord, jobRecord } from "../support/catalog-services.ts";
 import { networkRecord } from "../support/networks.ts";
+import { secretRecord } from "../support/secrets.ts";
 import { templateValue } from "../support/storage.ts";
 import { createRecords, holdBackNewKinds } from "../../src/daemon/control/records/records.ts";
 import { loneRegisters } from "../support/snapshot-node.ts";
@@ -112,6 +113,12 @@ const CASES: { readonly [K in LogicalKind]: Case<LogicalValues[K]> } = {
   },
   network: {
     samples: { shop: networkRecord("shop"), "acme/shop": networkRecord("shop", { project }) },
+  },
+  secret: { samples: { key: secretRecord("KEY"), "acme/key": secretRecord("key", { project }) } },
+  authority: {
+    samples: {
+      "acme/ca": { project, certificate: "PEM", encrypted: secretRecord("ca").encrypted },
+    },
   },
   project: { samples: { acme: { project: acme }, deleted: {} } },
   token: { samples: { 1: token, 2: ownedToken } },

@@ -13,6 +13,7 @@ import type { Operation, Runner } from "./operation.ts";
 import { readFile as readGuestFile } from "./operations/files.ts";
 import { deleteNetwork } from "./operations/networks.ts";
 import { deleteSandbox, resumeSandbox } from "./operations/sandboxes.ts";
+import { deleteSecret } from "./operations/secrets.ts";
 import { deleteSnapshot } from "./operations/snapshots.ts";
 import { deleteTemplate, toggleProtection } from "./operations/templates.ts";
 import { deleteUpload } from "./operations/uploads.ts";
@@ -35,6 +36,7 @@ export async function deleteEverything(runner: Runner): Promise<void> {
     for (const key of Object.keys(table)) await runner.perform(operation, key);
   };
   for (const owner of runner.model.networks) await runner.perform(deleteNetwork, owner);
+  await deleteAll(runner.model.secrets, deleteSecret);
   await deleteAll(volumes, deleteVolume);
   await deleteAll(uploads, deleteUpload);
   await deleteAll(webhooks, deleteWebhook);
@@ -46,12 +48,13 @@ const KEPT: Readonly<Record<string, RegExp>> = {
   "base snapshots, for an hour": /^file sandboxes\/\.bases\//,
   "results of build steps, for later builds": /^file builds\//,
   "failed operations, among the latest jobs": /^entry job op-.* FAILED$/,
-  "deleted sandboxes, for a day": /^(row setting ended-sandbox|file ended)\//,
+  "deleted sandboxes, for a day": /^(row setting ended-sandbox|file ended|file requests)\//,
   "events, usage and graphs": /^(row setting (sandbox-event\/|usage[/-])|file history\/)/,
   "leaderships that were not released, until their session ends": /^entry leader /,
   "one row for each member": /^(entry session |row setting audit-noted\/)/,
   "revoked tokens, and the names of deleted projects": /^entry cluster (token|project)-/,
   "outboxes of deleted templates, until the next sweep": /^entry cluster outbox-/,
+  "the key of secrets, and certificate authorities": /^(file secret-keys\/|entry authority )/,
   "single values of the node": /^row setting [^/]+$/,
   "the cache of on-demand images": /^file artifacts\/chunks\//,
 };

@@ -1,9 +1,10 @@
 /** Three real daemons on loopback, and what can happen to their hosts. */
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
+import { type SecretServer, openSecretServer } from "../support/secret-server.ts";
 import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
 import { Client, type Api } from "./client.ts";
 import { awaitAgreement } from "./finding.ts";
@@ -24,20 +25,34 @@ export class Cluster {
   /** Has the data folders, the images and the latest backup. */
   readonly dir: string;
   readonly receiver: Receiver;
+  readonly secretServer: SecretServer;
   /** Ids and digests of the base images of builds, which the nodes keep for later builds. */
   readonly buildBases: string[] = [];
 
-  private constructor(dir: string, receiver: Receiver) {
+  private constructor(dir: string, receiver: Receiver, secretServer: SecretServer) {
+    this.secretServer = secretServer;
     this.dir = dir;
     this.receiver = receiver;
   }
 
   static async create(): Promise<Cluster> {
-    const cluster = new Cluster(await mkdtemp(join(tmpdir(), "tc-model-")), await startReceiver());
+    const cluster = new Cluster(
+      await mkdtemp(join(tmpdir(), "tc-model-")),
+      await startReceiver(),
+      await openSecretServer(),
+    );
     await mkdir(cluster.imagesDir);
+    const env = {
+      TEMPLATECENTER_REGISTRY_CA_FILE: join(cluster.dir, "ca.pem"),
+      TEMPLATECENTER_GUEST_NETWORK_ALLOW: `127.0.0.1:${cluster.secretServer.port}`,
+    };
+    await writeFile(
+      env.TEMPLATECENTER_REGISTRY_CA_FILE,
+      cluster.secretServer.authority.certificate,
+    );
     for (const node of NODES) {
       const dataDir = join(cluster.dir, node);
-      cluster.daemons.set(node, await guestDaemon([...FLAGS, "--node-id", node], { dataDir }));
+      cluster.daemons.set(node, await guestDaemon([...FLAGS, "--node-id", node], { dataDir, env }));
     }
     return cluster;
   }

@@ -46,6 +46,8 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   restarts: boolean;
   maxMemoryMib: number;
   deniedNetwork?: string;
+  /** It has an HTTP rule that names the secret of its project. */
+  usesSecret?: boolean;
   /** In the private network of its project. */
   address?: string;
 }
@@ -113,8 +115,10 @@ export interface Model extends Tables {
   projects: Record<string, Project>;
   /** The owners that have a private network. All use one name, and so the same addresses. */
   networks: string[];
+  /** The value of each owner's secret. All use one name. */
+  secrets: Record<string, string>;
   /** What the latest backup has. */
-  backup?: Pick<Model, "sources" | "tags" | "webhooks" | "networks">;
+  backup?: Pick<Model, "sources" | "tags" | "webhooks" | "networks" | "secrets">;
 }
 
 export const createModel = (): Model => ({
@@ -125,6 +129,7 @@ export const createModel = (): Model => ({
   uploads: {},
   webhooks: {},
   networks: [],
+  secrets: {},
   projects: Object.fromEntries(PROJECTS.map((name) => [name, {}])),
 });
 

@@ -10,9 +10,7 @@ const NOT_MODELLED = {
     "POST /v1/templates/{id}/render",
     "POST /cube/sandbox/preview",
   ],
-  "they always respond with 501": ["POST", "PUT", "PATCH", "DELETE"].map(
-    (method) => `${method} /e2b/volumecontent/{name}/{kind}`,
-  ),
+
   "it changes only an S3 bucket, which test:bucket has": ["DELETE /v1/bucket/clusters/{id}"],
 };
 const listed = [...MODELLED_ROUTES, ...Object.values(NOT_MODELLED).flat()];

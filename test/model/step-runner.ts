@@ -17,6 +17,7 @@ import {
   listRefusals,
   type Outcome,
 } from "./outcomes.ts";
+import { checkSecrets } from "./secrets.ts";
 import { describeCall, isAction, planCall, type Planned, type Step } from "./steps.ts";
 
 const PROGRAMMING_ERROR = /^.*a programming error.*$/m;
@@ -94,6 +95,7 @@ export class StepRunner implements Runner {
       .map((one) => checkContents(this.#anyApi(one.project), one, this.model));
     await Promise.all(reads);
     await checkNetworks(this.cluster.api(NODES[0]), this.model);
+    await checkSecrets(this.cluster, this.model);
     this.#checkLogs();
   }
 

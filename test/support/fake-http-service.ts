@@ -51,6 +51,7 @@ import { fakeSnapshotOperations, fakeSnapshotReads } from "./fake-snapshots.ts";
 import { fakeAccessTokens, fakeAudit, fakeProjects, fakeUsage } from "./fake-access.ts";
 import { fakeTags } from "./fake-tags.ts";
 import { fakeNetworks } from "./networks.ts";
+import { fakeSecrets } from "./secrets.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
 export const SHA = `sha256:${"ab".repeat(32)}`;
@@ -665,6 +666,8 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("resizeSandbox", { id, request }, context);
         return services.sandboxes.get(id);
       },
+      setEgress: async (id, egress) => ({ ...services.sandboxes.get(id), egress }),
+      listRequests: async () => [],
       async setNetwork(id, network, context) {
         enter("setSandboxNetwork", { id, network }, context);
         return { ...services.sandboxes.get(id), network };
@@ -700,6 +703,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
     },
     volumes: fakeVolumes(enter),
     networks: fakeNetworks(),
+    secrets: fakeSecrets(),
     refs: {
       async list(id) {
         const items = service.refs.filter((ref) => ref.snapshot_id === id);

@@ -8,7 +8,7 @@
  */
 export const PLACEHOLDERS = [
   ...["sandbox", "template", "snapshot", "volume", "tag", "job", "operation", "artifact"],
-  ...["upload", "webhook", "project", "network"],
+  ...["upload", "webhook", "project", "network", "secret"],
 ] as const;
 export type Placeholder = (typeof PLACEHOLDERS)[number];
 
@@ -158,6 +158,14 @@ const SANDBOXES = {
   "DELETE /v1/sandboxes/{id}/files": hidden(FILE),
   "GET /v1/sandboxes/{id}/log": hidden(),
 
+  "PUT /v1/sandboxes/{id}/egress": hidden(json()),
+  "GET /v1/sandboxes/{id}/requests": hidden(),
+  "POST /v1/secrets": filtered(json({ name: "own-secret", value: "v", hosts: [] })),
+  "GET /v1/secrets": filtered(),
+  "GET /v1/secrets/{name}": hidden(),
+  "PUT /v1/secrets/{name}": hidden(json({ value: "v" })),
+  "DELETE /v1/secrets/{name}": hidden(),
+
   "POST /v1/networks": filtered(json({ name: "own-network" })),
   "GET /v1/networks": filtered(),
   "GET /v1/networks/{name}": hidden(),
@@ -294,11 +302,32 @@ const E2B = {
   "GET /e2b/volumes/{name}": hidden(),
   "DELETE /e2b/volumes/{name}": hidden(),
   ...Object.fromEntries(
-    ["GET", "POST", "PUT", "PATCH", "DELETE"].map((method) => [
-      `${method} /e2b/volumecontent/{name}/{kind}`,
-      unused({ path: { name: "$volume" } }),
+    [
+      ["GET", "dir"],
+      ["GET", "path"],
+      ["POST", "dir"],
+      ["PATCH", "path"],
+      ["DELETE", "path"],
+    ].map(([method, kind]) => [
+      `${method} /e2b/volumecontent/{name}/${kind}`,
+      hidden({ path: { name: "$volume" }, query: { path: "/" } }),
     ]),
   ),
+  "GET /e2b/volumecontent/{name}/file": hidden({
+    path: { name: "$volume" },
+    query: { path: "/a" },
+    ownerFails: "the volume is empty",
+  }),
+  "PUT /e2b/volumecontent/{name}/file": hidden({
+    path: { name: "$volume" },
+    query: { path: "/a" },
+    body: "text",
+  }),
+  "POST /e2b/secrets": filtered(json({ name: "own-e2b-secret", value: "v" })),
+  "GET /e2b/secrets": filtered(),
+  "GET /e2b/secrets/{name}": hidden(),
+  "POST /e2b/secrets/{name}": hidden(json({ value: "v" })),
+  "DELETE /e2b/secrets/{name}": hidden(),
   "GET /e2b/snapshots": filtered({}, { query: { name: "$snapshot" } }),
 
   "GET /e2b/templates": filtered(),

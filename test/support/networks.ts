@@ -24,7 +24,7 @@ export function fakeNetworks(all = [networkRecord("shop")]): NetworkService {
     if (found === undefined) throw new AppError("network_not_found");
     return found;
   };
-  const change = async (key: string) => void (await get(key));
+  const change = (key: string) => get(key).then(() => undefined);
   return {
     list: () => all,
     get,

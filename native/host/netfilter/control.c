@@ -4,6 +4,7 @@
  *
  *   rate BYTES    bytes a second in each direction; 0 for no limit
  *   port PORT     a forwarded port that may have connections already
+ *   proxy PORT TOKEN  for redirects.c, until this connection ends; the filter asks with "proxy"
  *   sync          asks for "done SENT RECEIVED", the bytes that have passed
  *
  * A malformed line ends the connection. The filter reports "refused VERDICT PROTOCOL ADDRESS PORT",
@@ -25,7 +26,7 @@ enum { MALFORMED = -1, MORE, STARTED };
 int control_fd = -1;
 static char input[4096], reports[MAX_REPORTS * MAX_LINE];
 static size_t input_bytes, report_bytes;
-static int responses_due;
+static int responses_due, has_asked_for_proxy;
 
 /* The destinations reported in the current period, each once. */
 static struct reported { uint8_t address[16]; uint16_t port, protocol; } reported[MAX_REPORTS];
@@ -36,6 +37,7 @@ static int take_line(char *verb) {
   char *value = strchrnul(verb, ' ');
   if (*value) *value++ = 0;
   if (!strcmp(verb, "start")) return STARTED;
+  if (!strcmp(verb, "proxy")) return set_proxy(value) ? MORE : MALFORMED;
   if (!strcmp(verb, "sync")) responses_due++;
   else if (!strcmp(verb, "rate")) set_rate(strtoull(value, 0, 10));
   else if (!strcmp(verb, "port")) expect_forward(atoi(value));
@@ -68,7 +70,9 @@ int read_start(int fd) {
 
 static void disconnect(void) {
   if (control_fd >= 0) close(control_fd);
-  control_fd = -1, input_bytes = 0, responses_due = 0;
+  control_fd = -1, input_bytes = 0, responses_due = 0, has_asked_for_proxy = 0;
+  /* Another program may get the port. */
+  forget_proxy();
 }
 
 /* The newest connection wins: it comes from the daemon that runs now. */
@@ -90,11 +94,14 @@ static int send_text(const char *text, size_t bytes) {
   return 0;
 }
 
-int has_control_output(void) { return report_bytes || responses_due; }
+static int needs_proxy(void) { return !has_asked_for_proxy && has_redirects(); }
+
+int has_control_output(void) { return report_bytes || responses_due || needs_proxy(); }
 
 void write_control(void) {
   if (control_fd < 0 || (report_bytes && !send_text(reports, report_bytes))) return;
   report_bytes = 0;
+  if (needs_proxy() && !(has_asked_for_proxy = send_text("proxy\n", 6))) return;
   for (char line[MAX_LINE]; responses_due; responses_due--) {
     int bytes = snprintf(line, sizeof line, "done %" PRIu64 " %" PRIu64 "\n", passed_bytes[GUEST],
                          passed_bytes[HOST]);

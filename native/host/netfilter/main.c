@@ -54,7 +54,7 @@ static void put_frame(struct side *to, const uint8_t *packet, size_t bytes) {
   to->to += 4 + bytes;
 }
 
-/* Room for a packet and, towards the guest, for the answer to one that is refused. */
+/* Room for a packet and for an answer. */
 static int has_room(struct side *to) {
   if (to->from) {
     memmove(to->out, to->out + to->from, to->to - to->from);
@@ -77,9 +77,9 @@ static int pass_on(int side) {
     if (one->have - at < 4 + bytes) break;
     size_t answered = 0;
     int passes = side == GUEST ? from_guest(frame + 4, bytes, answer, &answered)
-                               : to_guest(frame + 4, bytes);
+                               : to_guest(frame + 4, bytes, answer, &answered);
     if (passes) put_frame(other, frame + 4, bytes), count_packet(side, bytes);
-    else if (answered) put_frame(one, answer, answered);
+    if (answered) put_frame(one, answer, answered);
     at += 4 + bytes;
   }
   memmove(one->in, one->in + at, one->have - at);

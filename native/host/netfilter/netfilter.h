@@ -38,16 +38,30 @@ int judge_address(const uint8_t *address, uint16_t port, int is_host);
 int judge_question(void);
 int has_domains(void);
 int is_wanted(const char *name);
+/* The port 0 asks whether all ports go to the proxy. */
+int redirects_port(uint16_t port);
+int has_redirects(void);
+/* Whether the guest's set has any. */
+int has_own_redirects(void);
 
 /* packets.c */
 int read_packet(struct packet *, uint8_t *frame, size_t bytes);
-/* Both return whether the packet passes. A refusal may have an answer for the guest. */
+/* Both return whether the packet passes. They may have an answer for its sender. */
 int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes);
-int to_guest(uint8_t *frame, size_t bytes);
+int to_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes);
 /* A filter that comes to a running guest has not seen how the connections to this port began. */
 void expect_forward(uint16_t port);
 /* A name server of the host, which the guest asks at its own address. */
 void add_name_server(const uint8_t *address);
+
+/* redirects.c */
+/* Reads "PORT TOKEN", and returns 0 if that is malformed. */
+int set_proxy(const char *text);
+void forget_proxy(void);
+int is_proxy_port(uint16_t port);
+/* For TCP to the proxy and from it. Both return as `from_guest`. */
+int redirect(struct packet *, uint8_t *answer, size_t *answer_bytes);
+int redirect_back(struct packet *, uint8_t *answer, size_t *answer_bytes);
 
 /* refusal.c */
 size_t refuse(const struct packet *, uint8_t *answer);
@@ -105,6 +119,18 @@ void confine(void);
 static inline uint16_t get16(const uint8_t *at) { return at[0] << 8 | at[1]; }
 static inline uint32_t get32(const uint8_t *at) { return (uint32_t)get16(at) << 16 | get16(at + 2); }
 static inline void put16(uint8_t *at, uint16_t value) { at[0] = value >> 8, at[1] = value; }
+static inline void put32(uint8_t *at, uint32_t value) { put16(at, value >> 16), put16(at + 2, value); }
+
+/* The checksum of IP, TCP and UDP. */
+static inline uint32_t add_to_sum(uint32_t sum, const uint8_t *at, size_t bytes) {
+  for (; bytes > 1; at += 2, bytes -= 2) sum += get16(at);
+  return bytes ? sum + (at[0] << 8) : sum;
+}
+
+static inline uint16_t fold_sum(uint32_t sum) {
+  while (sum >> 16) sum = (sum & 0xffff) + (sum >> 16);
+  return ~sum;
+}
 
 static inline int64_t now_us(void) {
   struct timespec time;

@@ -101,7 +101,7 @@ static int judge(const struct packet *one) {
   /* Sandboxes have their ports on IPv4 only. */
   if (one->protocol != TCP || memcmp(one->to, prefix_v4, 12)) return verdict;
   /* QEMU would put the parts together, and one of them may begin a connection. */
-  if (one->is_part) return PORT_CLOSED;
+  if (one->is_part || is_proxy_port(port_of(one))) return PORT_CLOSED;
   if (!is_begin(one)) return verdict;
   int by_port = judge_host_port((one->to[12] == 127 ? one->to : loopback) + 12, port_of(one));
   /* No setting opens a sandbox's port, so the report must not name one. */
@@ -151,6 +151,13 @@ static int is_forward(const struct packet *one) {
   return peers[peer / 8] >> peer % 8 & 1;
 }
 
+/* An upstream proxy could not reach this host's loopback, so only single ports count there. */
+static int is_redirected(const struct packet *one) {
+  if (one->is_part) return has_redirects();
+  if (port_of(one) && redirects_port(port_of(one))) return 1;
+  return one->protocol == TCP && redirects_port(0) && !is_host(one->to);
+}
+
 int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes) {
   struct packet one;
   *answer_bytes = 0;
@@ -167,6 +174,12 @@ int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_byt
   }
   int is_question = is_name_server(one.to) && port_of(&one) == DNS;
   int verdict = is_question ? judge_question() : judge(&one);
+  if (verdict == PASS && !is_question && is_redirected(&one)) {
+    if (one.protocol == TCP) return redirect(&one, answer, answer_bytes);
+    /* HTTP/3 would pass the rules by. Its clients go on with TCP. */
+    if (!one.is_part || (one.is_first_part && redirects_port(get16(one.load + 2))))
+      verdict = PORT_CLOSED;
+  }
   if (verdict == PASS)
     return is_question && one.protocol == UDP && has_domains() ? ask_name(&one) : 1;
   if (is_worth_reporting(&one, verdict))
@@ -188,10 +201,12 @@ static int quotes_question(const struct packet *one) {
     is_name_server(quoted + 24);
 }
 
-int to_guest(uint8_t *frame, size_t bytes) {
+int to_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes) {
   struct packet one;
   if (!read_packet(&one, frame, bytes)) return 1;
   if (one.is_part && !(one.is_first_part && one.protocol == UDP)) return 1;
+  if (one.protocol == TCP && !memcmp(one.from, gateway, 16) && is_proxy_port(get16(one.load)))
+    return redirect_back(&one, answer, answer_bytes);
   int is_answer = is_name_server(one.from) && get16(one.load) == DNS;
   if (is_answer && one.protocol == TCP) follow_name_stream(&one);
   if (is_begin(&one) && !memcmp(one.from, gateway, 16)) {

@@ -4,18 +4,6 @@
 
 enum { ETHERNET = 14, QUOTED = 48, PROHIBITED_V4 = 13, PROHIBITED_V6 = 1 };
 
-static uint32_t add(uint32_t sum, const uint8_t *at, size_t bytes) {
-  for (; bytes > 1; at += 2, bytes -= 2) sum += get16(at);
-  return bytes ? sum + (at[0] << 8) : sum;
-}
-
-static uint16_t folded(uint32_t sum) {
-  while (sum >> 16) sum = (sum & 0xffff) + (sum >> 16);
-  return ~sum;
-}
-
-static void put32(uint8_t *at, uint32_t value) { put16(at, value >> 16), put16(at + 2, value); }
-
 /* Writes the reset that ends a connection, and returns its length. */
 static size_t reset(const struct packet *one, uint8_t *to) {
   const uint8_t *load = one->load;
@@ -59,15 +47,15 @@ size_t refuse(const struct packet *one, uint8_t *answer) {
     ip[0] = 6 << 4, ip[6] = protocol, ip[7] = 64;
     put16(ip + 4, bytes);
     memcpy(ip + 8, one->ip + 24, 16), memcpy(ip + 24, one->ip + 8, 16);
-    sum = add(0, ip + 8, 32);
+    sum = add_to_sum(0, ip + 8, 32);
   } else {
     ip[0] = 4 << 4 | 5, ip[8] = 64, ip[9] = protocol;
     put16(ip + 2, 20 + bytes);
     memcpy(ip + 12, one->ip + 16, 4), memcpy(ip + 16, one->ip + 12, 4);
-    put16(ip + 10, folded(add(0, ip, 20)));
-    sum = add(0, ip + 12, 8);
+    put16(ip + 10, fold_sum(add_to_sum(0, ip, 20)));
+    sum = add_to_sum(0, ip + 12, 8);
   }
   sum = protocol == ICMP ? 0 : sum + protocol + bytes;
-  put16(load + (is_tcp ? 16 : 2), folded(add(sum, load, bytes)));
+  put16(load + (is_tcp ? 16 : 2), fold_sum(add_to_sum(sum, load, bytes)));
   return load + bytes - answer;
 }

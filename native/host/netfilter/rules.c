@@ -7,6 +7,7 @@
  *   net ADDRESS BITS PORT V     a network; PORT 0 for all ports; V is the verdict
  *   domain NAME PORT            allows the addresses of a name
  *   otherwise V NAMES           ends a group: the verdicts for other addresses, and for questions
+ *   redirect PORT               what passes to this TCP port goes to the proxy; 0 for all ports
  *   end                         the set replaces the previous one
  */
 #include "netfilter.h"
@@ -16,11 +17,13 @@
 
 enum { NET, DOMAIN, OTHERWISE };
 enum { NODE_SET, GUEST_SET, SETS };
+enum { MAX_REDIRECTS = 64 };
 
 struct rule { int kind, verdict; uint16_t port, domain; struct net net; };
 
 struct set {
-  int count, domains, question_verdict;
+  int count, domains, redirects, question_verdict;
+  uint16_t redirect[MAX_REDIRECTS];
   struct rule rule[MAX_RULES];
   char domain[MAX_DOMAINS][NAME_BYTES];
 };
@@ -68,10 +71,13 @@ int take_rule(const char *verb, const char *value) {
   }
   if (!strcmp(verb, "rules")) {
     reading = !strcmp(value, "node") ? NODE_SET : !strcmp(value, "guest") ? GUEST_SET : -1;
-    next->count = next->domains = 0, next->question_verdict = PASS;
+    next->count = next->domains = next->redirects = 0, next->question_verdict = PASS;
     return reading >= 0;
   }
   if (reading < 0) return 0;
+  if (!strcmp(verb, "redirect"))
+    return next->redirects < MAX_REDIRECTS &&
+      sscanf(value, "%hu", &next->redirect[next->redirects++]) == 1;
   if (!strcmp(verb, "end")) {
     if (next->count && next->rule[next->count - 1].kind != OTHERWISE) return 0;
     struct set *previous = sets[reading];
@@ -141,5 +147,15 @@ int is_wanted(const char *name) {
   for (int at = 0; at < SETS; at++)
     for (int domain = 0; domain < sets[at]->domains; domain++)
       if (is_of_domain(name, sets[at]->domain[domain])) return 1;
+  return 0;
+}
+
+int has_own_redirects(void) { return sets[GUEST_SET]->redirects > 0; }
+int has_redirects(void) { return sets[NODE_SET]->redirects || has_own_redirects(); }
+
+int redirects_port(uint16_t port) {
+  for (int at = 0; at < SETS; at++)
+    for (int index = 0; index < sets[at]->redirects; index++)
+      if (sets[at]->redirect[index] == port) return 1;
   return 0;
 }

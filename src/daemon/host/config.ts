@@ -11,20 +11,21 @@ import {
   GUEST_NETWORK_MODES,
   LIMITS,
   MAX_NODE_LABELS,
+  MIN_CHUNK_CACHE_BYTES,
   NO_DEADLINE_MS,
+  type StorageThresholds,
+  durationProblem,
   errorText,
   isSafeId,
   nearest,
   parseDestination,
-  durationProblem,
   parseDurationMs,
   parseImagePattern,
   parseKeyRule,
   parseNodeLabel,
   parseRegistryMirror,
   parseSizeBytes,
-  MIN_CHUNK_CACHE_BYTES,
-  type StorageThresholds,
+  proxyUrlSchema,
 } from "../../domain/index.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
 import { isHttpUrl } from "./tracing/target.ts";
@@ -198,6 +199,14 @@ export const configSchema = z.strictObject({
   guest_network_deny: destinations(false)
     .default([])
     .describe("addresses and networks that no guest reaches, each with an optional :PORT"),
+  guest_proxy: z
+    .string()
+    .refine(
+      (url) => url === "" || proxyUrlSchema.safeParse(url).success,
+      "must be http://, https:// or socks5://[USER:PASSWORD@]HOST:PORT",
+    )
+    .default("")
+    .describe("HTTP or SOCKS5 proxy for guests' TCP connections to public addresses; blank: none"),
   guest_cpu: z
     .string()
     .regex(/^[\w.-]+$/, "must be a model that `qemu-system-x86_64 -cpu help` lists")
@@ -511,6 +520,8 @@ export function loadConfig(input: {
     problems.push(`${origin("bucket_url")}: bucket_url needs bucket_key_file`);
   }
   if (parsed.data?.driver === "exec") {
+    if (parsed.data.guest_proxy !== "")
+      problems.push(`${origin("guest_proxy")}: driver = "exec" cannot use guest_proxy`);
     const { guest_network: mode, guest_network_deny: deny } = parsed.data;
     const key = mode === "internet" ? "guest_network" : "guest_network_deny";
     if (mode === "internet" || deny.length > 0) {

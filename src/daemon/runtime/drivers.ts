@@ -23,6 +23,7 @@ import { LayeredDisks } from "./disk/layered-disks.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
 import type { DiskServer } from "./nbd/disk-server.ts";
+import type { ProxyAddress } from "./network/node-rules.ts";
 import { findQemu } from "./qemu/host.ts";
 import { QemuHypervisor } from "./qemu/hypervisor.ts";
 import { probeKernel } from "./qemu/launcher.ts";
@@ -52,6 +53,7 @@ export interface DriverOptions {
   readonly isNested?: boolean;
   /** What QEMU's guests may reach at most. Absent when the node denies nothing. */
   readonly nodeNetwork?: NodeNetworkSource;
+  readonly proxy?: ProxyAddress;
   /** Whether the VMs of the qemu driver get cgroups; not by default. */
   readonly cgroups?: CgroupMode;
   /** The data directory, which also stores the result of QEMU's trial boot. */

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
 import { makeFolders } from "../../storage/durable.ts";
 import { serveJobRpc } from "../control/jobs/job-rpc.ts";
+import type { Egress } from "./egress.ts";
 import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
@@ -44,7 +45,7 @@ export interface Work {
 }
 
 /** Guests in which steps run. */
-interface Guests {
+interface Guests extends Pick<Egress, "egress" | "buildEgress"> {
   readonly driver: RuntimeDriver;
   readonly memory: GuestMemory;
 }
@@ -78,7 +79,7 @@ export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
 }
 
 /** Creates what runs the steps of builds. */
-function openSteps(state: State, { driver, memory }: Guests) {
+function openSteps(state: State, { driver, memory, egress, buildEgress }: Guests) {
   const { config, dirs } = state;
   const common = forModule(state, "steps");
   const limitBytes = config.build_cache_bytes;
@@ -93,6 +94,8 @@ function openSteps(state: State, { driver, memory }: Guests) {
     driver,
     memory,
     cache: stepCache,
+    egress,
+    buildEgress,
     archives: { list: listArchive, change: changeArchive, write: writeArchive },
     listPackages: listRootfsPackages,
     upload: (hash) => uploads.read(hash),

@@ -59,6 +59,8 @@ const SWEEP_MS = 10 * 60_000;
 const MOUNTS_MS = 5_000;
 /** Period in which usage is written and copied. */
 const USAGE_MS = 30_000;
+/** Period in which request logs are written. */
+const REQUESTS_MS = 10_000;
 
 /** Starts everything in order. When a step fails, closes what the earlier ones opened. */
 export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
@@ -117,6 +119,12 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await core.work(opened);
   opened.push(guardDisk(state, runtime, work, disk.evictions));
   bucket?.start(opened);
+  const { requestLog } = runtime;
+  const keyCopies = runtime.secretKeys.startCopying();
+  opened.push(
+    async () => void keyCopies.stop(),
+    () => requestLog.save().catch(() => undefined),
+  );
   const { packets } = core;
   opened.push(packets.start(), core.networkMembers.start());
   const autoDelete = new AutoDelete({ ...state, ...runtime });
@@ -149,6 +157,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     catalog,
     services,
     awaitResponse: core.awaitResponse,
+    tokenCipher: runtime.secretKeys,
     guests,
     webhooks,
     sandboxHistory,
@@ -172,6 +181,10 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
     queues.every("expired-uploads", SWEEP_MS, () => work.uploads?.sweep()),
     queues.every("unused-chunks", SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
+    queues.every("request-logs", REQUESTS_MS, () => requestLog.save()),
+    queues.every("old-request-logs", SWEEP_MS, () =>
+      requestLog.sweep(() => [...runtime.sandboxes.list(), ...runtime.sandboxes.ended()]),
+    ),
     queues.every("usage", USAGE_MS, () => core.usage.round()),
     queues.every("history", HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
     queues.every("mounts", MOUNTS_MS, () => state.mounts.changed()),

@@ -86,7 +86,13 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   constructor(deps: NodeNetworkDeps) {
     this.#deps = deps;
     const { guest_network_allow: allow, guest_network_deny: deny } = deps.config;
-    this.#network = { mode: guestNetworkMode(deps.config), allow, deny, hosts: [] };
+    this.#network = {
+      mode: guestNetworkMode(deps.config),
+      allow,
+      deny,
+      hosts: [],
+      ...(deps.config.guest_proxy !== "" && { proxy: deps.config.guest_proxy }),
+    };
   }
 
   current = (): NodeNetwork => this.#network;

@@ -30,7 +30,13 @@ import { createGateway, type Envd } from "../http/gateway/gateway.ts";
 import { openForm } from "../http/page/upload-form.ts";
 import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberListener } from "../http/server/member-listener.ts";
-import type { AppDeps, AuditPort, IssuedTokens, SandboxRelay } from "../http/kit/ports.ts";
+import type {
+  AppDeps,
+  AuditPort,
+  IssuedTokens,
+  SandboxRelay,
+  TokenCipher,
+} from "../http/kit/ports.ts";
 import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
 import { listen, type Listening } from "../http/server/server.ts";
@@ -63,6 +69,7 @@ type ListenerDeps = RelayDeps & {
   store: Pick<ArtifactStore, "findDigest">;
   services: Services;
   guests: SandboxGuests;
+  tokenCipher: TokenCipher;
   packets: Pick<PacketSwitch, "receive">;
   awaitResponse?: AwaitResponse;
   backups: Backups;
@@ -131,6 +138,7 @@ export async function openListeners(
     idempotency,
     health,
     guests,
+    tokenCipher: core.tokenCipher,
     relay,
     uploads: core.uploads,
     audit: core.audit,

@@ -2,16 +2,19 @@
 import { networkInterfaces, totalmem } from "node:os";
 import {
   AppError,
-  LIMITS,
-  type DriverSnapshot,
-  type RuntimeDriver,
-  type ForeignSandboxes,
   type CheckpointFiles,
+  type DriverSnapshot,
+  type EgressProxy,
+  type ForeignSandboxes,
+  LIMITS,
+  type RuntimeDriver,
 } from "../../domain/index.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
+import { trustPaths } from "../images/source/search-paths.ts";
+import { ThreadProxy } from "../proxy/proxy.ts";
 import { readLayerManifest } from "../runtime/disk/layer-file.ts";
 import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
@@ -22,6 +25,7 @@ import { EndedSandboxes } from "../control/sandboxes/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
+import { type Egress, createEgress } from "./egress.ts";
 import { NodeNetworkWatcher } from "./guest-network.ts";
 import type { Closers, HostState, State } from "./state.ts";
 import type { Work } from "./builds.ts";
@@ -39,6 +43,8 @@ interface DriverDeps {
   /** Why the driver does not respond; undefined while it does. */
   readonly failure?: () => string | undefined;
   readonly nodeIp: string;
+  /** Absent where no connections are redirected. */
+  readonly proxy?: EgressProxy;
   readonly checkpointFiles: CheckpointFiles;
   /** Absent where checkpoints travel uncompressed. */
   readonly compress?: Compressor;
@@ -47,7 +53,7 @@ interface DriverDeps {
 }
 
 /** Everything that runs guests, before artifacts can be made. */
-export interface OpenedRuntime extends DriverDeps {
+export interface OpenedRuntime extends DriverDeps, Egress {
   readonly sandboxes: Sandboxes;
   readonly replicas: ReplicasWorker;
   /** References of this node's sandboxes to templates. */
@@ -102,7 +108,11 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   opened.push(async () => nodeNetwork.stop());
   await nodeNetwork.start();
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
+  const trust = { ...trustPaths(process.env, config.registry_ca_file), hostDirs: [] };
+  const proxy = new ThreadProxy({ clock, log, nodeNetwork, trust });
+  opened.push(() => proxy.close());
   const made = await createDriver({
+    proxy,
     nodeNetwork,
     ...traces(state),
     requested: config.driver,
@@ -125,7 +135,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   });
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
-  const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
+  const own = { foreignSandboxes, proxy, nodeIp: ownAddress(), availableMemory };
   const reading = { ...bulk, readRecorded: (path: string) => readLayerManifest(bulk, path) };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
   return createRuntime(state, { ...made, ...own, ...moving });
@@ -212,6 +222,7 @@ export async function createRuntime(
   const compatScan = new CompatScanWorker(forModule(state, "compat"));
   return {
     ...driverDeps,
+    ...createEgress(state, driver, sandboxes, driverDeps.proxy),
     sandboxRpc,
     volumeService,
     sandboxes,

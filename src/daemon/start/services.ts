@@ -35,6 +35,7 @@ import { allCaughtUp } from "../control/replicas/template-results.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
+import { createSecretService } from "../control/secrets/secret-service.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
@@ -165,6 +166,8 @@ export function createControl(
   const networkMembers = new NetworkMembers({ ...state, sandboxes, sandboxRpc, packets });
   const local = createSandboxService({
     joinNetwork: networkMembers.join,
+    egress: runtime.egress,
+    requestLog: runtime.requestLog,
     ...state,
     guests: createGuests({ ...runtime, clock: state.clock, packets }),
     sandboxes,
@@ -239,6 +242,7 @@ export function createControl(
         sandboxService: scheduling.sandboxes,
       }),
     }),
+    secrets: createSecretService({ ...state, secretKeys: runtime.secretKeys }),
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },

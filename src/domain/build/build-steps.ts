@@ -5,6 +5,7 @@
 import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
+import { secretUsesSchema } from "../guest/egress.ts";
 import { healthCheckSchema } from "../guest/health-check.ts";
 import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
@@ -43,6 +44,7 @@ export const buildStepSchema = z.discriminatedUnion("type", [
     words: z.array(scriptText).min(1).max(256).describe("program and arguments, not expanded"),
     user: shortTextSchema.optional().describe("instead of the stage's user"),
     input: z.string().optional().describe("standard input of the program"),
+    secrets: secretUsesSchema.optional().describe("the program gets their placeholders"),
   }),
   z.strictObject({
     ...common,

@@ -4,6 +4,12 @@
  * comes from a quorum; a fact's owner is the only node that writes it.
  */
 import { type NetworkRecord, networkRecordSchema } from "../guest/private-network.ts";
+import {
+  type AuthorityRecord,
+  type SecretRecord,
+  authorityRecordSchema,
+  secretRecordSchema,
+} from "../guest/secret.ts";
 import { nodeFactSchema, type NodeFact } from "../node/node-fact.ts";
 import {
   replicaSchema,
@@ -48,6 +54,8 @@ export interface RecordValues {
   resnapshot: ResnapshotRecord;
   tag: TagRecord;
   network: NetworkRecord;
+  secret: SecretRecord;
+  authority: AuthorityRecord;
 }
 
 export interface FactValues {
@@ -73,6 +81,8 @@ const RECORD_SCHEMAS = {
   resnapshot: resnapshotSchema,
   tag: tagRecordSchema,
   network: networkRecordSchema,
+  secret: secretRecordSchema,
+  authority: authorityRecordSchema,
 } as const satisfies Record<RecordKind, unknown>;
 
 /**
@@ -89,6 +99,8 @@ export const KIND_LEVELS: Readonly<Record<RecordKind, number>> = {
   resnapshot: 1,
   tag: 1,
   network: 4,
+  secret: 4,
+  authority: 4,
 };
 
 const FACT_SCHEMAS = {

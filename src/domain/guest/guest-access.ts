@@ -170,6 +170,7 @@ export interface GuestFolders {
   move(from: string, to: string): Promise<void>;
   /** Changes the owner of a file, or of a link itself. */
   setOwner(path: string, owner: Pick<GuestUser, "uid" | "gid">): Promise<void>;
+  setMode(path: string, mode: number): Promise<void>;
   /** Removes a file, or a folder with everything in it. A missing path is not an error. */
   remove(path: string): Promise<void>;
   /**
@@ -189,6 +190,14 @@ export interface GuestFolders {
   ): Promise<void>;
 }
 
+/** A certificate authority that a guest's programs must trust. */
+export interface GuestTrust {
+  readonly certificate: string;
+  /** Files that the image's own variables name, whose authorities stay trusted. */
+  readonly bundleFiles: readonly string[];
+  readonly extraFiles: readonly string[];
+}
+
 export interface GuestAccess {
   readonly folders: GuestFolders;
   measure(): Promise<GuestUse>;
@@ -205,6 +214,8 @@ export interface GuestAccess {
    */
   accept(port: number): Promise<GuestConnection>;
   readonly links: GuestLinks;
+  /** @param options.onDisk also in the system's files, for programs without the variables */
+  installTrust(trust: GuestTrust, options: { onDisk: boolean }): Promise<void>;
   /** Responds to FUSE requests from the volume at that path. @throws AppError driver_unsupported */
   exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection>;
   /**

@@ -1,4 +1,5 @@
 /** Network rules in words, for the command line and the page. */
+import type { EgressRequest, SecretUse } from "./egress.ts";
 import type { NetworkConfig } from "./network-rules.ts";
 
 /** Blank for rules that deny nothing. */
@@ -9,4 +10,23 @@ export function formatNetworkRules(config: NetworkConfig = {}): string {
   return allow_out.length === 0
     ? `denies ${denied}`
     : `denies ${denied}, except ${allow_out.join(", ")}`;
+}
+
+/** Rows about a sandbox's secrets, HTTP rules and proxy; blank for what it lacks. */
+export const formatEgress = ({ secrets = [], rules = [], proxy }: EgressRequest = {}) => ({
+  secrets: secrets.map(({ name, variable }) => `${name} as ${variable}`).join(", "),
+  rules: rules
+    .map(({ action, methods, host = "*", path = "", headers }) =>
+      [action, methods?.join(), host + path, headers && `with ${Object.keys(headers).join(", ")}`]
+        .filter(Boolean)
+        .join(" "),
+    )
+    .join("; "),
+  proxy: proxy?.url ?? "",
+});
+
+/** Reads `NAME[=VARIABLE]`. */
+export function parseSecretUse(text: string): SecretUse {
+  const at = text.indexOf("=");
+  return at < 0 ? { name: text } : { name: text.slice(0, at), variable: text.slice(at + 1) };
 }

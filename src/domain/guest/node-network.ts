@@ -15,6 +15,8 @@ export interface NodeNetwork {
   readonly deny: readonly string[];
   /** Addresses of this host and of the cluster's members. */
   readonly hosts: readonly string[];
+  /** URL of the upstream proxy for TCP connections to public addresses. */
+  readonly proxy?: string;
 }
 
 /** Gives the node's network, whose addresses change while the daemon runs. */

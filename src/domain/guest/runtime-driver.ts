@@ -9,7 +9,7 @@ import type { ComponentVersions } from "./compat.ts";
 import type { DriverDisks, DriverLayers, SaveSize } from "./driver-disks.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { DriverVolumes } from "./driver-volumes.ts";
-import type { GuestAccess, GuestFiles } from "./guest-access.ts";
+import type { GuestAccess, GuestFiles, GuestTrust } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
 import type { GuestOptions } from "./guest-options.ts";
 import type { SandboxLimits } from "./sandbox-limits.ts";
@@ -52,6 +52,9 @@ export interface GuestSpec {
    * `isolated` is true and stays so.
    */
   readonly network?: GuestNetwork;
+  /** TCP ports whose connections go to the daemon's proxy; 0 for all. */
+  readonly redirectedPorts?: readonly number[];
+  readonly trust?: GuestTrust;
 }
 
 /** Whole processors, and memory. */
@@ -429,6 +432,8 @@ export interface RuntimeDriver {
    * release has started them without the node's rules.
    */
   listUnfiltered?(): readonly string[];
+  /** Finds the guest whose filter has that token. Absent where no connections are redirected. */
+  findProxyClient?(token: string): string | undefined;
   /**
    * Moves forwarded ports of a running sandbox to the given ports of the host.
    * @param hostPorts by the guest's port

@@ -1,6 +1,7 @@
 /** Schemas of the requests that create templates. Records store these requests. */
 import { z } from "zod";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
+import { storedEgressSchema } from "../guest/egress.ts";
 import { guestOptionsSchema } from "../guest/guest-options.ts";
 import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
 import { mainCommandSchema } from "../guest/main-command.ts";
@@ -94,6 +95,9 @@ export const sandboxRequestSchema = z.looseObject({
     .optional()
     .describe("in snapshots: as their sandbox was started"),
   client_data: z.string().optional().describe("in snapshots: as their sandbox was started"),
+  egress: storedEgressSchema
+    .optional()
+    .describe("in snapshots: the secrets and HTTP rules of their sandbox"),
   main_command: mainCommandSchema
     .optional()
     .describe("in snapshots: the main command that was started in their sandbox"),

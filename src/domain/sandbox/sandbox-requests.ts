@@ -1,6 +1,7 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
+import { egressSchema } from "../guest/egress.ts";
 import { guestOptionsSchema } from "../guest/guest-options.ts";
 import { healthLogSchema } from "../guest/health-check.ts";
 import { graceSchema, mainRequestSchema, toMainCommand } from "../guest/main-command.ts";
@@ -115,6 +116,9 @@ export const runSandboxSchema = z.strictObject({
   network: networkConfigSchema
     .optional()
     .describe("what it may reach, instead of the template's rules; the role use only narrows them"),
+  egress: egressSchema
+    .optional()
+    .describe("secrets, HTTP rules and an upstream proxy for its outgoing requests"),
   public_ports: publicPorts.optional(),
   ...portFields,
   ports: publishedPortsSchema.optional(),

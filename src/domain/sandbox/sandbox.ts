@@ -3,6 +3,7 @@ import { z } from "zod";
 import { ownerSchema } from "../access/project.ts";
 import { checkpointEveryS } from "../base/durable-setting.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
+import { egressSchema } from "../guest/egress.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { mainStateSchema } from "../guest/main-command.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
@@ -142,6 +143,9 @@ export const sandboxSchema = z.looseObject({
     .optional()
     .describe("in lists: its node does not respond, and the status is the last known one"),
   network: networkConfigSchema.optional().describe("what it may reach; absent without rules"),
+  egress: egressSchema
+    .optional()
+    .describe("its secrets, HTTP rules and upstream proxy, without values"),
   inherited_network: z
     .array(networkConfigSchema)
     .optional()

@@ -1,4 +1,5 @@
 /** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
+import type { EgressRules, LoggedRequest } from "../guest/egress.ts";
 import type { RecoveredSandbox, RecoverRequest } from "../sandbox/durable.ts";
 import type { CallContext } from "../access/call-context.ts";
 import type { DriverCapability } from "../guest/capabilities.ts";
@@ -125,4 +126,11 @@ export interface SandboxService {
    *   driver_unsupported
    */
   setNetwork(id: string, network: NetworkConfig, context: CallContext): Promise<SandboxInfo>;
+  /**
+   * Replaces the HTTP rules and the upstream proxy of a running sandbox.
+   * @throws AppError secret_not_found, forbidden, driver_unsupported
+   */
+  setEgress(id: string, rules: EgressRules, context: CallContext): Promise<SandboxInfo>;
+  /** Lists the latest requests that the proxy has read, oldest first. */
+  listRequests(id: string): Promise<readonly LoggedRequest[]>;
 }

@@ -17,6 +17,7 @@ import type { ProjectService } from "./project-service.ts";
 import type { RefService } from "./ref-service.ts";
 import type { RetentionService } from "./retention-service.ts";
 import type { SandboxService } from "./sandbox-service.ts";
+import type { SecretService } from "./secret-service.ts";
 import type { SnapshotService } from "./snapshot-service.ts";
 import type { StatusService } from "./status-service.ts";
 import type { StorageService } from "./storage-service.ts";
@@ -36,6 +37,7 @@ export interface Services {
   readonly sandboxes: SandboxService;
   readonly volumes: VolumeService;
   readonly networks: NetworkService;
+  readonly secrets: SecretService;
   readonly refs: RefService;
   readonly compat: CompatService;
   readonly retention: RetentionService;

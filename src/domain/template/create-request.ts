@@ -2,6 +2,7 @@
  * The create request of a template's sandboxes, generated from the image's configuration and the
  * client's request, and the guest that it describes.
  */
+import { toGuestEgress } from "../guest/guest-trust.ts";
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
 import { toGuestNetwork } from "../guest/network-rules.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
@@ -148,6 +149,7 @@ export function generateCreateRequest(input: CreateRequestInput): SandboxRequest
 export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec {
   const container: ContainerSpec = request.containers?.find((found) => found !== null) ?? {};
   const probe = container.probe;
+  const env = (container.envs ?? []).map(({ key, value }) => `${key}=${value}`);
   const ports = (request.annotations?.[KEY.exposedPorts] ?? "")
     .split(":")
     .map(Number)
@@ -155,7 +157,8 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
   return {
     command: container.command ?? [],
     args: container.args ?? [],
-    env: (container.envs ?? []).map(({ key, value }) => `${key}=${value}`),
+    env,
+    ...(request.egress && toGuestEgress(request.egress, env)),
     workingDir: container.working_dir || "/",
     ...userField(container.security_context?.["user"]),
     cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,

@@ -24,6 +24,8 @@ export const BACKUP_KINDS = [
   "outbox",
   "webhook",
   "network",
+  "secret",
+  "authority",
   "bucket-folder",
 ] as const;
 export type BackupKind = (typeof BACKUP_KINDS)[number];

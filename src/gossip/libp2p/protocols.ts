@@ -15,6 +15,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "scheduler",
   "start",
   "network",
+  "secret-keys",
   "environment",
   "contents",
   "compat",

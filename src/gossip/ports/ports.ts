@@ -60,6 +60,8 @@ export type Protocol =
   | "start"
   /** Quick requests about private networks. */
   | "network"
+  /** The keys that encrypt secrets. */
+  | "secret-keys"
   /** Pauses and forks of the members of a private network. */
   | "environment"
   /** What a project has, and is about to get, on a node. */

@@ -36,6 +36,7 @@ const GROUPS = {
   Access: {
     projects: { text: "Projects", key: "r", ...FOR_ALL },
     usage: { text: "Usage", key: "u", ...FOR_ALL },
+    secrets: { text: "Secrets", key: "x", ...FOR_ALL },
     tokens: { text: "Access tokens", key: "k", role: "admin" },
     webhooks: { text: "Webhooks", key: "w", role: "admin", projectRole: "write" },
     audit: { text: "Audit trail", key: "a", role: "admin" },

@@ -7,6 +7,7 @@ import {
   AppError,
   durationProblem,
   parseDurationMs,
+  parseSecretUse,
   parseSizeBytes,
   shellWord,
 } from "../../domain/index.ts";
@@ -92,6 +93,7 @@ export const FORMATS = {
       }),
     expected: "must be NAME:/folder or NAME:/folder:ro on each line",
   },
+  secrets: { read: (text) => readEach(text, parseSecretUse), expected: "" },
   /** For a checkbox that turns something off. */
   off: { read: () => false, expected: "" },
 } as const satisfies Record<string, Format>;

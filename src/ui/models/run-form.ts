@@ -114,6 +114,10 @@ export const RUN_OPTIONS: Readonly<Record<string, readonly Input[]>> = {
       "--allow-out",
     ),
     perLine("network.deny_out", "Denied destinations", "Addresses or networks", "--deny-out"),
+    {
+      ...perLine("egress.secrets", "Secrets", "NAME or NAME=VARIABLE", "--secret"),
+      format: FORMATS.secrets,
+    },
   ],
   "Lifecycle and limits": [
     {

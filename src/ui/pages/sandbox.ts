@@ -4,6 +4,7 @@ import {
   type SandboxInfo,
   type SandboxStats,
   durationText,
+  formatEgress,
   formatLimits,
   formatNetworkRules,
   isMainRunning,
@@ -254,6 +255,16 @@ const sandboxFacts = (model: SandboxModel): Html => {
         [
           "Inherited rules",
           box.inherited_network?.map((one) => formatNetworkRules(one)).join("; "),
+        ],
+        ["Secrets", formatEgress(box.egress).secrets],
+        ["HTTP rules", formatEgress(box.egress).rules],
+        ["Proxy", box.egress?.proxy?.url],
+        [
+          "Requests",
+          box.egress &&
+            html`<a href="${sandboxPath(box.sandbox_id, "/requests")}"
+              >Show the latest requests</a
+            >`,
         ],
         ["Labels", labels.join(", ")],
         ["Started", timeAgo(box.created_at, now)],

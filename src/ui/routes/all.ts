@@ -70,6 +70,7 @@ import { registerDoctor } from "./doctor.ts";
 import { registerProjects } from "./projects.ts";
 import { registerRecovery } from "./recovery.ts";
 import { registerNetworks } from "./networks.ts";
+import { registerSecrets } from "./secrets.ts";
 import { registerVolumes } from "./volumes.ts";
 import { registerWebhooks } from "./webhooks.ts";
 import { registerRun } from "./run.ts";
@@ -180,6 +181,7 @@ export function createUi(deps: UiDependencies): Hono & {
   registerProjects(app, ui);
   registerVolumes(app, ui);
   registerNetworks(app, ui);
+  registerSecrets(app, ui);
   registerRecovery(app, ui);
   registerWebhooks(app, ui);
   registerRun(app, ui);

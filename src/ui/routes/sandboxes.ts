@@ -1,6 +1,12 @@
 /** Pages about sandboxes of the whole cluster, and the streams of one. */
 import type { Hono } from "hono";
-import { AppError, errorText, isAppError, terminalSchema } from "../../domain/index.ts";
+import {
+  AppError,
+  type LoggedRequest,
+  errorText,
+  isAppError,
+  terminalSchema,
+} from "../../domain/index.ts";
 import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { nameOfTemplate } from "../live/regions.ts";
@@ -8,6 +14,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { listedStatus, readSandboxQuery, sandboxPath, type Visit } from "../models/sandboxes.ts";
 import { sandboxPage, sandboxTitle, sandboxUse } from "../pages/sandbox.ts";
 import { sandboxesPage } from "../pages/sandboxes.ts";
+import { requestsPage } from "../pages/secrets.ts";
 import { assertToken } from "./actions.ts";
 import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -135,6 +142,21 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
       body: sandboxUse(id, (await response.json()) as SandboxStats),
     });
   });
+  app.get("/sandboxes/:id/requests", async (c) => {
+    const id = c.req.param("id");
+    const { items } = (await (await callApi(ui, c, id, { path: "/requests" })).json()) as {
+      items: LoggedRequest[];
+    };
+    return ui.show(c, {
+      title: `Requests of ${id}`,
+      tone: "idle",
+      section: "sandboxes",
+      path: sandboxPath(id, "/requests"),
+      command: commandLines.of("sandbox", "requests", id),
+      body: requestsPage(id, items, clock.now()),
+    });
+  });
+
   app.get("/sandboxes/:id/log", async (c) => {
     const response = await callApi(ui, c, c.req.param("id"), { path: "/log" });
     const headers = { "content-type": "text/plain; charset=utf-8" };

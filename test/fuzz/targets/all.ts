@@ -10,6 +10,7 @@ import { connect, headers, multipart, tokens } from "./http.ts";
 import { certificates, manifests } from "./images.ts";
 import { frames, rows, wire } from "./members.ts";
 import { folders } from "./folders.ts";
+import { proxy } from "./proxy.ts";
 import { nbd } from "./nbd.ts";
 import { packages } from "./packages.ts";
 import { packets } from "./packets.ts";
@@ -39,6 +40,7 @@ export const TARGETS: Readonly<Record<string, Target>> = {
   nbd,
   folders,
   packets,
+  proxy,
   api,
   page,
   requests,

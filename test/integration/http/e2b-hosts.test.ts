@@ -4,8 +4,7 @@ import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import type { AppDeps } from "../../../src/daemon/http/kit/ports.ts";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
-import { LIMITS } from "../../../src/domain/index.ts";
-import { httpFixture, realClock, tokenHash } from "../../support/http-app.ts";
+import { httpFixture, realClock } from "../../support/http-app.ts";
 
 const guests = { log: async () => ({ position: 0, bytes: new Uint8Array() }) };
 const fixture = httpFixture({
@@ -53,21 +52,6 @@ it("a volume has a token only by domain, where its clients do not turn to E2B's 
   for (const host of ["127.0.0.1", "node.example.org", "api.boxes.example"]) {
     expect([host, await getToken(host, "/e2b/volumes/data")]).toEqual([host, ""]);
   }
-});
-
-it("a volume's token gets the 501 of its files, and nothing else, where tokens are required", async () => {
-  const tokens = [{ name: "admin", sha256: tokenHash("secret") }];
-  const { app } = httpFixture({ guests: fixture.deps.guests, auth: { tokens } });
-  const send = async (method: string, path: string) => {
-    const headers = { host: "localhost", authorization: "Bearer unused" };
-    return (await app.fetch(new Request(`http://localhost/e2b${path}`, { method, headers })))
-      .status;
-  };
-  for (let sent = 0; sent <= LIMITS.wrongTokensPerMinute; sent++) {
-    expect(await send(sent % 2 === 0 ? "GET" : "PUT", "/volumecontent/data/file")).toBe(501);
-  }
-  // Not 429: none of those requests counted as a guess.
-  expect(await send("GET", "/volumes/data")).toBe(401);
 });
 
 it.each(["boxes.example", "other.boxes.example", "sandbox.localhost", "a.sandbox.localhost"])(

@@ -7,6 +7,7 @@ import { NETWORK_OPERATIONS } from "./networks.ts";
 import { NODE_OPERATIONS } from "./nodes.ts";
 import { PROJECT_OPERATIONS } from "./projects.ts";
 import { SANDBOX_OPERATIONS } from "./sandboxes.ts";
+import { SECRET_OPERATIONS } from "./secrets.ts";
 import { SNAPSHOT_OPERATIONS } from "./snapshots.ts";
 import { START_OPERATIONS } from "./starts.ts";
 import { TAG_OPERATIONS } from "./tags.ts";
@@ -25,6 +26,7 @@ export const GROUPS: Readonly<Record<string, readonly Operation[]>> = {
   nodes: NODE_OPERATIONS,
   projects: PROJECT_OPERATIONS,
   sandboxes: SANDBOX_OPERATIONS,
+  secrets: SECRET_OPERATIONS,
   snapshots: SNAPSHOT_OPERATIONS,
   starts: START_OPERATIONS,
   tags: TAG_OPERATIONS,

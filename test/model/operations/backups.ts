@@ -11,8 +11,8 @@ const RESTORE = "POST /v1/restore";
 export async function backUp({ cluster, model }: Runner, node: string): Promise<void> {
   const bytes = await cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" } });
   await writeFile(join(cluster.dir, "backup"), bytes);
-  const { sources, tags, webhooks, networks } = model;
-  model.backup = structuredClone({ sources, tags, webhooks, networks });
+  const { sources, tags, webhooks, networks, secrets } = model;
+  model.backup = structuredClone({ sources, tags, webhooks, networks, secrets });
 }
 
 /** Adds what the latest backup has and the cluster lacks. Snapshots go to the restoring node. */
@@ -29,12 +29,13 @@ export async function restore({ cluster, model }: Runner, node: string): Promise
   }
   const { failed } = await readProgress();
   if (failed.length > 0) throw new Finding("restore", JSON.stringify(failed));
-  const { sources, tags, webhooks, networks } = structuredClone(model.backup!);
+  const { sources, tags, webhooks, networks, secrets } = structuredClone(model.backup!);
   for (const source of Object.values(sources)) {
     if (source.kind === "snapshot") source.nodes = [node];
   }
   model.sources = { ...sources, ...model.sources };
   model.networks = [...new Set([...networks, ...model.networks])];
+  model.secrets = { ...secrets, ...model.secrets };
   model.tags = { ...tags, ...model.tags };
   model.webhooks = { ...webhooks, ...model.webhooks };
 }

@@ -120,6 +120,35 @@ export const readFile = onSandbox({
   }),
 });
 
+const CONTENT = "/e2b/volumecontent/{name}";
+const FOLDER_ROUTES = [`POST ${CONTENT}/dir`, `PATCH ${CONTENT}/path`, `DELETE ${CONTENT}/path`];
+
+const writeVolume = onSandbox<string>({
+  name: "write by E2B's API to the volume of",
+  weight: 3,
+  routes: [`PUT ${CONTENT}/file`],
+  alsoSends: FOLDER_ROUTES,
+  caller: "owner",
+  isExclusive: true,
+  accepts: (sandbox) => isRunning(sandbox) && sandbox.volume !== undefined,
+  plan: ({ id, volume }, { model, route }) => ({
+    async send(api) {
+      const [params, body] = [[model.volumes[volume!]!.name], randomBytes(BYTES)];
+      for (const other of FOLDER_ROUTES)
+        await api.send(other, { params, query: { path: "/folder" } });
+      await api.send(route, {
+        params,
+        query: { path: FILES.volume.replace(/.*\//, ""), force: "true" },
+        body,
+        type: BINARY,
+      });
+      await runScript(api, id, "busybox sync");
+      return toChecksum(body);
+    },
+    apply: (_sandbox, now, checksum) => (now.volumes[volume!]!.content = [checksum]),
+  }),
+});
+
 const killProcess = onSandbox({
   name: "kill a process",
   weight: 2,
@@ -185,6 +214,7 @@ export const FILE_OPERATIONS = [
   defineWrite("remove files", 2, routes.slice(-1)),
   readFile,
   killProcess,
+  writeVolume,
   signalSandbox,
   startMain,
   renameSandbox,

@@ -3,7 +3,7 @@ import { ANY_NODE } from "../../../domain/index.ts";
 import { toGuestFolder } from "../folders/host-folder.ts";
 import { splitMounts } from "../sandboxes/mount-flag.ts";
 import { createMissingVolumes, requestSandbox } from "../sandboxes/run-command.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import {
   type ContainerConfig,
   MEANINGLESS,

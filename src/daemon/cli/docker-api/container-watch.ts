@@ -1,4 +1,6 @@
-/** Follows the containers of the cluster. Their changes become events, and open ports and folders. */
+/**
+ * Follows the containers of the cluster. Their changes become events, and open ports and folders.
+ */
 import type { IncomingMessage } from "node:http";
 import { createParser } from "eventsource-parser";
 import {

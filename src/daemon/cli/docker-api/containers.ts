@@ -5,7 +5,7 @@ import { type SandboxConfig, type SandboxInfo, isMainRunning } from "../../../do
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { allPages } from "../kit/template-args.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import { containerConfigSchema } from "./container-config.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId } from "./ids.ts";

@@ -11,7 +11,7 @@ import { ARCHIVE_END } from "../../images/tar/tar-writer.ts";
 import type { Client } from "../kit/client.ts";
 import { requestSandbox } from "../sandboxes/run-command.ts";
 import { runTar } from "../sandboxes/sandbox-copy.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import { deleteSandbox } from "../sandboxes/sandbox-stop.ts";
 import { toMounts } from "./container-views.ts";
 import type { Container } from "./containers.ts";

@@ -14,7 +14,7 @@ import { type LinkDeps, keepConnected, openDuplex } from "../folders/folder-link
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { requestSandbox } from "../sandboxes/run-command.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import { deleteSandbox } from "../sandboxes/sandbox-stop.ts";
 
 /** Lists the volumes that others serve to a container. */

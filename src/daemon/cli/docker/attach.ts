@@ -6,7 +6,7 @@ import { untilDetachKeys } from "../kit/detach-keys.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { catchSignals } from "../sandboxes/catch-signals.ts";
 import { followProcess } from "../sandboxes/process-stream.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 /** @throws ExitCode with the command's exit code; AppError when there is no such command */
 export async function attach(

@@ -4,7 +4,7 @@ import type { SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { plain } from "../kit/table.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 /** Time that a node gets to record a deletion, or to learn of a move. */
 const RETRY = { times: 20, pauseMs: 250 } as const;

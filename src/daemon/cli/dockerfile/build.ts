@@ -11,7 +11,14 @@ import {
   formatBytes,
   type ErrorCode,
 } from "../../../domain/core.ts";
-import type { BuildTemplateRequest, ImageInspection, JobInfo } from "../../../domain/index.ts";
+import {
+  type BuildStage,
+  type BuildStep,
+  type BuildTemplateRequest,
+  type ImageInspection,
+  type JobInfo,
+  parseSecretUse,
+} from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { hostPlatform } from "../../images/source/platform.ts";
 import type { Client } from "../kit/client.ts";
@@ -36,6 +43,7 @@ export interface BuildFlags {
   readonly name?: string;
   readonly tag?: string[];
   readonly buildArg?: string[];
+  readonly secret?: string[];
   readonly target?: string;
   readonly platform?: string;
   readonly cache: boolean;
@@ -161,6 +169,20 @@ function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, s
   );
 }
 
+function withSecrets(stages: BuildStage[], given: readonly string[] = []): BuildStage[] {
+  if (given.length === 0) return stages;
+  if (given.some((text) => /^(id|type)=/.test(text)))
+    throw new AppError(
+      "invalid_request",
+      "--secret takes NAME[=VARIABLE] of `templatecenter secret create`",
+    );
+  const add = (step: BuildStep) =>
+    step.type === "run"
+      ? { ...step, secrets: [...given.map(parseSecretUse), ...(step.secrets ?? [])] }
+      : step;
+  return stages.map((stage) => ({ ...stage, steps: stage.steps.map(add) }));
+}
+
 const MAX_PORTS = 64;
 
 async function buildRequest(
@@ -180,7 +202,7 @@ async function buildRequest(
     display_name: flags.name,
     tags: flags.tag,
     labels: await readLabels(flags),
-    stages: files.stages,
+    stages: withSecrets(files.stages, flags.secret),
     image_digests: pinnedDigests(
       bases,
       files.stages.map(({ image }) => image),

@@ -4,16 +4,18 @@
  */
 import { STAGING_DIR, withoutVariables } from "../../../domain/core.ts";
 import { posix } from "node:path";
+import { type SecretUse, toSecretVariable } from "../../../domain/index.ts";
 import { mountCopy, type ResolveStage } from "./copy.ts";
 import type { InstructionContext } from "./image-settings.ts";
 import type { Instruction } from "./instructions.ts";
 import type { PlannedStep } from "./plan.ts";
 
-const SECRET_ADVICE =
+const SSH_ADVICE =
   "templates are copied to other hosts; do that part outside of the build and COPY its result";
 
 interface Mount {
-  readonly type: "bind" | "cache" | "tmpfs";
+  readonly type: "bind" | "cache" | "tmpfs" | "secret";
+  /** Blank for a secret that is only a variable. */
   readonly target: string;
   readonly options: ReadonlyMap<string, string>;
 }
@@ -30,6 +32,7 @@ const OPTIONS: Readonly<Record<Mount["type"], readonly string[]>> = {
   bind: [...COMMON, "source", "from"],
   cache: [...COMMON, "id", "sharing", "source", "from", "mode", "uid", "gid"],
   tmpfs: [...COMMON, "size"],
+  secret: [...COMMON, "id", "env", "required", "mode", "uid", "gid"],
 };
 
 /** Reads `type=cache,target=/x`; quotes may surround an option that has a comma. */
@@ -49,18 +52,25 @@ function readMount(
     }),
   );
   const type = options.get("type") ?? "bind";
-  if (type === "secret" || type === "ssh") {
-    refuse(`is not possible: ${SECRET_ADVICE}`);
+  if (type === "ssh") {
+    refuse(`is not possible: ${SSH_ADVICE}`);
     return undefined;
   }
-  if (type !== "bind" && type !== "cache" && type !== "tmpfs") {
-    refuse("has an unknown type: bind, cache and tmpfs are possible");
+  if (type !== "bind" && type !== "cache" && type !== "tmpfs" && type !== "secret") {
+    refuse("has an unknown type: bind, cache, tmpfs and secret are possible");
     return undefined;
   }
   const unknown = [...options.keys()].find((name) => !OPTIONS[type].includes(name));
   if (unknown !== undefined) refuse(`has the unknown option ${unknown}`);
   if (type === "cache" && (options.has("from") || options.has("source"))) {
     refuse("begins with files of a stage, which is not possible: copy them in a step before");
+  }
+  if (type === "secret") {
+    const id = options.get("id") ?? posix.basename(options.get("target") ?? "");
+    if (id === "") refuse("needs the name of a secret, such as id=NPM_TOKEN");
+    options.set("id", id);
+    if (options.has("env") && !options.has("target")) return { type, target: "", options };
+    if (!options.has("target")) options.set("target", `/run/secrets/${id}`);
   }
   const target = options.get("target") ?? "";
   if (target === "") refuse("needs a target, such as target=/root/.cache");
@@ -115,20 +125,28 @@ take() {
 const keptAs = ({ type, target, options }: Mount): string =>
   type === "cache" ? `c-${encodeURIComponent(options.get("id") ?? target)}` : "";
 
+const toSecretUse = ({ options }: Mount): SecretUse => {
+  const name = options.get("id") ?? "";
+  return { name, variable: options.get("env") ?? `SECRET_${toSecretVariable({ name })}` };
+};
+
 function putLines(mount: Mount, number: number): string {
   const { type, target, options } = mount;
   const put = `put ${number} ${quoted(target)}\n`;
   if (type === "bind") return put;
   const made = `"$H/m${number}"`;
-  const mode = options.get("mode") ?? (type === "tmpfs" ? "1777" : "0755");
+  const mode = options.get("mode") ?? { tmpfs: "1777", cache: "0755", secret: "0400" }[type];
   const owner = `${options.get("uid") ?? "0"}:${options.get("gid") ?? "0"}`;
-  const create = `mkdir ${made}; chown ${quoted(owner)} ${made}; chmod ${quoted(mode)} ${made}`;
-  if (type === "tmpfs") return `${create}\n${put}`;
+  const make =
+    type === "secret" ? `printf %s "$${toSecretVariable(toSecretUse(mount))}" >` : "mkdir";
+  const create = `${make} ${made}; chown ${quoted(owner)} ${made}; chmod ${quoted(mode)} ${made}`;
+  if (type !== "cache") return `${create}\n${put}`;
   const kept = `"$H"/${quoted(keptAs(mount))}`;
   return `if [ -d ${kept} ]; then mv ${kept} ${made}; else ${create}; fi\n${put}`;
 }
 
-const asRoot = (at: string, script: string): PlannedStep => ({
+const asRoot = (at: string, script: string, secrets?: SecretUse[]): PlannedStep => ({
+  ...(secrets && { secrets }),
   type: "run",
   at,
   user: "0",
@@ -139,6 +157,7 @@ export interface MountSteps {
   readonly before: readonly PlannedStep[];
   readonly after: readonly PlannedStep[];
   readonly hasCache: boolean;
+  readonly secrets?: SecretUse[];
 }
 
 export function mountSteps(
@@ -149,8 +168,11 @@ export function mountSteps(
 ): MountSteps {
   const { line } = instruction;
   const at = context.findings.location(line);
-  const mounts = given.flatMap((one) => readMount(instruction, one, context) ?? []);
-  if (mounts.length === 0) return { before: [], after: [], hasCache: false };
+  const all = given.flatMap((one) => readMount(instruction, one, context) ?? []);
+  const uses = all.filter(({ type }) => type === "secret").map(toSecretUse);
+  const secrets = uses.length === 0 ? undefined : uses;
+  const mounts = all.filter(({ target }) => target !== "");
+  if (mounts.length === 0) return { before: [], after: [], hasCache: false, secrets };
   const copies = mounts.flatMap(({ type, options }, number): PlannedStep[] => {
     if (type !== "bind") return [];
     const source = options.get("source") ?? ".";
@@ -169,7 +191,8 @@ export function mountSteps(
     .toReversed();
   const end = 'rmdir "$H" 2>/dev/null || :';
   return {
-    before: [...copies, asRoot(at, `${FUNCTIONS}${PUT}${mounts.map(putLines).join("")}`)],
+    before: [...copies, asRoot(at, `${FUNCTIONS}${PUT}${mounts.map(putLines).join("")}`, secrets)],
+    secrets,
     after: [asRoot(at, `${FUNCTIONS}${TAKE}${takes.join("")}${end}`)],
     hasCache: mounts.some(({ type }) => type === "cache"),
   };

@@ -61,7 +61,12 @@ export function runSteps(
   const problem = program.words.map(argumentSizeProblem).find((one) => one !== undefined);
   if (problem !== undefined) findings.refuse(line, `RUN ${problem}: COPY a script and run that`);
   const mounts = mountSteps(instruction, flagValues(instruction, "mount"), context, resolveStage);
-  const step: PlannedStep = { type: "run", at: findings.location(line), ...program };
+  const step: PlannedStep = {
+    type: "run",
+    at: findings.location(line),
+    ...program,
+    ...(mounts.secrets && { secrets: mounts.secrets }),
+  };
   const steps = [...mounts.before, step, ...mounts.after];
   // Only the state without the mounts may be reused from the build cache.
   const last = steps.length - 1;

@@ -14,7 +14,7 @@ import {
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { plain } from "../kit/table.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import { FolderServer } from "./folder-server.ts";
 import { REQUEST_BYTES } from "./fuse-messages.ts";
 import type { HostFolder } from "./host-folder.ts";

@@ -11,6 +11,7 @@ import type {
   JobInfo,
   NetworkRecord,
   SandboxInfo,
+  SecretInfo,
   SnapshotInfo,
   TemplateInfo,
   VolumeInfo,
@@ -261,5 +262,17 @@ export const NETWORK_VIEW: ListView<NetworkRecord> = {
     Sandboxes: (one) => String(one.members.length),
   },
   columns: ["Name", "Subnet", "Internal", "Sandboxes", "Age"],
+  filters: { name: (one, typed) => hasName(one.name, typed) },
+};
+
+export const SECRET_VIEW: ListView<SecretInfo> = {
+  id: (one) => qualifiedName(one.project, one.name),
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => qualifiedName(one.project, one.name),
+    Hosts: (one) => one.hosts.join(),
+    Version: (one) => String(one.version),
+  },
+  columns: ["Name", "Hosts", "Version", "Age"],
   filters: { name: (one, typed) => hasName(one.name, typed) },
 };

@@ -24,6 +24,7 @@ import type { CliContext, CommandTable } from "../kit/context.ts";
 import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
 import { registerNetworks } from "../sandboxes/network.ts";
+import { registerSecrets } from "../sandboxes/secret.ts";
 import { registerVolume } from "../sandboxes/volume.ts";
 import { registerSnapshot } from "../snapshots/snapshot.ts";
 import { registerArtifact } from "../templates/artifact.ts";
@@ -48,6 +49,7 @@ const COMMANDS: CommandTable = [
   [["docker-api"], registerDockerApi],
   [["volume"], registerVolume],
   [["network"], registerNetworks],
+  [["secret"], registerSecrets],
   [["snapshot", "snap"], registerSnapshot],
   [["import"], registerImport],
   [["backup", "restore"], registerBackup],

@@ -8,7 +8,7 @@ import type { SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { plain } from "../kit/table.ts";
-import { sandboxPath } from "./sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 export interface ForwardedPort {
   /** 0 chooses a free port. */

@@ -6,7 +6,7 @@ import type { ProcessEvent, StartProcessRequest } from "../../../domain/index.ts
 import type { Client } from "../kit/client.ts";
 import type { CliIo } from "../kit/io.ts";
 import { readJsonLines } from "../kit/json-lines.ts";
-import { sandboxPath } from "./sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 /** Exit codes of shells for a command killed by a signal begin here. */
 export const SIGNALLED = 128;

@@ -10,7 +10,7 @@ import {
 import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
 import type { LinkDeps } from "../folders/folder-link.ts";
 import type { HostFolder } from "../folders/host-folder.ts";
-import { mountInBackground } from "../folders/mount.ts";
+import { mountInBackground } from "./sandbox-mount.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
@@ -20,7 +20,7 @@ import { NEVER_ABORTED, runProcess, toProcessFields } from "./process-stream.ts"
 import type { CommandFlags, ImageFlags } from "./run-flags.ts";
 import { findRunTarget, type RunTarget } from "./run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
-import { sandboxPath } from "./sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
 /** Polls for what another node has just done. */

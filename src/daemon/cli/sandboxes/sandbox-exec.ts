@@ -4,7 +4,7 @@ import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { readVariables, variable, withEnvFile, type VariableFlags } from "../kit/pair-files.ts";
 import type { ProcessFlags } from "./process-stream.ts";
-import { sandboxPath } from "./sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 const SIGINT = 2;
 

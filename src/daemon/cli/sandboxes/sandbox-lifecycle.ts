@@ -8,6 +8,7 @@ import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
@@ -88,9 +89,6 @@ function timeoutText(one: SandboxInfo): string {
   if (later === undefined) return "has no end";
   return `is paused, and ${pauses ? "is paused again" : "ends"} ${later}`;
 }
-
-export const sandboxPath = (id: string, ...more: string[]): string =>
-  ["/v1/sandboxes", encodeURIComponent(id), ...more].join("/");
 
 export function registerLifecycle(group: Command, context: CliContext): void {
   const { io } = context;

@@ -8,7 +8,7 @@ import { ExitCode } from "../kit/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { signalNumber } from "../kit/signal-number.ts";
 import { plain } from "../kit/table.ts";
-import { sandboxPath } from "./sandbox-lifecycle.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
 const CONCURRENCY = 8;

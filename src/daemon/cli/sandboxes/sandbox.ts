@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { AppError, endText, formatLimits, restartText } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage } from "../../../domain/index.ts";
-import { registerMount } from "../folders/mount.ts";
+import { registerMount } from "./sandbox-mount.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import type { Client } from "../kit/client.ts";
@@ -12,6 +12,13 @@ import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.t
 import { type Mount, mountFlag, splitMounts, volumeFlag } from "./mount-flag.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { portsText } from "../lists/cells.ts";
+import {
+  type EgressFlags,
+  addEgressFlags,
+  egressRows,
+  registerEgress,
+  toEgress,
+} from "./sandbox-egress.ts";
 import { deleteSandbox, registerStop } from "./sandbox-stop.ts";
 import { registerCopy } from "./sandbox-copy.ts";
 import {
@@ -22,11 +29,11 @@ import {
   withLabelFile,
 } from "../kit/pair-files.ts";
 import { registerExec, registerLogs } from "./sandbox-exec.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
 import {
   addLifecycleFlags,
   lifecycleFields,
   registerLifecycle,
-  sandboxPath,
   timeoutAfterResume,
   type LifecycleFlags,
 } from "./sandbox-lifecycle.ts";
@@ -76,6 +83,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
   registerCopy(group, context);
   registerMount(group, context);
   registerNetwork(group, context);
+  registerEgress(group, context);
   registerStop(group, context);
   registerLifecycle(group, context);
   registerResize(group, context);
@@ -156,7 +164,14 @@ function registerList(group: Command, context: CliContext): void {
 }
 
 interface RunFlags
-  extends GuestFlags, LimitFlags, NetworkFlags, LifecycleFlags, SizeFlags, CommandFlags {
+  extends
+    GuestFlags,
+    LimitFlags,
+    NetworkFlags,
+    EgressFlags,
+    LifecycleFlags,
+    SizeFlags,
+    CommandFlags {
   idle?: boolean;
   boot?: boolean;
   id?: string;
@@ -201,7 +216,9 @@ export function registerRun(
       .option("--template-id <id>", "the template, as an option");
   }
   addNetworkFlags(
-    addLifecycleFlags(withEnvFile(withLabelFile(addLimitFlags(addSizeFlags(withJson(run)))))),
+    addEgressFlags(
+      addLifecycleFlags(withEnvFile(withLabelFile(addLimitFlags(addSizeFlags(withJson(run)))))),
+    ),
   )
     .argument("[command...]", "the command and its arguments; the sandbox stops when it ends")
     .option(
@@ -235,6 +252,7 @@ export function registerRun(
       "private network (repeat); none denies all outgoing traffic",
       collect,
     )
+    .option("--secret <name[=variable]>", "secret whose placeholder it gets (repeat)", collect)
     .option("--network-alias <name>", "further name in its private networks (repeat)", collect)
     .action(
       async (template: string | undefined, argv: string[], flags: RunFlags, command: Command) =>
@@ -255,6 +273,7 @@ export function registerRun(
             public_ports: flags.publicPorts,
             volumes,
             networks: toNetworks(flags),
+            egress: toEgress(flags),
             limits: toLimits(flags),
             guest: toGuestField(flags, folders),
             ...toSizeFields(flags),
@@ -323,6 +342,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ...sizeRows(one),
     ["limits", formatLimits(one.limits) || undefined],
     ...networkRows(one),
+    ...egressRows(one),
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
   ]);
 

@@ -14,6 +14,11 @@ export function registerBuild(group: Command, context: CliContext): void {
     .option("-f, --file <file>", "the Dockerfile; - reads standard input (default: DIR/Dockerfile)")
     .option("--name <name>", "name of the template; commands accept it in place of the id")
     .option("-t, --tag <tag>", "tag that the template gets when it is ready (repeat)", collect)
+    .option(
+      "--secret <name[=variable]>",
+      "secret whose placeholder each RUN gets (repeat)",
+      collect,
+    )
     .option("--build-arg <name=value>", "value of an ARG; NAME alone takes this shell's", collect)
     .option("--target <stage>", "build this stage (default: the last one)")
     .option("--no-cache", "do every step again, even if its result is cached")

@@ -1,5 +1,5 @@
 /** Deletes a project once it owns nothing. Nothing of a customer's is deleted along with it. */
-import { AppError, splitName, type Services } from "../../../domain/index.ts";
+import { AppError, type Services, splitName, toAuthorityId } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 export interface ProjectDeletionDeps extends NodeDeps<"records"> {
@@ -23,6 +23,7 @@ async function listOwned({ records, services }: ProjectDeletionDeps, project: st
     sandboxes: sandboxes.items.length > 0,
     volumes: volumes.items.some((volume) => volume.project === project),
     networks: [...records.list("network")].some((network) => network.project === project),
+    secrets: [...records.list("secret")].some((secret) => secret.project === project),
     templates: has("template"),
     snapshots: has("snapshot"),
     webhooks: [...records.list("webhook")].some((webhook) => webhook.project === project),
@@ -51,5 +52,7 @@ export async function deleteProject(deps: ProjectDeletionDeps, name: string): Pr
     if (splitName(tag.name).project !== name) continue;
     await records.update("tag", tag.name, (current) => current && null);
   }
+  if (records.get("authority", toAuthorityId(name)))
+    await records.update("authority", toAuthorityId(name), () => null);
   await records.update("project", name, (record) => record?.project && {});
 }

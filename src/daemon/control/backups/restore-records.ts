@@ -85,6 +85,8 @@ export async function restoreRecords(
   await writeAll(deps, "project", [...saved.project], ifMissing());
   // The members stay for durable sandboxes that return. The others are removed later.
   await writeAll(deps, "network", [...saved.network], ifMissing());
+  await writeAll(deps, "authority", [...saved.authority], ifMissing());
+  const secrets = await writeAll(deps, "secret", [...saved.secret], ifMissing());
   const nodes = deps.nodes.all();
   // Templates precede tags and artifacts, which are deleted when no template belongs to them.
   const whole = [...saved.template].filter(([, { status }]) => status !== "CREATING");
@@ -114,6 +116,10 @@ export async function restoreRecords(
   for (const { name, origin } of webhooks.map(webhookView)) {
     warnings.push(`the webhook ${name} is restored: this cluster sends events to ${origin} now`);
   }
+  for (const keyId of new Set(secrets.map(({ encrypted }) => encrypted.key_id)))
+    warnings.push(
+      `restored secrets need the file secret-keys/${keyId} in the data folder of a node`,
+    );
   if (tokens.left > 0) {
     warnings.push(`access tokens left out, because this cluster has newer ones: ${tokens.left}`);
   }

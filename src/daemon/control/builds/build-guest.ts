@@ -1,16 +1,11 @@
 /** A guest in which steps of a build run. It continues from the result of earlier steps. */
 import { join } from "node:path";
-import {
-  assertCapability,
-  buildGuestId,
-  type GuestAccess,
-  type GuestSpec,
-  type RuntimeDriver,
-} from "../../../domain/index.ts";
+import { type GuestAccess, assertCapability, buildGuestId } from "../../../domain/index.ts";
 import { estimateSave, type Space } from "../disk/space.ts";
 import { cacheHolding } from "../quotas/holdings.ts";
 import type { Quotas } from "../quotas/quotas.ts";
-import type { BuildDisks, BuildOwner } from "./build-disks.ts";
+import type { BuildDisks } from "./build-disks.ts";
+import { type BuildSecretDeps, BuildSecrets } from "./build-secrets.ts";
 import type { StepCache, StepResult } from "./step-cache.ts";
 
 /** Reserves memory of this node for the guests in which steps run. */
@@ -24,17 +19,16 @@ interface GuestReservation {
   release(): Promise<void>;
 }
 
-export interface GuestDeps {
-  readonly driver: RuntimeDriver;
+export interface GuestDeps extends BuildSecretDeps {
   readonly cache: StepCache;
   readonly space: Pick<Space, "reserve">;
   readonly quotas: Pick<Quotas, "within">;
   readonly buildDisks: Pick<BuildDisks, "add" | "remove">;
-  readonly owner: BuildOwner;
+
   readonly memory: GuestMemory;
   /** Folder of the guests. */
   readonly sandboxesDir: string;
-  readonly guest: GuestSpec;
+
   /** Adds a line to the job's log. */
   readonly say: (message: string) => void;
   readonly signal: AbortSignal;
@@ -46,6 +40,7 @@ export class BuildGuest {
   readonly #deps: GuestDeps;
   readonly #id: string;
   readonly access: GuestAccess;
+  readonly secrets: BuildSecrets;
   readonly #memory: GuestReservation;
   readonly #onAbort = (): void => void this.#stop().catch(() => undefined);
 
@@ -53,6 +48,8 @@ export class BuildGuest {
     this.#deps = deps;
     this.#id = id;
     this.access = access;
+    this.secrets = new BuildSecrets(deps, id);
+    deps.buildEgress.set(id, undefined);
     this.#memory = memory;
     // A step that is running then loses its guest, and fails.
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
@@ -114,6 +111,7 @@ export class BuildGuest {
 
   #stop(): Promise<void> {
     this.#deps.buildDisks.remove(this.#id);
+    this.#deps.buildEgress.delete(this.#id);
     return this.#deps.driver.stop(this.#id);
   }
 }

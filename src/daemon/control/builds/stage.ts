@@ -214,7 +214,7 @@ export class Stage {
     }
   }
 
-  async #step({ access }: BuildGuest, index: number, step: BuildStep): Promise<void> {
+  async #step({ access, secrets }: BuildGuest, index: number, step: BuildStep): Promise<void> {
     const context = this.#contexts[index] ?? this.context;
     const next = this.#contexts[index + 1] ?? this.context;
     const { archives } = this.#deps;
@@ -222,13 +222,15 @@ export class Stage {
       case "run": {
         const user = step.user ?? context.user;
         const { words: argv, input } = step;
-        const env = stepEnvironment(context);
+
         // As in a container, also if the image only names the folder or a step has removed it.
         if (context.workingDir !== "/") await access.folders.make(context.workingDir, { user: "" });
-        await runCommand(
-          access,
-          { argv, env, user, workingDir: context.workingDir, input },
-          this.#deps,
+        await secrets.during(step.secrets ?? [], stepEnvironment(context), (env) =>
+          runCommand(
+            access,
+            { argv, env, user, workingDir: context.workingDir, input },
+            this.#deps,
+          ),
         );
         return endOthers(access);
       }

@@ -51,7 +51,7 @@ import type { GuestMemory } from "./build-guest.ts";
 import { Stage, type StageBase, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
-export interface StepBuildDeps extends PublisherDeps {
+export interface StepBuildDeps extends PublisherDeps, Pick<StageDeps, "egress" | "buildEgress"> {
   readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "find" | "manifest" | "packages">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;

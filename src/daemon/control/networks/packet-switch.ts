@@ -122,13 +122,11 @@ export class PacketSwitch {
   }
 
   describe = (sandbox: SandboxInfo) =>
-    this.index
-      .list(sandbox)
-      .map(({ network, member: { address, aliases } }) => ({
-        ...pickFields(network, ["network_id", "name", "subnet", "internal"]),
-        address,
-        aliases,
-      }));
+    this.index.list(sandbox).map(({ network, member: { address, aliases } }) => ({
+      ...pickFields(network, ["network_id", "name", "subnet", "internal"]),
+      address,
+      aliases,
+    }));
 
   /** Drops the networks' packets for that time. @returns whether the hold was in force */
   hold(holdId: string, networkIds: readonly string[], ms: number): boolean {

@@ -1,24 +1,30 @@
 /** The rules for what a sandbox may reach: part of the request that started it. */
 import {
-  assertCapability,
-  toGuestSpec,
-  limitsWarning,
-  networkWarning,
-  withChangedNetwork,
+  type Caller,
+  type GuestSpec,
+  type NetworkConfig,
   type SandboxInfo,
   type SandboxRequest,
-  type Caller,
-  type NetworkConfig,
+  type StoredEgress,
+  assertCapability,
+  describeEgress,
+  limitsWarning,
+  networkWarning,
+  toGuestSpec,
+  untilAborted,
+  withChangedNetwork,
 } from "../../../domain/index.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
 import type { Sandbox } from "./sandbox.ts";
 
+const TRUST_MS = 20_000;
+
 /** Describes the network in a sandbox's view, and what this node does not enforce. */
 export function networkFacts(
-  { cube_network_config: network, inherited_network = [], limits }: SandboxRequest,
+  { cube_network_config: network, inherited_network = [], limits, egress }: SandboxRequest,
   { driver, isolateGuests }: SandboxContext,
-): Pick<SandboxInfo, "network" | "inherited_network" | "warning"> {
+): Pick<SandboxInfo, "network" | "inherited_network" | "egress" | "warning"> {
   const warning = [
     networkWarning(network, driver, isolateGuests),
     limitsWarning(limits, driver.name, driver.isolation?.()),
@@ -27,6 +33,7 @@ export function networkFacts(
     .join("; ");
   return {
     network,
+    egress: egress && describeEgress(egress),
     inherited_network: inherited_network.length === 0 ? undefined : inherited_network,
     warning: warning === "" ? undefined : warning,
   };
@@ -47,6 +54,39 @@ export function changeNetwork(
   assertCapability(driver, "networkRules");
   const apply = () => driver.setNetwork(sandbox.id, toGuestSpec(spec, isolateGuests));
   return sandbox.reconfigure(spec, networkFacts(spec, context), apply);
+}
+
+/** Gives a running guest its project's authority. A guest that refuses only harms itself. */
+export async function installGuestTrust(
+  { driver, clock, log }: SandboxContext,
+  id: string,
+  { trust }: GuestSpec,
+): Promise<void> {
+  if (trust === undefined) return;
+  const limit = new AbortController();
+  const timer = clock.after(TRUST_MS, () => limit.abort());
+  await untilAborted(
+    driver.guest(id).then((guest) => guest.installTrust(trust, { onDisk: true })),
+    limit.signal,
+  ).catch((err: unknown) =>
+    log.warn("a guest did not take its certificate authority", { sandbox_id: id, err }),
+  );
+  timer.cancel();
+}
+
+/** Like `changeNetwork`, for HTTP rules and the upstream proxy. */
+export async function changeEgress(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  plan: (before: StoredEgress | undefined, project: string | undefined) => Promise<StoredEgress>,
+): Promise<SandboxInfo> {
+  const { info, spec: before } = sandbox.requireRunning();
+  const spec = { ...before, egress: await plan(before.egress, info.project) };
+  const guest = toGuestSpec(spec, context.isolateGuests);
+  await installGuestTrust(context, sandbox.id, guest);
+  return sandbox.reconfigure(spec, networkFacts(spec, context), () =>
+    context.driver.setNetwork(sandbox.id, guest),
+  );
 }
 
 /** Gives a new filter to each sandbox that the driver lists as unfiltered. */

@@ -26,6 +26,8 @@ import {
   withoutUndefined,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
+import { EgressPolicies } from "../secrets/egress-policies.ts";
+import { RequestLog } from "../secrets/request-log.ts";
 import type { SandboxGuests } from "./guests.ts";
 import { assertMayChoosePorts } from "./published-ports.ts";
 import type { RunInput } from "./start.ts";
@@ -37,6 +39,8 @@ import type { NodeVolumes } from "../volumes/volume-service.ts";
 export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly guests: Pick<SandboxGuests, "access" | "restartMain" | "startPendingMain">;
   readonly nodeId: string;
+  readonly egress: Pick<EgressPolicies, "withStartEgress" | "plan" | "refresh">;
+  readonly requestLog: Pick<RequestLog, "list">;
   readonly joinNetwork: NetworkService["join"];
   /** The id, name and tags of a template. */
   readonly templateNames: (templateId: string) => NamedTemplate;
@@ -96,8 +100,13 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
       const published = request.ports?.map(({ port }) => port) ?? [];
       const { disk_sync } = request;
+      const template = await deps.egress.withStartEgress(
+        chosen.request,
+        request.egress,
+        context.caller,
+      );
       const base = withContainerFields(
-        disk_sync === undefined ? chosen.request : { ...chosen.request, disk_sync },
+        disk_sync === undefined ? template : { ...template, disk_sync },
         request,
       );
       const defaults = deps.defaults(chosen.template_id, context.caller?.project);
@@ -179,6 +188,14 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       refuseWhenDraining();
       return sandboxes.fork(id, request);
     },
+    async setEgress(id, { rules = [], proxy }, { caller }) {
+      const changed = await sandboxes.setEgress(id, (before, project) =>
+        deps.egress.plan(before, { rules, proxy }, { project, role: caller?.role }),
+      );
+      await deps.egress.refresh(changed.sandbox_id);
+      return changed;
+    },
+    listRequests: async (id) => deps.requestLog.list(get(id, { all: true })),
     async setNetwork(id, network, { caller }) {
       assertNetwork(network);
       return sandboxes.setNetwork(id, { network, caller });

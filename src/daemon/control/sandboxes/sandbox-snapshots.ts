@@ -9,6 +9,7 @@ import {
 } from "../../../domain/index.ts";
 import { assertNoVolumes } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
+import { installGuestTrust } from "./sandbox-network.ts";
 import type { Sandbox } from "./sandbox.ts";
 
 /** Binding that protects a rollback's snapshot until the sandbox runs on it. */
@@ -69,6 +70,8 @@ export async function rollBackSandbox(
     // In the same turn, so that no refresh gives the new ref another generation.
     const ref = { snapshot_id: baseSnapshotId(sandbox.info), sandbox_id, sandbox_gen: generation };
     await Promise.all([recorded, refs.acquire(ref, "driver")]);
+    // The snapshot may be older than the HTTP rules.
+    await installGuestTrust(context, sandbox_id, guest);
     await onRestored();
     return sandbox.info;
   } finally {

@@ -30,7 +30,7 @@ import { RequestGate } from "./request-gate.ts";
 import { resizeSandbox } from "./resize.ts";
 import { restartSandbox, resumeSandbox, wakeSandbox } from "./resume.ts";
 import { SandboxAdmission } from "./sandbox-admission.ts";
-import { changeNetwork, watchFilters } from "./sandbox-network.ts";
+import { changeEgress, changeNetwork, watchFilters } from "./sandbox-network.ts";
 import { SandboxSleep } from "./sandbox-sleep.ts";
 import { rollBackSandbox, snapshotSandbox } from "./sandbox-snapshots.ts";
 import { measureSandbox } from "./sandbox-stats.ts";
@@ -64,6 +64,7 @@ export class Sandboxes {
   readonly snapshot = this.#awake("snapshot", snapshotSandbox);
   readonly rollback = this.#awake("rollback", rollBackSandbox);
   readonly setNetwork = this.#awake("update", changeNetwork);
+  readonly setEgress = this.#awake("update", changeEgress);
   readonly changeSettings = this.#locked(
     "update",
     ({ driver }, sandbox, { client_data, ...settings }: SandboxSettings) => {
@@ -336,6 +337,7 @@ export class Sandboxes {
 
   /** Also knows the sandboxes that are not listed yet. */
   findProject = (id: string): string | undefined => this.#registry.get(id)?.info.project;
+  findRow = (id: string) => this.#registry.get(id)?.row;
 
   /** Measures the files that only this sandbox has; 0 if its driver cannot. */
   measureDisk = async ({ sandbox_id }: SandboxInfo): Promise<number> =>

@@ -106,7 +106,8 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     memory_mib: memoryMib,
     limits: effective.limits,
     main: request.main && { pending: true },
-    has_config: needsContainers(request) || effective.guest !== undefined || undefined,
+    has_config:
+      needsContainers(request) || (effective.guest ?? effective.egress) !== undefined || undefined,
     ...networkFacts(effective, context),
     ...(context.driver.capabilities.sleep ? sleepField(request, input.defaultSleep) : {}),
     ...input.durability,

@@ -100,7 +100,9 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
   return [
     ...(options.capabilities ?? []),
     // A sandbox without its template's command is for commands that a client starts.
-    ...(request.idle === true || request.networks ? (["guestAccess"] as const) : []),
+    ...(request.idle === true || request.networks || request.egress
+      ? (["guestAccess"] as const)
+      : []),
     ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
     ...(request.boot === true ? (["bootSnapshot"] as const) : []),
     ...(hasRestartPolicy(request) ? (["restartPolicy"] as const) : []),
@@ -163,7 +165,7 @@ export class Scheduler {
         nodeId,
         among,
         idleTimeouts: idleTimeoutNeed(request, options),
-        isContainer: needsContainers(request),
+        isContainer: needsContainers(request) || request.egress !== undefined,
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
     };

@@ -159,7 +159,7 @@ async function publish(
   const { resource_id: id } = job;
   const requested = parseCommitRequest(job).create_request ?? {};
   // The template's sandboxes get main commands of their own.
-  const { main_command: _ofSandbox, client_data: _ofClient, ...kept } = spec;
+  const { main_command: _ofSandbox, client_data: _ofClient, egress: _ofProject, ...kept } = spec;
   const request = committedSpec(mergeRequest(requested, kept), id);
   const fingerprint = sha256(JSON.stringify(sortKeys(request)));
   const artifactId = toArtifactId(fingerprint);

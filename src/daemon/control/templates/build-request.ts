@@ -153,6 +153,8 @@ export async function submitBuild(
     Object.keys(image_changes).some((key) => key in imageExtrasSchema.shape)
   )
     assertAllUpgraded(deps.nodes.all(), "builds of images");
+  if (request.stages.some(({ steps }) => steps.some((step) => "secrets" in step)))
+    assertAllUpgraded(deps.nodes.all(), "builds with secrets");
   const wanted = toImageRequest(request, describeSource(build));
   const image = normalizeFromImage(
     as_image === true ? toBuiltImage(wanted, deps.nodes.all()) : wanted,

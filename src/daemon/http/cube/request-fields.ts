@@ -9,7 +9,7 @@ const network = fields({
   denyOut: "deny_out",
   // Ports need a token, unless the sandbox is started with public ones.
   allowPublicTraffic: false,
-  rules: ["rules", notOffered("is not supported: allow or deny addresses and domains instead")],
+  rules: ["rules", notOffered("is not supported in templates: give each sandbox its rules")],
 });
 const NETWORK = {
   cube_network_config: ["cube_network_config", network],

@@ -1,17 +1,19 @@
 /** Translates E2B's request for a sandbox. */
 import { z } from "zod";
 import {
+  ALL_TRAFFIC,
+  type NetworkConfig,
+  type RunSandboxRequest,
   assertNetwork,
   environmentSchema,
   isAppError,
   portFields,
   sandboxTimeoutS,
   volumeMountsSchema,
-  type NetworkConfig,
-  type RunSandboxRequest,
 } from "../../../domain/index.ts";
 import { invalidField } from "../kit/response.ts";
 import { notOffered, rejectUnknownFields } from "./body.ts";
+import { egressFieldsSchema, listOpenedHosts, toEgressRules } from "./egress.ts";
 
 /** Timeout of a sandbox whose client sets none. */
 export const DEFAULT_TIMEOUT_S = 300;
@@ -22,6 +24,7 @@ const MIN_AUTO_RESUME_TIMEOUT_S = 300;
 
 const rules = z.array(z.string());
 const networkSchema = z.looseObject({
+  ...egressFieldsSchema.shape,
   allowOut: rules.nullish(),
   denyOut: rules.nullish(),
   allowPublicTraffic: z.boolean().nullish(),
@@ -48,6 +51,7 @@ export const createSchema = z.object({
 export type CreateBody = z.infer<typeof createSchema>;
 
 export const updateNetworkSchema = z.object({
+  ...egressFieldsSchema.shape,
   allowOut: rules.optional(),
   denyOut: rules.optional(),
   allow_internet_access: z.boolean().optional(),
@@ -94,7 +98,13 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
   }
   rejectUnknownFields(body.autoResume ?? {}, ["enabled"], "autoResume/");
   rejectUnknownFields(network, Object.keys(networkSchema.shape), "network/");
-  const config = toNetworkConfig(network, body.allow_internet_access, "/network");
+  const isClosed =
+    body.allow_internet_access === false || network.denyOut?.includes(ALL_TRAFFIC) === true;
+  const opened = isClosed ? listOpenedHosts(network) : [];
+  const allowOut =
+    opened.length === 0 ? network.allowOut : [...(network.allowOut ?? []), ...opened];
+  const egress = toEgressRules(network);
+  const config = toNetworkConfig({ ...network, allowOut }, body.allow_internet_access, "/network");
   const env = body.envVars ?? body.envs;
   const timeoutS = Math.max(1, body.timeout ?? DEFAULT_TIMEOUT_S);
   const resumes = body.autoResume?.enabled === true;
@@ -112,5 +122,6 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
     ...(body.metadata === undefined ? {} : { labels: body.metadata }),
     ...(env === undefined ? {} : { env }),
     ...(config === undefined ? {} : { network: config }),
+    ...(egress && { egress }),
   };
 }

@@ -21,7 +21,10 @@ import { tagRoutes } from "./tag-routes.ts";
 import { templateRoutes } from "./template-routes.ts";
 import { UploadPermits } from "./upload-permits.ts";
 import { eventRoutes } from "./event-routes.ts";
+import { volumeContentRoutes } from "./volume-content-routes.ts";
+import { VolumeGuests } from "./volume-guests.ts";
 import { webhookRoutes } from "./webhook-routes.ts";
+import { secretRoutes } from "./secret-routes.ts";
 import { volumeRoutes } from "./volume-routes.ts";
 import { createSandboxApi } from "../page/sandbox-api.ts";
 import { watchRoutes } from "./watch-routes.ts";
@@ -35,6 +38,8 @@ export const E2B_ROUTES: readonly E2bRoute[] = [
   ...watchRoutes,
   ...sandboxRoutes,
   ...volumeRoutes,
+  ...volumeContentRoutes,
+  ...secretRoutes,
   ...eventRoutes,
   ...webhookRoutes,
   ...cubeRoutes,
@@ -95,7 +100,14 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): E2bDeps | undef
     ...deps,
     fetch: (request, env) => app.fetch(request, env),
   });
-  const own = { ...deps, guests, sandboxApi, metricsHistory, ...builds };
+  const own = {
+    ...deps,
+    guests,
+    sandboxApi,
+    metricsHistory,
+    ...builds,
+    volumeGuests: new VolumeGuests(),
+  };
   for (const route of E2B_ROUTES) register(app, route, own, E2B_BASE);
   return own;
 }

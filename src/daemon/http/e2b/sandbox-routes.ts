@@ -23,6 +23,7 @@ import {
   toRunRequest,
   updateNetworkSchema,
 } from "./create-request.ts";
+import { toEgressRules } from "./egress.ts";
 import { toE2bError } from "./error-response.ts";
 import { pageHeaders, apiVersion, type E2bDeps, type E2bRoute } from "./route.ts";
 import { listSandboxes } from "./sandbox-list.ts";
@@ -211,8 +212,11 @@ const network: E2bRoute = {
   async handle(deps, c) {
     const body = await readE2bBody(c, updateNetworkSchema);
     const rules = toNetworkConfig(body, body.allow_internet_access) ?? {};
-    const { sandbox_id } = sandboxFor(deps, c);
+    const egress = toEgressRules(body);
+    const { sandbox_id, egress: before } = sandboxFor(deps, c);
     assertNetworkRules(deps, "network");
+    if ((egress ?? before) !== undefined)
+      await deps.services.sandboxes.setEgress(sandbox_id, egress ?? {}, callContext(c));
     await deps.services.sandboxes.setNetwork(sandbox_id, rules, callContext(c));
     return empty();
   },

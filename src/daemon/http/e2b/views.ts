@@ -1,6 +1,7 @@
 /** Sandboxes as E2B's clients see them. */
 import type { Services, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
+import { egressView } from "./egress.ts";
 import { sandboxDomain } from "./host.ts";
 import { currentName, findExisting } from "./names.ts";
 import type { E2bDeps } from "./route.ts";
@@ -73,6 +74,7 @@ export function infoView(services: Services, sandbox: SandboxInfo) {
       allowPublicTraffic: sandbox.public_ports === true,
       maskRequestHost: sandbox.request_host,
       httpsPorts: sandbox.https_ports,
+      ...egressView(sandbox.egress),
     },
     volumeMounts: (sandbox.volumes ?? []).map(({ name, path }) => ({ name, path })),
   };

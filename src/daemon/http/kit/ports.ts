@@ -8,6 +8,7 @@ import type { Context, Hono, MiddlewareHandler } from "hono";
 import type { Registry } from "prom-client";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
+import { SecretKeys } from "../../control/secrets/secret-keys.ts";
 import type { SandboxHistory } from "../../control/webhooks/sandbox-history.ts";
 import type { Uploads } from "../../control/builds/uploads.ts";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
@@ -152,6 +153,7 @@ export interface AppDeps {
   readonly relay?: SandboxRelay;
   /** Access to processes, files and ports of this node's sandboxes. */
   readonly guests?: SandboxGuests;
+  readonly tokenCipher?: TokenCipher;
   /** Both are absent when tracing is off. */
   readonly tracer?: Tracer;
   readonly awaitResponse?: AwaitResponse;
@@ -293,3 +295,5 @@ export interface EventStreams {
   open(c: AppContext, start: (sink: EventSink) => () => void): Response;
   closeAll(): void;
 }
+
+export type TokenCipher = Pick<SecretKeys, "encrypt" | "decrypt">;

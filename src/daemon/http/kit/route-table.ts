@@ -63,8 +63,8 @@ interface Handling {
   readonly projectRole?: Role;
   /** Ignores Idempotency-Key, for requests or responses with a secret that must not be stored. */
   readonly replayable?: false;
-  /** Callers are anonymous: clients send a token that is not the API's, and is no wrong guess. */
-  readonly ignoresToken?: true;
+  /** The token of the volume `{name}` stands for an API key. */
+  readonly takesVolumeToken?: true;
 }
 
 export type RoutePolicy = Access & Handling;

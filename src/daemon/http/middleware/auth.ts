@@ -7,9 +7,10 @@ import { timingSafeEqual } from "node:crypto";
 import { AppError, reaches, type Caller } from "../../../domain/index.ts";
 import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
-import { listenerKind, callerAddress } from "../kit/ports.ts";
+import { type TokenCipher, callerAddress, listenerKind } from "../kit/ports.ts";
 import type { AppContext, AppMiddleware, AuthConfig, ListenerKind } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
+import { readVolumeToken } from "../kit/volume-tokens.ts";
 
 export type Identify = (
   listener: ListenerKind,
@@ -50,7 +51,7 @@ function assertRole(c: AppContext, caller: Caller): void {
  * @throws AppError unauthorized, forbidden, too_many_requests
  */
 export const authenticate =
-  (identify: Identify): AppMiddleware =>
+  (identify: Identify, cipher?: TokenCipher): AppMiddleware =>
   async (c, next) => {
     c.set("actor", "anonymous");
     c.set("from", callerAddress(c));
@@ -60,8 +61,10 @@ export const authenticate =
       c.set("from", passed.from);
       c.set("via", passed.via);
     }
-    const { ignoresToken = false } = routePolicy(c);
-    const header = (name: string) => (ignoresToken ? undefined : c.req.header(name));
+    const header =
+      passed === undefined && routePolicy(c).takesVolumeToken
+        ? await readVolumeToken(c, cipher)
+        : (name: string) => c.req.header(name);
     const caller = passed?.caller ?? identify(listenerKind(c), header, callerAddress(c));
     c.set("actor", caller.actor);
     c.set("caller", caller);

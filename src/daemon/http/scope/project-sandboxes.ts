@@ -1,8 +1,9 @@
-/** Sandboxes, volumes and networks as a project sees them. */
+/** Sandboxes, volumes, networks and secrets as a project sees them. */
 import {
   type NetworkService,
   type RunSandboxRequest,
   type SandboxService,
+  type SecretService,
   type VolumeService,
   maySee,
 } from "../../../domain/index.ts";
@@ -38,6 +39,8 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     move: async (id, ...rest) => sandboxes.move(own(id), ...rest),
     changeSettings: async (id, ...rest) => sandboxes.changeSettings(own(id), ...rest),
     setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
+    setEgress: async (id, ...rest) => sandboxes.setEgress(own(id), ...rest),
+    listRequests: async (id) => sandboxes.listRequests(scope.sandbox(id, { all: true }).sandbox_id),
     setNetwork: async (id, ...rest) => sandboxes.setNetwork(own(id), ...rest),
   };
 }
@@ -75,5 +78,17 @@ export function projectNetworks(scope: ProjectScope): NetworkService {
     pause: (name, context) => networks.pause(own(name), context),
     resume: (name, context) => networks.resume(own(name), context),
     fork: (name, ...rest) => networks.fork(own(name), ...rest),
+  };
+}
+
+export function projectSecrets(scope: ProjectScope): SecretService {
+  const { reference: own } = scope;
+  const { secrets } = scope.services;
+  return {
+    list: () => secrets.list().filter((secret) => maySee(scope, secret)),
+    get: (name) => secrets.get(own(name)),
+    create: (request, context) => secrets.create(request, context),
+    update: (name, request) => secrets.update(own(name), request),
+    delete: (name) => secrets.delete(own(name)),
   };
 }

@@ -6,7 +6,12 @@
 import { AppError, mapServices, type NodeFact, type Services } from "../../../domain/index.ts";
 import { projectEvents } from "./project-events.ts";
 import { projectJobs } from "./project-jobs.ts";
-import { projectNetworks, projectSandboxes, projectVolumes } from "./project-sandboxes.ts";
+import {
+  projectNetworks,
+  projectSandboxes,
+  projectSecrets,
+  projectVolumes,
+} from "./project-sandboxes.ts";
 import { projectRefs, projectSnapshots } from "./project-snapshots.ts";
 import { projectTags } from "./project-tags.ts";
 import { projectArtifacts, projectTemplates } from "./project-templates.ts";
@@ -57,6 +62,7 @@ function listOffered(scope: ProjectScope): Offered {
     sandboxes: projectSandboxes(scope),
     volumes: projectVolumes(scope),
     networks: projectNetworks(scope),
+    secrets: projectSecrets(scope),
     refs: projectRefs(scope),
     events: projectEvents(scope),
     // No import: a bundle chooses the ids of its artifacts, and QEMU would load its device state.

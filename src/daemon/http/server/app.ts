@@ -96,7 +96,7 @@ export function createApp(given: AppDeps): HttpApp {
     audit(deps),
     hostMiddleware(checkHost),
     sameOrigin,
-    authenticate(identify),
+    authenticate(identify, deps.tokenCipher),
     endWithToken(createRevocations(deps.auth, clock)),
     relayToNode(deps, createServeOnOldNode(deps)),
     noteSubject(deps),

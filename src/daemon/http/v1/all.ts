@@ -1,6 +1,7 @@
 /** Lists every route of the API, in matching order. */
 import type { Route } from "../kit/route.ts";
 import { folderRoutes } from "./folders.ts";
+import { secretRoutes } from "./secrets.ts";
 import { networkRoutes } from "./networks.ts";
 import { logRoutes } from "./sandbox-log.ts";
 import { accessRoutes } from "./tokens.ts";
@@ -62,6 +63,7 @@ export const ROUTES: readonly Route[] = [
   ...logRoutes,
   ...volumeRoutes,
   ...networkRoutes,
+  ...secretRoutes,
   ...folderRoutes,
   ...moveRoutes,
   ...runtimeRefRoutes,

@@ -3,7 +3,9 @@ import {
   SANDBOX_STATUSES,
   type SandboxFilter,
   type SandboxInfo,
+  egressRulesSchema,
   isAppError,
+  loggedRequestSchema,
   mayWorkIn,
   networkConfigSchema,
   resizeSandboxSchema,
@@ -334,8 +336,47 @@ const network = route(
     json(await services.sandboxes.setNetwork(param(c), body, callContext(c))),
 );
 
+const egress = route(
+  {
+    method: "put",
+    path: "/v1/sandboxes/{id}/egress",
+    replayable: false,
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "Replace the HTTP rules and the upstream proxy of a running sandbox",
+    tag,
+    body: named("EgressRules", egressRulesSchema),
+    responses: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.setEgress(param(c), body, callContext(c))),
+);
+
+const requests = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/requests",
+    inside: "log",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "The sandbox's latest requests to hosts with a secret or an HTTP rule",
+    tag,
+    responses: {
+      200: {
+        description: "the requests, in the order of their ends",
+        schema: listSchema(named("LoggedRequest", loggedRequestSchema)),
+      },
+    },
+  },
+  async ({ services }, c) => json({ items: await services.sandboxes.listRequests(param(c)) }),
+);
+
 export const sandboxRoutes: readonly Route[] = [
   ...[run, list, info, stats, setTimeout, pause, resume, start, resize, fork, remove, network],
   stop,
   settings,
+  egress,
+  requests,
 ];

@@ -28,13 +28,13 @@ interface Pair {
 
 export class TrustStore {
   readonly #paths: TrustPaths;
-  readonly #log: Log;
+  readonly #log: Pick<Log, "warn">;
   /** Certificates of the system's files, which rarely change and are long, by path and time. */
   readonly #system = new Map<string, { stamp: string; found: readonly string[] }>();
   /** The latest context: creating a context takes 50 ms. */
   #made: { key: string; context: SecureContext } | undefined;
 
-  constructor(paths: TrustPaths, log: Log) {
+  constructor(paths: TrustPaths, log: Pick<Log, "warn">) {
     this.#paths = paths;
     this.#log = log;
   }

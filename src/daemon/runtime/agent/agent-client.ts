@@ -10,6 +10,7 @@ import {
   type GuestContent,
   type GuestFile,
   type GuestProcess,
+  type GuestTrust,
   type GuestUse,
   type OutputReader,
   type ProcessEnd,
@@ -17,6 +18,7 @@ import {
   type TerminalSize,
   isAppError,
 } from "../../../domain/index.ts";
+import { installTrust } from "./guest-trust.ts";
 import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
 import { assertProtocol } from "./guest-options.ts";
 import { listGuestProcesses } from "./guest-processes.ts";
@@ -195,6 +197,10 @@ export class AgentClient implements GuestAccess {
       }
       await clock.sleep(PORT_RETRY_MS);
     }
+  }
+
+  installTrust(trust: GuestTrust, options: { onDisk: boolean }): Promise<void> {
+    return installTrust(this.#connection, trust, options);
   }
 
   async exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection> {

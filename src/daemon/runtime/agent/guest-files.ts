@@ -40,6 +40,11 @@ export class AgentFolders implements GuestFolders {
     if (error !== 0) throw fileError(from, error);
   }
 
+  async setMode(path: string, mode: number): Promise<void> {
+    const { error } = await workOn(this.#connection, "c", path, { number: mode });
+    if (error !== 0) throw fileError(path, error);
+  }
+
   async setOwner(path: string, { uid, gid }: { uid: number; gid: number }): Promise<void> {
     const { error } = await workOn(this.#connection, "o", path, { uid, gid });
     if (error !== 0) throw fileError(path, error);

@@ -12,6 +12,7 @@ import { workOn } from "./file-work.ts";
 import { makeFolder, startCommand, type Started } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { applyGuestOptions } from "./guest-options.ts";
+import { installTrust } from "./guest-trust.ts";
 import { createIdentity } from "./identity.ts";
 
 /** Started beside the command if the image has it. */
@@ -58,6 +59,7 @@ export async function startMain(
   const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
   const user = guest.user ?? "";
   const { options = {} } = guest;
+  if (guest.trust !== undefined) await installTrust(connection, guest.trust);
   await applyGuestOptions(connection, options);
   const hostName = `HOSTNAME=${options.hostname ?? "sandbox"}`;
   const command = { argv, env: [hostName, ...guest.env], user, groups: options.groups, workingDir };

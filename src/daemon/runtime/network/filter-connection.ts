@@ -1,4 +1,5 @@
 /** The daemon's connection to the filter of one guest (native/host/netfilter/control.c). */
+import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type GuestTraffic } from "../../../domain/index.ts";
 import { describeRefusal } from "./refusals.ts";
@@ -10,6 +11,10 @@ const DONE = /^done (\d+) (\d+)$/;
 const REFUSED = /^refused (-?\d+) (\d+) ([0-9a-f]{32}) (\d+)$/;
 
 export class FilterConnection {
+  /** Tells the proxy whose connections the filter has redirected. */
+  readonly proxyToken = randomBytes(16).toString("hex");
+  /** Called when the filter first has rules that redirect. */
+  onProxyNeeded: (() => void) | undefined;
   readonly #socket: Duplex;
   readonly #clock: Clock;
   readonly #onRefusal: (message: string) => void;
@@ -61,6 +66,11 @@ export class FilterConnection {
   }
 
   #take(line: string): boolean {
+    if (line === "proxy") {
+      this.onProxyNeeded?.();
+      this.onProxyNeeded = undefined;
+      return true;
+    }
     const [, sent, received] = DONE.exec(line) ?? [];
     if (sent !== undefined) {
       this.#waiting.shift()?.({ sentBytes: Number(sent), receivedBytes: Number(received) });

@@ -36,7 +36,7 @@ const HOST_V4 = parseNetworks(["10.0.2.0/24", "127.0.0.0/8"]);
 const HOST = [...HOST_V4, ...parseNetworks(["fec0::/64", "::1"])];
 const NAME_SERVERS = parseNetworks(["10.0.2.3", "fec0::3"]);
 /** With 6to4, whose addresses contain IPv4 addresses that the filter does not read. */
-const NOT_PUBLIC = parseNetworks([...Object.values(SPECIAL_NETWORKS).flat(), "2002::/16"]);
+export const NOT_PUBLIC = parseNetworks([...Object.values(SPECIAL_NETWORKS).flat(), "2002::/16"]);
 
 const isNameServer = (one: Network): boolean => isWithinAny(one, NAME_SERVERS);
 export const isHostLoopback = (one: Network): boolean =>
@@ -57,7 +57,7 @@ const toSet = (name: string, lines: readonly string[]): string =>
 const isExact = (one: Destination): boolean =>
   "domain" in one || one.network.bits === 128 || isHostLoopback(one.network);
 
-export function formatNodeRules({ mode, allow, deny, hosts }: NodeNetwork): string {
+export function formatNodeRules({ mode, allow, deny, hosts, proxy }: NodeNetwork): string {
   const { pass, isolated, deniedByNode, host, notPublic } = VERDICTS;
   if (mode === "isolated") return toSet("node", [`otherwise ${isolated} ${isolated}`]);
   const parse = (texts: readonly string[]) => texts.flatMap((one) => parseDestination(one) ?? []);
@@ -71,6 +71,7 @@ export function formatNodeRules({ mode, allow, deny, hosts }: NodeNetwork): stri
   const denied = parse(deny);
   const deniesNames = denied.some((one) => "network" in one && isNameServer(one.network));
   return toSet("node", [
+    ...(proxy === undefined ? [] : ["redirect 0"]),
     ...denied.map((one) => destinationLine(one, deniedByNode)),
     ...(mode === "internet" ? internet : []),
     `otherwise ${pass} ${deniesNames ? deniedByNode : pass}`,
@@ -98,9 +99,14 @@ function groupLines({ allowOut, denyOut }: GuestNetwork, denied: number): string
   ];
 }
 
-export function formatGuestRules(network: GuestNetwork | undefined): string {
-  if (network === undefined) return toSet("guest", []);
+export function formatGuestRules(
+  network: GuestNetwork | undefined,
+  redirectedPorts: readonly number[] = [],
+): string {
+  const redirects = redirectedPorts.map((port) => `redirect ${port}`);
+  if (network === undefined) return toSet("guest", redirects);
   return toSet("guest", [
+    ...redirects,
     ...(network.inherited ?? []).flatMap((one) => groupLines(one, VERDICTS.inherited)),
     ...groupLines(network, VERDICTS.own),
   ]);

@@ -3,12 +3,20 @@ import type { NodeNetworkSource } from "../../../domain/index.ts";
 import type { FilterConnection } from "./filter-connection.ts";
 import { formatNodeRules } from "./filter-rules.ts";
 
+export interface ProxyAddress {
+  /** Starts the proxy, and reports its port, also after each restart, until the function's call. */
+  watchPort(token: string, listener: (port: number) => void): () => void;
+}
+
 export class NodeRules {
+  readonly #proxy: ProxyAddress | undefined;
+  readonly #unwatch = new Map<FilterConnection, () => void>();
   readonly #filters = new Set<FilterConnection>();
   #text: string;
 
   /** @param source absent when the node denies nothing */
-  constructor(source: NodeNetworkSource | undefined) {
+  constructor(source: NodeNetworkSource | undefined, proxy?: ProxyAddress) {
+    this.#proxy = proxy;
     const format = () =>
       formatNodeRules(source?.current() ?? { mode: "open", allow: [], deny: [], hosts: [] });
     this.#text = format();
@@ -25,15 +33,25 @@ export class NodeRules {
   /** Gives the filter the rules, now and after each change. */
   add(filter: FilterConnection): Promise<void> {
     this.#filters.add(filter);
+    filter.onProxyNeeded = () => {
+      const { proxyToken } = filter;
+      const unwatch = this.#proxy?.watchPort(
+        proxyToken,
+        (port) => void this.#send(filter, `proxy ${port} ${proxyToken}\n`),
+      );
+      if (unwatch !== undefined) this.#unwatch.set(filter, unwatch);
+    };
     return this.#send(filter);
   }
 
   remove(filter: FilterConnection): void {
     this.#filters.delete(filter);
+    this.#unwatch.get(filter)?.();
+    this.#unwatch.delete(filter);
   }
 
   /** A failure closes the connection, and a filter without a connection is replaced. */
-  async #send(filter: FilterConnection): Promise<void> {
-    await filter.send(this.#text).catch(() => undefined);
+  async #send(filter: FilterConnection, text = this.#text): Promise<void> {
+    await filter.send(text).catch(() => undefined);
   }
 }

@@ -32,6 +32,10 @@ export class VmFilter {
     return this.#connection?.isOpen !== true && !this.#isUnsupported;
   }
 
+  get proxyToken(): string | undefined {
+    return this.#connection?.proxyToken;
+  }
+
   /** Connects to the filter in the VM's folder, if there is one, and gives it the node's rules. */
   async connect(dir: string): Promise<void> {
     const socket = await connectUnix(join(dir, CONTROL_SOCKET)).catch(() => undefined);

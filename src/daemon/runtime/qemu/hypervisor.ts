@@ -19,7 +19,7 @@ import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
-import { NodeRules } from "../network/node-rules.ts";
+import { NodeRules, type ProxyAddress } from "../network/node-rules.ts";
 import { canPing } from "../network/ping.ts";
 import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
@@ -58,6 +58,7 @@ import { withVolumeDrives } from "./volume-drives.ts";
 export interface QemuDeps extends HostDeps {
   readonly readManifest: ReadManifest;
   readonly nodeNetwork?: NodeNetworkSource;
+  readonly proxy?: ProxyAddress;
   readonly cgroups: VmCgroups;
   readonly kernel: KernelSupport;
   readonly disks?: DiskServer;
@@ -84,7 +85,7 @@ export class QemuHypervisor implements Hypervisor {
     this.#deps = deps;
     this.layeredDisks = deps.layeredDisks;
     this.memoryDigests = new MemoryDigests(deps.readManifest, deps.clock);
-    this.#nodeRules = new NodeRules(deps.nodeNetwork);
+    this.#nodeRules = new NodeRules(deps.nodeNetwork, deps.proxy);
     this.#host = new QemuHost(deps, found, this.#closing.signal);
   }
 

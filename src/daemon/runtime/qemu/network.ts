@@ -44,9 +44,17 @@ export interface VmNetwork {
 }
 
 /** Writes the filter's commands for what is the guest's own. */
-export function formatPolicy({ isolated, network, limits }: NetworkPolicy): string {
+export function formatPolicy({
+  isolated,
+  network,
+  limits,
+  redirectedPorts,
+}: NetworkPolicy): string {
   const closed = { allowOut: [], denyOut: [ALL_TRAFFIC] };
-  const rules = formatGuestRules(network ?? (isolated === true ? closed : undefined));
+  const rules = formatGuestRules(
+    network ?? (isolated === true ? closed : undefined),
+    redirectedPorts,
+  );
   return `${rules}rate ${limits?.network_bytes_per_s ?? 0}\n`;
 }
 

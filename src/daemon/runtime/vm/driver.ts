@@ -108,6 +108,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     },
     paused: () => running.folders.paused(),
     ended: () => running.folders.ended(),
+    findProxyClient: (token) =>
+      running.known().find((id) => running.connectedVm(id)?.hasProxyToken(token)),
     listUnfiltered: () =>
       running.known().filter((id) => {
         const vm = running.connectedVm(id);

@@ -29,7 +29,7 @@ import type { ProcessId } from "../../host/process-id.ts";
 
 /** Maps guest ports to the host addresses that reach them. */
 export type PortMap = Readonly<Record<string, { host: string; port: number }>>;
-export type NetworkPolicy = Pick<GuestSpec, "isolated" | "network" | "limits">;
+export type NetworkPolicy = Pick<GuestSpec, "isolated" | "network" | "limits" | "redirectedPorts">;
 
 /** What a snapshot depends on: a restored machine must match the booted machine. */
 export interface MachineConfig {
@@ -295,6 +295,8 @@ export interface Vm {
   onRefusal(listener: (message: string) => void): void;
   /** Undefined while nothing counts it. */
   traffic(): Promise<GuestTraffic | undefined>;
+  /** Whether the VM's redirected connections begin with that token. */
+  hasProxyToken(token: string): boolean;
   /** Closes the connection. The VM keeps running. */
   close(): void;
 }

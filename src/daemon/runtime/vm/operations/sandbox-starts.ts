@@ -16,6 +16,7 @@ import {
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { enterImage } from "../../agent/guest-machine.ts";
 import { applyGuestOptions } from "../../agent/guest-options.ts";
+import { installTrust } from "../../agent/guest-trust.ts";
 import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
@@ -207,8 +208,12 @@ export class SandboxStarts {
         await step("command", (connection) =>
           startImageCommand({ connection, guest, isIdle, ports, clock, signal, onMain }),
         );
-      } else if (newOptions !== undefined) {
-        await step("options", (connection) => applyGuestOptions(connection, newOptions));
+      } else {
+        const { trust } = guest;
+        if (trust !== undefined)
+          await step("trust", (connection) => installTrust(connection, trust));
+        if (newOptions !== undefined)
+          await step("options", (connection) => applyGuestOptions(connection, newOptions));
       }
       return timings;
     } catch (error) {

@@ -58,8 +58,17 @@ export interface PoolDeps {
 
 const groupKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
   const ports = [...guest.exposedPorts].sort((a, b) => a - b);
-  const { isolated = false, network, cpuMillis, limits, skipsDiskSync } = guest;
-  return JSON.stringify([snapshot.dir, ports, isolated, network, cpuMillis, limits, skipsDiskSync]);
+  const { isolated = false, network, cpuMillis, limits, skipsDiskSync, redirectedPorts } = guest;
+  return JSON.stringify([
+    snapshot.dir,
+    ports,
+    isolated,
+    network,
+    cpuMillis,
+    limits,
+    skipsDiskSync,
+    redirectedPorts,
+  ]);
 };
 
 export class WarmPool {

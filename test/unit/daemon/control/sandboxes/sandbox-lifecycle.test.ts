@@ -6,6 +6,7 @@ import type {
   AppError,
   DriverSnapshot,
   RunSandboxRequest,
+  SandboxRequest,
 } from "../../../../../src/domain/index.ts";
 import { startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 
@@ -20,7 +21,12 @@ const run = (request: Partial<RunSandboxRequest>) => {
   const requested = { template_id: "tpl-1", ...request };
   const snapshot = { templateId: "tpl-1", dir: "template" } as DriverSnapshot;
   const { sandboxes } = setup.node;
-  return sandboxes.run({ request: requested, templateId: "tpl-1", effective: requested, snapshot });
+  return sandboxes.run({
+    request: requested,
+    templateId: "tpl-1",
+    effective: requested as SandboxRequest,
+    snapshot,
+  });
 };
 const restart = () => startNode(setup.catalog, setup.fake, setup.dir);
 

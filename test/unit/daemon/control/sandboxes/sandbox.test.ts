@@ -8,6 +8,7 @@ import {
   type DriverSnapshot,
   type RunSandboxRequest,
   type RuntimeDriver,
+  type SandboxRequest,
 } from "../../../../../src/domain/index.ts";
 import { FakeDriver, startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { steppedClock } from "../../../../support/stepped-clock.ts";
@@ -35,7 +36,12 @@ async function restart(
 const run = (sandbox_id: string, more: Partial<RunSandboxRequest> = {}) => {
   const request = { template_id: "tpl-1", sandbox_id, ...more };
   const snapshot = { templateId: "tpl-1", dir: "template" } as DriverSnapshot;
-  return sandboxes.run({ request, templateId: "tpl-1", effective: request, snapshot });
+  return sandboxes.run({
+    request,
+    templateId: "tpl-1",
+    effective: request as SandboxRequest,
+    snapshot,
+  });
 };
 const get = (id: string) => sandboxes.list([id])[0];
 const readRow = (id: string) => setup.catalog.table("sandbox").get(id);

@@ -80,7 +80,7 @@ test("a route whose path does not name its target is rejected when it is added",
 
 test("only these routes need no role", () => {
   // The routes of a volume's content only say that they are not served.
-  expect(select(({ role, path }) => role === "open" && !path.includes("/volumecontent/"))).toEqual([
+  expect(select(({ role }) => role === "open")).toEqual([
     "GET /cube/ca/{filename}",
     "GET /cube/template/artifact/download",
     "GET /cubeapi/health",

@@ -23,8 +23,8 @@ it("has no row for a route that is gone", () => {
 
 it("refuses a project every service and method that nobody has scoped", () => {
   const { services } = createFakeService();
-  const later = { secrets: { list: () => [] }, tags: { ...services.tags, dump: () => [] } };
+  const later = { invoices: { list: () => [] }, tags: { ...services.tags, dump: () => [] } };
   const view = createProjectServices({ ...services, ...later }, "acme") as unknown as typeof later;
-  expect(() => view.secrets.list()).toThrow(/belongs to the project acme/);
+  expect(() => view.invoices.list()).toThrow(/belongs to the project acme/);
   expect(() => view.tags.dump()).toThrow(/belongs to the project acme/);
 });

@@ -7,16 +7,16 @@ import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import type { CliIo } from "../kit/io.ts";
 import { toStatePath } from "../kit/state-folder.ts";
-import { type Mount, splitMounts, volumeFlag } from "../sandboxes/mount-flag.ts";
-import { sandboxPath } from "../sandboxes/sandbox-lifecycle.ts";
-import type { HostFolder } from "./host-folder.ts";
+import { type Mount, splitMounts, volumeFlag } from "./mount-flag.ts";
+import { sandboxPath } from "../kit/sandbox-path.ts";
+import type { HostFolder } from "../folders/host-folder.ts";
 
 export function registerMount(group: Command, context: CliContext): void {
   group
     .command("mount")
     .description("serve the host folders of run -v again, until the sandbox is deleted")
     .argument("<sandbox>", "sandbox id or name")
-    .argument("<folders...>", "./SOURCE:/FOLDER[:ro]", volumeFlag)
+    .argument("<folders...>", "../folders/SOURCE:/FOLDER[:ro]", volumeFlag)
     .action((id: string, mounts: Mount[], _flags: object, command: Command) =>
       context.withClient(command, async (client) => {
         const { io } = context;
@@ -24,7 +24,7 @@ export function registerMount(group: Command, context: CliContext): void {
         if (volumes !== undefined)
           throw new AppError("invalid_request", "a source must begin with / or ./");
         const sandbox = (await client.json(sandboxPath(id))) as SandboxInfo;
-        const { serveFolder } = await import("./folder-link.ts");
+        const { serveFolder } = await import("../folders/folder-link.ts");
         await Promise.all(
           folders.map((folder) =>
             serveFolder({ io, client, sandbox, signal: io.interrupted }, folder),

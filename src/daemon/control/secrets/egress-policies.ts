@@ -1,0 +1,237 @@
+/**
+ * Turns requested secrets and HTTP rules into their stored form, and that into the proxy's policy.
+ */
+import {
+  AppError,
+  type AuthorityRecord,
+  type Caller,
+  type EgressProxy,
+  type EgressRequest,
+  type EgressRules,
+  type ProxyPolicy,
+  type SandboxRequest,
+  type SecretRecord,
+  type SecretUse,
+  type StoredEgress,
+  hideEgressValues,
+  listHttpPorts,
+  listSecretReferences,
+  storedEgressSchema,
+  toAuthorityId,
+  toSecretKey,
+  toSecretVariable,
+  withoutFields,
+  withoutUndefined,
+} from "../../../domain/index.ts";
+import { type SecretDeps, readSecret, toSecretPurpose } from "./secret-service.ts";
+
+const MAX_RULES_BYTES = 65_536;
+
+type EncryptedRules = EgressRules & Pick<ProxyPolicy, "isNarrowed">;
+type Owner = Pick<Caller, "project"> & { readonly role?: Caller["role"] };
+
+export interface EgressDeps extends SecretDeps {
+  /** Absent where no connections are redirected. */
+  readonly proxy?: EgressProxy | undefined;
+}
+
+const needsWrite = (what: string) =>
+  new AppError("forbidden", `${what} needs the role write`, { meta: { role_needed: "write" } });
+
+function assertMayReplace(
+  { rules = [], proxy, is_changeable }: StoredEgress,
+  { role }: Owner,
+): void {
+  const isBinding = proxy !== undefined || rules.some(({ action }) => action === "deny");
+  if (role === "use" && isBinding && is_changeable !== true)
+    throw needsWrite("replacing these HTTP rules or this proxy");
+}
+
+export class EgressPolicies {
+  readonly #deps: EgressDeps;
+
+  constructor(deps: EgressDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Gives a new sandbox the requested egress, and that of its snapshot.
+   * @throws AppError as `plan`; forbidden for the snapshot of another project
+   */
+  async withStartEgress(
+    spec: SandboxRequest,
+    request: EgressRequest | undefined,
+    owner: Owner = {},
+  ): Promise<SandboxRequest> {
+    if ((spec.egress ?? request) === undefined) return spec;
+    if (spec.egress !== undefined && spec.egress.project !== owner.project) {
+      // The operator may start a project's snapshot, but not with the project's secrets.
+      if (owner.project === undefined)
+        return this.withStartEgress(withoutFields(spec, "egress"), request, owner);
+      throw new AppError(
+        "forbidden",
+        "the snapshot has the secrets or HTTP rules of another owner",
+      );
+    }
+    const before = spec.egress && withoutFields(spec.egress, "is_changeable");
+    return { ...spec, egress: await this.plan(before, request ?? {}, owner) };
+  }
+
+  /**
+   * Adds the request's secrets. Its rules and proxy, if it has either, replace those before.
+   * @throws AppError secret_not_found, secret_key_missing, forbidden, invalid_request
+   */
+  async plan(
+    before: StoredEgress | undefined,
+    { secrets: wanted = [], ...rules }: EgressRequest,
+    owner: Owner,
+  ): Promise<StoredEgress> {
+    const { project } = owner;
+    await this.refresh();
+    const isReplaced = (rules.rules ?? rules.proxy) !== undefined;
+    if (isReplaced && before !== undefined) assertMayReplace(before, owner);
+    const added = await Promise.all(wanted.map((use) => this.#planSecret(use, project, before)));
+    const secrets = [
+      ...new Map(
+        [...(before?.secrets ?? []), ...added].map((one) => [toSecretVariable(one), one]),
+      ).values(),
+    ];
+    // Also for a proxy alone, so that a record names the key, and new members fetch it.
+    const { certificate } = await this.#ensureAuthority(project);
+    const stored: Partial<StoredEgress> =
+      (isReplaced ? await this.#planRules(rules, owner) : before) ?? {};
+    // The port 443 is for hosts that a secret gets later.
+    const hosts = secrets.flatMap(({ name }) => [
+      "",
+      ...(this.#deps.records.get("secret", toSecretKey(project, name))?.hosts ?? []),
+    ]);
+    const ports = listHttpPorts(stored.rules ?? [], hosts);
+    const planned = storedEgressSchema.safeParse(
+      withoutUndefined({
+        ...stored,
+        project,
+        secrets,
+        ports: stored.proxy ? [0, ...ports] : ports,
+        certificate: ports.length > 0 ? certificate : before?.certificate,
+      }),
+    );
+    if (planned.success) return planned.data;
+    throw new AppError("invalid_request", "a sandbox may have 64 secrets, and hosts on 63 ports");
+  }
+
+  /** Resolves when the proxy listens, and applies the guest's present policy. */
+  refresh = async (guestId?: string): Promise<void> => this.#requireProxy().refresh(guestId);
+
+  /** @throws AppError secret_key_missing, invalid_request */
+  async open(
+    egress: StoredEgress,
+    project: string | undefined,
+  ): Promise<Omit<ProxyPolicy, "guestId">> {
+    const { records, secretKeys } = this.#deps;
+    const rules =
+      egress.encrypted === undefined
+        ? {}
+        : (JSON.parse(
+            await secretKeys.decrypt(egress.encrypted, ["rules", project]),
+          ) as EncryptedRules);
+    const names = new Set([
+      ...egress.secrets.map(({ name }) => name.toLowerCase()),
+      ...(rules.rules ?? []).flatMap(listSecretReferences),
+    ]);
+    const secrets = [...names]
+      .flatMap((name) => records.get("secret", toSecretKey(project, name)) ?? [])
+      .filter(({ hosts }) => hosts.length > 0 || rules.isNarrowed !== true)
+      .map(async (secret) => ({
+        name: secret.name,
+        hosts: secret.hosts,
+        placeholders: egress.secrets
+          .filter(({ name }) => name.toLowerCase() === secret.name.toLowerCase())
+          .map(({ placeholder }) => placeholder),
+        value: await secretKeys.decrypt(secret.encrypted, toSecretPurpose(secret)),
+      }));
+    const record = records.get("authority", toAuthorityId(project));
+    return {
+      ...rules,
+      secrets: await Promise.all(secrets),
+      authority: record && {
+        certificate: record.certificate,
+        privateKey: await secretKeys.decrypt(record.encrypted, ["authority", project]),
+      },
+    };
+  }
+
+  #requireProxy(): EgressProxy {
+    if (this.#deps.proxy !== undefined) return this.#deps.proxy;
+    throw new AppError(
+      "driver_unsupported",
+      "secrets, HTTP rules and proxies need the driver qemu",
+    );
+  }
+
+  /** Fails at the start if the value cannot be decrypted, and not at the first request. */
+  async #readUsable(project: string | undefined, name: string): Promise<SecretRecord> {
+    const secret = await readSecret(this.#deps, project, name);
+    if (secret.project !== project)
+      throw new AppError("secret_not_found", `secret ${name} belongs to a project`);
+    await this.#deps.secretKeys.decrypt(secret.encrypted, toSecretPurpose(secret));
+    return secret;
+  }
+
+  async #planSecret(use: SecretUse, project: string | undefined, before: StoredEgress | undefined) {
+    const { name, hosts } = await this.#readUsable(project, use.name);
+    if (hosts.length === 0)
+      throw new AppError(
+        "invalid_request",
+        `secret ${name} has no hosts: give them with \`secret update --host\``,
+      );
+    // Programs in a snapshot keep their placeholder.
+    const {
+      placeholder = `tc_placeholder_${Buffer.from(this.#deps.random.bytes(16)).toString("hex")}`,
+    } = before?.secrets.find((one) => one.name === name) ?? {};
+    return { ...use, name, placeholder };
+  }
+
+  async #planRules(rules: EgressRules, { project, role }: Owner) {
+    const isNarrowed = role === "use";
+    const text = JSON.stringify({ ...rules, isNarrowed } satisfies EncryptedRules);
+    if (Buffer.byteLength(text) > MAX_RULES_BYTES)
+      throw new AppError(
+        "invalid_request",
+        `the HTTP rules must have at most ${MAX_RULES_BYTES} bytes`,
+      );
+    if (
+      rules.rules?.some(
+        ({ headers, host, scheme }) => headers && (host === undefined || scheme === "http"),
+      )
+    )
+      throw new AppError("invalid_request", "a rule that sets headers needs a host, and HTTPS");
+    for (const name of new Set(rules.rules?.flatMap(listSecretReferences))) {
+      const { hosts } = await this.#readUsable(project, name);
+      if (hosts.length === 0 && isNarrowed)
+        throw needsWrite(`secret ${name} has no hosts, and choosing them`);
+    }
+    return {
+      ...hideEgressValues(rules),
+      is_changeable: isNarrowed,
+      encrypted: await this.#deps.secretKeys.encrypt(text, ["rules", project]),
+    };
+  }
+
+  /** An authority whose key is lost, as after a restore without the key, is replaced. */
+  async #ensureAuthority(project: string | undefined): Promise<AuthorityRecord> {
+    const { records, secretKeys } = this.#deps;
+    const known = records.get("authority", toAuthorityId(project));
+    if (known !== undefined && !(await secretKeys.isLost(known.encrypted.key_id))) return known;
+    const { certificate, privateKey } = await this.#requireProxy().createAuthority(project);
+    const created = withoutUndefined({
+      project,
+      certificate,
+      encrypted: await secretKeys.encrypt(privateKey, ["authority", project]),
+    });
+    return (
+      (await records.update("authority", toAuthorityId(project), (current) =>
+        current?.certificate === known?.certificate ? created : undefined,
+      )) ?? created
+    );
+  }
+}

@@ -1,0 +1,124 @@
+/**
+ * Connects to servers for one guest: directly, or through its own and its node's upstream proxy.
+ */
+import type { LookupAddress } from "node:dns";
+import { lookup } from "node:dns/promises";
+import { connect, isIP, type Socket } from "node:net";
+import type { SecureContext } from "node:tls";
+import {
+  AppError,
+  type Clock,
+  KeyedLock,
+  type NodeNetwork,
+  type ProxyPolicy,
+  type UpstreamProxy,
+} from "../../domain/index.ts";
+import { createAddressCheck, isPublicAddress } from "./address-rules.ts";
+import { type Endpoint, awaitReady, openTunnel, toProxyEndpoint } from "./tunnels.ts";
+
+const ADDRESS_MS = 10_000;
+const MAX_NAMES = 256;
+
+export interface DialerDeps {
+  readonly clock: Clock;
+  /** The authorities of real servers. */
+  readonly secureContext: SecureContext;
+}
+
+export interface EgressRoute extends Pick<ProxyPolicy, "network" | "proxy" | "isNarrowed"> {
+  readonly node: NodeNetwork;
+}
+
+/** A server with those of its addresses that the rules allow. */
+export interface AllowedServer extends Endpoint {
+  readonly addresses: readonly string[];
+}
+
+export class Dialer {
+  readonly #deps: DialerDeps;
+  readonly #names = new Map<string, { addresses: readonly string[]; until: number }>();
+  readonly #lookups = new KeyedLock();
+
+  constructor(deps: DialerDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws AppError forbidden; Error for a name without addresses */
+  async resolve({ host, port }: Endpoint, { node, network }: EgressRoute): Promise<AllowedServer> {
+    const name = isIP(host) === 0 ? host : undefined;
+    const isAllowed = createAddressCheck(node, network);
+    const addresses = (await this.#lookUp(host)).filter((address) =>
+      isAllowed({ address, port, name }),
+    );
+    if (addresses.length > 0) return { host, port, addresses };
+    throw new AppError(
+      "forbidden",
+      `the network rules of the node or the sandbox deny ${host}:${port}`,
+    );
+  }
+
+  /** @param onSocket gets the connection as it begins, so that the caller can end it */
+  async connect(
+    server: AllowedServer,
+    route: EgressRoute,
+    onSocket: (socket: Socket) => void,
+  ): Promise<Socket> {
+    const { node, proxy, network, isNarrowed } = route;
+    const tunnels: [UpstreamProxy, Endpoint][] = [];
+    let first = server;
+    if (proxy !== undefined) {
+      tunnels.push([proxy, server]);
+      first = await this.resolve(toProxyEndpoint(proxy), {
+        node,
+        network: isNarrowed ? network : undefined,
+      });
+    }
+    if (node.proxy !== undefined && first.addresses.every(isPublicAddress)) {
+      tunnels.unshift([{ url: node.proxy }, first]);
+      const endpoint = toProxyEndpoint({ url: node.proxy });
+      first = { ...endpoint, addresses: await this.#lookUp(endpoint.host) };
+    }
+    const found: LookupAddress[] = first.addresses.map((address) => ({
+      address,
+      family: isIP(address),
+    }));
+    let socket = connect({
+      host: first.host,
+      port: first.port,
+      noDelay: true,
+      keepAlive: true,
+      allowHalfOpen: true,
+      autoSelectFamily: true,
+      autoSelectFamilyAttemptTimeout: 2_000,
+      // A second lookup could give an address that was not checked.
+      lookup: (_name, _options, done) => queueMicrotask(() => done(null, found)),
+    });
+    onSocket(socket);
+    try {
+      await awaitReady(socket, "connect", this.#deps.clock);
+      for (const [through, { host, port }] of tunnels)
+        socket = await openTunnel(socket, through, { host, port }, this.#deps);
+      return socket;
+    } catch (error) {
+      socket.destroy();
+      throw error;
+    }
+  }
+
+  async #lookUp(host: string): Promise<readonly string[]> {
+    if (isIP(host) !== 0) return [host];
+    const { clock } = this.#deps;
+    const findKnown = () => {
+      const known = this.#names.get(host);
+      return known !== undefined && known.until > clock.monotonic() ? known.addresses : undefined;
+    };
+    const query = async () => {
+      const addresses = (await lookup(host, { all: true })).map(({ address }) => address);
+      if (this.#names.size >= MAX_NAMES) this.#names.clear();
+      this.#names.set(host, { addresses, until: clock.monotonic() + ADDRESS_MS });
+      return addresses;
+    };
+    // One at a time, because all lookups of the daemon share a few threads.
+    return findKnown() ?? this.#lookups.run("", async () => findKnown() ?? query());
+  }
+}

@@ -1,0 +1,216 @@
+/** One request and its response, in any version of HTTP: rules, secrets and the log's entry. */
+import type { Readable } from "node:stream";
+import {
+  AppError,
+  type Clock,
+  HTTP_PORTS,
+  type HttpOrigin,
+  type HttpRule,
+  type LoggedRequest,
+  type OpenedSecret,
+  type ProxyPolicy,
+  SECRET_REFERENCE,
+  errorText,
+  isAppError,
+  listSecretReferences,
+  splitHostPort,
+  timestampNow,
+  withoutFields,
+} from "../../domain/index.ts";
+import { findRule, isBoundTo, selectRules } from "./http-rules.ts";
+import { Masking } from "./masking.ts";
+
+export type HeaderFields = Record<string, string | string[] | number | undefined>;
+
+const MAX_LOGGED_LENGTH = 256;
+/** Shorter values would be found in responses that do not echo them. */
+const MIN_MASKED_LENGTH = 8;
+
+const mapValues = (
+  headers: HeaderFields,
+  change: (value: string, name: string) => string,
+): HeaderFields =>
+  Object.fromEntries(
+    Object.entries(headers).map(([name, value]) => [
+      name,
+      typeof value === "string"
+        ? change(value, name)
+        : Array.isArray(value)
+          ? value.map((one) => change(one, name))
+          : value,
+    ]),
+  );
+
+/** A connection whose requests the proxy reads. */
+export interface Interception {
+  readonly origin: HttpOrigin;
+  readonly clock: Clock;
+  readonly readPolicy: () => Promise<ProxyPolicy>;
+  readonly log: (request: LoggedRequest) => void;
+  /** Counts a stream until the returned function is called. Undefined at the guest's limit. */
+  readonly reserve: () => (() => void) | undefined;
+}
+
+export class ProxyExchange {
+  readonly #connection: Interception;
+  readonly #target: string;
+  readonly #entry: LoggedRequest;
+  readonly #hidden = new Set<string>();
+
+  constructor(connection: Interception, method: string, target: string) {
+    this.#connection = connection;
+    this.#target = target;
+    const { host, port, scheme } = connection.origin;
+    this.#entry = {
+      time: timestampNow(connection.clock),
+      host: port === HTTP_PORTS[scheme] ? host : `${host}:${port}`,
+      method,
+      path: target.split(/[?#]/, 1)[0] ?? "",
+      status: 0,
+      sent_bytes: 0,
+      received_bytes: 0,
+      secrets: [],
+    };
+  }
+
+  /** @returns the headers for the server @throws AppError forbidden */
+  async admit(headers: HeaderFields): Promise<HeaderFields> {
+    const { origin, readPolicy } = this.#connection;
+    const { method, path } = this.#entry;
+    const policy = await readPolicy();
+    const named = [headers[":authority"] ?? [], headers["host"] ?? []]
+      .flat()
+      .map((one) => splitHostPort(String(one)));
+    // A server with many customers would give the secret to the customer that Host names.
+    if (
+      named.length === 0 ||
+      named.some(({ host, port = origin.port }) => host !== origin.host || port !== origin.port) ||
+      !this.#target.startsWith("/")
+    )
+      throw new AppError(
+        "forbidden",
+        `this connection takes only requests for ${this.#entry.host}`,
+      );
+    const rules = selectRules(policy, origin);
+    const rule = findRule(rules, method, path);
+    this.#entry.rule = rule?.name;
+    if (rule?.action === "deny")
+      throw new AppError("forbidden", `the rule ${rule.name} denies this request`);
+    // Also in requests without a secret, because a server may show what an earlier request sent.
+    const referenced = rules.flatMap(listSecretReferences);
+    const secrets = policy.secrets.filter(
+      (one) =>
+        isBoundTo(one, origin) ||
+        (one.hosts.length === 0 && referenced.includes(one.name.toLowerCase())),
+    );
+    for (const value of [
+      ...secrets.map((one) => one.value),
+      ...rules.flatMap((one) => one.hidden_values ?? []),
+    ])
+      this.#hide(value);
+    // The response to TRACE is the request.
+    if (origin.scheme === "http" || method.toUpperCase() === "TRACE") return headers;
+    const changed = {
+      ...this.#replacePlaceholders(headers, secrets),
+      ...this.#renderHeaders(rule, secrets),
+    };
+    if (this.#entry.secrets.length === 0 && rule?.hidden_values === undefined) return changed;
+    // A value cannot be found in compressed bytes.
+    return {
+      ...withoutFields(changed, "sec-websocket-extensions", "grpc-accept-encoding"),
+      "accept-encoding": "identity",
+    };
+  }
+
+  maskText = (text: string): string =>
+    [...this.#hidden].reduce(
+      (masked, value) => masked.replaceAll(value, "*".repeat(value.length)),
+      text,
+    );
+
+  maskHeaders = (headers: HeaderFields): HeaderFields => mapValues(headers, this.maskText);
+
+  /** @returns the stream that the response's body must pass */
+  beginResponse(status: number): Masking {
+    this.#entry.status = status;
+    return new Masking([...this.#hidden], this.#connection.clock).on(
+      "data",
+      ({ length }: Buffer) => (this.#entry.received_bytes += length),
+    );
+  }
+
+  countSent<T extends Readable>(body: T): T {
+    return body.on("data", ({ length }: Buffer) => (this.#entry.sent_bytes += length));
+  }
+
+  /** Describes the proxy's own response. */
+  fail(error: unknown) {
+    const status = isAppError(error, "forbidden") ? 403 : 502;
+    this.#entry.status ||= status;
+    this.#entry.error = this.maskText(
+      errorText(error instanceof AggregateError ? error.errors[0] : error),
+    ).slice(0, MAX_LOGGED_LENGTH);
+    return {
+      status,
+      headers: { "content-type": "text/plain" },
+      body: `templatecenter: ${this.#entry.error}\n`,
+    };
+  }
+
+  finish = (): void => {
+    const { method, path } = this.#entry;
+    this.#connection.log({
+      ...this.#entry,
+      method: method.slice(0, 32),
+      path: path.slice(0, MAX_LOGGED_LENGTH),
+    });
+  };
+
+  #hide(value: string): void {
+    if (value.length < MIN_MASKED_LENGTH) return;
+    const quoted = JSON.stringify(value).slice(1, -1);
+    for (const form of [value, encodeURIComponent(value), quoted, quoted.replaceAll("/", "\\/")])
+      this.#hidden.add(form);
+  }
+
+  #use({ name, value }: OpenedSecret): string {
+    if (!this.#entry.secrets.includes(name)) this.#entry.secrets.push(name);
+    return value;
+  }
+
+  #replacePlaceholders(headers: HeaderFields, secrets: readonly OpenedSecret[]): HeaderFields {
+    const replace = (text: string): string => {
+      let result = text;
+      for (const secret of secrets)
+        for (const placeholder of secret.hosts.length === 0 ? [] : secret.placeholders)
+          result = result.replaceAll(placeholder, () => this.#use(secret));
+      return result;
+    };
+    return mapValues(headers, (value, name) => {
+      if (name.startsWith(":") || name === "host") return value;
+      const login = Buffer.from(
+        /^basic +([a-z\d+/]+=*)$/i.exec(value)?.[1] ?? "",
+        "base64",
+      ).toString("latin1");
+      const replaced = replace(login);
+      if (replaced === login) return replace(value);
+      const encoded = Buffer.from(replaced, "latin1").toString("base64");
+      this.#hide(encoded);
+      return `Basic ${encoded}`;
+    });
+  }
+
+  #renderHeaders(rule: HttpRule | undefined, secrets: readonly OpenedSecret[]): HeaderFields {
+    const render = (_reference: string, name: string): string => {
+      const secret = secrets.find((one) => one.name.toLowerCase() === name.toLowerCase());
+      if (secret !== undefined) return this.#use(secret);
+      throw new AppError("forbidden", `the secret ${name} is deleted, or is not for this host`);
+    };
+    return Object.fromEntries(
+      Object.entries(rule?.headers ?? {}).map(([name, value]) => [
+        name.toLowerCase(),
+        value.replaceAll(SECRET_REFERENCE, render),
+      ]),
+    );
+  }
+}

@@ -1,0 +1,186 @@
+/** Passes the HTTP/1.1 requests of one connection on, and WebSockets after their handshake. */
+import {
+  Agent,
+  createServer,
+  request,
+  type ClientRequest,
+  type IncomingMessage,
+  type ServerResponse,
+} from "node:http";
+import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { AppError, HOP_HEADERS, KeyedLock } from "../../domain/index.ts";
+import { type HeaderFields, type Interception, ProxyExchange } from "./exchange.ts";
+import { splice } from "./sockets.ts";
+
+const MAX_HEADER_BYTES = 65_536;
+const MAX_PIPELINED = 32;
+
+function readHeaders({ headersDistinct }: IncomingMessage): HeaderFields {
+  const fields = Object.entries(headersDistinct).filter(([name]) => !HOP_HEADERS.includes(name));
+  return Object.fromEntries(
+    fields.map(([name, values = []]) => [name, values.length === 1 ? values[0] : values]),
+  );
+}
+
+/** Some programs depend on the case of names. */
+function restoreCase(headers: HeaderFields, { rawHeaders }: IncomingMessage): HeaderFields {
+  const names = new Map(
+    rawHeaders.filter((_, index) => index % 2 === 0).map((name) => [name.toLowerCase(), name]),
+  );
+  return Object.fromEntries(
+    Object.entries(headers).map(([name, value]) => [names.get(name) ?? name, value]),
+  );
+}
+
+function formatHead(status: string, headers: HeaderFields): Buffer {
+  const lines = Object.entries(headers).flatMap(([name, value = []]) =>
+    [value].flat().map((one) => `${name}: ${one}\r\n`),
+  );
+  return Buffer.from(`HTTP/1.1 ${status}\r\n${lines.join("")}\r\n`, "latin1");
+}
+
+class Http1Relay {
+  readonly #connection: Interception;
+  readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  readonly #turns = new KeyedLock();
+  #pending = 0;
+
+  constructor(connection: Interception, dial: () => Promise<Socket>) {
+    this.#connection = connection;
+    const createConnection = (_options: unknown, done: (error: unknown, socket?: Socket) => void) =>
+      void dial().then((socket) => done(null, socket.resume()), done);
+    Object.assign(this.#agent, { createConnection });
+  }
+
+  onRequest = (incoming: IncomingMessage, outgoing: ServerResponse): void => {
+    if (++this.#pending > MAX_PIPELINED) return void incoming.socket.destroy();
+    const exchange = new ProxyExchange(this.#connection, incoming.method ?? "", incoming.url ?? "");
+    const closed = new Promise((resolve) => outgoing.once("close", resolve)).then(exchange.finish);
+    const fail = (error: unknown) => {
+      if (outgoing.writableEnded) return;
+      const { status, headers, body } = exchange.fail(error);
+      if (outgoing.headersSent) outgoing.destroy();
+      else outgoing.writeHead(status, "Refused", { ...headers, connection: "close" }).end(body);
+    };
+    void this.#turns.run("", async () => {
+      await this.#pass(exchange, incoming, outgoing, fail).catch(fail);
+      await closed;
+      this.#pending--;
+    });
+  };
+
+  onUpgrade = (incoming: IncomingMessage, guest: Duplex, head: Buffer): void => {
+    const exchange = new ProxyExchange(this.#connection, incoming.method ?? "", incoming.url ?? "");
+    guest.once("close", exchange.finish).unshift(head);
+    this.#upgrade(exchange, incoming, guest).catch((error: unknown) => {
+      const { status, headers, body } = exchange.fail(error);
+      guest
+        .resume()
+        .end(
+          Buffer.concat([
+            formatHead(`${status} Refused`, { ...headers, connection: "close" }),
+            Buffer.from(body),
+          ]),
+        );
+    });
+  };
+
+  async #send(
+    exchange: ProxyExchange,
+    incoming: IncomingMessage,
+    hop: HeaderFields,
+  ): Promise<ClientRequest> {
+    const headers = restoreCase(
+      { ...(await exchange.admit(readHeaders(incoming))), ...hop },
+      incoming,
+    );
+    return request({
+      agent: this.#agent,
+      method: incoming.method,
+      path: incoming.url,
+      headers,
+      maxHeaderSize: MAX_HEADER_BYTES,
+    });
+  }
+
+  async #pass(
+    exchange: ProxyExchange,
+    incoming: IncomingMessage,
+    outgoing: ServerResponse,
+    fail: (error: unknown) => void,
+  ): Promise<void> {
+    // Without this header, the server would take the body of a GET for the next request.
+    const isChunked = "transfer-encoding" in incoming.headers;
+    const sent = await this.#send(
+      exchange,
+      incoming,
+      isChunked ? { "transfer-encoding": "chunked" } : {},
+    );
+    sent.on("continue", () => outgoing.writeContinue());
+    if (isChunked) sent.flushHeaders();
+    exchange.countSent(incoming).pipe(sent);
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      sent.once("response", resolve).on("error", (error) => {
+        // The server has closed an idle connection. Clients repeat a request after that.
+        if (sent.reusedSocket && !outgoing.headersSent) outgoing.destroy();
+        reject(error);
+      });
+    });
+    const { statusCode = 502, statusMessage = "" } = response.on("error", fail);
+    outgoing.writeHead(
+      statusCode,
+      exchange.maskText(statusMessage),
+      restoreCase(exchange.maskHeaders(readHeaders(response)), response),
+    );
+    if (response.readableLength === 0) outgoing.flushHeaders();
+    response.once("end", () => outgoing.addTrailers(exchange.maskHeaders(response.trailers)));
+    response.pipe(exchange.beginResponse(statusCode)).pipe(outgoing);
+  }
+
+  async #upgrade(exchange: ProxyExchange, incoming: IncomingMessage, guest: Duplex): Promise<void> {
+    const { upgrade = "", "content-length": length = "0" } = incoming.headers;
+    if (length !== "0" || "transfer-encoding" in incoming.headers)
+      throw new AppError("forbidden", "a request with Upgrade must have no body");
+    // Other protocols, such as h2c, would carry requests that no rule has seen.
+    const hop = upgrade.toLowerCase() === "websocket" ? { connection: "Upgrade", upgrade } : {};
+    const sent = await this.#send(exchange, incoming, hop);
+    const [response, server, head] = await new Promise<[IncomingMessage, Socket?, Buffer?]>(
+      (resolve, reject) => {
+        sent
+          .once("response", (one) => resolve([one]))
+          .once("upgrade", (...all) => resolve(all))
+          .on("error", reject)
+          .end();
+      },
+    );
+    const { statusCode = 502, statusMessage = "" } = response.on("error", () => guest.destroy());
+    const headers = {
+      ...exchange.maskHeaders(readHeaders(response)),
+      ...(server ? hop : { connection: "close" }),
+    };
+    guest.write(
+      formatHead(
+        `${statusCode} ${exchange.maskText(statusMessage)}`,
+        restoreCase(headers, response),
+      ),
+    );
+    if (server === undefined)
+      return void response.pipe(exchange.beginResponse(statusCode)).pipe(guest.resume());
+    server.unshift(head);
+    splice(exchange.countSent(guest), server, exchange.beginResponse(statusCode));
+  }
+}
+
+export function serveHttp1(
+  guest: Socket,
+  connection: Interception,
+  dial: () => Promise<Socket>,
+): void {
+  const { onRequest, onUpgrade } = new Http1Relay(connection, dial);
+  const server = createServer({ maxHeaderSize: MAX_HEADER_BYTES, keepAliveTimeout: 0 }, onRequest);
+  // A client may close its side after the request, as busybox's wget does.
+  Object.assign(server, { httpAllowHalfOpen: true });
+  server.on("checkContinue", onRequest).on("upgrade", onUpgrade).emit("connection", guest);
+  guest.resume();
+}

@@ -1,0 +1,52 @@
+/** The entry of the proxy's thread. */
+import { createSecureContext } from "node:tls";
+import { workerData, type MessagePort } from "node:worker_threads";
+import type { ProxyClients } from "../../domain/index.ts";
+import { realClock } from "../host/effects/clock.ts";
+import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
+import { createAuthority } from "./certificates.ts";
+import { ProxyServer, type ProxyServerDeps } from "./server.ts";
+import { ignoreError } from "./sockets.ts";
+import { type CallThread, connectThread } from "./thread-calls.ts";
+
+export type MainMethods = {
+  loadPolicy: ProxyServerDeps["loadPolicy"];
+  onRequest: ProxyClients["onRequest"];
+  warn: (message: string) => void;
+};
+
+const { port, trust } = workerData as { port: MessagePort; trust: TrustPaths };
+const clock = realClock;
+const warn = (message: string): void => void call("warn", message).catch(ignoreError);
+const started = new TrustStore(trust, { warn })
+  .contextFor("")
+  .then(async (secureContext = createSecureContext()) => {
+    const server: ProxyServer = new ProxyServer({
+      clock,
+      secureContext,
+      loadPolicy: (...input) => call("loadPolicy", ...input),
+      onRequest: (...input) => void call("onRequest", ...input).catch(ignoreError),
+    });
+    const listening = await server.listen();
+    // One guest's connection must not end those of all others. A message could quote a header.
+    process.on("uncaughtException", ({ name, code = name, stack = "" }: NodeJS.ErrnoException) =>
+      warn(`${code} ${stack.match(/^ +at .*/gm)?.join() ?? ""}`),
+    );
+    return { server, listening };
+  });
+// A thread that cannot listen ends with this error, and is started again.
+void started.then();
+
+const methods = {
+  async add(token: string): Promise<number> {
+    const { server, listening } = await started;
+    server.add(token);
+    return listening;
+  },
+  remove: async (token: string) => (await started).server.remove(token),
+  refresh: async (token: string) => (await started).server.refresh(token),
+  createAuthority: (project: string | undefined) => createAuthority(project, clock.now()),
+};
+export type ThreadMethods = typeof methods;
+
+const call: CallThread<MainMethods> = connectThread(port, methods);

@@ -1,0 +1,84 @@
+/**
+ * Listens for the connections that guests' filters redirect (native/host/netfilter/redirects.c).
+ */
+import { once } from "node:events";
+import { createServer, type AddressInfo, type Socket } from "node:net";
+import { HostCertificates } from "./certificates.ts";
+import { type ConnectionDeps, ProxyConnection } from "./connection.ts";
+import { ProxyClient, type RoutedPolicy } from "./proxy-client.ts";
+import { ignoreError, peek } from "./sockets.ts";
+
+const PREAMBLE = { addressAt: 32, portAt: 36, hasPolicyAt: 38, bytes: 39 };
+const PREAMBLE_MS = 10_000;
+/** The daemon's other work needs descriptors too. */
+const MAX_CONNECTIONS = 16_384;
+
+export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates"> {
+  /** @param hasPolicy the guest has rules or secrets, and must not get the node's default */
+  readonly loadPolicy: (token: string, hasPolicy: boolean) => Promise<RoutedPolicy>;
+}
+
+export class ProxyServer {
+  readonly #deps: ProxyServerDeps & ConnectionDeps;
+  readonly #clients = new Map<string, { client: ProxyClient; hasPolicy: boolean }>();
+  readonly #listener = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
+    this.#accept(socket.on("error", ignoreError)).catch(() => socket.destroy());
+  });
+
+  constructor(deps: ProxyServerDeps) {
+    this.#deps = { ...deps, certificates: new HostCertificates() };
+    this.#listener.maxConnections = MAX_CONNECTIONS;
+  }
+
+  /** @returns the port on the host's loopback */
+  async listen(): Promise<number> {
+    await once(this.#listener.listen({ host: "127.0.0.1", port: 0, backlog: 4_096 }), "listening");
+    return (this.#listener.on("error", ignoreError).address() as AddressInfo).port;
+  }
+
+  add(token: string): void {
+    const known = {
+      hasPolicy: false,
+      client: new ProxyClient(this.#deps, (): Promise<RoutedPolicy> =>
+        this.#deps.loadPolicy(token, known.hasPolicy),
+      ),
+    };
+    if (!this.#clients.has(token)) this.#clients.set(token, known);
+  }
+
+  remove(token: string): void {
+    for (const socket of this.#clients.get(token)?.client.sockets ?? []) socket.destroy();
+    this.#clients.delete(token);
+  }
+
+  async refresh(token: string): Promise<void> {
+    await this.#clients.get(token)?.client.refresh();
+  }
+
+  close(): void {
+    for (const token of this.#clients.keys()) this.remove(token);
+    this.#listener.close();
+  }
+
+  async #accept(socket: Socket): Promise<void> {
+    const preamble = await peek(socket, this.#deps.clock, PREAMBLE_MS, (bytes) =>
+      bytes.length < PREAMBLE.bytes ? undefined : bytes,
+    );
+    const known = this.#clients.get(preamble?.toString("latin1", 0, PREAMBLE.addressAt) ?? "");
+    const release = known?.client.reserve();
+    if (preamble === undefined || known === undefined || release === undefined)
+      return void socket.destroy();
+    const { client } = known;
+    client.sockets.add(
+      socket.once("close", release).once("close", () => client.sockets.delete(socket)),
+    );
+    known.hasPolicy = preamble[PREAMBLE.hasPolicyAt] === 1;
+    socket.read(PREAMBLE.bytes);
+    const address = preamble.subarray(PREAMBLE.addressAt, PREAMBLE.portAt).join(".");
+    const host = address.startsWith("10.0.2.") ? "127.0.0.1" : address;
+    await new ProxyConnection(this.#deps, client, socket).serve({
+      host,
+      port: preamble.readUInt16BE(PREAMBLE.portAt),
+    });
+  }
+}

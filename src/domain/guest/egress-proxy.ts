@@ -1,0 +1,39 @@
+/** The port to the proxy that guests' redirected connections lead to. */
+import type { EgressRules, LoggedRequest } from "./egress.ts";
+import type { GuestNetwork } from "./runtime-driver.ts";
+
+export interface Authority {
+  readonly certificate: string;
+  /** PKCS #8 in base64. */
+  readonly privateKey: string;
+}
+
+export interface OpenedSecret {
+  readonly name: string;
+  readonly hosts: readonly string[];
+  readonly placeholders: readonly string[];
+  readonly value: string;
+}
+
+/** All that the proxy knows about one guest. */
+export interface ProxyPolicy extends EgressRules {
+  readonly guestId: string;
+  readonly network?: GuestNetwork;
+  readonly authority?: Authority;
+  readonly secrets: readonly OpenedSecret[];
+  /** The role use has chosen the rules, so the network rules must allow the upstream proxy too. */
+  readonly isNarrowed?: boolean;
+}
+
+export interface ProxyClients {
+  /** Undefined while no sandbox or build has the filter with that token. */
+  findPolicy(token: string): Promise<ProxyPolicy | undefined>;
+  onRequest(guestId: string, request: LoggedRequest): void;
+}
+
+export interface EgressProxy {
+  serve(clients: ProxyClients): void;
+  /** Resolves when the proxy listens, and has read the policy of that guest anew. */
+  refresh(guestId?: string): Promise<void>;
+  createAuthority(project: string | undefined): Promise<Authority>;
+}

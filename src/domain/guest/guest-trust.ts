@@ -1,0 +1,45 @@
+/**
+ * The files and variables by which a guest's programs trust their project's certificate authority.
+ */
+import { type StoredEgress, toSecretVariable } from "./egress.ts";
+
+/** In the guest's memory, so that a build leaves nothing, and a read-only root is no obstacle. */
+export const TRUST_DIR = "/dev/.trust";
+
+/** Each replaces its programs' authorities, so the file also has those of the image. */
+const BUNDLE_VARIABLES = [
+  ...["SSL_CERT_FILE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "REQUESTS_CA_BUNDLE", "PIP_CERT"],
+  ...["AWS_CA_BUNDLE", "CARGO_HTTP_CAINFO", "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"],
+];
+/** Each adds to its program's authorities. */
+const EXTRA_VARIABLES = ["NODE_EXTRA_CA_CERTS", "DENO_CERT"];
+
+/** @param env `KEY=VALUE` of the image and the request */
+export function toGuestEgress(
+  { certificate, secrets, ports }: StoredEgress,
+  env: readonly string[],
+) {
+  const readValues = (names: readonly string[]) => [
+    ...new Set(
+      names.flatMap(
+        (name) => env.findLast((one) => one.startsWith(`${name}=`))?.slice(name.length + 1) ?? [],
+      ),
+    ),
+  ];
+  if (certificate === undefined) return { env, redirectedPorts: ports };
+  return {
+    env: [
+      `APT_CONFIG=${TRUST_DIR}/apt.conf`,
+      ...env,
+      ...BUNDLE_VARIABLES.map((name) => `${name}=${TRUST_DIR}/bundle.pem`),
+      ...EXTRA_VARIABLES.map((name) => `${name}=${TRUST_DIR}/extra.pem`),
+      ...secrets.map((one) => `${toSecretVariable(one)}=${one.placeholder}`),
+    ],
+    redirectedPorts: ports,
+    trust: {
+      certificate,
+      bundleFiles: readValues(BUNDLE_VARIABLES),
+      extraFiles: readValues(EXTRA_VARIABLES),
+    },
+  };
+}

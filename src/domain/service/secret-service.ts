@@ -1,0 +1,15 @@
+/** Secrets, which requests name by `[PROJECT/]NAME` or by id. No method returns a value. */
+import type { CallContext } from "../access/call-context.ts";
+import type { CreateSecretRequest, SecretInfo, UpdateSecretRequest } from "../guest/secret.ts";
+
+export interface SecretService {
+  list(): readonly SecretInfo[];
+  /** @throws AppError secret_not_found */
+  get(name: string): Promise<SecretInfo>;
+  /** @throws AppError secret_already_exists, quota_exceeded */
+  create(request: CreateSecretRequest, context: CallContext): Promise<SecretInfo>;
+  /** @throws AppError secret_not_found */
+  update(name: string, request: UpdateSecretRequest): Promise<SecretInfo>;
+  /** @throws AppError secret_not_found */
+  delete(name: string): Promise<void>;
+}

@@ -1,0 +1,112 @@
+/** Pages and forms about secrets. */
+import type { Hono } from "hono";
+import { createSecretSchema, qualifiedName, updateSecretSchema } from "../../domain/index.ts";
+import { commandLines } from "../models/command-lines.ts";
+import type { Input } from "../models/inputs.ts";
+import { secretPath, secretsPage } from "../pages/secrets.ts";
+import { act, showConfirmation, withNotice } from "./actions.ts";
+import { redirectToJson } from "./addresses.ts";
+import type { Ui, UiContext, UiEnv } from "./context.ts";
+import { registerForm } from "./forms.ts";
+import { createSubmissions } from "./submissions.ts";
+
+const LIST = "/ui/secrets";
+const back = { href: LIST, text: "Secrets" };
+const INPUTS: readonly Input[] = [
+  {
+    name: "value",
+    label: "Value",
+    hint: "It is never shown again",
+    kind: "password",
+    required: true,
+  },
+  {
+    name: "hosts",
+    label: "Hosts",
+    hint: "Such as api.example.com or *.example.com, one per line",
+    kind: "lines",
+    required: true,
+    flag: "--host",
+  },
+];
+
+export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
+  const { services, clock } = ui;
+  const submissions = createSubmissions<string>();
+  const read = (c: UiContext) => services.secrets.get(c.req.param("name") ?? "");
+  app.get(
+    "/secrets",
+    (c) =>
+      redirectToJson(c, "/v1/secrets") ??
+      ui.show(c, {
+        title: "Secrets",
+        tone: "idle",
+        section: "secrets",
+        path: LIST,
+        jsonUrl: "/v1/secrets",
+        command: commandLines.of("secret", "list"),
+        body: secretsPage(services.secrets.list(), clock.now()),
+      }),
+  );
+  registerForm(app, ui, {
+    path: "/new-secret",
+    section: "secrets",
+    schema: createSecretSchema,
+    describe: () => ({
+      title: "New secret",
+      lead: "Only its hosts get the value.",
+      back,
+      verb: "Create secret",
+      command: "secret create",
+      inputs: [
+        { name: "name", label: "Name", hint: "Such as GITHUB_TOKEN", required: true, flag: "" },
+        ...INPUTS,
+      ],
+    }),
+    async submit(request, context, c) {
+      c.set("subject", request.name);
+      await services.secrets.create(request, context);
+      return withNotice(LIST, "secret-create");
+    },
+  });
+  registerForm(app, ui, {
+    path: "/secrets/:name/update",
+    section: "secrets",
+    schema: updateSecretSchema,
+    async describe(c) {
+      const { project, name, hosts } = await read(c);
+      return {
+        title: `New value of ${name}`,
+        lead: "Running sandboxes use it within seconds.",
+        back,
+        verb: "Set value",
+        command: `secret update ${qualifiedName(project, name)}`,
+        inputs: INPUTS,
+        initial: { hosts: hosts.join("\n") },
+      };
+    },
+    async submit(request, _context, c) {
+      await services.secrets.update(c.req.param("name") ?? "", request);
+      return withNotice(LIST, "secret-update");
+    },
+  });
+  app.get("/secrets/:name/delete", async (c) => {
+    const secret = await read(c);
+    const name = qualifiedName(secret.project, secret.name);
+    return showConfirmation(ui, c, "secrets", {
+      title: `Delete secret ${name}?`,
+      effects: ["Sandboxes that use it then send their placeholders unchanged."],
+      action: secretPath(secret, "delete"),
+      verb: "Delete",
+      kind: "danger",
+      command: commandLines.of("secret", "delete", name),
+      back: LIST,
+    });
+  });
+  app.post("/secrets/:name/delete", (c) =>
+    act(c, submissions, async () => {
+      await services.secrets.delete(c.req.param("name"));
+      return withNotice(LIST, "secret-delete");
+    }),
+  );
+}

@@ -1,0 +1,377 @@
+/** The proxy between real clients and servers. The test writes the filter's preamble. */
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import {
+  createServer as createHttpServer,
+  request,
+  type IncomingMessage,
+  type RequestOptions,
+} from "node:http";
+import { connect as connectHttp2, constants } from "node:http2";
+import { createServer as createHttpsServer } from "node:https";
+import { connect, type Socket } from "node:net";
+import { Readable } from "node:stream";
+import { buffer, text } from "node:stream/consumers";
+import { connect as connectTls, createSecureContext } from "node:tls";
+import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
+import { WebSocket, WebSocketServer } from "ws";
+import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { createAddressCheck } from "../../src/daemon/proxy/address-rules.ts";
+import { createAuthority, issueCertificate } from "../../src/daemon/proxy/certificates.ts";
+import { Masking } from "../../src/daemon/proxy/masking.ts";
+import type { RoutedPolicy } from "../../src/daemon/proxy/proxy-client.ts";
+import { ProxyServer } from "../../src/daemon/proxy/server.ts";
+import type { GuestNetwork, LoggedRequest } from "../../src/domain/index.ts";
+import {
+  VALUE,
+  createUpstreamProxy,
+  listenLocally,
+  openSecretServer,
+} from "../support/secret-server.ts";
+
+const TOKEN = "t".repeat(32);
+const PLACEHOLDER = "tc_placeholder_0123456789abcdef0123456789abcdef";
+const MASK = "*".repeat(VALUE.length);
+const authorization = `Bearer ${PLACEHOLDER}`;
+const web = await openSecretServer();
+const stranger = await openSecretServer();
+const authority = await createAuthority("acme", Date.now());
+const old = createHttpsServer(
+  await issueCertificate(web.authority, "localhost", Date.now()),
+  web.handle as never,
+);
+const upstream = createUpstreamProxy(web.port);
+const [oldPort, plainPort, upstreamPort] = [
+  await listenLocally(old),
+  await listenLocally(createHttpServer(web.handle as never)),
+  await listenLocally(upstream.server),
+];
+const PORTS = [web.port, stranger.port, oldPort, plainPort, upstreamPort];
+let policy: RoutedPolicy;
+let logged: LoggedRequest[];
+const proxy = new ProxyServer({
+  clock: realClock,
+  secureContext: createSecureContext({ ca: web.authority.certificate }),
+  loadPolicy: async () => policy,
+  onRequest: (_id, one) => logged.push(one),
+});
+const proxyPort = await proxy.listen();
+
+beforeEach(() => {
+  logged = [];
+  web.seen.length = 0;
+  policy = {
+    guestId: "sb",
+    authority,
+    secrets: [
+      {
+        name: "KEY",
+        hosts: PORTS.map((port) => `localhost:${port}`),
+        placeholders: [PLACEHOLDER],
+        value: VALUE,
+      },
+    ],
+    node: {
+      mode: "internet",
+      allow: PORTS.map((port) => `127.0.0.1:${port}`),
+      deny: [],
+      hosts: [],
+    },
+  };
+  proxy.add(TOKEN);
+});
+afterEach(() => proxy.remove(TOKEN));
+afterAll(() => proxy.close());
+
+const change = (fields: Partial<RoutedPolicy>) => {
+  policy = { ...policy, ...fields };
+  return proxy.refresh(TOKEN);
+};
+
+async function redirect(port: number, token = TOKEN): Promise<Socket> {
+  const socket = connect(proxyPort, "127.0.0.1").on("error", () => undefined);
+  await new Promise((resolve) =>
+    socket.write(
+      Buffer.from([...Buffer.from(token), 10, 0, 2, 2, port >> 8, port & 255, 1]),
+      resolve,
+    ),
+  );
+  return socket;
+}
+
+async function open({
+  port = web.port,
+  servername = "localhost",
+  ca = authority.certificate,
+  ALPNProtocols = ["http/1.1"],
+  token = TOKEN,
+} = {}) {
+  const socket = connectTls({ socket: await redirect(port, token), servername, ca, ALPNProtocols });
+  await once(socket, "secureConnect");
+  return socket.on("error", () => undefined);
+}
+
+async function send({ port = web.port, ...options }: RequestOptions = {}, given?: Socket) {
+  const socket = given ?? (await open({ port: Number(port) }));
+  const [response] = (await once(
+    request({ port, headers: { authorization }, ...options, createConnection: () => socket }).end(),
+    "response",
+  )) as [IncomingMessage];
+  return {
+    status: response.statusCode,
+    echo: response.headers["x-echo"],
+    body: await text(response),
+  };
+}
+
+async function openHttp2() {
+  const socket = await open({ ALPNProtocols: ["h2"] });
+  return connectHttp2(`https://${web.host}`, { createConnection: () => socket }).on(
+    "error",
+    () => undefined,
+  );
+}
+
+test("the server gets the value, and neither the response nor the log has it", async () => {
+  expect(await send({ path: "/v1?user=me" })).toEqual({
+    status: 200,
+    echo: `Bearer ${MASK}`,
+    body: `got Bearer ${MASK}\n`,
+  });
+  expect(web.lastAuthorization()).toBe(`Bearer ${VALUE}`);
+  await expect
+    .poll(() => logged)
+    .toMatchObject([
+      {
+        host: web.host,
+        method: "GET",
+        path: "/v1",
+        status: 200,
+        received_bytes: 36,
+        secrets: ["KEY"],
+      },
+    ]);
+  expect((await send({ headers: {}, auth: `me:${PLACEHOLDER}` })).body).toMatch(
+    /^got Basic \*+\n$/,
+  );
+  expect(web.lastAuthorization()).toBe(`Basic ${btoa(`me:${VALUE}`)}`);
+  expect((await send({ headers: { authorization: "Bearer own" } })).body).toBe("got Bearer own\n");
+});
+
+test("plain HTTP, TRACE and other hosts get the placeholder", async () => {
+  const unchanged = { body: `got ${authorization}\n` };
+  expect(
+    await send({}, await open({ servername: "other.test", ca: web.authority.certificate })),
+  ).toMatchObject(unchanged);
+  expect(await send({ method: "TRACE" })).toMatchObject(unchanged);
+  await change({
+    rules: [
+      {
+        action: "allow",
+        host: `localhost:${plainPort}`,
+        headers: { authorization: "${secrets.KEY}" },
+      },
+    ],
+  });
+  expect(await send({ port: plainPort }, await redirect(plainPort))).toMatchObject(unchanged);
+});
+
+test("refuses another Host, an unknown certificate, a denied address and a wrong token", async () => {
+  expect(await send({ headers: { host: "other.test", authorization } })).toMatchObject({
+    status: 403,
+  });
+  expect(await send({ path: "https://other.test/" })).toMatchObject({ status: 403 });
+  expect(await send({ port: stranger.port })).toMatchObject({
+    status: 502,
+    body: expect.stringContaining("certificate"),
+  });
+  await change({ node: { ...policy.node, mode: "open", allow: [] } });
+  expect(await send()).toMatchObject({
+    status: 403,
+    body: expect.stringContaining("network rules"),
+  });
+  await expect(open({ token: "x".repeat(32) })).rejects.toThrow();
+  expect([web.seen, stranger.seen]).toEqual([[], []]);
+});
+
+test("the first rule decides, however a path is written, and a connection must name its host", async () => {
+  const { host } = web;
+  await change({
+    rules: [
+      { action: "deny", host, path: "/v1/admin*" },
+      {
+        action: "allow",
+        host,
+        methods: ["GET"],
+        path: "/v1/*",
+        headers: { "X-Key": "k ${secrets.key}" },
+      },
+      { action: "deny", host },
+    ],
+  });
+  for (const path of [
+    "/v1/admin",
+    "/v1/../x",
+    "/v1/%2e%2e/x",
+    "/v1//admin",
+    "/v1/%61dmin",
+    "/v1/..;/x",
+    "/x",
+  ])
+    expect([path, (await send({ path })).status]).toEqual([path, 403]);
+  expect((await send({ path: "/v1/a", method: "POST" })).status).toBe(403);
+  await expect(open({ servername: "" })).rejects.toThrow();
+  await expect.poll(() => logged.at(-1)?.error).toContain("must name its host");
+  await send({ path: "/v1/a%2Fb", headers: { "x-key": "own" } });
+  expect(web.seen).toMatchObject([{ headers: { "x-key": `k ${VALUE}` } }]);
+});
+
+test("a new rule ends a connection that the proxy does not read", async () => {
+  const closed = once(
+    (await open({ servername: "other.test", ca: web.authority.certificate })).resume(),
+    "close",
+  );
+  await change({ rules: [{ action: "deny", host: `other.test:${web.port}` }] });
+  await expect(closed).resolves.toBeDefined();
+});
+
+test("HTTP/1.1 streams both ways before either body has ended", async () => {
+  web.handlers.set("/echo", (incoming, response) => incoming.pipe(response));
+  const socket = await open();
+  const sent = request({
+    port: web.port,
+    method: "POST",
+    path: "/echo",
+    headers: { authorization, expect: "100-continue" },
+    createConnection: () => socket,
+  });
+  await once(sent, "continue");
+  sent.write("data: 1\n\n");
+  const [response] = (await once(sent, "response")) as [IncomingMessage];
+  expect(String(await once(response, "data"))).toBe("data: 1\n\n");
+  const large = randomBytes(20_000_000);
+  sent.end(large);
+  expect((await buffer(response)).equals(large)).toBe(true);
+});
+
+test("HTTP/2 passes streams and trailers as gRPC uses them, and takes a new value", async () => {
+  web.handlers.set("/call", (incoming, response) => {
+    response.addTrailers({ "grpc-status": "0", "grpc-message": VALUE });
+    incoming.pipe(response);
+  });
+  web.handlers.set("/missing", ({ stream }) =>
+    stream.respond({ "grpc-status": "12" }, { endStream: true }),
+  );
+  web.handlers.set("/broken", ({ stream }) => {
+    stream.respond();
+    stream.write("half", () => stream.destroy(new Error("broken")));
+  });
+  const session = await openHttp2();
+  const call = session.request({
+    ":method": "POST",
+    ":path": "/call",
+    te: "trailers",
+    authorization,
+  });
+  const trailers = once(call, "trailers");
+  // This message ends as the value begins.
+  call.write("ask");
+  for (let got = ""; got !== "ask";) got += String(await once(call, "data"));
+  const large = randomBytes(20_000_000);
+  expect((await buffer(call.end(large))).equals(large)).toBe(true);
+  expect((await trailers)[0]).toMatchObject({ "grpc-status": "0", "grpc-message": MASK });
+  const [, flags] = (await once(session.request({ ":path": "/missing" }), "response")) as [
+    object,
+    number,
+  ];
+  expect(flags & constants.NGHTTP2_FLAG_END_STREAM).toBe(1);
+  await expect(text(session.request({ ":path": "/broken" }))).rejects.toThrow();
+  expect(await text(session.request({ ":authority": "other.test" }))).toContain(
+    "takes only requests for",
+  );
+  expect(await text(session.request({ ":method": "HEAD" }))).toBe("");
+  await change({ secrets: policy.secrets.map((one) => ({ ...one, value: "second" })) });
+  await text(session.request({ authorization }));
+  expect(web.seen.at(-1)).toMatchObject({
+    version: "2.0",
+    headers: { authorization: "Bearer second" },
+  });
+});
+
+test("a server without HTTP/2 is served, with its WebSockets", async () => {
+  new WebSocketServer({ server: old, perMessageDeflate: { threshold: 0 } }).on(
+    "connection",
+    (socket, { headers }) =>
+      socket
+        .on("error", () => undefined)
+        .on("message", (bytes: Buffer) =>
+          socket.send(`${bytes.toString()} ${headers.authorization}`),
+        ),
+  );
+  const socket = await open({ port: oldPort, ALPNProtocols: ["h2", "http/1.1"] });
+  const client = new WebSocket(`wss://localhost:${oldPort}`, {
+    headers: { authorization },
+    createConnection: () => socket,
+  });
+  await once(client, "open");
+  client.send("hello");
+  expect(String((await once(client, "message"))[0])).toBe(`hello Bearer ${MASK}`);
+  client.close();
+  await expect.poll(() => logged.at(-1)).toMatchObject({ status: 101, secrets: ["KEY"] });
+});
+
+test.each(["http", "socks5"])(
+  "connects through an upstream proxy by %s, and never around it",
+  async (scheme) => {
+    await change({ proxy: { url: `${scheme}://me:p%40ss@127.0.0.1:${upstreamPort}` } });
+    expect((await send()).body).toBe(`got Bearer ${MASK}\n`);
+    expect(upstream.tunnels.splice(0)).toEqual([`me:p@ss ${web.host}`]);
+    await change({ node: { ...policy.node, allow: [`127.0.0.1:${web.port}`] } });
+    expect((await send()).status).toBe(403);
+  },
+);
+
+test("masks a value wherever the stream is divided", async () => {
+  const whole = `sk${VALUE}${VALUE} sk-li`;
+  for (let size = 1; size < whole.length; size++) {
+    const parts = whole.match(new RegExp(`.{1,${size}}`, "g"))!;
+    expect(await text(Readable.from(parts).pipe(new Masking([VALUE], realClock)))).toBe(
+      `sk${MASK}${MASK} sk-li`,
+    );
+  }
+});
+
+test("resolved addresses obey the rules of the node and the sandbox", () => {
+  const node = {
+    mode: "internet",
+    allow: ["mirror.test:443"],
+    deny: ["11.0.0.9"],
+    hosts: ["11.0.0.2"],
+  } as const;
+  const all = [
+    "11.0.0.1",
+    "11.0.0.2",
+    "11.0.0.9",
+    "10.1.1.1",
+    "::ffff:10.1.1.2",
+    "64:ff9b::a01:103",
+    "169.254.1.1",
+    "0.0.0.0",
+    "::1",
+  ];
+  const list = (name: string, guest?: GuestNetwork) =>
+    all.filter((address) => createAddressCheck(node, guest)({ address, port: 443, name }));
+  const closed = { allowOut: ["*.a.test"], denyOut: ["0.0.0.0/0"] };
+  expect([list("a.test"), list("a.test", closed), list("x.a.test", closed)]).toEqual([
+    ["11.0.0.1"],
+    [],
+    ["11.0.0.1"],
+  ]);
+  expect(list("mirror.test")).toEqual([
+    "11.0.0.1",
+    "11.0.0.2",
+    "10.1.1.1",
+    "::ffff:10.1.1.2",
+    "64:ff9b::a01:103",
+  ]);
+});

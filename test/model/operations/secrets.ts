@@ -1,0 +1,78 @@
+/** Operations on secrets and HTTP rules. */
+import { randomUUID } from "node:crypto";
+import { OWNERS, isRunning } from "../model.ts";
+import { isSdkRoute, onSandbox, type Operation } from "../operation.ts";
+import { SECRET } from "../secrets.ts";
+
+const params = [SECRET];
+
+const createSecret: Operation = {
+  name: "create the secret of",
+  weight: 10,
+  routes: ["POST /v1/secrets", "POST /e2b/secrets"],
+  plan({ dice, route }) {
+    const [caller, value] = [dice.pick(OWNERS), randomUUID()];
+    return {
+      caller,
+      detail: caller,
+      changes: [`secret of ${caller}`],
+      send: (api, { secretServer }) =>
+        api.send(route, {
+          body: { name: SECRET, value, hosts: isSdkRoute(route) ? undefined : [secretServer.host] },
+        }),
+      refusals: ({ secrets }) => [caller in secrets && "secret_already_exists"],
+      apply: ({ secrets }) => (secrets[caller] = value),
+    };
+  },
+};
+
+/** The subject is the secret's owner. */
+const changeSecret = (name: string, weight: number, routes: string[]): Operation => ({
+  name,
+  weight,
+  routes,
+  plan({ model, dice, route, node, subject }) {
+    const owner = subject ?? dice.pick(Object.keys(model.secrets));
+    if (owner === undefined || !(owner in model.secrets)) return undefined;
+    const value = route.startsWith("DELETE") ? undefined : randomUUID();
+    return {
+      subject: owner,
+      async run({ cluster, model: { secrets } }) {
+        await cluster.api(node, owner).send(route, { params, body: value && { value } });
+        if (value === undefined) Reflect.deleteProperty(secrets, owner);
+        else secrets[owner] = value;
+      },
+    };
+  },
+});
+
+export const deleteSecret = changeSecret("delete the secret of", 2, [
+  "DELETE /v1/secrets/{name}",
+  "DELETE /e2b/secrets/{name}",
+]);
+
+const addRule = onSandbox({
+  name: "name the secret in a rule of",
+  weight: 20,
+  routes: ["PUT /v1/sandboxes/{id}/egress"],
+  isRepeatable: true,
+  isExclusive: true,
+  accepts: (sandbox, { model }) => isRunning(sandbox) && sandbox.project in model.secrets,
+  plan: ({ id }, { route }) => ({
+    send: (api, { secretServer: { host } }) =>
+      api.send(route, {
+        params: [id],
+        body: {
+          rules: [{ action: "allow", host, headers: { authorization: `\${secrets.${SECRET}}` } }],
+        },
+      }),
+    apply: (sandbox) => (sandbox.usesSecret = true),
+  }),
+});
+
+export const SECRET_OPERATIONS: readonly Operation[] = [
+  createSecret,
+  changeSecret("update the secret of", 4, ["PUT /v1/secrets/{name}", "POST /e2b/secrets/{name}"]),
+  deleteSecret,
+  addRule,
+];

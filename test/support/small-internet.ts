@@ -1,0 +1,68 @@
+/**
+ * A network namespace without a link, in which every name and address leads to the test's servers.
+ */
+import { execFileSync, spawn } from "node:child_process";
+import type { Socket } from "node:dgram";
+import { once } from "node:events";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import type { Server } from "node:net";
+
+/** Names that begin with `private` have a private address. */
+function answerQuery(query: Buffer): Buffer {
+  const end = query.indexOf(0, 12) + 5;
+  const address = query.includes("private") ? [10, 9, 0, 1] : [11, 0, 0, 1];
+  const record =
+    query.readUInt16BE(end - 4) === 1 ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address] : [];
+  return Buffer.from([
+    ...query.subarray(0, 2),
+    0x81,
+    0x80,
+    0,
+    1,
+    0,
+    Math.sign(record.length),
+    0,
+    0,
+    0,
+    0,
+    ...query.subarray(12, end),
+    ...record,
+  ]);
+}
+
+/** @param servers by their ports */
+export async function openSmallInternet(servers: Readonly<Record<number, Server>>) {
+  const namespace = `tc-internet-${process.pid}`;
+  const ip = (command: string) => execFileSync("ip", command.split(" "));
+  ip(`netns add ${namespace}`);
+  ip(`-n ${namespace} link set lo up`);
+  // As routes, so that the daemon does not take them for addresses of its host.
+  for (const range of ["11.0.0.0/24", "10.9.0.0/24"])
+    ip(`-n ${namespace} route add local ${range} dev lo`);
+  mkdirSync(`/etc/netns/${namespace}`, { recursive: true });
+  writeFileSync(`/etc/netns/${namespace}/resolv.conf`, "nameserver 11.0.0.53\n");
+  const opened: { close(): unknown }[] = [];
+  const openInside = async <T extends Server | Socket>(expression: string): Promise<T> => {
+    const script = `const one = ${expression}.on("listening", () => process.send("", one))`;
+    const child = spawn("ip", ["netns", "exec", namespace, process.execPath, "-e", script], {
+      stdio: ["ignore", "inherit", "inherit", "ipc"],
+    });
+    const [, handle] = (await once(child, "message")) as [string, T];
+    child.kill();
+    opened.push(handle);
+    return handle;
+  };
+  const names = await openInside<Socket>(`dgram.createSocket("udp4").bind(53, "11.0.0.53")`);
+  names.on("message", (query, { port, address }) => names.send(answerQuery(query), port, address));
+  for (const [port, server] of Object.entries(servers))
+    (await openInside<Server>(`net.createServer().listen(${port}, "0.0.0.0")`)).on(
+      "connection",
+      (socket) => server.emit("connection", socket),
+    );
+  const close = () => {
+    for (const handle of opened) handle.close();
+    ip(`netns delete ${namespace}`);
+    rmSync(`/etc/netns/${namespace}`, { recursive: true });
+  };
+  return { namespace, close };
+}
