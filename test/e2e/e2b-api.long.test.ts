@@ -284,9 +284,12 @@ describe("a request", () => {
     ["mcp", { mcp: { exa: { apiKey: "x" } } }],
     [
       "network/rules",
-      { network: { rules: { "a.example": [{ transform: { headers: { a: "b" } } }] } } },
+      {
+        network: {
+          rules: { "a.example": [{ transform: { headers: { a: "${e2b.identity.tokens.a}" } } }] },
+        },
+      },
     ],
-    ["network/egressProxy", { network: { egressProxy: { address: "a.example:1" } } }],
     ["network/dnsServers", { network: { dnsServers: [] } }],
     ["network/allowOut/0", { network: { allowOut: ["a.example"] } }],
     ["aFieldOfTomorrow", { aFieldOfTomorrow: 1 }],

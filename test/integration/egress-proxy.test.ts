@@ -274,7 +274,7 @@ test("HTTP/2 passes streams and trailers as gRPC uses them, and takes a new valu
     authorization,
   });
   const trailers = once(call, "trailers");
-  // This message ends as the value begins.
+  // A value could begin with the end of this message.
   call.write("ask");
   for (let got = ""; got !== "ask";) got += String(await once(call, "data"));
   const large = randomBytes(20_000_000);
@@ -339,6 +339,38 @@ test("masks a value wherever the stream is divided", async () => {
       `sk${MASK}${MASK} sk-li`,
     );
   }
+});
+
+test("divides a response alike, whether or not it ends as a value begins", () => {
+  const readFirst = (ending: string) => {
+    const masking = new Masking([VALUE], realClock);
+    masking.write(`text ${ending}`);
+    return String(masking.read());
+  };
+  expect([readFirst("sk-li"), readFirst("sk-xx")]).toEqual(["text ", "text "]);
+});
+
+test("goes on when clients, servers and guests end their connections at any moment", async () => {
+  const cut = (socket: Socket) => void setTimeout(() => socket.destroy(), Math.random() * 40);
+  web.handlers.set("/large", (_incoming, response) => response.end(Buffer.alloc(2_000_000)));
+  web.server.on("secureConnection", cut);
+  const download = async (index: number) => {
+    const socket = await open({ ALPNProtocols: [index % 2 === 0 ? "h2" : "http/1.1"] });
+    cut(socket);
+    if (socket.alpnProtocol !== "h2") return send({ path: "/large" }, socket);
+    const session = connectHttp2(`https://${web.host}`, { createConnection: () => socket }).on(
+      "error",
+      () => undefined,
+    );
+    return buffer(session.request({ ":path": "/large" }));
+  };
+  for (let round = 0; round < 30; round++) {
+    await Promise.race([0, 1, 2, 3].map((index) => download(index).catch(() => undefined)));
+    proxy.remove(TOKEN);
+    proxy.add(TOKEN);
+  }
+  web.server.off("secureConnection", cut);
+  expect((await send()).status).toBe(200);
 });
 
 test("resolved addresses obey the rules of the node and the sandbox", () => {

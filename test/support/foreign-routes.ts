@@ -405,7 +405,9 @@ const CUBE_API: Record<string, ForeignRow> = {
     Object.entries(E2B)
       .filter(
         ([route]) =>
-          !/fork|network|metrics|events|tags|teams|default-|files|upload|content/.test(route),
+          !/fork|network|metrics|events|tags|teams|default-|files|upload|content|secrets/.test(
+            route,
+          ),
       )
       .map(([route, requests]) => [route.replace("/e2b", "/cubeapi"), requests]),
   ),

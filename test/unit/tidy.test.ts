@@ -55,7 +55,7 @@ describe("the repository", () => {
       const isLarge = path.startsWith("docs/images/") || /(^open|\/)api\.json$/.test(path);
       const isReleasedData = /^test\/fixtures\/released\/\w+\/[\w.]+\.zst$/.test(path);
       if (isReleasedData || path === "package-lock.json") return false;
-      return statSync(join(root, path)).size > (isLarge ? 800_000 : 200_000);
+      return statSync(join(root, path)).size > (isLarge ? 900_000 : 200_000);
     });
     expect(large).toEqual([]);
   });

@@ -77,6 +77,8 @@ async function passStream(
 
 /** @param upstream a connection on which the server has chosen HTTP/2 */
 export function serveHttp2(guest: Socket, connection: Interception, upstream: Socket): void {
+  // Node.js aborts the process when a session gets a socket that is closed.
+  if (guest.destroyed || upstream.destroyed) return void guest.destroy();
   const server = connect(`https://${connection.origin.host}`, {
     createConnection: () => upstream,
     settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },

@@ -2,25 +2,24 @@
 import { Transform, type TransformCallback } from "node:stream";
 import type { Clock } from "../../domain/index.ts";
 
-/** What may be the beginning of a value waits this long for the rest. */
-const HOLD_MS = 200;
+/** How long a chunk's last word waits for its rest. A small chunk is probably a whole message. */
+const HOLD_MS = { small: 5, large: 200 };
+const MAX_SMALL_BYTES = 1_000;
+const DELIMITERS = Buffer.from('"{}[]<>');
 
-/** Counts the bytes at the end with which the value begins. */
-function countPrefix(bytes: Buffer, value: Buffer): number {
-  const first = value[0] ?? 0;
-  for (
-    let at = bytes.indexOf(first, Math.max(0, bytes.length - value.length + 1));
-    at >= 0;
-    at = bytes.indexOf(first, at + 1)
-  )
-    if (bytes.compare(value, 0, bytes.length - at, at) === 0) return bytes.length - at;
-  return 0;
-}
+/**
+ * Counts the bytes of the last word. What is held back must not depend on the values: a guest sees
+ * where its response is divided, and could guess a value byte by byte.
+ */
+const countLastWord = (bytes: Buffer): number =>
+  bytes.length -
+  1 -
+  bytes.findLastIndex((byte) => byte <= 0x20 || byte > 0x7e || DELIMITERS.includes(byte));
 
 export class Masking extends Transform {
   readonly #values: readonly Buffer[];
   readonly #clock: Clock;
-  /** The last bytes as they came, if a value begins with them. */
+  /** The last bytes as they came, with which a value may begin. */
   #prefix: Buffer = Buffer.alloc(0);
   /** The end of that prefix as it will be sent. */
   #held: Buffer = Buffer.alloc(0);
@@ -45,10 +44,15 @@ export class Masking extends Transform {
         masked.fill("*", Math.max(0, at - sent), Math.max(0, at + value.length - sent));
       }
     }
-    const kept = Math.max(0, ...this.#values.map((value) => countPrefix(input, value)));
-    const end = Math.max(0, masked.length - kept);
-    [this.#prefix, this.#held] = [input.subarray(input.length - kept), masked.subarray(end)];
-    if (kept > 0) this.#timer = this.#clock.after(HOLD_MS, () => this.#releaseIfSilent());
+    const longest = Math.max(1, ...this.#values.map(({ length }) => length));
+    this.#prefix = input.subarray(Math.max(0, input.length - longest + 1));
+    const end = Math.max(0, masked.length - countLastWord(this.#prefix));
+    this.#held = masked.subarray(end);
+    if (this.#held.length > 0)
+      this.#timer = this.#clock.after(
+        HOLD_MS[chunk.length > MAX_SMALL_BYTES ? "large" : "small"],
+        () => this.#releaseIfSilent(),
+      );
     done(null, end === 0 ? undefined : masked.subarray(0, end));
   }
 
@@ -61,7 +65,7 @@ export class Masking extends Transform {
   #releaseIfSilent(): void {
     if (this.destroyed) return;
     if (this.readableLength > 0 || this.writableLength > 0 || this.isPaused()) {
-      this.#timer = this.#clock.after(HOLD_MS, () => this.#releaseIfSilent());
+      this.#timer = this.#clock.after(HOLD_MS.large, () => this.#releaseIfSilent());
       return;
     }
     this.push(this.#held);

@@ -12,6 +12,8 @@ const PREAMBLE = { addressAt: 32, portAt: 36, hasPolicyAt: 38, bytes: 39 };
 const PREAMBLE_MS = 10_000;
 /** The daemon's other work needs descriptors too. */
 const MAX_CONNECTIONS = 16_384;
+/** The second half of them is for guests with fewer connections than this. */
+const RESERVED_PER_GUEST = 16;
 
 export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates"> {
   /** @param hasPolicy the guest has rules or secrets, and must not get the node's default */
@@ -21,7 +23,10 @@ export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates"> {
 export class ProxyServer {
   readonly #deps: ProxyServerDeps & ConnectionDeps;
   readonly #clients = new Map<string, { client: ProxyClient; hasPolicy: boolean }>();
+  #open = 0;
   readonly #listener = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
+    this.#open++;
+    socket.once("close", () => this.#open--);
     this.#accept(socket.on("error", ignoreError)).catch(() => socket.destroy());
   });
 
@@ -65,7 +70,9 @@ export class ProxyServer {
       bytes.length < PREAMBLE.bytes ? undefined : bytes,
     );
     const known = this.#clients.get(preamble?.toString("latin1", 0, PREAMBLE.addressAt) ?? "");
-    const release = known?.client.reserve();
+    const hasRoom =
+      this.#open <= MAX_CONNECTIONS / 2 || (known?.client.sockets.size ?? 0) < RESERVED_PER_GUEST;
+    const release = hasRoom ? known?.client.reserve() : undefined;
     if (preamble === undefined || known === undefined || release === undefined)
       return void socket.destroy();
     const { client } = known;

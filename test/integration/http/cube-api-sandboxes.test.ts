@@ -90,7 +90,14 @@ describe("a new sandbox", () => {
     ["timeout", { timeout: -2 }],
     ["distributionScope", { distributionScope: ["gone"] }],
     ["lifecycle/onTimeout", { lifecycle: { onTimeout: "sleep" } }],
-    ["network/rules", { network: { rules: [{ name: "a", match: {}, action: { allow: true } }] } }],
+    [
+      "network/rules",
+      {
+        network: {
+          rules: [{ name: "a", match: { sni: "a.test", host: "b.test" }, action: { allow: true } }],
+        },
+      },
+    ],
     ["host-mount", { metadata: { "host-mount": "[]" } }],
     ["volumeMounts/0/path", { volumeMounts: [{ name: "data", path: "/proc" }] }],
   ])("is refused for its %s", async (field, fields) => {

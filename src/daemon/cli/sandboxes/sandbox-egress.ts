@@ -3,14 +3,8 @@
  */
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
-import {
-  type EgressRequest,
-  type HttpRule,
-  type LoggedRequest,
-  type SandboxInfo,
-  formatEgress,
-  parseSecretUse,
-} from "../../../domain/index.ts";
+import { formatEgress, parseSecretUse } from "../../../domain/core.ts";
+import type { EgressRequest, HttpRule, LoggedRequest, SandboxInfo } from "../../../domain/index.ts";
 import { type CliContext, withJson } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { sandboxPath } from "../kit/sandbox-path.ts";

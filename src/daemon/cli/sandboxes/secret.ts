@@ -1,6 +1,7 @@
 /** `secret`: keys that sandboxes use without seeing them. */
 import type { Command } from "commander";
-import { type SecretInfo, qualifiedName } from "../../../domain/index.ts";
+import { qualifiedName } from "../../../domain/core.ts";
+import type { SecretInfo } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import type { CliIo } from "../kit/io.ts";

@@ -358,7 +358,7 @@ FROM ubuntu
 ONBUILD FROM x
 ADD https://example.com/a.tgz /
 ADD --keep-git-dir=true https://github.com/a/b.git#main /b
-RUN --mount=type=secret,id=npm npm ci
+RUN --mount=type=ssh npm ci
 RUN --mount=type=ssh git clone x
 COPPY a b
 COPY a

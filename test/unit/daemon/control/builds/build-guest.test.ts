@@ -46,6 +46,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     guest: { memoryMib },
     sandboxesDir: "/sandboxes",
     buildDisks: new BuildDisks(driver),
+    buildEgress: new Map(),
     cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     signal: new AbortController().signal,
   } as unknown as GuestDeps;
