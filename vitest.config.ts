@@ -10,6 +10,8 @@ const UNIT_FOLDERS = ["unit", "property", "compliance"];
 const UNITS = UNIT_FOLDERS.map((folder) => `test/${folder}/**/*.test.ts`);
 /** Campaigns and rare cases, for `npm run test:all` and CI. */
 const LONG = "test/**/*.long.test.ts";
+/** Its 100 guests would starve other tests, so it runs after them. */
+const ALONE = "test/e2e/docker-cluster.fleet.long.test.ts";
 /**
  * Files that need a process of their own, because they replace modules, watch the whole process, or
  * leave drivers and transports behind as a crash does. All others share their worker's process,
@@ -90,7 +92,12 @@ export default defineConfig({
         false,
       ),
       project("isolated", ISOLATED, [LONG], true),
-      ...(isShortRun ? [] : [project("long", [LONG], [], true)]),
+      ...(isShortRun
+        ? []
+        : [
+            project("long", [LONG], [ALONE], true),
+            { test: { ...project("alone", [ALONE], [], true).test, sequence: { groupOrder: 1 } } },
+          ]),
     ],
   },
 });

@@ -24,6 +24,8 @@ import { type Endpoint, awaitReady, startTls } from "./tunnels.ts";
 
 /** After this time, a silent client is taken for one whose server speaks first. */
 const GREETING_MS = 5_000;
+/** On a port with secrets or rules, the client may be slow, or have connected ahead of time. */
+const HTTP_GREETING_MS = 600_000;
 
 export interface ConnectionDeps extends DialerDeps {
   readonly certificates: HostCertificates;
@@ -58,10 +60,16 @@ export class ProxyConnection {
   async serve(destination: Endpoint): Promise<void> {
     const { port } = destination;
     const before = await this.#client.readPolicy();
-    const needsName = isHttpPort(before, port) || port === HTTP_PORTS.https;
+    const isHttp = isHttpPort(before, port);
+    const needsName = isHttp || port === HTTP_PORTS.https;
     const greeting =
       (needsName
-        ? await peek(this.#guest, this.#deps.clock, GREETING_MS, readGreeting)
+        ? await peek(
+            this.#guest,
+            this.#deps.clock,
+            isHttp ? HTTP_GREETING_MS : GREETING_MS,
+            readGreeting,
+          )
         : undefined) ?? {};
     const { scheme, host } = greeting;
     const origin = scheme && host !== undefined ? { scheme, host, port } : undefined;
@@ -170,7 +178,7 @@ export class ProxyConnection {
       secureContext,
       ALPNProtocols: [isHttp2 ? "h2" : "http/1.1"],
     });
-    await awaitReady(guest, "secure", clock);
+    await awaitReady(guest, "secure", clock, HTTP_GREETING_MS);
     if (isHttp2)
       return serveHttp2(Object.assign(guest, { secureConnecting: false }), connection, server);
     serveHttp1(guest, connection, async () => {

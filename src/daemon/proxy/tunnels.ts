@@ -29,8 +29,9 @@ export async function awaitReady<T extends Socket>(
   socket: T,
   event: string,
   clock: Clock,
+  timeoutMs = CONNECT_MS,
 ): Promise<T> {
-  const timer = clock.after(CONNECT_MS, () =>
+  const timer = clock.after(timeoutMs, () =>
     socket.destroy(new Error("the connection has timed out")),
   );
   const closed = once(socket.on("error", ignoreError), "close").then(() =>

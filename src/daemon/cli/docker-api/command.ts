@@ -3,6 +3,7 @@ import { resolve } from "node:path";
 import { Command, InvalidArgumentError } from "commander";
 import { shellWord } from "../../../domain/core.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
+import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { type CliIo, ExitCode } from "../kit/io.ts";
 import { mebibytes } from "../kit/quantities.ts";
@@ -21,6 +22,14 @@ async function detach(io: CliIo, logPath: string): Promise<void> {
   io.err(await readLog());
   throw new ExitCode(1);
 }
+
+const SILENCE_MS = 600_000;
+
+/** docker's clients have their own time limits, and a burst of starts can take minutes. */
+const withPatience = (client: Client): Client => ({
+  ...client,
+  json: (path, call) => client.json(path, { silenceMs: SILENCE_MS, ...call }),
+});
 
 export function registerDockerApi(program: Command, context: CliContext): void {
   program
@@ -41,7 +50,12 @@ export function registerDockerApi(program: Command, context: CliContext): void {
         io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
       await context.withClient(command, (client) =>
         serveEngine(
-          { io, client, version: program.version() ?? "", size: toSizeFields(flags) },
+          {
+            io,
+            client: withPatience(client),
+            version: program.version() ?? "",
+            size: toSizeFields(flags),
+          },
           path,
           onReady,
         ),
