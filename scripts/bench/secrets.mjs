@@ -81,7 +81,7 @@ export async function benchSecrets() {
   const {
     daemons: [daemon],
     stop,
-  } = await startCluster(1, [
+  } = await startCluster(2, [
     "--driver",
     "qemu",
     "--guest-network-allow",

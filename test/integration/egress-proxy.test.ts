@@ -212,6 +212,7 @@ test("the first rule decides, however a path is written, and a connection must n
   for (const path of [
     "/v1/admin",
     "/v1/../x",
+    "/v1/a#/../../x",
     "/v1/%2e%2e/x",
     "/v1//admin",
     "/v1/%61dmin",

@@ -455,3 +455,29 @@ longTest("a sandbox is moved, and comes back when its new node is emptied", asyn
   expect(await shell(a, "travels", "cat /note")).toBe("packed\n");
   await page.close();
 });
+
+longTest(
+  "a secret is created without being shown, and its sandbox's requests are listed",
+  async () => {
+    const page = await openPage();
+    await page.goto(`${b.url}/ui/new-secret`);
+    await fillForm(page, {
+      Name: "KEY",
+      Value: "never-shown",
+      "Allowed hosts": "https://api.example.test",
+    });
+    await pressButton(page, "Create secret");
+    await page.getByText("must be a host").first().waitFor();
+    expect(await page.content()).not.toContain("never-shown");
+    await fillForm(page, { Value: "never-shown", "Allowed hosts": "api.example.test" });
+    await pressButton(page, "Create secret");
+    await page.getByRole("row", { name: "KEY" }).getByText("api.example.test").waitFor();
+    await page.goto(`${b.url}/ui/run`);
+    await fillForm(page, { Template: "web", Secrets: "KEY=TOKEN" });
+    await pressButton(page, "Run sandbox");
+    await page.getByText("KEY as TOKEN").waitFor();
+    await page.getByRole("link", { name: "Show the latest requests" }).click();
+    await page.getByText("No requests yet").waitFor();
+    await page.close();
+  },
+);

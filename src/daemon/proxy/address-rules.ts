@@ -16,13 +16,13 @@ import {
   toV4Address,
 } from "../../domain/index.ts";
 import {
+  LOOPBACK,
   NOT_PUBLIC,
   formatGuestRules,
   formatNodeRules,
   isHostLoopback,
 } from "../runtime/network/filter-rules.ts";
 
-const LOOPBACK = toV4Address([127, 0, 0, 1]);
 /** The host's kernel takes all of these for its loopback. */
 const OWN = parseNetworks(["127.0.0.0/8", "0.0.0.0/8", "::/127"]);
 const LINK_LOCAL = parseNetworks(["169.254.0.0/16", "fe80::/10"]);

@@ -65,7 +65,7 @@ export class ProxyExchange {
       time: timestampNow(connection.clock),
       host: port === HTTP_PORTS[scheme] ? host : `${host}:${port}`,
       method,
-      path: target.split(/[?#]/, 1)[0] ?? "",
+      path: target.split("?", 1)[0] ?? "",
       status: 0,
       sent_bytes: 0,
       received_bytes: 0,
@@ -85,7 +85,7 @@ export class ProxyExchange {
     if (
       named.length === 0 ||
       named.some(({ host, port = origin.port }) => host !== origin.host || port !== origin.port) ||
-      !this.#target.startsWith("/")
+      !/^\/[^#]*$/.test(this.#target)
     )
       throw new AppError(
         "forbidden",

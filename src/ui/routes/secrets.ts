@@ -22,7 +22,7 @@ const INPUTS: readonly Input[] = [
   },
   {
     name: "hosts",
-    label: "Hosts",
+    label: "Allowed hosts",
     hint: "Such as api.example.com or *.example.com, one per line",
     kind: "lines",
     required: true,

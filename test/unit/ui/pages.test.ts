@@ -43,6 +43,10 @@ const PATHS = [
   ...["a", "c", "f"].map((digit) => `/ui/templates/${tplId(digit)}/export`),
   `/ui/snapshots/${SNAP}/export`,
   "/ui/import",
+  ...["networks", "new-network", "networks/shop/fork"].map((path) => `/ui/${path}`),
+  ...["secrets", "new-secret", "secrets/key/update", "secrets/key/delete"].map(
+    (path) => `/ui/${path}`,
+  ),
   "/ui/storage/retention",
   "/ui/storage/retention?keep_last=0&unused_days=x",
   "/ui/storage/retention/apply?keep_last=2",

@@ -31,7 +31,7 @@ export const VERDICTS = {
   own: 6,
 } as const;
 
-const LOOPBACK = toV4Address([127, 0, 0, 1]);
+export const LOOPBACK = toV4Address([127, 0, 0, 1]);
 const HOST_V4 = parseNetworks(["10.0.2.0/24", "127.0.0.0/8"]);
 const HOST = [...HOST_V4, ...parseNetworks(["fec0::/64", "::1"])];
 const NAME_SERVERS = parseNetworks(["10.0.2.3", "fec0::3"]);
