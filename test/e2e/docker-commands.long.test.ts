@@ -116,10 +116,10 @@ test("--mount and --network none take effect, and options that cannot are refuse
   await expectError("exec box busybox touch /data/file", "Read-only");
   expect(await cli("inspect -f {{.network.allow_internet_access}} box")).toBe("false\n");
   for (const [line, text] of [
-    ["run --mount type=bind,src=/etc,dst=/x web", "type=bind is not supported"],
+    ["run --mount type=npipe,src=a,dst=/x web", "type=npipe is not supported"],
     ["run --mount src=data,dst=/x,volume-subpath=y web", "volume-subpath is not supported"],
     ["run --mount dst=/x web", "source=NAME"],
-    ["run --network host web", "--network"],
+    ["run --network host web", "the host's network"],
     ["run --network none --allow-out example.org web", "leave out --allow-out"],
     ["run --name _x web", "begin with a letter or digit"],
     ["build --platform linux/arm64", "only linux/amd64"],

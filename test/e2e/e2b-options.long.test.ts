@@ -62,7 +62,7 @@ it("a pause without memory keeps files and volumes, also across a restart of the
     const seen = [asleep, ...(await look(one)), await one.files.read("/data/file")];
     await one.kill();
     const volume = await Volume.connect("data");
-    return [...seen, volume.domain, await failure(volume.exists("/file")), await Volume.list(),
+    return [...seen, volume.domain, await volume.readFile("/file"), await Volume.list(),
       await Volume.destroy("data"), await Volume.destroy("data")];`);
   expect(found).toEqual([
     502,
@@ -70,7 +70,7 @@ it("a pause without memory keeps files and volumes, also across a restart of the
     0,
     "on the volume",
     expect.stringMatching(/^sandbox\.localhost:/),
-    expect.stringContaining("mount it in a sandbox"),
+    "on the volume",
     [{ volumeId: "data", name: "data" }],
     true,
     false,

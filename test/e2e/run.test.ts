@@ -65,7 +65,7 @@ longTest("run exits with 125, 126 and 127 as docker does, and leaves no sandbox"
     [125, "run --colour web", "unknown option"],
     [125, `run oci:${dir}/missing`, "missing"],
     [125, "run -it web", "-it needs a terminal"],
-    [125, "run -v /etc:/mnt web", "folders of the host cannot be mounted"],
+    [125, `run --mount type=bind,src=${dir}/absent,dst=/mnt web`, "absent"],
     [126, "run web /etc", "/etc"],
     [127, "run web --rm", "belong before the image"],
   ] as const;

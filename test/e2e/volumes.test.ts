@@ -145,7 +145,7 @@ describe("a volume", () => {
 
   longTest("is refused with the reason when its request is wrong", async () => {
     for (const body of [
-      ...[{ name: "Data" }, { name: "../x" }, { name: "" }, {}],
+      ...[{ name: "my data" }, { name: "../x" }, { name: "" }, {}],
       ...[
         { name: "x", size_bytes: 1 },
         { name: "x", size_bytes: 2 ** 50 },

@@ -44,7 +44,7 @@ int main(void) {
     /* Ends a hang, and lets everything expire that earlier frames have left. */
     alarm(60), seconds += 10000;
     from_guest(question, question_bytes, answer, &answer_bytes);
-    to_guest(frame, bytes);
+    to_guest(frame, bytes, answer, &answer_bytes);
     from_guest(frame, bytes, answer, &answer_bytes);
     while (next_syn(&answer_bytes));
     putchar(read_packet(&one, frame, bytes)), fflush(stdout);

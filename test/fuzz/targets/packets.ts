@@ -51,6 +51,7 @@ function compile(): string {
     "names.c",
     "name-streams.c",
     "refusal.c",
+    "redirects.c",
     "rules.c",
     "control.c",
     "handshakes.c",

@@ -1,6 +1,7 @@
 /** The first bytes of a guest's connection to the proxy, and the paths of its requests. */
 import assert from "node:assert/strict";
 import { readGreeting } from "../../../src/daemon/proxy/greeting.ts";
+import { isAppError } from "../../../src/domain/index.ts";
 import { findRule } from "../../../src/daemon/proxy/http-rules.ts";
 import { type Target, shortText } from "../target.ts";
 
@@ -36,7 +37,14 @@ export const proxy: Target = () => ({
     },
   },
   path: shortText(
-    (text) => findRule([{ action: "allow", path: "/v1/*" }], "GET", text),
+    (text) => {
+      try {
+        return findRule([{ action: "allow", path: "/v1/*" }], "GET", text);
+      } catch (error) {
+        assert.ok(isAppError(error, "forbidden"));
+        return undefined;
+      }
+    },
     ["/v1/a%2Fb/../c;d"],
   ),
 });
