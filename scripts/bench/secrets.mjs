@@ -12,7 +12,7 @@ import { startCluster } from "./local-cluster.mjs";
 import { median, printRow } from "./table.mjs";
 
 const BYTES = 200_000_000;
-const ROUNDS = 5;
+const ROUNDS = 3;
 const CERTIFICATE =
   "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost -keyout key.pem -out cert.pem";
 
@@ -27,11 +27,11 @@ const delayRow = (name, [ms, otherMs], most) =>
 
 async function measure(cli, port) {
   /** @returns curl's median milliseconds in the sandbox with the secret, and in the other */
-  const time = async (path, options = "") => {
+  const time = async (path, options = "", rounds = ROUNDS) => {
     const times = { with: [], without: [] };
     // Neither verifies, because reading the authorities would take most of the time.
     const script = `curl -fsk --connect-to ::10.0.2.2: -H "Authorization: $KEY" ${options} -w '%{time_total} ' -o /dev/null 'https://localhost:${port}/${path}'`;
-    for (let round = 0; round < ROUNDS; round++)
+    for (let round = 0; round < rounds; round++)
       for (const [name, all] of Object.entries(times))
         all.push(
           ...(await cli(`exec ${name} sh -c`, script)).stdout
@@ -49,7 +49,7 @@ async function measure(cli, port) {
       15,
     ),
   ];
-  const [ms, otherMs] = await time("large");
+  const [ms, otherMs] = await time("large", "", 1);
   return [
     ...rows,
     printRow({

@@ -16,7 +16,7 @@ export function registerMount(group: Command, context: CliContext): void {
     .command("mount")
     .description("serve the host folders of run -v again, until the sandbox is deleted")
     .argument("<sandbox>", "sandbox id or name")
-    .argument("<folders...>", "../folders/SOURCE:/FOLDER[:ro]", volumeFlag)
+    .argument("<folders...>", "./SOURCE:/FOLDER[:ro]", volumeFlag)
     .action((id: string, mounts: Mount[], _flags: object, command: Command) =>
       context.withClient(command, async (client) => {
         const { io } = context;
