@@ -44,6 +44,11 @@ export default tseslint.config(
             "CallExpression[arguments.length=0][callee.property.name='clone'][callee.object.name!='schema']",
           message: NO_CLONES,
         },
+        {
+          selector:
+            "CallExpression[callee.property.name='any'] CallExpression[callee.object.name='AbortSignal'][callee.property.name='timeout']",
+          message: "use withTimeLimit: Node.js 20 collects this signal, which then never aborts",
+        },
       ],
       "no-restricted-imports": ["error", { paths: cloningImports }],
       "max-len": [

@@ -2,6 +2,7 @@
 import { unescape } from "node:querystring";
 import { z } from "zod";
 import { AppError, errorText } from "../../../domain/index.ts";
+import { withTimeLimit } from "../../runtime/agent/time-limit.ts";
 
 /** CubeMaster's usual port. */
 const PORT = 8089;
@@ -158,7 +159,7 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
 
   /** Every response has status 200 and says in its body whether it is an error. */
   const request = async (path: string, query: Record<string, string> = {}) => {
-    const signal = AbortSignal.any([interrupted, AbortSignal.timeout(RESPONSE_TIMEOUT_MS)]);
+    const signal = withTimeLimit(interrupted, RESPONSE_TIMEOUT_MS);
     const body = await send(path, query, { signal })
       .then((response) => response.text())
       .catch((cause: unknown) => {

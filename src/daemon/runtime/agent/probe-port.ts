@@ -3,6 +3,7 @@ import { OPEN_PORT_MS, type ProbeResult, type Probe } from "./readiness.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { LOCAL_ADDRESSES } from "./port-connection.ts";
+import { withTimeLimit } from "./time-limit.ts";
 
 const HTTP_REQUEST = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
@@ -34,7 +35,7 @@ async function probeOnce(
 export const probeGuestPort =
   (connection: AgentConnection, port: number): Probe =>
   async ({ timeoutMs, signal }) => {
-    const limit = AbortSignal.any([signal, AbortSignal.timeout(Math.min(OPEN_PORT_MS, timeoutMs))]);
+    const limit = withTimeLimit(signal, Math.min(OPEN_PORT_MS, timeoutMs));
     // A busy guest may not even have tried to connect when the time is over.
     let whenLate: ProbeResult = { isReady: false, said: "no response from the guest" };
     const onOpen = () => (whenLate = { isReady: true, said: "an open port" });

@@ -5,6 +5,7 @@
 import { request } from "node:http";
 import { connect } from "node:net";
 import { AppError, LIMITS, type Clock, type GuestProbe } from "../../../domain/index.ts";
+import { withTimeLimit } from "./time-limit.ts";
 
 /** Longer than a usual period, because under emulation the first response may take seconds. */
 const PROBE_TIMEOUT_MS = 5_000;
@@ -30,7 +31,7 @@ export const probeHttp =
   ({ host, port }: ProbeTarget, path: string): Probe =>
   ({ timeoutMs, signal }) =>
     new Promise((resolve) => {
-      const limit = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
+      const limit = withTimeLimit(signal, timeoutMs);
       // A guest's server may end its lines with LF only, which other clients accept.
       const lenient = { agent: false, insecureHTTPParser: true, signal: limit } as const;
       // The probe accepts every response that the gateway would pass on.
@@ -50,7 +51,7 @@ export const probePort =
   ({ timeoutMs, signal }) =>
     new Promise((resolve) => {
       const socket = connect({ host, port });
-      const limit = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
+      const limit = withTimeLimit(signal, timeoutMs);
       const end = (response: ProbeResult) => {
         limit.removeEventListener("abort", onAbort);
         socket.destroy();

@@ -2,15 +2,17 @@
 import { rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { PassThrough } from "node:stream";
+import { within } from "../within.ts";
 import {
   AppError,
+  type DriverSnapshot,
+  type GuestLog,
+  type GuestSpec,
   errorText,
   explainFailure,
   isAppError,
   shellWord,
-  type DriverSnapshot,
-  type GuestLog,
-  type GuestSpec,
+  untilAborted,
 } from "../../../../domain/index.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startBeside } from "../../agent/guest-background.ts";
@@ -30,6 +32,8 @@ import { publishSnapshot } from "../folders/snapshot-record.ts";
 
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
+/** For each step between a ready guest and its snapshot. These take less than a second. */
+const STEP_MS = 90_000;
 
 export interface TemplateBoot extends RestoreDeps, Pick<BootConfig, "disk" | "maxSize" | "isBase"> {
   readonly templateId: string;
@@ -94,15 +98,23 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
     await following.commandStarted;
     const started = boot.clock.monotonic();
     // The probe may be for what runs beside the command.
-    const leave = await following.startBeside();
+    const leave = await untilAborted(following.startBeside(), following.signal);
     await awaitProbe(boot, following, ports);
-    const volumeDrives = await parkAll(boot, vm, following.connection);
+    const limit = { clock: boot.clock, signal: following.signal, limitMs: STEP_MS };
+    const volumeDrives = await within(parkAll(boot, vm, following.connection), {
+      ...limit,
+      what: "release the drives for volumes",
+    });
     const ready = boot.clock.monotonic();
     boot.onStep(`ready ${Math.round(ready - began)} ms after the boot; taking the snapshot`);
     await awaitIdle(vm.process.id.pid, boot.clock, following.signal);
     leave();
     const idle = boot.clock.monotonic();
-    await vm.saveInPlace(following.signal);
+    await within(vm.saveInPlace(following.signal), {
+      ...limit,
+      signal: boot.signal,
+      what: "get saved",
+    });
     const saved = boot.clock.monotonic();
     following.stop();
     await vm.kill();
