@@ -1,5 +1,5 @@
 /** The part of the composition root that runs guests: driver, sandboxes, replicas, references. */
-import { networkInterfaces, totalmem } from "node:os";
+import { availableParallelism, networkInterfaces, totalmem } from "node:os";
 import {
   AppError,
   type CheckpointFiles,
@@ -180,6 +180,8 @@ export async function createRuntime(
     memory,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
+    // A start also waits for the disk. What the starts of other drivers cost is unknown.
+    concurrentStarts: driver.capabilities.baseSnapshot ? 2 * availableParallelism() : Infinity,
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });

@@ -9,6 +9,7 @@ import type { PoolDemand } from "./pool-demand.ts";
 import type { SandboxRegistry } from "./registry.ts";
 import type { SandboxAdmission } from "./sandbox-admission.ts";
 import type { SandboxDeps } from "./sandbox.ts";
+import { StartSlots } from "./start-slots.ts";
 
 export interface SandboxesDeps
   extends SandboxDeps, NodeDeps<"nodeId" | "tracer" | "queues" | "isolateGuests"> {
@@ -23,6 +24,8 @@ export interface SandboxesDeps
   readonly dir: string;
   /** VM processes to keep prepared for a template's snapshot, from its first sandbox on. */
   readonly poolSize: number | "auto";
+  /** By default there is no limit. */
+  readonly concurrentStarts?: number;
   readonly onStarted: (milliseconds: number) => void;
   readonly onWoken?: (milliseconds: number) => void;
 }
@@ -32,6 +35,7 @@ export interface SandboxContext extends SandboxesDeps {
   readonly admission: SandboxAdmission;
   readonly durability: SandboxDurability;
   readonly demand: PoolDemand;
+  readonly startSlots: StartSlots;
   /** The host is shutting down, so no sandbox may get a new process. */
   isHostStopping?: true;
   /** Runs before a deletion, a pause or a rollback. Never rejects. */

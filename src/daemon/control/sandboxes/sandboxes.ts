@@ -37,6 +37,7 @@ import { measureSandbox } from "./sandbox-stats.ts";
 import type { TokenHolder } from "./sandbox-tokens.ts";
 import type { Operation, Sandbox } from "./sandbox.ts";
 import { isSignedWith, type SignedFile } from "./signed-files.ts";
+import { StartSlots } from "./start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./start.ts";
 import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./timeouts.ts";
 
@@ -104,6 +105,7 @@ export class Sandboxes {
       admission: new SandboxAdmission(deps),
       durability: new SandboxDurability(),
       demand: new PoolDemand(deps),
+      startSlots: new StartSlots(deps.clock, deps.concurrentStarts),
       beforeProcessEnds: () => Promise.resolve(),
     };
     this.#sleep = new SandboxSleep(this.#context);

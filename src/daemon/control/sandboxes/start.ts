@@ -197,7 +197,8 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         newOptions: request.guest,
       };
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
-      const restore = () => driver.restore(wanted, { signal });
+      const restore = () =>
+        context.startSlots.run(info.project, signal, () => driver.restore(wanted, { signal }));
       // A boot copies the disk, and saves the memory of the booted guest beside it.
       const disk =
         from === "disk"
