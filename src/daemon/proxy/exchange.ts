@@ -85,12 +85,13 @@ export class ProxyExchange {
     if (
       named.length === 0 ||
       named.some(({ host, port = origin.port }) => host !== origin.host || port !== origin.port) ||
-      !/^\/[^#]*$/.test(this.#target)
+      !this.#target.startsWith("/")
     )
       throw new AppError(
         "forbidden",
         `this connection takes only requests for ${this.#entry.host}`,
       );
+    if (this.#target.includes("#")) throw new AppError("forbidden", "the path must not contain #");
     const rules = selectRules(policy, origin);
     const rule = findRule(rules, method, path);
     this.#entry.rule = rule?.name;

@@ -152,7 +152,10 @@ export class EgressPolicies {
     const record = records.get("authority", toAuthorityId(project));
     return {
       ...rules,
-      secrets: await Promise.all(secrets),
+      // A secret whose key is lost counts as deleted, so that the others keep working.
+      secrets: (await Promise.allSettled(secrets)).flatMap((one) =>
+        one.status === "fulfilled" ? one.value : [],
+      ),
       authority: record && {
         certificate: record.certificate,
         privateKey: await secretKeys.decrypt(record.encrypted, ["authority", project]),

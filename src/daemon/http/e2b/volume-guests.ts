@@ -27,6 +27,10 @@ const HELPER = {
   labels: { [LABEL]: "" },
 } as const;
 
+/** A user's sandbox may have the label too, and must not be deleted for that alone. */
+const isHelper = ({ labels, delete_when, idle_timeout_s }: SandboxInfo): boolean =>
+  LABEL in labels && delete_when === HELPER.delete_when && idle_timeout_s === HELPER.idle_timeout_s;
+
 interface VolumeGuestDeps {
   readonly services: Services;
   readonly guests: SandboxGuests;
@@ -98,7 +102,7 @@ export class VolumeGuests {
       this.#users.set(found.sandbox_id, (this.#users.get(found.sandbox_id) ?? 0) + 1);
       return found;
     });
-    const { sandbox_id: id, labels } = sandbox;
+    const { sandbox_id: id } = sandbox;
     let endUse: (() => void) | undefined;
     let released: Promise<void> | undefined;
     const release = () =>
@@ -107,7 +111,7 @@ export class VolumeGuests {
         const left = (this.#users.get(id) ?? 1) - 1;
         if (left > 0) return void this.#users.set(id, left);
         this.#users.delete(id);
-        if (LABEL in labels) await services.sandboxes.delete(id, context);
+        if (isHelper(sandbox)) await services.sandboxes.delete(id, context);
       }));
     try {
       guests.noteUse(id, { closed: false, once: (_event, listener) => (endUse = listener) });
