@@ -125,6 +125,7 @@ void watch(uint32_t id, struct reader);
 /* root.c */
 void prepare_root(const char *folder, const char *drive);
 int enter_root(void);
+int try_root(void);
 
 /* options.c */
 int mount_for_host(struct reader);

@@ -240,6 +240,7 @@ static int work(uint32_t what, struct reader from) {
   case 'c': return chmod(path, number) ? errno : 0;
   case 'o': return lchown(path, uid, gid) ? errno : 0;
   case 's': sync(); return 0;
+  case 't': return try_root();
   case 'z': return set_size(from);
   default: return ENOSYS;
   }

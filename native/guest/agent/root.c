@@ -4,11 +4,14 @@
 #include "agent.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 /* The files that the init script has made in /identity. */
@@ -67,4 +70,38 @@ int enter_root(void) {
   /* As on a host with systemd. Container engines need it to pass mounts on. */
   mount(0, "/", 0, MS_REC | MS_SHARED, 0);
   return 0;
+}
+
+/* Runs the agent's own program from the disk, so that the kernel reads and maps a file there. */
+static void run_from_disk(int program) {
+  int copy = open("/tmp/agent", O_WRONLY | O_CREAT, 0700);
+  sendfile(copy, program, 0, INT_MAX);
+  fsync(copy);
+  posix_fadvise(copy, 0, 0, POSIX_FADV_DONTNEED);
+  close(copy), close(2);
+  mount("proc", "/proc", "proc", 0, 0);
+  /* It ends at once, because this port does not exist. */
+  execl("/tmp/agent", "agent", "/missing", (char *)0);
+}
+
+/*
+ * Takes the steps of a start on a scratch disk, in namespaces that end afterwards. The pages that a
+ * start touches are then mapped, and under emulation its code is translated. Runs as an operation
+ * on files, and leaves the drive without a driver again.
+ */
+int try_root(void) {
+  if (!root || !parked_drive) return EALREADY;
+  int status, pid = fork();
+  if (!pid) {
+    int program = open("/agent", O_RDONLY);
+    int error = unshare(CLONE_NEWNS | CLONE_NEWPID) ? errno : enter_root();
+    if (!error && !fork()) run_from_disk(program), _exit(0);
+    wait(0);
+    sync();
+    if (!error) mount(0, "/", 0, MS_REMOUNT | MS_RDONLY, 0);
+    _exit(error);
+  }
+  if (pid < 0 || waitpid(pid, &status, 0) < 0) return errno;
+  if (status) return WIFEXITED(status) ? WEXITSTATUS(status) : EIO;
+  return write_text("/sys/bus/virtio/drivers/virtio_blk/unbind", parked_drive);
 }

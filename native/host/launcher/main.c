@@ -5,6 +5,7 @@
  *   enter CGROUP FILE=VALUE… -- CMD…   creates the cgroup with these settings, and enters it
  *   confine OPTION… -- CMD…            gives up everything that the options do not allow
  *   send SOCKET                        connects, and sends the connection through descriptor 3
+ *   send-file FILE                     opens it for reading, and sends that descriptor likewise
  *   extents FILE                       prints the start and end of each part that is no hole
  *
  * Options of `confine`; relative paths begin at the working directory:
@@ -175,6 +176,7 @@ int main(int count, char **words) {
     return 0;
   }
   if (!strcmp(command, "send") && count == 3) return send_connection(words[2], CHANNEL_FD), 0;
+  if (!strcmp(command, "send-file") && count == 3) return send_file(words[2], CHANNEL_FD), 0;
   if (!strcmp(command, "extents") && count == 3) return print_extents(words[2]), 0;
   int end = 2;
   while (end < count && strcmp(words[end], "--")) end++;

@@ -109,6 +109,8 @@ mkdir /identity
 for name in ${IDENTITY_FILES.join(" ")}; do : > /identity/$name; done
 n=0
 until [ -e /sys/class/net/eth0 ] || [ $n -ge 100 ]; do n=$((n + 1)); usleep 10000; done
+# The host's end has TCP windows of 64 KiB, which hold two such packets. None leaves the host.
+ip link set eth0 mtu 32040
 ip link set eth0 up && ip addr add 10.0.2.15/24 dev eth0 && ip route add default via 10.0.2.2
 n=0
 agent=
