@@ -92,6 +92,7 @@ export * from "./guest/process-requests.ts";
 export * from "./guest/probe-defaults.ts";
 export * from "./guest/prompt.ts";
 export type * from "./guest/runtime-driver.ts";
+export * from "./guest/pool-key.ts";
 export * from "./guest/sandbox-stats.ts";
 export * from "./guest/sleep.ts";
 export * from "./base/sleep-setting.ts";

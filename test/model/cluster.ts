@@ -52,7 +52,12 @@ export class Cluster {
     );
     for (const node of NODES) {
       const dataDir = join(cluster.dir, node);
-      cluster.daemons.set(node, await guestDaemon([...FLAGS, "--node-id", node], { dataDir, env }));
+      // Warm pools on all nodes would take much of the processors.
+      const pool = node === NODES[0] ? ["--sandbox-pool-size", "auto"] : [];
+      cluster.daemons.set(
+        node,
+        await guestDaemon([...FLAGS, ...pool, "--node-id", node], { dataDir, env }),
+      );
     }
     return cluster;
   }

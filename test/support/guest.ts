@@ -7,6 +7,7 @@ import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
 import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";
 import { createDriver, listExtents, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
@@ -139,6 +140,7 @@ export async function openDriver(
   const { content, disks: layeredDisks, images } = createDisks(dataDir);
   await content.load();
   const selected = await createDriver({
+    makeFileSystem: volumeFileSystem.make,
     layeredDisks,
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,

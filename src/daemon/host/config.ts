@@ -327,7 +327,7 @@ export const configSchema = z.strictObject({
   sandbox_pool_size: z
     .union([z.literal("auto"), count(0, 64)], "must be auto or a whole number from 0 to 64")
     .default(LIMITS.sandboxPoolSize)
-    .describe("VMs kept ready for each template in use; auto: by demand"),
+    .describe("VMs kept ready for images and each template in use; auto: by demand"),
   node_labels: listSchema(parseNodeLabel)
     .refine((items) => items.length <= MAX_NODE_LABELS, `must be at most ${MAX_NODE_LABELS} labels`)
     .default([])

@@ -36,10 +36,11 @@ import { createVmDriver } from "./vm/driver.ts";
 import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
 import { endVm, findVmProcesses } from "./vm/folders/vm-folder.ts";
 import { endProcess } from "../host/process-id.ts";
+import type { VmDriverDeps } from "./vm/supervision/supervisor.ts";
 
 export { listExtents } from "./qemu/launcher.ts";
 
-export interface DriverOptions {
+export interface DriverOptions extends Pick<VmDriverDeps, "makeFileSystem"> {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */
   readonly execDriver?: string;

@@ -14,6 +14,7 @@ import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import { trustPaths } from "../images/source/search-paths.ts";
+import { volumeFileSystem } from "../images/volume-image.ts";
 import { ThreadProxy } from "../proxy/proxy.ts";
 import { readLayerManifest } from "../runtime/disk/layer-file.ts";
 import { forModule } from "./deps.ts";
@@ -131,6 +132,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
     log: log.child({ module: "runtime" }),
     readManifest: bulk.readManifest,
     layeredDisks: state.layeredDisks,
+    makeFileSystem: volumeFileSystem.make,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });
   opened.push(() => made.driver.close({ keepSandboxes: true }));

@@ -242,6 +242,8 @@ export interface RuntimeDriver {
    * @param input.from leaves out the snapshot's memory, and with `image` also its written files;
    *   needs the capability `bootSnapshot`
    * @param options.onRefusal gets the messages about refused connections, instead of its log
+   * @param options.onPoolKind learns which warm processes serve such a start, if any do; without
+   *   a call, those of its snapshot and guest
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
    *   template_stale_needs_redo, driver_unsupported; with `sizing` also size_unavailable; where the
    *   command starts anew also command_not_found, command_not_executable, guest_probe_failed
@@ -259,7 +261,11 @@ export interface RuntimeDriver {
       newOptions?: GuestOptions;
       from?: "disk" | "image";
     },
-    options?: { signal?: AbortSignal; onRefusal?: GuestLog },
+    options?: {
+      signal?: AbortSignal;
+      onPoolKind?: (kind: PoolKind | undefined) => void;
+      onRefusal?: GuestLog;
+    },
   ): Promise<DriverSandbox>;
   /**
    * Freezes a running sandbox into `dir`, which must not exist and must lie beside the templates'
@@ -507,10 +513,30 @@ export interface RuntimeDriver {
   /**
    * Keeps up to `size` processes ready for the snapshot, so that `restore` is faster. The last call
    * counts. Resolves when the processes are ready.
+   * @param options.onlyShrinks starts no process, so the snapshot need not exist any more
    */
-  warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void>;
+  warm(
+    snapshot: DriverSnapshot,
+    guest: GuestSpec,
+    size: number,
+    options?: { onlyShrinks?: boolean },
+  ): Promise<void>;
+  /**
+   * Makes the base snapshot on which images with this guest start, unless the host has it.
+   * @throws AppError size_unavailable, guest_boot_failed, guest_assets_missing, driver_unavailable
+   */
+  prepareBase?(
+    guest: GuestSpec,
+    options: { signal: AbortSignal; beforeBoot: () => Promise<unknown> },
+  ): Promise<PoolKind>;
   /** Ends helpers and warm VMs. With `keepSandboxes` the sandboxes keep running. */
   close(options: { keepSandboxes: boolean }): Promise<void>;
+}
+
+/** The arguments of `RuntimeDriver.warm` for processes that can serve the same starts. */
+export interface PoolKind {
+  readonly snapshot: DriverSnapshot;
+  readonly guest: GuestSpec;
 }
 
 /** A sandbox started by a different driver than the current one. */

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { toGuestSize, type DriverSnapshot, type GuestSpec } from "../../../src/domain/index.ts";
 import { createDisks } from "../../support/disks.ts";
 import { fetchState } from "../../support/guest.ts";
-import { shareGuests, shell } from "./guests.ts";
+import { shareGuests, shell, warmBase } from "./guests.ts";
 
 const on = shareGuests();
 const { probe: _probe, ...plain } = on.guest;
@@ -52,7 +52,7 @@ test("images of different sizes share one memory file, and each starts its own c
   expect([memory(first), bases().length]).toEqual([memory(second), 1]);
   expect(second.bytes).toBeLessThan(1_048_576);
 
-  await on.driver.warm(first, plain, 1);
+  await warmBase(on.driver, plain);
   const warm = await on.processes();
   const one = await on.restore("one", first, plain);
   expect([one.pid]).toEqual(warm);
@@ -153,4 +153,19 @@ test("without cgroups, a guest that uses memory beyond its size is ended", async
     detail: expect.stringContaining("its size allows") as string,
   });
   await on.driver.stop("greedy");
+});
+
+test("a boot can be cancelled while its ready guest does not respond", async () => {
+  const [name, cancel] = [`frozen${process.pid}`, new AbortController()];
+  const onLog = (line: string) => {
+    if (!line.includes("command started")) return;
+    process.kill(
+      Number(execFileSync("pgrep", ["-P", `${process.pid}`, "-f", `boot-${name}`])),
+      "SIGSTOP",
+    );
+    setImmediate(() => cancel.abort(new Error("cancelled")));
+  };
+  const booting = on.driver.makeSnapshot(on.bootOf(name, plain), { signal: cancel.signal, onLog });
+  await expect(booting).rejects.toThrow("cancelled");
+  expect(await on.processes()).toEqual([]);
 });

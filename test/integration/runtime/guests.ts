@@ -187,3 +187,10 @@ export async function shell(driver: RuntimeDriver, sandboxId: string, line: stri
     text += Buffer.from(next.value.bytes).toString();
   }
 }
+
+/** Prepares one warm VM for the images that start with this guest's size. */
+export async function warmBase(driver: RuntimeDriver, guest: GuestSpec): Promise<void> {
+  const options = { signal: new AbortController().signal, beforeBoot: () => Promise.resolve() };
+  const kind = await driver.prepareBase!(guest, options);
+  await driver.warm(kind.snapshot, kind.guest, 1);
+}

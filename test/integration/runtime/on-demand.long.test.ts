@@ -7,7 +7,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { MIB, openChunkNode } from "../../support/chunks.ts";
 import { guestAssets, makeGuestRootfs, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
-import { Guests } from "./guests.ts";
+import { Guests, warmBase } from "./guests.ts";
 import { DROP_CACHES, OnDemand } from "./on-demand.ts";
 
 const on = new Guests(webGuest());
@@ -174,3 +174,16 @@ test("such a sandbox is paused, snapshotted, forked, committed, copied from and 
   expect(await lazy.sh("one", "cat /srv/own")).toBe("mine\n");
   expect(await read("one", 4)).toBe(sumOf(4));
 }, 300_000);
+
+test("a warm guest of the base takes such an image, also from the next disk server", async () => {
+  const { probe: _probe, ...guest } = on.guest;
+  const image = on.keep(
+    await on.driver.makeSnapshot({ ...on.bootOf("image", guest), usesBase: true }),
+  );
+  await warmBase(on.driver, guest);
+  const warm = await on.processes();
+  expect([(await on.restore("one", image, guest)).pid]).toEqual(warm);
+  expect(await read("one", 0)).toBe(sumOf(0));
+  await lazy.killServer();
+  expect(await read("one", 1)).toBe(sumOf(1));
+});

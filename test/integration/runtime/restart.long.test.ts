@@ -26,7 +26,8 @@ const diskSum = (sandboxId: string) =>
   createHash("sha256")
     .update(readFileSync(listDiskFiles(on.sandboxDir(sandboxId))[0]!.path))
     .digest("hex");
-const folders = () => readdirSync(join(on.dataDir, "sandboxes"));
+const folders = () =>
+  readdirSync(join(on.dataDir, "sandboxes")).filter((name) => name !== ".bases");
 
 test("a resumed sandbox keeps its work through reads, a failed start, a start and a fork", async () => {
   const sandboxId = "one";

@@ -1,14 +1,22 @@
 /**
  * Sizes the warm pool of VMs for each snapshot. Starting the process and its guest is most of the
- * time to a first output, but a warm VM takes memory, so by default the pool exists only while a
- * snapshot is in demand.
+ * time to a first output, but a warm VM takes memory, so by default a pool is larger than one VM
+ * only while its snapshot is in demand.
  */
-import type { DriverSnapshot, GuestSpec, RuntimeDriver } from "../../../domain/index.ts";
+import {
+  type DriverSnapshot,
+  type GuestSpec,
+  type PoolKind,
+  type RuntimeDriver,
+  toPoolKey,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** A start counts as demand for this long. */
 const DEMAND_MS = 30_000;
 const STARTS_PER_PROCESS = 4;
+/** The kinds that were started last keep one VM, so that an occasional start is fast too. */
+const RECENT = { maxKinds: 4, keptMs: 10 * 60_000 } as const;
 const MAX_POOL_SIZE = { perKind: 4, perNode: 16 } as const;
 /** At least `minStarts` within `withinMs` are a burst, which counts for `keptMs`. */
 const BURST = { minStarts: 8, withinMs: 2_000, keptMs: 120_000 } as const;
@@ -32,9 +40,8 @@ interface Period {
 }
 
 /** Sandboxes that can use the same warm processes. */
-interface Kind {
-  readonly snapshot: DriverSnapshot;
-  readonly guest: GuestSpec;
+interface Kind extends PoolKind {
+  readonly key: string;
   readonly periods: Set<Period>;
   starts: number;
   size: number;
@@ -53,6 +60,9 @@ export class PoolDemand {
   /** Changes are serialized, so that the node's limit holds and the last size stays. */
   #changing = Promise.resolve();
   #isClosed = false;
+  /** The least recently started first. */
+  readonly #recent = new Map<Kind, { cancel(): void }>();
+  #standby: { readonly kind: Kind; readonly size: number } | undefined;
 
   constructor(deps: DemandDeps) {
     this.#deps = deps;
@@ -65,13 +75,25 @@ export class PoolDemand {
   note(snapshot: DriverSnapshot, guest: GuestSpec, began: number): void {
     const { poolSize } = this.#deps;
     if (poolSize === 0 || this.#isClosed) return;
+    const kind = this.#findKind({ snapshot, guest });
+    if (poolSize === "auto") this.#count(kind, began);
+    else kind.starts = 1;
+    this.#change(kind, true);
+  }
+
+  /** Keeps VMs of this kind without any demand, in place of those of the previous call. */
+  keepStandby(wanted: PoolKind, size: number): void {
+    const [before, kind] = [this.#standby?.kind, this.#findKind(wanted)];
+    this.#standby = { kind, size };
+    if (before !== undefined && before !== kind) this.#change(before, false);
+    this.#change(kind, true);
+  }
+
+  #findKind({ snapshot, guest }: PoolKind): Kind {
     // A process gets ports, rules and limits at its start. A fixed size serves the first kind.
-    const ports = guest.exposedPorts.toSorted((a, b) => a - b);
-    const { isolated, network, cpuMillis, limits, skipsDiskSync } = guest;
-    const own =
-      poolSize === "auto" ? [ports, isolated, network, cpuMillis, limits, skipsDiskSync] : [];
-    const key = JSON.stringify([snapshot.dir, ...own]);
+    const key = this.#deps.poolSize === "auto" ? toPoolKey(snapshot, guest) : snapshot.dir;
     const kind = this.#kinds.get(key) ?? {
+      key,
       snapshot,
       guest,
       periods: new Set(),
@@ -79,8 +101,7 @@ export class PoolDemand {
       size: 0,
     };
     this.#kinds.set(key, kind);
-    if (poolSize === "auto") this.#count(key, kind, began);
-    this.#change(kind, true);
+    return kind;
   }
 
   /** Leaves the warm processes to the driver, which ends them when it closes. */
@@ -89,24 +110,53 @@ export class PoolDemand {
     for (const timer of this.#timers) timer.cancel();
   }
 
-  #count(key: string, kind: Kind, began: number): void {
-    const expire = (afterMs: number, forget: () => unknown) => {
-      const timer = this.#deps.clock.after(afterMs, () => {
-        this.#timers.delete(timer);
-        forget();
-        if (kind.starts === 0 && kind.periods.size === 0) this.#kinds.delete(key);
-        this.#change(kind, false);
-      });
-      this.#timers.add(timer);
-    };
+  #expire(kind: Kind, afterMs: number, forget: () => unknown): { cancel(): void } {
+    const timer = this.#deps.clock.after(afterMs, () => {
+      this.#timers.delete(timer);
+      forget();
+      this.#change(kind, false);
+    });
+    this.#timers.add(timer);
+    return timer;
+  }
+
+  #forgetRecent(kind: Kind): void {
+    const timer = this.#recent.get(kind);
+    if (timer === undefined) return;
+    timer.cancel();
+    this.#timers.delete(timer);
+    this.#recent.delete(kind);
+  }
+
+  #noteRecent(kind: Kind): void {
+    this.#forgetRecent(kind);
+    this.#recent.set(
+      kind,
+      this.#expire(kind, RECENT.keptMs, () => this.#recent.delete(kind)),
+    );
+    for (const oldest of [...this.#recent.keys()].slice(0, -RECENT.maxKinds)) {
+      this.#forgetRecent(oldest);
+      this.#change(oldest, false);
+    }
+  }
+
+  #findLeastSize(kind: Kind): number {
+    const { poolSize } = this.#deps;
+    if (this.#standby?.kind !== kind) return Number(this.#recent.has(kind));
+    return Math.min(this.#standby.size, poolSize === "auto" ? Infinity : poolSize);
+  }
+
+  #count(kind: Kind, began: number): void {
+    // The guest of a user's snapshot does not run ahead, so its warm VM saves little.
+    if (kind.snapshot.snapshotId === undefined) this.#noteRecent(kind);
     kind.starts++;
-    expire(DEMAND_MS, () => kind.starts--);
+    this.#expire(kind, DEMAND_MS, () => kind.starts--);
     const known = [...kind.periods].find((one) => Math.abs(began - one.began) < BURST.withinMs);
     const period = known ?? { began, starts: 0 };
     period.starts++;
     if (known !== undefined) return;
     kind.periods.add(period);
-    expire(BURST.keptMs, () => kind.periods.delete(period));
+    this.#expire(kind, BURST.keptMs, () => kind.periods.delete(period));
   }
 
   #change(kind: Kind, isStart: boolean): void {
@@ -120,21 +170,31 @@ export class PoolDemand {
     this.#deps.log.warn("no VM process could be prepared", fields);
   }
 
-  /** Without a new start the snapshot may be gone, so the pool then only stays or ends. */
+  /** Without a new start the snapshot may be gone, so the pool then only stays or shrinks. */
   async #resize(kind: Kind, isStart: boolean): Promise<void> {
+    const least = this.#findLeastSize(kind);
     const isInDemand = kind.starts >= STARTS_PER_PROCESS || repeatedBurst(kind) > 0;
-    const size = isStart ? await this.#wanted(kind) : isInDemand ? kind.size : 0;
+    const size = isStart
+      ? await this.#wanted(kind)
+      : isInDemand
+        ? kind.size
+        : Math.min(kind.size, least);
+    if (least + kind.starts + kind.periods.size === 0 && this.#kinds.get(kind.key) === kind)
+      this.#kinds.delete(kind.key);
     // A start repeats the size, because the driver forgets it when a snapshot is replaced.
     if (this.#isClosed || (size === kind.size && (size === 0 || !isStart))) return;
     kind.size = size;
     // Not awaited, because the VMs wait for free processors.
-    const filling = this.#deps.driver.warm(kind.snapshot, kind.guest, size);
+    const filling = this.#deps.driver.warm(kind.snapshot, kind.guest, size, {
+      onlyShrinks: !isStart || size === 0,
+    });
     filling.catch((error: unknown) => this.#warn(kind, error));
   }
 
   async #wanted(kind: Kind): Promise<number> {
     const { poolSize, memory } = this.#deps;
-    if (poolSize !== "auto") return poolSize;
+    if (poolSize !== "auto" && kind.starts > 0) return poolSize;
+    const least = this.#findLeastSize(kind);
     const others = [...this.#kinds.values()].filter((one) => one !== kind);
     const sumOfOthers = (most: number) =>
       others.reduce((sum, { size }) => sum + Math.min(size, most), 0);
@@ -144,10 +204,10 @@ export class PoolDemand {
       MAX_POOL_SIZE.perNode - sumOfOthers(MAX_POOL_SIZE.perKind),
     );
     const burst = repeatedBurst(kind);
-    if (steady <= 0 && burst === 0) return 0;
+    if (steady <= 0 && burst + least === 0) return 0;
     const free = await memory.free();
     if (free < SPARE_BYTES) return 0;
     const most = Math.min(MAX_BURST_SIZE, Math.floor(free / FREE_BYTES_PER_PROCESS));
-    return Math.max(0, steady, Math.min(burst, most - sumOfOthers(Infinity)));
+    return Math.max(Math.min(least, most), steady, Math.min(burst, most - sumOfOthers(Infinity)));
   }
 }

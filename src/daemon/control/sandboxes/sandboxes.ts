@@ -37,6 +37,7 @@ import { measureSandbox } from "./sandbox-stats.ts";
 import type { TokenHolder } from "./sandbox-tokens.ts";
 import type { Operation, Sandbox } from "./sandbox.ts";
 import { isSignedWith, type SignedFile } from "./signed-files.ts";
+import { keepStandby } from "./standby.ts";
 import { StartSlots } from "./start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./start.ts";
 import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./timeouts.ts";
@@ -94,6 +95,7 @@ export class Sandboxes {
   readonly #sleep: SandboxSleep;
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
+  #standby: WorkQueue | undefined;
   #autoStarts: readonly WorkQueue[] = [];
   #roundsSinceRefresh = 0;
 
@@ -134,6 +136,7 @@ export class Sandboxes {
   /** Call this when the node can start sandboxes. */
   watchAutoStarts(restartMain: (sandboxId: string) => Promise<void>): void {
     this.#autoStarts = watchAutoStarts(this.#context, restartMain);
+    this.#standby = keepStandby(this.#context);
   }
 
   pauseForShutdown = (onProgress: () => void) => pauseForShutdown(this.#context, onProgress);
@@ -143,7 +146,8 @@ export class Sandboxes {
     this.#context.demand.close();
     this.#sleep.close();
     // Their runs may be waiting for the lock of a sandbox.
-    for (const queue of [this.#deadlines, this.#filters, ...this.#autoStarts]) void queue?.stop();
+    for (const queue of [this.#deadlines, this.#filters, this.#standby, ...this.#autoStarts])
+      void queue?.stop();
     return this.#registry.close();
   }
 

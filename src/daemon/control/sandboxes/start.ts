@@ -6,6 +6,7 @@ import {
   type DriverSnapshot,
   type ForkSandboxRequest,
   type ForkedSandbox,
+  type PoolKind,
   type RunSandboxRequest,
   type SandboxInfo,
   type SandboxRequest,
@@ -183,7 +184,12 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       assertNoDurableSharing(info, others);
       await sandbox.commit({ type: "start" });
       await beforeMounting(info, context.volumes);
-      const guest = toGuestSpec(effective, context.isolateGuests);
+      // Such a sandbox is deleted after a power cut, so waiting for the host's disk gains nothing.
+      const isTransient = request.delete_when === "detached" && driver.capabilities.diskSync;
+      const guest = toGuestSpec(
+        isTransient ? { ...effective, disk_sync: false } : effective,
+        context.isolateGuests,
+      );
       const dir = join(context.dir, sandboxId);
       const wanted = {
         sandboxId,
@@ -197,8 +203,14 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         newOptions: request.guest,
       };
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
+      // Volumes need a new process, and so does a boot.
+      const isPooled = volumes.length === 0 && from === undefined;
+      let kind: PoolKind | undefined = { snapshot, guest };
+      const onPoolKind = (found: PoolKind | undefined) => (kind = found);
       const restore = () =>
-        context.startSlots.run(info.project, signal, () => driver.restore(wanted, { signal }));
+        context.startSlots.run(info.project, signal, () =>
+          driver.restore(wanted, { signal, onPoolKind }),
+        );
       // A boot copies the disk, and saves the memory of the booted guest beside it.
       const disk =
         from === "disk"
@@ -209,10 +221,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       );
       const totalMs = clock.monotonic() - began;
       context.onStarted(totalMs);
-      // Volumes need a new process, and so does a size that has needed another snapshot.
-      if (volumes.length === 0 && from === undefined && started.timings["base_ms"] === undefined) {
-        context.demand.note(snapshot, guest, began);
-      }
+      if (isPooled && kind !== undefined) context.demand.note(kind.snapshot, kind.guest, began);
       const found = await bindChosenPorts(driver, started, request);
       return { ...found, timings: { ...found.timings, total_ms: Math.round(totalMs) } };
     });

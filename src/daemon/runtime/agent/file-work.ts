@@ -6,6 +6,7 @@ import type { AgentConnection } from "./agent-connection.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { REQUEST, type Part } from "./frames.ts";
+import { GuestError } from "./guest-stream.ts";
 
 /** Flags with which a file is opened. */
 export const OPEN = { forWriting: 1, onlyNew: 4 } as const;
@@ -20,6 +21,22 @@ export async function workOn(
   const payload = [what.charCodeAt(0), number, uid, gid, path, ...rest];
   const { bytes, end } = await connection.open(REQUEST.fileWork, ...payload).collect();
   return { error: end.error || end.code, bytes };
+}
+
+/**
+ * Opens a path and closes it again. Unlike `workOn`, this costs the guest no process.
+ * @returns the guest's error number: 0 for a file, EISDIR for a folder
+ */
+export async function tryOpen(connection: AgentConnection, path: string): Promise<number> {
+  const file = connection.open(REQUEST.open, 0, 0, 0, 0, 0n, path);
+  try {
+    await file.started;
+    file.drop();
+    return 0;
+  } catch (error) {
+    if (error instanceof GuestError) return error.errno;
+    throw error;
+  }
 }
 
 /** Describes a file, a folder, or a link itself. @throws AppError file_not_found, file_failed */

@@ -1,7 +1,7 @@
 /** Starts processes in a guest as container engines do: user, home, path and folder. */
 import { assertCommandSize, type GuestCommand, type GuestUser } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
-import { workOn } from "./file-work.ts";
+import { tryOpen, workOn } from "./file-work.ts";
 import { FRAME_BYTES, REQUEST, encode, texts } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
@@ -14,6 +14,7 @@ const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
+const IS_FOLDER = 21;
 /** A frame keeps this much for the note, whose shortest form has a process's tag and timeout. */
 const MIN_NOTE_BYTES = 4_096;
 const MAX_DESCRIPTION_BYTES = FRAME_BYTES - MIN_NOTE_BYTES;
@@ -48,6 +49,7 @@ export async function makeFolder(
     if (error !== 0 && error !== EXISTS) throw fileError(path, error);
     return error === 0;
   };
+  if ((await tryOpen(connection, path)) === IS_FOLDER) return false;
   if (await make(path)) return true;
   // The agent gives the same response when it stops at a protected link on the way.
   if ((await workOn(connection, "e", path)).error === 0) return false;

@@ -39,6 +39,13 @@ export async function enterImage(connection: AgentConnection): Promise<void> {
   throw new AppError("restore_failed", `the root filesystem does not mount: error ${error}`);
 }
 
+/** Lets the guest of a base snapshot take the steps of a start on a disk that it gives up again. */
+export async function tryScratchDisk(connection: AgentConnection): Promise<void> {
+  const { error } = await workOn(connection, "t", "");
+  if (error === 0 || error === ENOSYS) return;
+  throw new AppError("restore_failed", `the scratch disk does not mount: error ${error}`);
+}
+
 /** @throws AppError size_unavailable when the guest's kernel has not found its offline memory */
 export async function assertOfflineMemory(connection: AgentConnection): Promise<void> {
   if ((await workOn(connection, "e", LAST_LOW_BLOCK)).error === 0) return;

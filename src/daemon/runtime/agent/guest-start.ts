@@ -8,10 +8,11 @@ import {
   isPrompt,
 } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
-import { workOn } from "./file-work.ts";
+import { tryOpen, workOn } from "./file-work.ts";
 import { makeFolder, startCommand, type Started } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { applyGuestOptions } from "./guest-options.ts";
+import type { StreamEnd } from "./guest-stream.ts";
 import { installTrust } from "./guest-trust.ts";
 import { createIdentity } from "./identity.ts";
 
@@ -35,6 +36,7 @@ export function idles({ command, args }: Pick<GuestSpec, "command" | "args">): b
 }
 
 async function isProgram(connection: AgentConnection, path: string): Promise<boolean> {
+  if ((await tryOpen(connection, path)) !== 0) return false;
   const { error, bytes } = await workOn(connection, "e", path);
   const [found] = error === 0 ? readEntries(bytes, "/") : [];
   return found?.type === "file" && (found.mode & MAY_RUN) !== 0;
@@ -99,9 +101,10 @@ export async function startGuest(
 ): Promise<{ ended: Promise<string> }> {
   await awaitAgent(connection, deps, guest.options);
   const { stream } = await startMain(connection, guest);
-  const ended = stream.collect().then(({ end }) => {
-    return end.signal === 0 ? `with code ${end.code}` : `by signal ${end.signal}`;
-  });
+  const ended = stream.collect().then(({ end }) => describeEnd(end));
   ended.catch(() => undefined);
   return { ended };
 }
+
+export const describeEnd = ({ code, signal }: StreamEnd): string =>
+  signal === 0 ? `with code ${code}` : `by signal ${signal}`;

@@ -6,6 +6,7 @@ import { isAppError, type Clock, type Random } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { REQUEST } from "./frames.ts";
 import { startCommand } from "./guest-commands.ts";
+import { tryScratchDisk } from "./guest-machine.ts";
 import { createIdentity } from "./identity.ts";
 
 /** The usual steps of a login shell. The image's own profile could change something. */
@@ -33,7 +34,7 @@ async function runShell(connection: AgentConnection): Promise<void> {
 /**
  * The guest keeps the time and the names of its template, so that its programs are as in a snapshot
  * that was taken a moment later.
- * @param hasImage false for the guest of a base snapshot, which can start no command yet
+ * @param hasImage false for the guest of a base snapshot, whose disk is a scratch disk
  * @throws the connection's failure
  */
 export async function warmUp(
@@ -49,5 +50,6 @@ export async function warmUp(
   // A client's first request makes the agent open a socket. Nothing listens on port 0, and the
   // refusal is not awaited, because the guest's firewall may drop it.
   connection.open(REQUEST.dial, 0, 4, 0).drop();
-  await (hasImage ? runShell(connection) : connection.clockOffset());
+  if (!hasImage) await tryScratchDisk(connection);
+  await runShell(connection);
 }

@@ -180,6 +180,11 @@ const flushAll = (paths: readonly string[]) => allEnded(paths.map(syncFolder));
 /** Creates a disk within a folder that its owner has yet to complete. Flushes nothing. */
 export async function createDiskFolder(dir: string, disk: Disk): Promise<Disk> {
   await mkdir(dir, { mode: 0o750 });
+  return replaceDiskFiles(dir, disk);
+}
+
+/** Like `createDiskFolder`, in a folder that exists because a VM's rights are bound to it. */
+export async function replaceDiskFiles(dir: string, disk: Disk): Promise<Disk> {
   await allEnded<unknown>([
     addFiles(dir, disk),
     writeFile(join(dir, DISK_INDEX), encodeIndex(disk), { mode: 0o640 }),

@@ -35,7 +35,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
     ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),
     listen: [VM_FILES.qmp, VM_FILES.agent],
-    ...(rootfs?.onDemand === undefined ? {} : { disk: DISK_SOCKET }),
+    ...(rootfs?.onDemand === undefined && vm.changesRootfs !== true ? {} : { disk: DISK_SOCKET }),
     usesKvm: vm.accelerator === "kvm",
     isOnline: !vm.isolated,
   };

@@ -71,6 +71,8 @@ export interface VmOptions extends VmNetwork {
   readonly disk: Drive;
   /** What lies below the disk's files. Absent for the disk of a volume. */
   readonly rootfs?: RootfsFile | undefined;
+  /** It may get another root file system while it runs. */
+  readonly changesRootfs?: boolean | undefined;
   /** The guest's syncs reach the host's disk. A booted disk is flushed when it is complete. */
   readonly syncsDisk?: boolean;
   /** At most as many as the machine has drives for them. */

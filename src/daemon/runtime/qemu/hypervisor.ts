@@ -200,6 +200,7 @@ export class QemuHypervisor implements Hypervisor {
       packs: memory.packPaths,
       disk,
       rootfs: await toRootfsFile(record.rootfsPath),
+      changesRootfs: config.changesRootfs,
       disks: this.#deps.disks,
       guestPorts: config.guestPorts,
 

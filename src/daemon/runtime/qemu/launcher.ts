@@ -124,11 +124,17 @@ export async function listExtents(path: string): Promise<Extent[]> {
 }
 
 /**
- * Connects to the Unix socket `name` in `dir`, and sends the connection's descriptor through
+ * Connects to a Unix socket, or opens a file for reading, and sends the descriptor through
  * `channel`, which is a Unix socket as well.
+ * @param name relative to `dir`
  */
-export async function sendConnection(channel: Duplex, dir: string, name: string): Promise<void> {
-  const child = spawn(LAUNCHER, ["send", name], {
+export async function sendDescriptor(
+  channel: Duplex,
+  kind: "socket" | "file",
+  dir: string,
+  name: string,
+): Promise<void> {
+  const child = spawn(LAUNCHER, [kind === "file" ? "send-file" : "send", name], {
     cwd: dir,
     env: {},
     stdio: ["ignore", "ignore", "pipe", channel],

@@ -4,7 +4,6 @@ import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { DamagedFile, type Clock, type GuestTraffic } from "../../../domain/index.ts";
 import type { ProcessId } from "../../host/process-id.ts";
-import { LayeredDisks } from "../disk/layered-disks.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
 import type {
   BootedVm,
@@ -13,6 +12,7 @@ import type {
   NetworkPolicy,
   PortMap,
   PreparedVm,
+  RootDrive,
   SaveOptions,
   SaveTimings,
   Vm,
@@ -38,6 +38,7 @@ import {
 } from "./machine.ts";
 import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
+import { type RootDriveDeps, createRootDrive } from "./root-drive.ts";
 import { driveName } from "./volume-drives.ts";
 
 /** If the disk is still full, a resumed guest stops again within this time. */
@@ -49,9 +50,8 @@ const STATES: Readonly<Record<string, VmStatus["state"]>> = {
   "io-error": "disk_full",
 };
 
-interface QemuVmDeps {
+interface QemuVmDeps extends RootDriveDeps {
   readonly clock: Clock;
-  readonly layeredDisks: LayeredDisks;
 }
 
 export class QemuVm implements Vm {
@@ -174,6 +174,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   readonly process: VmProcess;
   readonly machine: MachineConfig;
   readonly driveSerials: readonly string[];
+  readonly rootDrive: RootDrive;
   /** Learns whether QEMU has accepted the state. */
   onLoad: ((isLoaded: boolean) => Promise<void>) | undefined;
 
@@ -186,6 +187,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
     super({ id: process.id, dir }, qmp, filter, deps);
     this.process = process;
     this.machine = machine;
+    this.rootDrive = createRootDrive(qmp, this, deps);
     this.driveSerials = machine.volumeDrives.map((_, slot) => driveName(slot));
   }
 

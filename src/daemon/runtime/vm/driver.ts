@@ -47,7 +47,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
 
     restore: starts.restore,
     tryLoad: (snapshot) => tryLoad(vms, snapshot),
-    warm: (snapshot, guest, size) => starts.warm(snapshot, guest, size),
+    warm: starts.warm,
+    prepareBase: starts.prepareBase,
     snapshotSandbox: (input, options) => snapshotSandbox(vms, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
@@ -64,7 +65,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
         const record = await requireVmRecord(sandboxId, dir);
         if (boots || !(await hasSavedMemory(dir))) {
           const volumes = volumesFrom(dir, record.sandbox.volumes);
-          return restartSandbox(vms, { sandboxId, guest, volumes }, signal);
+          return restartSandbox(vms, starts.bases, { sandboxId, guest, volumes }, signal);
         }
         return sleep.resume(sandboxId, (wake) =>
           resumeSandbox(vms, { record, guest, signal, wake, beforeRun }),
@@ -72,7 +73,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       }),
     restart: (input, options = {}) =>
       running.withFolderLock(input.sandboxId, vms.until(options.signal), (signal) =>
-        restartSandbox(vms, input, signal),
+        restartSandbox(vms, starts.bases, input, signal),
       ),
     resize: (id, guest) =>
       vms.withLive(id, (live) =>

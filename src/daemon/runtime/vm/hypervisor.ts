@@ -175,6 +175,8 @@ export interface RestoreConfig {
   readonly record: SnapshotRecord;
   /** The snapshot is the sandbox's own saved state, so all of its disk counts for the sandbox. */
   readonly isOwnState?: boolean;
+  /** Allows the use of `PreparedVm.rootDrive`. */
+  readonly changesRootfs?: boolean;
   readonly network: NetworkPolicy;
   readonly resources: Pick<GuestSpec, "cpuMillis" | "limits" | "skipsDiskSync">;
   /** Forwarded from free ports of the host. */
@@ -333,8 +335,20 @@ export interface BootedVm extends OwnVm {
   removeRuntimeFiles(): Promise<void>;
 }
 
+/** The guest must have no driver for the drive during these calls. */
+export interface RootDrive {
+  /** Deletes the VM's disk. */
+  eject(): Promise<void>;
+  /**
+   * Gives the empty drive a new disk over the image. Flushes nothing.
+   * @param syncs the guest's flushes reach the host's disk
+   */
+  insert(image: Pick<SnapshotRecord, "rootfsPath" | "diskBytes">, syncs: boolean): Promise<void>;
+}
+
 /** A VM that has not loaded its snapshot's state yet. */
 export interface PreparedVm extends OwnVm {
+  readonly rootDrive: RootDrive;
   /**
    * Loads the state, and leaves the guest suspended.
    * @throws DamagedFile when the state does not fit this machine

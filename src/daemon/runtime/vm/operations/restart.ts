@@ -1,34 +1,45 @@
 /**
- * Starts a stopped sandbox from its disk. The disk is booted as a template is, and the
- * sandbox resumes from the resulting snapshot. So it can be paused, snapshotted and forked like any
- * other, and a failure at any point leaves its disk as it was.
+ * Starts a stopped sandbox from its disk. The guest of a base snapshot mounts the disk. On a host
+ * that can have no base, the disk is booted as a template is, and the sandbox resumes from the
+ * resulting snapshot. The new guest writes to an overlay in another folder until it is ready, so a
+ * failure at any point leaves the disk as it was.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
-  errorText,
-  isAppError,
   type DriverSandbox,
+  type DriverSnapshot,
   type GuestSpec,
   type RuntimeDriver,
+  errorText,
+  isAppError,
+  toGuestSize,
 } from "../../../../domain/index.ts";
-import { continueCommandLog } from "../../agent/command-log.ts";
+import { awaitMainExit } from "../../agent/agent-client.ts";
+import { continueCommandLog, readCommandLog } from "../../agent/command-log.ts";
+import { describeEnd, idles } from "../../agent/guest-start.ts";
 import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopped-disk.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
+import type { Initialization } from "../guests/initialization.ts";
 import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
 import { repairVolumes } from "../guests/volumes.ts";
-import type { WatchBoot } from "../hypervisor.ts";
+import type { PreparedVm, WatchBoot } from "../hypervisor.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
+import { BaseSnapshots, findSizeClass } from "../starts/base-snapshots.ts";
+import { awaitIdle } from "../supervision/idle.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
+import { completeStart } from "./complete-start.ts";
 import { growOrWarn } from "./live-volumes.ts";
 import { resumeFrom, type Resume } from "./resume.ts";
 import type { Replacement } from "./rollback.ts";
 
 interface Restart extends Omit<Resume, "record"> {
+  readonly vms: Supervisor;
+  readonly bases: BaseSnapshots;
   readonly disk: StoppedDisk;
   /** Folder for the snapshot, which exists only meanwhile. */
   readonly bootDir: string;
@@ -42,6 +53,11 @@ interface Restarted extends Replacement {
   readonly drives: readonly string[];
 }
 
+/** Even under emulation on a busy host, the steps before the command take only seconds. */
+const COMMAND_START_MS = 120_000;
+/** The end of the log that an error includes. */
+const MAX_TAIL_BYTES = 2_048;
+
 const ignore = (): void => undefined;
 
 /**
@@ -50,6 +66,7 @@ const ignore = (): void => undefined;
  */
 export async function restartSandbox(
   vms: Supervisor,
+  bases: BaseSnapshots,
   input: Parameters<NonNullable<RuntimeDriver["restart"]>>[0],
   signal: AbortSignal,
 ): Promise<DriverSandbox> {
@@ -63,7 +80,18 @@ export async function restartSandbox(
     // Until the earlier connection is closed, it may still append to the log.
     await vms.agents.close(sandboxId);
     const started = await vms.work.during([bootDir, workFolder(bootDir)], () =>
-      restartGuest({ ...swap, disk, guest, volumes, isIdle, bootDir, signal, watchDisk }),
+      restartGuest({
+        ...swap,
+        vms,
+        bases,
+        disk,
+        guest,
+        volumes,
+        isIdle,
+        bootDir,
+        signal,
+        watchDisk,
+      }),
     );
     const { vm, sandbox, drives } = started;
     vms.register(sandboxId, started);
@@ -92,9 +120,10 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
   const { deps, disk, bootDir, volumes } = restart;
   const began = deps.clock.monotonic();
   try {
-    const snapshot = await bootDisk(restart);
-    const boot_ms = Math.round(deps.clock.monotonic() - began);
-    const { machine, ...files } = await readSnapshot(snapshot);
+    const snapshot = await makeSnapshot(restart);
+
+    let failure: AppError | undefined;
+    const { machine, awaitsImage, ...files } = await readSnapshot(snapshot);
     const { volumes: _before, ...rest } = disk.record.sandbox;
     const record = {
       ...disk.record,
@@ -107,8 +136,18 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
         dir: bootDir,
         failure: "could not be started, and is still stopped",
         prepare: continueCommandLog,
+        complete:
+          awaitsImage &&
+          ((...started) =>
+            startOnBase(restart, ...started).catch((cause: unknown) => {
+              throw (failure = toStartError(restart, cause));
+            })),
       },
-    );
+    ).catch((error: unknown) => {
+      restart.signal.throwIfAborted();
+      throw failure ?? error;
+    });
+    const boot_ms = Math.round(deps.clock.monotonic() - began);
     const timings = { ...resumed.sandbox.timings, boot_ms };
     return { ...resumed, sandbox: { ...resumed.sandbox, timings }, drives: machine.volumeDrives };
   } finally {
@@ -116,31 +155,105 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
   }
 }
 
-async function bootDisk({ deps, disk, guest, bootDir, isIdle, signal, watchDisk }: Restart) {
-  const { hypervisor } = deps;
-  const { sandbox, origin } = disk.record;
-  const assets = await hypervisor.assets();
-  const sized: GuestSpec = { ...guest, memoryMib: onlineSize(origin).memoryMib };
+/** Resolves when the guest is as ready as after a boot. */
+async function startOnBase(
+  restart: Restart,
+  vm: PreparedVm,
+  record: VmRecord,
+  agent: Initialization["agent"],
+): Promise<void> {
+  if (agent === undefined) throw new Error("the base snapshot has no agent");
+  const { connection } = agent;
+  const { clock } = restart.deps;
+  const guest = toStartedGuest(restart);
+  const failed = new AbortController();
+  const fail = (what: string) => failed.abort(new AppError("guest_boot_failed", what));
+  const signal = AbortSignal.any([restart.signal, failed.signal]);
+  const endWatch = restart.watchDisk(vm.dir, (reason) => failed.abort(reason));
+  const timer = clock.after(COMMAND_START_MS, () =>
+    fail("the guest's command did not start within 2 minutes"),
+  );
+  const onMain = () => {
+    timer.cancel();
+    void awaitMainExit(connection).then((end) =>
+      fail(`the guest's command ended${end ? ` ${describeEnd(end)}` : ""} before it was ready`),
+    );
+  };
+  const connect = () => connection.ready.then(() => connection);
+  const live = { ...restart.vms.live({ record, vm, agent: undefined, signal }), connect };
   try {
-    return await bootTemplate({
+    await vm.resume();
+    await completeStart(live, {
+      guest,
+      ports: record.sandbox.ports,
+      awaitsImage: true,
+      drives: [],
+      onMain,
+    });
+    // A command that fails at once must leave the sandbox stopped.
+    if (!idles(guest) && guest.probe === undefined)
+      await awaitIdle(record.process.pid, clock, signal);
+  } catch (error) {
+    if (!isAppError(error)) throw error;
+    await (await agent.log).close();
+    const { bytes } = await readCommandLog(vm.dir);
+    const console_tail = Buffer.from(bytes)
+      .subarray(-MAX_TAIL_BYTES)
+      .toString()
+      .trimEnd()
+      .split("\n");
+    throw new AppError(error.code, error.message, { meta: { ...error.meta, console_tail } });
+  } finally {
+    timer.cancel();
+    endWatch();
+  }
+}
+
+function toStartedGuest({ guest, disk, isIdle }: Restart): GuestSpec {
+  const sized = { ...guest, memoryMib: onlineSize(disk.record.origin).memoryMib };
+  return isIdle ? toIdleGuest(sized) : sized;
+}
+
+async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
+  const { deps, bases, disk, bootDir: dir, signal, watchDisk } = restart;
+  const { sandbox, origin } = disk.record;
+  const assets = await deps.hypervisor.assets();
+  const [guest, maxSize] = [toStartedGuest(restart), roomToGrow(origin)];
+  const image = {
+    templateId: sandbox.templateId,
+    rootfsPath: origin.rootfsPath,
+    disk: disk.location,
+    dir,
+  };
+  const sizeClass = findSizeClass(toGuestSize(guest), maxSize ?? toGuestSize(guest));
+  const boot = () =>
+    bootTemplate({
       ...deps,
-      templateId: sandbox.templateId,
-      rootfsPath: origin.rootfsPath,
-      disk: disk.location,
-      guest: isIdle ? toIdleGuest(sized) : sized,
-      maxSize: roomToGrow(origin),
-      dir: bootDir,
+      ...image,
+      guest,
+      maxSize,
       assets,
       signal,
       onLog: ignore,
       onStep: ignore,
       watchDisk,
     });
+  try {
+    if (sizeClass === undefined) return await boot();
+    return await bases.link({ ...image, sizeClass }, { signal }).catch((error: unknown) => {
+      if (!isAppError(error, "size_unavailable")) throw error;
+      return boot();
+    });
   } catch (cause) {
     signal.throwIfAborted();
-    const what = `sandbox ${sandbox.sandboxId} could not be started, and is still stopped`;
-    const hint = `\`templatecenter sandbox start --idle ${sandbox.sandboxId}\` leaves out its command`;
-    const meta = { ...(isAppError(cause) ? cause.meta : {}), ...(isIdle ? {} : { hint }) };
-    throw new AppError("restore_failed", `${what}: ${errorText(cause)}`, { meta });
+    throw toStartError(restart, cause);
   }
+}
+
+function toStartError({ disk, isIdle }: Restart, cause: unknown): AppError {
+  const { sandboxId } = disk.record.sandbox;
+  const what = `sandbox ${sandboxId} could not be started, and is still stopped`;
+  const hint = `\`templatecenter sandbox start --idle ${sandboxId}\` leaves out its command`;
+  const meta = { ...(isAppError(cause) ? cause.meta : {}), ...(isIdle ? {} : { hint }) };
+  return new AppError("restore_failed", `${what}: ${errorText(cause)}`, { meta });
 }

@@ -20,6 +20,7 @@ import {
   type SwapFolders,
   type VmRecord,
 } from "../folders/vm-folder.ts";
+import type { Initialization } from "../guests/initialization.ts";
 import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
 import { assertPausedState } from "../folders/snapshot-record.ts";
 import { fillFolder, initializeFrom } from "../starts/restore.ts";
@@ -81,6 +82,10 @@ interface SavedState {
   readonly parked?: AgentConnection | undefined;
   /** Called before the new VM starts, with its folder, which has the sandbox's log by then. */
   readonly prepare: (dir: string) => Promise<void>;
+  /** Called before the swap, with the guest suspended. May let the guest run. */
+  readonly complete?:
+    | ((vm: PreparedVm, record: VmRecord, agent: Initialization["agent"]) => Promise<void>)
+    | undefined;
 }
 
 /** Gives a sandbox without a process a new VM with the state. Its old folder stays in `gone`. */
@@ -130,7 +135,9 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     const { id } = vm.process;
     const origin = await fillFolder(deps, config, dirs.next);
     const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
-    await writeVmRecord(dirs.next, { process: id, sandbox, origin });
+    const next = { process: id, sandbox, origin };
+    await writeVmRecord(dirs.next, next);
+    await state.complete?.(vm, next, initialization.agent);
     // The earlier folder goes next, and after a power cut the disk is of no use without the record.
     await Promise.all([flushVmFolder(dirs.next), resume.beforeRun?.()]);
     await swapAndResume(resume, vm, sandbox);

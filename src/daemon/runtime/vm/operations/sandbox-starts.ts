@@ -4,41 +4,37 @@ import { rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import {
+  AppError,
+  type DriverSandbox,
+  type DriverSnapshot,
+  type PoolKind,
+  type RuntimeDriver,
   assertCapability,
   explainFailure,
   toGuestSize,
   untilAborted,
-  type DriverSandbox,
-  type DriverSnapshot,
-  type GuestSpec,
-  type RuntimeDriver,
 } from "../../../../domain/index.ts";
-import type { AgentConnection } from "../../agent/agent-connection.ts";
-import { enterImage } from "../../agent/guest-machine.ts";
-import { applyGuestOptions } from "../../agent/guest-options.ts";
-import { installTrust } from "../../agent/guest-trust.ts";
-import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
 import { writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
-import { maxSize } from "../guests/machine-size.ts";
+import { maxSize, onlineSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";
 import { replaceMemory } from "../starts/disk-boot.ts";
-import { growOrWarn } from "./live-volumes.ts";
-import { resizeGuest } from "./resize.ts";
+import { toBaseKind, withScratchDisk } from "../starts/warm-bases.ts";
+import { completeStart } from "./complete-start.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
-import { BaseSnapshots } from "../starts/base-snapshots.ts";
-import { startImageCommand } from "../starts/image-start.ts";
+import { BaseSnapshots, findTemplateClass } from "../starts/base-snapshots.ts";
 import {
+  type RestoreInput,
+  type Restored,
   readRestoreConfig,
   startSandbox,
   startWarmVm,
-  type RestoreInput,
 } from "../starts/restore.ts";
 import { restoreSized } from "../starts/sized-restore.ts";
-import { WarmPool, type WarmVm } from "../starts/warm-pool.ts";
+import { WarmPool } from "../starts/warm-pool.ts";
 
 /** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 const POOL_FOLDER = ".waiting";
@@ -107,7 +103,7 @@ export class SandboxStarts {
   };
 
   /** Without `sizing`, a guest that has its image keeps the size of its snapshot. */
-  #restore: RuntimeDriver["restore"] = async (input, { signal, onRefusal } = {}) => {
+  #restore: RuntimeDriver["restore"] = async (input, { signal, onRefusal, onPoolKind } = {}) => {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     signal?.throwIfAborted();
     const began = this.#vms.deps.clock.monotonic();
@@ -117,11 +113,14 @@ export class SandboxStarts {
       throw alreadyExists(sandboxId);
     }
     const endUse = this.#vms.work.use([dir], { isKept: true });
-    const onEnded = this.pool.noteStart(snapshot, guest);
+    const onEnded = this.pool.noteStart();
+    // The restore itself reports files that cannot be read.
+    const kind = await this.#findPoolKind(input).catch(() => undefined);
+    onPoolKind?.(kind);
     try {
       const drives = volumes.length === 0 ? [] : await this.#prepareVolumes(input, signal);
       const readConfig = () => readRestoreConfig(this.#vms.deps, input);
-      const deps = { ...(await this.#vms.restoreDeps()), pool: this.pool, readConfig };
+      const deps = { ...(await this.#vms.restoreDeps()), pool: this.pool, kind, readConfig };
       const started = await startSandbox(deps, input, began);
       const { vm, ports, backing } = started;
       const { id } = vm.process;
@@ -150,7 +149,7 @@ export class SandboxStarts {
       return { ...sandbox, timings: { ...sandbox.timings, ...timings }, maxSize: maxSize(backing) };
     } finally {
       endUse();
-      onEnded();
+      onEnded(kind);
     }
   };
 
@@ -170,68 +169,74 @@ export class SandboxStarts {
     return volumeDrives;
   }
 
-  /**
-   * Gives a restored guest what its snapshot lacks: size, image, volumes and command, in that
-   * order. Stops the sandbox on failure.
-   * @returns the durations of the steps
-   */
+  /** Stops the sandbox on failure. */
   async #complete(
-    { sandboxId, guest, sizing, newOptions, volumes = [], isIdle = false }: RestoreInput,
-    { ports, awaitsImage }: WarmVm,
+    input: RestoreInput,
+    started: Restored,
     drives: readonly string[],
     live: LiveSandbox,
-  ): Promise<Record<string, number>> {
-    const { clock, signal, connect } = live;
-    const timings: Record<string, number> = {};
-    const step = async (name: string, work: (connection: AgentConnection) => Promise<void>) => {
-      const began = clock.monotonic();
-      await untilAborted(connect().then(work), signal);
-      timings[`${name}_ms`] = roundTiming(clock.monotonic() - began);
-    };
+  ) {
+    const { sandboxId } = input;
+    const { agent } = started;
     try {
-      if (awaitsImage || sizing !== undefined) {
-        await step("size", () =>
-          resizeGuest(live, guest, { isNew: true }).finally(() =>
-            this.#vms.memory.follow(sandboxId),
-          ),
-        );
-      }
-      if (awaitsImage) await step("mount", enterImage);
-      if (volumes.length > 0) {
-        await mountVolumes(await connect(), volumes, drives, guest);
-        await growOrWarn(live);
-        live.noteDiskChange();
-      }
-      if (awaitsImage) {
-        const agent = await this.#vms.agents.get(sandboxId);
-        const onMain = () => this.#vms.exits.listenTo(sandboxId, agent);
-        await step("command", (connection) =>
-          startImageCommand({ connection, guest, isIdle, ports, clock, signal, onMain }),
-        );
-      } else {
-        const { trust } = guest;
-        if (trust !== undefined)
-          await step("trust", (connection) => installTrust(connection, trust));
-        if (newOptions !== undefined)
-          await step("options", (connection) => applyGuestOptions(connection, newOptions));
-      }
-      return timings;
+      return await completeStart(live, {
+        ...input,
+        ...started,
+        drives,
+        onResized: () => this.#vms.memory.follow(sandboxId),
+        onMain: () => agent && this.#vms.exits.listenTo(sandboxId, agent),
+      });
     } catch (error) {
       await this.#vms.stop(sandboxId);
       throw error;
     }
   }
 
-  async warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void> {
-    if (size === 0) return this.pool.empty(snapshot, guest);
+  /**
+   * A sandbox with volumes needs a new VM, because those drives are set when the process starts.
+   */
+  async #findPoolKind({
+    snapshot,
+    guest,
+    volumes = [],
+  }: RestoreInput): Promise<PoolKind | undefined> {
+    if (volumes.length > 0) return undefined;
+    const record = await readSnapshot(snapshot);
+    if (record.awaitsImage !== true) return { snapshot, guest };
+    const base = await this.bases.findLinked(snapshot, record);
+    return base && toBaseKind(base, onlineSize(record.machine).memoryMib, guest);
+  }
+
+  prepareBase: NonNullable<RuntimeDriver["prepareBase"]> = async (
+    guest,
+    { signal, beforeBoot },
+  ) => {
+    const sizeClass = findTemplateClass(guest);
+    if (sizeClass === undefined) throw new AppError("size_unavailable", "no base has that size");
+    return toBaseKind(
+      await untilAborted(this.bases.prepare(sizeClass, beforeBoot), signal),
+      sizeClass.bootMib,
+      guest,
+    );
+  };
+
+  warm: RuntimeDriver["warm"] = async (
+    snapshot,
+    guest,
+    size,
+    { onlyShrinks = size === 0 } = {},
+  ) => {
+    if (onlyShrinks) return this.pool.shrink(snapshot, guest, size);
     // Nothing may be awaited before the size is set, because the last call counts.
     const needs = Promise.all([
       this.#vms.restoreDeps(),
-      readRestoreConfig(this.#vms.deps, { snapshot, guest }),
+      readRestoreConfig(this.#vms.deps, { snapshot, guest }).then((config) =>
+        this.bases.isBase(snapshot) ? withScratchDisk(this.bases, config) : config,
+      ),
     ]);
     const filling = this.pool.fill(snapshot, guest, size, async (dir, signal) =>
       startWarmVm(...(await needs), dir, signal),
     );
     await Promise.all([needs, filling]);
-  }
+  };
 }

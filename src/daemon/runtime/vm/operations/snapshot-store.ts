@@ -1,6 +1,11 @@
 /** Makes, copies and removes the snapshots that no running sandbox is needed for. */
 import { rm } from "node:fs/promises";
-import { isAppError, type DriverSnapshot, type RuntimeDriver } from "../../../../domain/index.ts";
+import {
+  type DriverSnapshot,
+  type RuntimeDriver,
+  isAppError,
+  untilAborted,
+} from "../../../../domain/index.ts";
 import { findProblem } from "../folders/data-paths.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findTemplateClass } from "../starts/base-snapshots.ts";
@@ -29,7 +34,7 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       const { onLog = ignore, onStep = ignore } = options;
       const signal = vms.until(options.signal);
       signal.throwIfAborted();
-      const deps = await vms.restoreDeps();
+      const deps = await untilAborted(vms.restoreDeps(), signal);
       const assets = await hypervisor.assets();
       signal.throwIfAborted();
       const watchDisk = vms.disks.watchBoot({ templateId: input.templateId });

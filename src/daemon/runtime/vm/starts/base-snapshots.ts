@@ -23,17 +23,24 @@ import {
   type GuestSpec,
 } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
-import { DISK_INDEX, createDiskFolder } from "../../disk/disk-folder.ts";
+import {
+  DISK_INDEX,
+  type Disk,
+  type DiskLocation,
+  createDiskFolder,
+} from "../../disk/disk-folder.ts";
 import { canBootBase } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
+import { MEMORY_FILES } from "../../memory/saved-memory.ts";
 import { findProblem } from "../folders/data-paths.ts";
 import { exists, foldersIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
-import { countBlocks } from "../guests/machine-size.ts";
+import { countBlocks, maxSize, onlineSize } from "../guests/machine-size.ts";
 import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
-import type { RestoreDeps } from "../hypervisor.ts";
+import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
+import type { VmDriverDeps } from "../supervision/supervisor.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;
@@ -80,7 +87,13 @@ const UNUSED_MS = 60 * 60_000;
 /** Stands in for the root filesystem during the boot. */
 const PLACEHOLDER = { name: "placeholder", bytes: 4_096 } as const;
 
-const toBaseGuest = ({ bootMib }: SizeClass): GuestSpec => ({
+/** An empty file system, on which warm guests take the steps of a start. */
+const SCRATCH = { name: "scratch.ext4", freeBytes: 16 * 1_048_576 } as const;
+
+const toPrefix = ({ max, bootMib }: SizeClass): string =>
+  `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}-`;
+
+export const toBaseGuest = ({ bootMib }: Pick<SizeClass, "bootMib">): GuestSpec => ({
   command: [],
   args: [],
   env: [],
@@ -91,7 +104,8 @@ const toBaseGuest = ({ bootMib }: SizeClass): GuestSpec => ({
   exposedPorts: [],
 });
 
-export interface BaseDeps extends Omit<RestoreDeps, "launcher"> {
+export interface BaseDeps
+  extends Omit<RestoreDeps, "launcher">, Pick<VmDriverDeps, "makeFileSystem"> {
   /** Exclusive folder, on the file system of the sandboxes. */
   readonly dir: string;
   readonly closing: AbortSignal;
@@ -101,6 +115,8 @@ export interface ImageOnBase {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly sizeClass: SizeClass;
+  /** What was written over the image before. The snapshot gets links to its files. */
+  readonly disk?: DiskLocation;
   /** The new snapshot's folder. */
   readonly dir: string;
 }
@@ -121,6 +137,7 @@ export class BaseSnapshots {
   readonly #preparing = new Map<string, Promise<DriverSnapshot>>();
   /** Calls of `link` under way. No base is removed meanwhile. */
   #users = 0;
+  #scratch: Promise<string> | undefined;
   #collecting: Promise<void> = Promise.resolve();
   #timer: { cancel(): void } | undefined;
 
@@ -129,6 +146,50 @@ export class BaseSnapshots {
   }
 
   owns = (dir: string): boolean => dir === this.#deps.dir;
+
+  isBase = ({ dir }: DriverSnapshot): boolean => dirname(dir) === this.#deps.dir;
+
+  /** Boots the base if this host lacks it. @throws AppError as `link` */
+  async prepare(sizeClass: SizeClass, beforeBoot: () => Promise<unknown>): Promise<DriverSnapshot> {
+    const current = await this.#current();
+    await this.#collecting;
+    if (!(await exists(join(this.#deps.dir, toPrefix(sizeClass) + current.suffix))))
+      await beforeBoot();
+    return this.#prepare(sizeClass, current, ignore);
+  }
+
+  /** Finds the base that a snapshot has links to. Undefined for one that came from another host. */
+  async findLinked(
+    snapshot: DriverSnapshot,
+    { machine }: SnapshotRecord,
+  ): Promise<DriverSnapshot | undefined> {
+    const prefix = toPrefix({ max: maxSize(machine), bootMib: onlineSize(machine).memoryMib });
+    const identify = async (dir: string) => {
+      const { dev, ino } = await stat(join(dir, MEMORY_FILES.full), { bigint: true });
+      return `${dev} ${ino}`;
+    };
+    const wanted = await identify(snapshot.dir);
+    for (const name of await foldersIn(this.#deps.dir)) {
+      const dir = join(this.#deps.dir, name);
+      if (name.startsWith(prefix) && (await identify(dir).catch(ignore)) === wanted)
+        return { ...snapshot, templateId: "base", dir };
+    }
+    return undefined;
+  }
+
+  /** Each daemon writes the file anew, so it needs no flush and no check. */
+  prepareScratchDisk(): Promise<string> {
+    const path = join(this.#deps.dir, SCRATCH.name);
+    const write = async () => {
+      await rm(path, { force: true });
+      await this.#deps.makeFileSystem(path, SCRATCH.freeBytes, this.#deps.random);
+      return path;
+    };
+    return (this.#scratch ??= write().catch((error: unknown) => {
+      this.#scratch = undefined;
+      throw error;
+    }));
+  }
 
   /**
    * Makes a snapshot of an image that has not started yet. Boots the base if this host lacks it.
@@ -146,10 +207,10 @@ export class BaseSnapshots {
       await this.#collecting;
       const diskBytes = await readDiskSize(image.rootfsPath);
       const base = await untilAborted(
-        this.#prepare(image.sizeClass, await this.#current(), onStep),
+        this.#prepare(image.sizeClass, await untilAborted(this.#current(), signal), onStep),
         signal,
       );
-      const bytes = await this.#publish(base, image, diskBytes);
+      const bytes = await this.#publish(base, image, diskBytes, signal);
       const timings = { base_ms: roundTiming(clock.monotonic() - began) };
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
     } finally {
@@ -159,13 +220,21 @@ export class BaseSnapshots {
   }
 
   /** @returns the bytes that only the new snapshot takes */
-  async #publish(base: DriverSnapshot, { dir, rootfsPath }: ImageOnBase, diskBytes: number) {
-    const { format } = this.#deps.hypervisor;
+  async #publish(
+    base: DriverSnapshot,
+    { dir, rootfsPath, disk }: ImageOnBase,
+    diskBytes: number,
+    signal: AbortSignal,
+  ) {
+    const { format, layeredDisks } = this.#deps.hypervisor;
     const work = workFolder(dir);
     await resetFolder(work);
     try {
       for (const name of format.stateFiles) await link(join(base.dir, name), join(work, name));
-      await createDiskFolder(snapshotDisk(work).dir, { sizeBytes: diskBytes, files: [] });
+      const createDisk = ({ files }: Pick<Disk, "files">) =>
+        createDiskFolder(snapshotDisk(work).dir, { sizeBytes: diskBytes, files });
+      await (disk === undefined ? createDisk({ files: [] }) : layeredDisks.read(disk, createDisk));
+      await layeredDisks.seal(snapshotDisk(work), { signal });
       const { machine } = await readSnapshot(base);
       await publishSnapshot(this.#deps.hypervisor, work, dir, {
         machine,
@@ -195,12 +264,11 @@ export class BaseSnapshots {
       toMachineKey(versions.extra),
       assets.record.files,
     ]);
-    return { launcher, assets, versions, suffix: `-${hash("sha256", inputs).slice(0, 16)}` };
+    return { launcher, assets, versions, suffix: hash("sha256", inputs).slice(0, 16) };
   }
 
   #prepare(sizeClass: SizeClass, current: Current, onStep: (step: string) => void) {
-    const { max, bootMib } = sizeClass;
-    const name = `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}${current.suffix}`;
+    const name = toPrefix(sizeClass) + current.suffix;
     const preparing =
       this.#preparing.get(name) ??
       this.#findOrBoot(name, sizeClass, current, onStep).finally(() =>

@@ -15,7 +15,7 @@ export interface ImageStart {
   readonly clock: Clock;
   readonly signal: AbortSignal;
   /** Called as soon as the connection knows the sandbox's command. */
-  readonly onMain: () => void;
+  readonly onMain?: (() => void) | undefined;
 }
 
 const ignore = (): void => undefined;
@@ -30,7 +30,7 @@ export async function startImageCommand(start: ImageStart): Promise<void> {
   const guest = isIdle ? { ...start.guest, command: [], args: [] } : start.guest;
   await startMain(connection, guest, (main) => {
     connection.setMain(main);
-    start.onMain();
+    start.onMain?.();
   });
   if (isIdle) return;
   const ended = new AbortController();

@@ -1,7 +1,7 @@
 /** Restores a sandbox from a snapshot, with a new VM or with a VM from the warm pool. */
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { DriverSnapshot, RuntimeDriver } from "../../../../domain/index.ts";
+import type { DriverSnapshot, PoolKind, RuntimeDriver } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
 import { warmUp } from "../../agent/warm-up.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
@@ -19,6 +19,7 @@ import {
 import type { PreparedVm, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
 import { listStateFiles, readIntactSnapshot } from "../folders/snapshot-record.ts";
 import { within } from "../within.ts";
+import { assignImage } from "./warm-bases.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
 
 /** A guest normally needs less than a second. */
@@ -81,6 +82,7 @@ async function runAhead(deps: RestoreDeps, { vm, awaitsImage }: WarmVm): Promise
   await loadAndResume(vm);
   await warmUp(agent.connection, !awaitsImage, deps);
   await vm.suspend();
+  if (awaitsImage) await vm.rootDrive.eject();
   return agent;
 }
 
@@ -110,6 +112,8 @@ export async function startWarmVm(
 
 export interface StartDeps extends RestoreDeps {
   readonly pool: WarmPool;
+  /** Undefined for a start that can use no warm VM. */
+  readonly kind: PoolKind | undefined;
   readonly readConfig: () => Promise<RestoreConfig>;
 }
 
@@ -164,20 +168,19 @@ async function restoreNew(
   }
 }
 
-/**
- * Uses a warm VM. Undefined when there is none, or when it had died unnoticed. A sandbox with
- * volumes needs a new VM, because drives are set when the process starts.
- */
+/** Uses a warm VM. Undefined when there is none, or when it had died unnoticed. */
 async function restorePooled(
   deps: StartDeps,
   input: RestoreInput,
   began: number,
 ): Promise<Restored | undefined> {
-  const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
-  const warm = volumes.length > 0 ? undefined : await deps.pool.take(snapshot, guest);
+  const { sandboxId, dir } = input;
+  const { kind, pool } = deps;
+  if (kind === undefined) return undefined;
+  const warm = await pool.take(kind.snapshot, kind.guest);
   if (warm === undefined) return undefined;
   try {
-    return await restoreWarm(deps, warm, input, began);
+    return await restoreWarm({ ...deps, kind }, warm, input, began);
   } catch (error) {
     if (isTaken(error)) throw error;
     deps.log.warn("a warm VM failed; starting a new VM", { sandbox_id: sandboxId, err: error });
@@ -188,7 +191,7 @@ async function restorePooled(
 
 /** Turns the warm VM's folder into `dir`, which must not exist yet. */
 async function restoreWarm(
-  deps: RestoreDeps,
+  deps: StartDeps & { readonly kind: PoolKind },
   warm: WarmVm,
   { sandboxId, guest, snapshot, dir }: RestoreInput,
   began: number,
@@ -198,13 +201,16 @@ async function restoreWarm(
   try {
     await rename(poolDir, dir);
     vm.dir = dir;
+    const assigned = warm.awaitsImage
+      ? await assignImage(deps, warm, deps.kind, await deps.readConfig())
+      : warm;
     const { agent } = warm;
     const initialization =
       agent === undefined
         ? initializeFrom(deps, vm, snapshot, { sandboxId, guest })
         : handOver(agent, { sandboxId, guest }, deps);
     await (agent === undefined ? loadAndResume(vm) : vm.resume());
-    return { ...warm, ...initialization, runningMs: deps.clock.monotonic() - began };
+    return { ...assigned, ...initialization, runningMs: deps.clock.monotonic() - began };
   } catch (error) {
     await vm.kill();
     await rm(poolDir, { recursive: true, force: true });

@@ -5,7 +5,14 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Clock, DriverSnapshot, GuestSpec, Log } from "../../../../domain/index.ts";
+import {
+  type Clock,
+  type DriverSnapshot,
+  type GuestSpec,
+  type Log,
+  type PoolKind,
+  toPoolKey,
+} from "../../../../domain/index.ts";
 import type { PortMap, PreparedVm } from "../hypervisor.ts";
 import type { ConnectedAgent } from "../guests/initialization.ts";
 import type { BackingSnapshot } from "../folders/vm-folder.ts";
@@ -15,6 +22,8 @@ import type { BackingSnapshot } from "../folders/vm-folder.ts";
  * fall behind a client that starts one sandbox after another.
  */
 const AFTER_START_MS = 40;
+/** A start on a node that was quiet before has the processors to itself for longer. */
+const SINGLE_START = { quietMs: 2_000, afterMs: 600 } as const;
 /** A start waits this long for a VM that is not ready. Its guest may never get ready. */
 const MAX_WAIT_MS = 2_000;
 
@@ -52,24 +61,9 @@ export interface PoolDeps {
   readonly folder: string;
   /** No VM begins to start while this many VMs and sandboxes are starting. */
   readonly concurrency: number;
-  readonly clock: Pick<Clock, "after">;
+  readonly clock: Pick<Clock, "after" | "monotonic">;
   readonly log: Log;
 }
-
-const groupKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
-  const ports = [...guest.exposedPorts].sort((a, b) => a - b);
-  const { isolated = false, network, cpuMillis, limits, skipsDiskSync, redirectedPorts } = guest;
-  return JSON.stringify([
-    snapshot.dir,
-    ports,
-    isolated,
-    network,
-    cpuMillis,
-    limits,
-    skipsDiskSync,
-    redirectedPorts,
-  ]);
-};
 
 export class WarmPool {
   readonly #deps: PoolDeps;
@@ -79,6 +73,7 @@ export class WarmPool {
   /** Callers of `fill` that wait for a change. */
   readonly #waiting: (() => void)[] = [];
   #sandboxStarts = 0;
+  #lastStartAt = -Infinity;
   #started = 0;
   #closed = false;
 
@@ -89,7 +84,7 @@ export class WarmPool {
   /** Sets the size at once. Resolves when the processes are ready, or have failed to start. */
   async fill(snapshot: DriverSnapshot, guest: GuestSpec, size: number, start: StartVm) {
     if (this.#closed) return;
-    const key = groupKey(snapshot, guest);
+    const key = toPoolKey(snapshot, guest);
     const { dir } = snapshot;
     const group = this.#groups.get(key) ?? { dir, size, start, missing: 0, entries: [] };
     this.#groups.set(key, Object.assign(group, { size, start }));
@@ -102,7 +97,7 @@ export class WarmPool {
 
   /** Takes a process that is ready for the snapshot. Undefined when none is alive. */
   async take(snapshot: DriverSnapshot, guest: GuestSpec): Promise<WarmVm | undefined> {
-    const entries = this.#groups.get(groupKey(snapshot, guest))?.entries ?? [];
+    const entries = this.#groups.get(toPoolKey(snapshot, guest))?.entries ?? [];
     for (let next = entries.shift(); next !== undefined; next = entries.shift()) {
       const { ending } = next;
       const timer = this.#deps.clock.after(MAX_WAIT_MS, () => ending.abort());
@@ -119,13 +114,17 @@ export class WarmPool {
   }
 
   /** Counts the start of a sandbox. Call the result at its end, to replace what it has taken. */
-  noteStart(snapshot: DriverSnapshot, guest: GuestSpec): () => void {
-    this.#sandboxStarts++;
-    return () =>
-      void this.#deps.clock.after(AFTER_START_MS, () => {
+  noteStart(): (kind: PoolKind | undefined) => void {
+    const { clock } = this.#deps;
+    const isSingle =
+      this.#sandboxStarts++ === 0 && clock.monotonic() - this.#lastStartAt > SINGLE_START.quietMs;
+    return (kind) => {
+      this.#lastStartAt = clock.monotonic();
+      clock.after(isSingle ? SINGLE_START.afterMs : AFTER_START_MS, () => {
         this.#sandboxStarts--;
-        this.#replenish(this.#groups.get(groupKey(snapshot, guest)));
+        this.#replenish(kind && this.#groups.get(toPoolKey(kind.snapshot, kind.guest)));
       });
+    };
   }
 
   /** Ends all processes that are ready for the snapshot, and starts no new ones for it. */
@@ -134,9 +133,16 @@ export class WarmPool {
     await Promise.all(keys.map((key) => this.#remove(key)));
   }
 
-  /** Undoes `fill`. The snapshot need not exist any more. */
-  empty(snapshot: DriverSnapshot, guest: GuestSpec): Promise<void> {
-    return this.#remove(groupKey(snapshot, guest));
+  /** Starts no VM, so the snapshot need not exist any more. */
+  async shrink(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void> {
+    const key = toPoolKey(snapshot, guest);
+    const group = this.#groups.get(key);
+    if (group === undefined || size === 0) return this.#remove(key);
+    const surplus = group.entries.splice(size);
+    group.size = size;
+    group.missing = Math.min(group.missing, size - group.entries.length);
+    this.#notify();
+    await Promise.all(surplus.map(endEntry));
   }
 
   async #remove(key: string): Promise<void> {

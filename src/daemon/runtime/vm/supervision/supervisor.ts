@@ -42,6 +42,8 @@ export interface VmDriverDeps {
   readonly random: Random;
   readonly log: Log;
   readonly readManifest: ReadManifest;
+  /** Writes an empty ext4 file system with that much free space. */
+  readonly makeFileSystem: (path: string, freeBytes: number, random: Random) => Promise<void>;
 }
 
 /** A running sandbox whose lock the caller holds. */

@@ -36,11 +36,11 @@ function node(poolSize: number | "auto" = "auto") {
 
 test("processes come with demand, and go when it is over", async () => {
   const { sizes, clock, start } = node();
-  await start("a", 3);
+  await start("a", 7);
   await start("a", 3, { exposedPorts: [81] });
-  expect(sizes).toEqual({});
-  await start("a", 1);
   expect(sizes).toEqual({ a: 1 });
+  await start("a", 1);
+  expect(sizes).toEqual({ a: 2 });
   await start("a", 50);
   expect(sizes).toEqual({ a: 4 });
   while (clock.timers.length > 0) clock.fire();
@@ -48,10 +48,10 @@ test("processes come with demand, and go when it is over", async () => {
   expect(sizes).toEqual({ a: 0 });
 });
 
-test("a node keeps 16 at most, and gives them up when memory is short", async () => {
+test("a node keeps 16 for demand, and gives them up when memory is short", async () => {
   const { sizes, host, start } = node();
   await Promise.all(["a", "b", "c", "d", "e"].map((dir) => start(dir, 20)));
-  expect(sizes).toEqual({ a: 4, b: 4, c: 4, d: 4 });
+  expect(sizes).toEqual({ a: 4, b: 4, c: 4, d: 4, e: 1 });
   host.freeBytes = 2 ** 29;
   await start("a", 1);
   expect(sizes["a"]).toBe(0);
@@ -70,7 +70,7 @@ test("a burst that repeats gets a pool of its size, which outlasts the pauses be
   }
   await setImmediate();
   expect(sizes).toEqual({ a: 20 });
-  clock.fire();
+  while (clock.timers.length > 0) clock.fire();
   await setImmediate();
   expect(sizes).toEqual({ a: 0 });
 });
@@ -101,4 +101,29 @@ test("nothing waits with a size of 0, or at a node that stops", async () => {
   stopping.demand.close();
   await Promise.all(starts);
   expect([off.sizes, stopping.sizes, stopping.clock.timers]).toEqual([{}, {}, []]);
+});
+
+test("the four templates that were started last keep one VM each", async () => {
+  const { sizes, start } = node();
+  for (const dir of "abcdae") await start(dir, 1);
+  expect(sizes).toEqual({ a: 1, b: 0, c: 1, d: 1, e: 1 });
+});
+
+test("the standby outlasts demand, follows a new base, and yields when memory is short", async () => {
+  const { sizes, host, clock, demand, start } = node();
+  const keep = async (dir: string) => {
+    demand.keepStandby({ snapshot: { dir } as DriverSnapshot, guest: toGuestSpec({}) }, 2);
+    await setImmediate();
+  };
+  await keep("old");
+  await start("old", 16, { exposedPorts: [] });
+  expect(sizes).toEqual({ old: 4 });
+  while (clock.timers.length > 0) clock.fire();
+  await setImmediate();
+  expect(sizes).toEqual({ old: 2 });
+  await keep("new");
+  expect(sizes).toEqual({ old: 0, new: 2 });
+  host.freeBytes = 2 ** 29;
+  await keep("new");
+  expect(sizes).toEqual({ old: 0, new: 0 });
 });

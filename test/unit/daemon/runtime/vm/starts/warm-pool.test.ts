@@ -42,10 +42,10 @@ test("starts a few VMs at a time, for the emptiest group first", async () => {
 test("replaces a VM only a moment after the start that has taken it", async () => {
   const { pool, clock, fill, endFirst, names } = createPool(1);
   await Promise.all([fill("a", 1), endFirst()]);
-  const onEnded = pool.noteStart(snapshot("a"), guest);
+  const onEnded = pool.noteStart();
   expect(await pool.take(snapshot("a"), guest)).toBeDefined();
   void fill("a", 1);
-  onEnded();
+  onEnded({ snapshot: snapshot("a"), guest });
   expect(await pool.take(snapshot("a"), guest)).toBeUndefined();
   expect(names()).toEqual([]);
   clock.fire();
@@ -64,7 +64,7 @@ test("gives up after a failure, until the next start", async () => {
   const { pool, clock, log, fill, endFirst, names } = createPool(1);
   await Promise.all([fill("a", 5), endFirst(new Error("no QEMU"))]);
   expect([names(), log.lines.length]).toEqual([[], 1]);
-  pool.noteStart(snapshot("a"), guest)();
+  pool.noteStart()({ snapshot: snapshot("a"), guest });
   clock.fire();
   expect(names()).toEqual(["a"]);
 });

@@ -1,0 +1,72 @@
+/** Gives a restored guest what its snapshot lacks. */
+import { untilAborted } from "../../../../domain/index.ts";
+import { AgentConnection } from "../../agent/agent-connection.ts";
+import { enterImage } from "../../agent/guest-machine.ts";
+import { applyGuestOptions } from "../../agent/guest-options.ts";
+import { installTrust } from "../../agent/guest-trust.ts";
+import { mountVolumes } from "../../agent/guest-volumes.ts";
+import { roundTiming } from "../folders/snapshot-folders.ts";
+import { startImageCommand } from "../starts/image-start.ts";
+import type { RestoreInput } from "../starts/restore.ts";
+import type { WarmVm } from "../starts/warm-pool.ts";
+import type { LiveSandbox } from "../supervision/supervisor.ts";
+import { growOrWarn } from "./live-volumes.ts";
+import { resizeGuest } from "./resize.ts";
+
+interface Completion
+  extends
+    Pick<RestoreInput, "guest" | "sizing" | "newOptions" | "volumes" | "isIdle">,
+    Pick<WarmVm, "ports" | "awaitsImage"> {
+  /** The guest's names for the drives of the volumes. */
+  readonly drives: readonly string[];
+  /** Also called after a failure. */
+  readonly onResized?: () => void;
+  readonly onMain?: () => void;
+}
+
+/**
+ * Sets the size, mounts the image and the volumes, and starts the command, in that order.
+ * @returns the durations of the steps
+ */
+export async function completeStart(
+  live: LiveSandbox,
+  {
+    guest,
+    sizing,
+    newOptions,
+    volumes = [],
+    isIdle = false,
+    ports,
+    awaitsImage,
+    drives,
+    onResized,
+    onMain,
+  }: Completion,
+): Promise<Record<string, number>> {
+  const { clock, signal, connect } = live;
+  const timings: Record<string, number> = {};
+  const step = async (name: string, work: (connection: AgentConnection) => Promise<void>) => {
+    const began = clock.monotonic();
+    await untilAborted(connect().then(work), signal);
+    timings[`${name}_ms`] = roundTiming(clock.monotonic() - began);
+  };
+  if (awaitsImage || sizing !== undefined)
+    await step("size", () => resizeGuest(live, guest, { isNew: true }).finally(onResized));
+  if (awaitsImage) await step("mount", enterImage);
+  if (volumes.length > 0) {
+    await mountVolumes(await connect(), volumes, drives, guest);
+    await growOrWarn(live);
+    live.noteDiskChange();
+  }
+  if (awaitsImage) {
+    await step("command", (connection) =>
+      startImageCommand({ connection, guest, isIdle, ports, clock, signal, onMain }),
+    );
+    return timings;
+  }
+  const { trust } = guest;
+  if (trust !== undefined) await step("trust", (connection) => installTrust(connection, trust));
+  if (newOptions !== undefined)
+    await step("options", (connection) => applyGuestOptions(connection, newOptions));
+  return timings;
+}

@@ -1,0 +1,54 @@
+/**
+ * Warm VMs of a base snapshot. They get their disk, ports and network rules only with a sandbox, so
+ * one pool serves all images.
+ */
+import type { DriverSnapshot, PoolKind } from "../../../../domain/index.ts";
+import type { NetworkPolicy, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
+import { readDiskSize } from "../snapshots/template-boot.ts";
+import { BaseSnapshots, toBaseGuest } from "./base-snapshots.ts";
+import type { WarmVm } from "./warm-pool.ts";
+
+/** Keeps of the guest's settings only those that a running VM cannot change. */
+export const toBaseKind = (
+  base: DriverSnapshot,
+  bootMib: number,
+  { isolated, network, limits }: NetworkPolicy,
+): PoolKind => ({
+  snapshot: base,
+  guest: {
+    ...toBaseGuest({ bootMib }),
+    isolated: isolated === true && network === undefined,
+    ...(limits && { limits }),
+  },
+});
+
+export async function withScratchDisk(
+  bases: BaseSnapshots,
+  config: RestoreConfig,
+): Promise<RestoreConfig> {
+  const rootfsPath = await bases.prepareScratchDisk();
+  const disk = { rootfsPath, diskBytes: await readDiskSize(rootfsPath) };
+  return {
+    ...config,
+    record: { ...config.record, ...disk, awaitsImage: true },
+    resources: { ...config.resources, skipsDiskSync: true },
+    changesRootfs: true,
+  };
+}
+
+/** Makes a suspended VM of a base what a new VM for that configuration would be. */
+export async function assignImage(
+  { hypervisor }: RestoreDeps,
+  warm: WarmVm,
+  kind: PoolKind,
+  { record, network, resources, guestPorts }: RestoreConfig,
+): Promise<WarmVm> {
+  const { vm } = warm;
+  const { rootfsPath, diskBytes, machine } = record;
+  await vm.rootDrive.insert(record, resources.skipsDiskSync !== true);
+  const ports = await vm.claimPorts(guestPorts, {});
+  await vm.setNetwork(network, ports);
+  if (resources.cpuMillis !== kind.guest.cpuMillis)
+    await hypervisor.setResources(vm.process.id.pid, machine, resources);
+  return { ...warm, ports, backing: { ...warm.backing, rootfsPath, diskBytes } };
+}
