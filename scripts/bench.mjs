@@ -8,6 +8,10 @@ import { fileURLToPath } from "node:url";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const parts = {
+  // It has no targets.
+  quick: async () => (await import("./bench/quick.mjs")).measureHost().then(() => []),
+  run: async () => (await import("./bench/run.mjs")).benchRun(),
+  "first-run": async () => (await import("./bench/run.mjs")).benchFirstRun(),
   commands: async () => (await import("./bench/commands.mjs")).benchCommands(),
   image: async () => (await import("./bench/image.mjs")).benchImage(),
   "image-speed": async () => (await import("./bench/image-speed.mjs")).benchImageSpeed(),
@@ -62,7 +66,9 @@ if (unknown.length > 0) {
   console.error(`unknown: ${unknown.join(", ")}; one of ${names}`);
   process.exit(2);
 }
-execFileSync(process.execPath, [join(root, "scripts/setup.mjs"), "bench"], { stdio: "inherit" });
+// An operator's host must not get the servers that the other parts compare with.
+const goal = wanted.join() === "quick" ? "demo" : "bench";
+execFileSync(process.execPath, [join(root, "scripts/setup.mjs"), goal], { stdio: "inherit" });
 console.log(
   `${cpus().length} cores ${cpus()[0]?.model ?? ""}, ${Math.round(totalmem() / 2 ** 30)} GiB, ` +
     `Node ${process.version}, load ${loadavg()[0].toFixed(2)}`,
@@ -73,4 +79,4 @@ for (const name of wanted.length > 0 ? wanted : Object.keys(parts)) {
   rows.push(...(await parts[name]()));
 }
 const missed = rows.filter((row) => !row.met);
-console.log(`\n${rows.length - missed.length} of ${rows.length} targets met`);
+if (rows.length > 0) console.log(`\n${rows.length - missed.length} of ${rows.length} targets met`);

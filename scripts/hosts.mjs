@@ -24,7 +24,11 @@ const DRIVER_TESTS = [
 ]
   .map((name) => `test/integration/runtime/${name}.test.ts`)
   .concat("test/compliance/driver/qemu.long.test.ts")
-  .concat("test/e2e/sleep.test.ts", "test/e2e/memory-return.fleet.long.test.ts")
+  .concat(
+    "test/e2e/sleep.test.ts",
+    "test/e2e/warm-pool.test.ts",
+    "test/e2e/memory-return.fleet.long.test.ts",
+  )
   .join(" ");
 
 const debian = (suite, options) => () => {

@@ -20,7 +20,9 @@ const PACKAGES =
 /** The host boots once for each part, with these kernel arguments. */
 const PARTS = {
   /** Every operation of the driver, as a user without privileges. */
-  operations: "init=/opt/scripts/kvm/init.sh",
+  operations: "init=/opt/scripts/kvm/init.sh PART=operations",
+  /** The bench for operators, with base snapshots and the warm pool. */
+  bench: "init=/opt/scripts/kvm/init.sh PART=bench TEMPLATECENTER_GUEST_DIR=/opt/guest",
   /** The cgroups of sandboxes under the systemd unit. */
   isolation: "init=/usr/lib/systemd/systemd systemd.unit=isolation.service systemd.show_status=0",
 };
@@ -47,6 +49,11 @@ async function makeDisk(work) {
   rmSync(join(dir, "opt/image"), { recursive: true, force: true });
   await assembleDemoImage(join(dir, "opt/image"));
   cpSync(join(source, "scripts"), join(dir, "opt/scripts"), { recursive: true });
+  // The bench expects the folders of a clone.
+  root.run("ln -sfn templatecenter/node_modules/templatecenter/dist /opt/dist");
+  cpSync(join(source, "node_modules/undici"), join(dir, "opt/node_modules/undici"), {
+    recursive: true,
+  });
   const unit = "isolation.service";
   cpSync(join(source, "scripts/kvm", unit), join(dir, "etc/systemd/system", unit));
   run(process.execPath, [

@@ -146,7 +146,5 @@ if (goal !== "build") {
   installPackages();
   installGuest();
 }
-if (goal === "test") {
-  installTool("promtool", ["promtool", "prometheus"]);
-  installTool("docker", ["docker-cli", "docker.io"]);
-}
+if (goal === "test") installTool("promtool", ["promtool", "prometheus"]);
+if (goal === "test" || goal === "bench") installTool("docker", ["docker-cli", "docker.io"]);

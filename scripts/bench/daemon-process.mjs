@@ -1,10 +1,11 @@
 // Runs a daemon of dist/ in a temporary folder, for the benches.
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { Agent, fetch } from "undici";
 import { inside } from "./namespaces.mjs";
 
@@ -12,6 +13,9 @@ export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const cache = process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache");
 export const cacheDir = join(cache, "templatecenter");
 const guestDir = process.env.TEMPLATECENTER_GUEST_DIR ?? join(cacheDir, "guest");
+
+/** With this variable, each start of Node.js would read certificates. */
+const CLI_ENVIRONMENT = { ...process.env, NODE_EXTRA_CA_CERTS: undefined };
 
 /** Running daemons. They are killed when the bench exits, however it ends. */
 const running = new Set();
@@ -101,6 +105,11 @@ export async function startDaemon(
     readyMs,
     dataDir,
     call,
+    /** Runs a command of the daemon's own build. */
+    cli: (...words) =>
+      promisify(execFile)(process.execPath, [main, "--data-dir", dataDir, ...words], {
+        env: CLI_ENVIRONMENT,
+      }),
     /** Waits until the job ends. Throws the job's error. */
     async finish(job) {
       for (;;) {
@@ -122,7 +131,7 @@ export async function startDaemon(
      * daemon.
      */
     async deleteSandboxes() {
-      for (const { sandbox_id } of (await call("GET", "/v1/sandboxes")).items) {
+      for (const { sandbox_id } of (await call("GET", "/v1/sandboxes?limit=1000")).items) {
         await call("DELETE", `/v1/sandboxes/${sandbox_id}`);
       }
     },

@@ -7,9 +7,9 @@ import { cacheDir, startDaemon } from "./daemon-process.mjs";
 export const RELEASE = "f9e846cc";
 
 /** Builds the release and installs its own guest. */
-export async function prepareRelease() {
-  const main = await buildReleased(RELEASE);
-  const guestDir = join(cacheDir, `bench/guest-${RELEASE}`);
+export async function prepareRelease(release = RELEASE) {
+  const main = await buildReleased(release);
+  const guestDir = join(cacheDir, `bench/guest-${release}`);
   execFileSync(process.execPath, [main, "guest", "install", "--dir", guestDir]);
   const flags = ["--guest-dir", guestDir];
   return { main, flags, start: (more) => startDaemon([...more, ...flags], undefined, [], main) };

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readCpuS } from "./processor-time.mjs";
 
-const SAMPLE_MS = 300;
+/** Longer than the pause after which the pool replaces a VM. */
+const SAMPLE_MS = 750;
 
 /** Lists the processes whose working directory is below the folder. */
 export const listProcesses = (dir) =>

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Process 1 of the emulated host (see kvm.mjs): does what a distribution's boot does, then runs the
-# operations as a user without privileges, with Ubuntu's restriction of ptrace.
+# part as a user without privileges, with Ubuntu's restriction of ptrace.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 mount -t proc proc /proc
 mount -t sysfs sys /sys
@@ -16,6 +16,6 @@ modprobe kvm_amd
 chmod 666 /dev/kvm
 echo 1 >/proc/sys/kernel/yama/ptrace_scope
 chmod 644 /boot/vmlinuz-*
-su fleet -c 'cd && node /opt/scripts/kvm/operations.mjs'
+su fleet -c "cd && node /opt/scripts/kvm/$PART.mjs"
 sync
 exec busybox poweroff -f

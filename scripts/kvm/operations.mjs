@@ -17,6 +17,8 @@ const cli = (...args) => host.output(PROGRAM, ...args, "--data-dir", DATA);
 async function startDaemon() {
   const args = ["daemon", "--data-dir", DATA, "--driver", "qemu", "--kvm-trial-timeout", "300s"];
   args.push("--storage-thresholds", "100,100,100", "--session-term", "120");
+  // The part `bench` has the warm pool, whose guests would take the only processor here.
+  args.push("--sandbox-pool-size", "0");
   daemon = spawn(PROGRAM, args, { stdio: ["ignore", "pipe", "pipe"] });
   const log = createWriteStream("/tmp/daemon.log", { flags: "a" });
   for (const stream of [daemon.stdout, daemon.stderr]) stream.pipe(log, { end: false });
