@@ -20,7 +20,6 @@ import { median, printRow } from "./table.mjs";
 const RUNS = 5;
 /** For measurements that take several seconds. */
 const FEW_RUNS = 3;
-const MIN_SPEED_UP = 6;
 
 const middle = (runs, field) => median(runs.map((one) => one[field]));
 const ms = (value) => `${value.toFixed(0)} ms`;
@@ -136,23 +135,22 @@ async function layersRow(reference, output) {
 
 export async function benchImageTools() {
   const { dir, references } = await debianImages();
-  const images = {
-    "Debian with Python": references.v1,
-    "Many small files": await smallFiles(dir),
-    "Three layers of one large file": await largeFiles(dir),
-  };
+  const images = [
+    ["Debian with Python", references.v1, 6],
+    ["Many small files", await smallFiles(dir), 6],
+    ["Three layers of one large file", await largeFiles(dir), 7],
+  ];
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {
     const rows = [];
-    for (const [name, image] of Object.entries(images))
-      rows.push(await toolsRow(name, image, work));
+    for (const image of images) rows.push(await toolsRow(...image, work));
     return rows;
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
 }
 
-async function toolsRow(name, reference, work) {
+async function toolsRow(name, reference, minSpeedUp, work) {
   const [ours, tools] = await interleave(
     FEW_RUNS,
     () => build(reference, join(work, "ours.ext4")),
@@ -167,7 +165,7 @@ async function toolsRow(name, reference, work) {
     ours: ms(middle(ours, "ms")),
     reference: `${ms(median(tools))} of umoci unpack + mke2fs -d + sha256sum`,
     ratio: `${ratio.toFixed(1)}; single pairs: ${pairs}`,
-    target: `at least ${MIN_SPEED_UP} times faster`,
-    met: ratio >= MIN_SPEED_UP,
+    target: `at least ${minSpeedUp} times faster`,
+    met: ratio >= minSpeedUp,
   });
 }

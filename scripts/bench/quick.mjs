@@ -91,9 +91,7 @@ export async function measureHost({ runs = 7, burst = 20, transferMib = 200, fla
     ...flags,
   ]);
   try {
-    console.log(
-      `Medians of ${runs} runs through the API, with busybox. The first guests boot now.`,
-    );
+    console.log("Medians through the API, with an image of busybox. The first guests boot now.");
     const { reference } = await assembleDemoImage(work);
     const figures = {};
     for await (const [name, value, unit] of measure(daemon, reference, transfers, {

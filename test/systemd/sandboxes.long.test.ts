@@ -36,6 +36,9 @@ async function processes(name: string): Promise<number[]> {
   return stdout.trim().split("\n").filter(Boolean).map(Number);
 }
 
+const awaitEnd = (pid: number) =>
+  waitFor("its end", async () => !(await processes("qemu-system")).includes(pid));
+
 /** Resolves when another process than `pid` serves. */
 const replaced = (pid: string) =>
   waitFor("the next daemon", async () => {
@@ -131,7 +134,7 @@ describe("sandboxes under templatecenter.service", () => {
   test("a restarted daemon can end it", async () => {
     await cli("sandbox", "delete", sandboxId);
     expect(await sandboxes()).toEqual([]);
-    await waitFor("its end", async () => (await processes("qemu-system")).length === 0);
+    await awaitEnd(guest.pid);
   });
 
   test("the disk server runs within the unit's restrictions, and outlives a restart", async () => {
@@ -157,8 +160,9 @@ describe("sandboxes under templatecenter.service", () => {
     const read = ["--data-dir", data, "sandbox", "exec", "reader", "--", "sh", "-c", script];
     expect(await container.output("templatecenter", ...read)).toBe("served on demand");
     expect(await processes("templatecenter-disks")).toEqual(servers);
+    const [reader] = await sandboxes();
     await cli("sandbox", "delete", "reader");
-    await waitFor("its end", async () => (await processes("qemu-system")).length === 0);
+    await awaitEnd(reader!.pid);
   });
 
   test("a stop of the service leaves nothing of its own behind", async () => {

@@ -2,11 +2,12 @@
  * QEMU processes. They start confined, and detached in their own folder, so that a sandbox outlives
  * the daemon, and are found again by pid and start time.
  */
-import { closeSync, openSync } from "node:fs";
+import { closeSync, openSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { execa, type Options } from "execa";
 import { AppError } from "../../../domain/index.ts";
+import { formatNameServers } from "../network/name-servers.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { FoundVm, VmProcess } from "../vm/hypervisor.ts";
 import { findProcesses, startTicks } from "../../host/process-id.ts";
@@ -33,9 +34,18 @@ export interface Launch {
 /** Any descriptor can be inherited, but execa's types allow only a fixed set. */
 const inherit = (fd: number | "ignore"): "ignore" => fd as "ignore";
 
+function isProgramReplaced(pid: number | undefined): boolean {
+  try {
+    return readlinkSync(`/proc/${pid}/exe`).endsWith(" (deleted)");
+  } catch {
+    return false;
+  }
+}
+
 /** @throws AppError guest_boot_failed when the program cannot be started */
 export async function spawnVm(launch: Launch): Promise<Spawned> {
   const { cwd, cgroup, stateFd = "ignore" } = launch;
+  const nameServers = formatNameServers();
   const confined = await withConfinement(launch.command, launch.access);
   const [program, args] = withCgroup((await launch.withHelpers?.(confined)) ?? confined, cgroup);
   const output = openSync(join(cwd, VM_FILES.log), "a", 0o640);
@@ -78,6 +88,7 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
     return {
       id: { pid: child.pid, startTicks: ticks ?? "" },
       alive: () => alive,
+      isOutdated: () => isProgramReplaced(child.pid) || formatNameServers() !== nameServers,
       exited,
       qmp,
       console,

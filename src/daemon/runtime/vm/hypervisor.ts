@@ -306,6 +306,8 @@ export interface Vm {
 export interface VmProcess {
   readonly id: ProcessId;
   readonly alive: () => boolean;
+  /** Whether a new process would have a newer program, or other name servers. */
+  readonly isOutdated: () => boolean;
   readonly exited: Promise<void>;
   /** The host's ends of the channels to the guest's agent and console. */
   readonly agent: Duplex;

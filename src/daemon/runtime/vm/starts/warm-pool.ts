@@ -103,9 +103,7 @@ export class WarmPool {
       const timer = this.#deps.clock.after(MAX_WAIT_MS, () => ending.abort());
       const found = await next.vm;
       timer.cancel();
-      if (found?.vm.process.alive() === true && found.agent?.connection.isOpen !== false) {
-        return found;
-      }
+      if (found !== undefined && isUsable(found)) return found;
       const isLate = ending.signal.aborted;
       await endEntry(next);
       if (isLate) break;
@@ -205,6 +203,10 @@ export class WarmPool {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
 }
+
+/** A VM may have waited for days, through an update of its host. */
+const isUsable = ({ vm: { process }, agent }: WarmVm): boolean =>
+  process.alive() && !process.isOutdated() && agent?.connection.isOpen !== false;
 
 async function endEntry({ vm: starting, ending }: Entry): Promise<void> {
   ending.abort();

@@ -14,7 +14,11 @@ function createPool(concurrency: number) {
   const starting: { name: string; end(error?: Error): void }[] = [];
   const fill = (name: string, size: number) =>
     pool.fill(snapshot(name), guest, size, (dir, signal) => {
-      const vm = { dir, process: { alive: () => true }, kill: async () => undefined };
+      const vm = {
+        dir,
+        process: { alive: () => true, isOutdated: () => name === "old" },
+        kill: async () => undefined,
+      };
       return new Promise((resolve, reject) => {
         const end = (error?: Error) => (error ? reject(error) : resolve({ vm } as WarmVm));
         signal.addEventListener("abort", () => end(new Error("aborted")));
@@ -73,4 +77,10 @@ test("closes without waiting for VMs that start or wait for a processor", async 
   const { pool, log, fill, names } = createPool(1);
   await Promise.all([fill("a", 2), fill("b", 2), pool.close(), fill("c", 1)]);
   expect([names(), log.lines]).toEqual([["a"], []]);
+});
+
+test("gives no sandbox a VM from before an update of the host", async () => {
+  const { pool, fill, endFirst } = createPool(1);
+  await Promise.all([fill("old", 1), endFirst()]);
+  expect(await pool.take(snapshot("old"), guest)).toBeUndefined();
 });
