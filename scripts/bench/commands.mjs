@@ -46,7 +46,12 @@ function listCommands(template, closedPort) {
 export async function benchCommands() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const [p2pPort, closedPort] = await freePorts(2);
-  const daemon = await startDaemon(["--p2p-listen", `/ip4/127.0.0.1/tcp/${p2pPort}`]);
+  const daemon = await startDaemon([
+    "--sandbox-pool-size",
+    "0",
+    "--p2p-listen",
+    `/ip4/127.0.0.1/tcp/${p2pPort}`,
+  ]);
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
     const template = await makeDemoTemplate(daemon, reference);

@@ -95,7 +95,7 @@ describe("a sandbox", () => {
     expect((await fetchState(started)).note).toBe("as built");
     await next.stop("blank");
     await next.stop("written");
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual([]);
+    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual([".bases"]);
     await next.close({ keepSandboxes: true });
   });
 });
