@@ -78,21 +78,24 @@ test("a sandbox uses a secret that no memory, disk, log or backup has", async ()
   await cli(daemon, "sandbox resume one");
 });
 
-test("a running sandbox gets a new value and new rules, also from the next daemon", async () => {
-  await daemon.stop();
-  await daemon.start();
-  await attempt("secret update api-key", [], "second");
-  await waitFor("the new value", async () => (await sh(REQUEST)).includes("got second"));
-  expect(await attempt("sandbox requests one")).toContain("/admin/users");
-  await attempt("sandbox egress one --http", [
-    `allow GET ${web.host} Authorization: key \${secrets.api-key}`,
-  ]);
-  expect(await sh(REQUEST)).toContain("got key second");
-  await cli(daemon, "secret rm api-key");
-  await waitFor("the refusal", async () => (await sh(REQUEST)).includes("is deleted"));
-});
+longTest(
+  "a running sandbox gets a new value and new rules, also from the next daemon",
+  async () => {
+    await daemon.stop();
+    await daemon.start();
+    await attempt("secret update api-key", [], "second");
+    await waitFor("the new value", async () => (await sh(REQUEST)).includes("got second"));
+    expect(await attempt("sandbox requests one")).toContain("/admin/users");
+    await attempt("sandbox egress one --http", [
+      `allow GET ${web.host} Authorization: key \${secrets.api-key}`,
+    ]);
+    expect(await sh(REQUEST)).toContain("got key second");
+    await cli(daemon, "secret rm api-key");
+    await waitFor("the refusal", async () => (await sh(REQUEST)).includes("is deleted"));
+  },
+);
 
-test("E2B's SDK manages secrets, and names them in rules", async () => {
+longTest("E2B's SDK manages secrets, and names them in rules", async () => {
   const result = await withSdk(`
     const { secretId } = await sdk.Secret.create("Model", "first", { metadata: { a: "b" } });
     await sdk.Secret.create("other", "x");

@@ -29,7 +29,10 @@ beforeAll(async () => {
     "--guest-network-allow",
     `127.0.0.1:${port}`,
   ]));
-  image = `oci:${await sharedFolder("demo-image", async (dir) => void (await assembleDemoImage(dir)))}:demo`;
+  const layout = await sharedFolder("demo-image", async (dir) => {
+    await assembleDemoImage(dir);
+  });
+  image = `oci:${layout}:demo`;
 });
 afterAll(async () => {
   server.close();

@@ -2,6 +2,7 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { withTimeLimit } from "../../src/daemon/runtime/agent/time-limit.ts";
 import {
   AppError,
   type ArtifactRecord,
@@ -140,10 +141,9 @@ export class SwarmNet {
           target,
           protocol,
           body,
-          AbortSignal.any([
-            ...(this.timeouts ? [AbortSignal.timeout(timeoutMs)] : []),
-            ...(signal === undefined ? [] : [signal]),
-          ]),
+          this.timeouts
+            ? withTimeLimit(signal ?? new AbortController().signal, timeoutMs)
+            : (signal ?? new AbortController().signal),
         );
         const node = this.nodes.get(target);
         if (node !== undefined) node.sentBytes += response.length;

@@ -32,6 +32,8 @@ import { publishSnapshot } from "../folders/snapshot-record.ts";
 
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
+/** A base has more memory and processors than most templates, and boots beside other work. */
+const BASE_START_MS = 300_000;
 /** For each step between a ready guest and its snapshot. These take less than a second. */
 const STEP_MS = 90_000;
 
@@ -198,9 +200,13 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
     onLog: (_, bytes) => void lines.write(bytes),
   });
   const commandStarted = new Promise<void>((resolve, reject) => {
-    const timer = clock.after(COMMAND_START_MS, () =>
+    const limitMs = boot.isBase === true ? BASE_START_MS : COMMAND_START_MS;
+    const timer = clock.after(limitMs, () =>
       failed.abort(
-        new AppError("guest_boot_failed", "the guest's command did not start within 2 minutes"),
+        new AppError(
+          "guest_boot_failed",
+          `the guest's command did not start within ${limitMs / 60_000} minutes`,
+        ),
       ),
     );
     signal.addEventListener("abort", () => {
