@@ -30,7 +30,6 @@ const cli = async (...args: string[]) => {
   return done.stdout;
 };
 const get = (id: string, query = "") => daemon.get(`/v1/sandboxes/${id}${query}`);
-const isNotPool = (name: string) => name !== ".waiting";
 const until = (id: string, status: string) =>
   waitFor(`${id} to be ${status}`, async () => (await get(id))["status"] === status);
 
@@ -110,7 +109,7 @@ describe("a sandbox whose VM ended while no daemon ran", () => {
     await waitFor("both logs", async () => /before\n[^]*after\n/.test(await cli("logs", "work")));
     expect((await daemon.request("POST", "/v1/sandboxes/work/start")).status).toBe(409);
     await cli("delete", "work");
-    expect(readdirSync(join(daemon.dataDir, "sandboxes")).filter(isNotPool)).toEqual([]);
+    expect(readdirSync(join(daemon.dataDir, "sandboxes"))).toEqual([".bases"]);
   });
 });
 

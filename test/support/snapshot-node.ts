@@ -358,6 +358,7 @@ export async function startNode(
     nodeId: NODE,
     dir: join(dir, "sandboxes"),
     poolSize: 0,
+    cpuCount: 1,
     isolateGuests: false,
     onStarted: () => undefined,
   });

@@ -182,8 +182,7 @@ export async function createRuntime(
     memory,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
-    // A start also waits for the disk. What the starts of other drivers cost is unknown.
-    concurrentStarts: driver.capabilities.baseSnapshot ? 2 * availableParallelism() : Infinity,
+    cpuCount: availableParallelism(),
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });

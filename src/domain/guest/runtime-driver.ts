@@ -263,6 +263,7 @@ export interface RuntimeDriver {
     },
     options?: {
       signal?: AbortSignal;
+      awaitTurn?: AwaitTurn;
       onPoolKind?: (kind: PoolKind | undefined) => void;
       onRefusal?: GuestLog;
     },
@@ -345,7 +346,7 @@ export interface RuntimeDriver {
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
     },
-    options?: { signal?: AbortSignal },
+    options?: { awaitTurn?: AwaitTurn; signal?: AbortSignal },
   ): Promise<DriverSandbox>;
   /**
    * Reads the disk of a sandbox that has ended, without changing it or mounting it on the host. The
@@ -532,6 +533,12 @@ export interface RuntimeDriver {
   /** Ends helpers and warm VMs. With `keepSandboxes` the sandboxes keep running. */
   close(options: { keepSandboxes: boolean }): Promise<void>;
 }
+
+/**
+ * A driver may call this before the part of a start that keeps a processor busy, and must then call
+ * the result after that part.
+ */
+export type AwaitTurn = () => Promise<() => void>;
 
 /** The arguments of `RuntimeDriver.warm` for processes that can serve the same starts. */
 export interface PoolKind {

@@ -24,8 +24,7 @@ export interface SandboxesDeps
   readonly dir: string;
   /** VM processes to keep prepared for a template's snapshot, from its first sandbox on. */
   readonly poolSize: number | "auto";
-  /** By default there is no limit. */
-  readonly concurrentStarts?: number;
+  readonly cpuCount: number;
   readonly onStarted: (milliseconds: number) => void;
   readonly onWoken?: (milliseconds: number) => void;
 }

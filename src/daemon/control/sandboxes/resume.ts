@@ -160,9 +160,8 @@ export async function bootStopped(
     // The disk is copied, and the memory of the booted guest is saved beside it.
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
     return await withReservation(admission.reserve(info), async () => {
-      const found = await context.startSlots.run(info.project, signal, () =>
-        restart({ sandboxId, guest, volumes, isIdle }, { signal }),
-      );
+      const awaitTurn = () => context.startSlots.take(info.project, signal);
+      const found = await restart({ sandboxId, guest, volumes, isIdle }, { signal, awaitTurn });
       return sandbox.record(
         { type: "run", found, timeoutS: timeout_s },
         { type: "update", fields: { ...request.fields(), stop_keeps: undefined } },

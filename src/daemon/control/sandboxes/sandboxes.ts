@@ -107,7 +107,8 @@ export class Sandboxes {
       admission: new SandboxAdmission(deps),
       durability: new SandboxDurability(),
       demand: new PoolDemand(deps),
-      startSlots: new StartSlots(deps.clock, deps.concurrentStarts),
+      // A start also waits for the disk.
+      startSlots: new StartSlots(deps.clock, deps.cpuCount + 1),
       beforeProcessEnds: () => Promise.resolve(),
     };
     this.#sleep = new SandboxSleep(this.#context);

@@ -24,7 +24,7 @@ export function keepStandby({
   queues,
   poolSize,
   isolateGuests,
-  concurrentStarts = 1,
+  cpuCount,
 }: SandboxContext): WorkQueue | undefined {
   const prepareBase = driver.prepareBase?.bind(driver);
   if (poolSize === 0 || prepareBase === undefined || !driver.capabilities.baseSnapshot)
@@ -36,7 +36,7 @@ export function keepStandby({
     const kind = await prepareBase(guest, { signal, beforeBoot }).finally(() =>
       reservation?.release(),
     );
-    demand.keepStandby(kind, Math.min(concurrentStarts, MAX_VMS));
+    demand.keepStandby(kind, Math.min(2 * cpuCount, MAX_VMS));
   };
   return queues.start({
     name: "standby-guests",

@@ -4,33 +4,30 @@
  */
 import { FairSlots, type Clock } from "../../../domain/index.ts";
 
-/** A slower start waits for something else, such as a probe or an image, and must not block. */
-const MAX_HELD_MS = 5_000;
+/** A slower start waits for something else, such as parts of its image, and must not block. */
+const MAX_HELD_MS = 15_000;
 
 export class StartSlots {
   readonly #slots: FairSlots;
   readonly #clock: Pick<Clock, "after">;
 
-  constructor(clock: Pick<Clock, "after">, concurrency = Infinity) {
+  constructor(clock: Pick<Clock, "after">, concurrency: number) {
     this.#clock = clock;
     this.#slots = new FairSlots(concurrency);
   }
 
-  /** @throws the start's error, or the reason of a signal that aborts before the start's turn */
-  async run<T>(
-    project: string | undefined,
-    signal: AbortSignal,
-    start: () => Promise<T>,
-  ): Promise<T> {
+  /**
+   * @returns the function that frees the slot, which may be called repeatedly
+   * @throws the reason of a signal that aborts before the project's turn
+   */
+  async take(project: string | undefined, signal: AbortSignal): Promise<() => void> {
     const release = await new Promise<() => void>((resolve, reject) => {
       this.#slots.run(project, () => new Promise<void>(resolve), signal).catch(reject);
     });
     const timer = this.#clock.after(MAX_HELD_MS, release);
-    try {
-      return await start();
-    } finally {
+    return () => {
       timer.cancel();
       release();
-    }
+    };
   }
 }

@@ -207,10 +207,8 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       const isPooled = volumes.length === 0 && from === undefined;
       let kind: PoolKind | undefined = { snapshot, guest };
       const onPoolKind = (found: PoolKind | undefined) => (kind = found);
-      const restore = () =>
-        context.startSlots.run(info.project, signal, () =>
-          driver.restore(wanted, { signal, onPoolKind }),
-        );
+      const awaitTurn = () => context.startSlots.take(info.project, signal);
+      const restore = () => driver.restore(wanted, { signal, onPoolKind, awaitTurn });
       // A boot copies the disk, and saves the memory of the booted guest beside it.
       const disk =
         from === "disk"

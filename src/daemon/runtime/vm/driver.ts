@@ -73,7 +73,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       }),
     restart: (input, options = {}) =>
       running.withFolderLock(input.sandboxId, vms.until(options.signal), (signal) =>
-        restartSandbox(vms, starts.bases, input, signal),
+        restartSandbox(vms, starts.bases, input, signal, options.awaitTurn),
       ),
     resize: (id, guest) =>
       vms.withLive(id, (live) =>

@@ -8,6 +8,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
+  type AwaitTurn,
   type DriverSandbox,
   type DriverSnapshot,
   type GuestSpec,
@@ -44,6 +45,7 @@ interface Restart extends Omit<Resume, "record"> {
   /** Folder for the snapshot, which exists only meanwhile. */
   readonly bootDir: string;
   readonly isIdle: boolean;
+  readonly awaitTurn: AwaitTurn | undefined;
   readonly watchDisk: WatchBoot;
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
 }
@@ -69,6 +71,7 @@ export async function restartSandbox(
   bases: BaseSnapshots,
   input: Parameters<NonNullable<RuntimeDriver["restart"]>>[0],
   signal: AbortSignal,
+  awaitTurn?: AwaitTurn,
 ): Promise<DriverSandbox> {
   const { sandboxId, guest, volumes = [], isIdle = false } = input;
   const { hypervisor, sandboxesDir } = vms.deps;
@@ -82,6 +85,7 @@ export async function restartSandbox(
     const started = await vms.work.during([bootDir, workFolder(bootDir)], () =>
       restartGuest({
         ...swap,
+        awaitTurn,
         vms,
         bases,
         disk,
@@ -166,6 +170,7 @@ async function startOnBase(
   const { connection } = agent;
   const { clock } = restart.deps;
   const guest = toStartedGuest(restart);
+  const endTurn = await restart.awaitTurn?.();
   const failed = new AbortController();
   const fail = (what: string) => failed.abort(new AppError("guest_boot_failed", what));
   const signal = AbortSignal.any([restart.signal, failed.signal]);
@@ -175,6 +180,7 @@ async function startOnBase(
   );
   const onMain = () => {
     timer.cancel();
+    endTurn?.();
     void awaitMainExit(connection).then((end) =>
       fail(`the guest's command ended${end ? ` ${describeEnd(end)}` : ""} before it was ready`),
     );
@@ -205,6 +211,7 @@ async function startOnBase(
     throw new AppError(error.code, error.message, { meta: { ...error.meta, console_tail } });
   } finally {
     timer.cancel();
+    endTurn?.();
     endWatch();
   }
 }

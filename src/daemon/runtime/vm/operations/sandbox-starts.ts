@@ -103,7 +103,10 @@ export class SandboxStarts {
   };
 
   /** Without `sizing`, a guest that has its image keeps the size of its snapshot. */
-  #restore: RuntimeDriver["restore"] = async (input, { signal, onRefusal, onPoolKind } = {}) => {
+  #restore: RuntimeDriver["restore"] = async (
+    input,
+    { signal, onRefusal, onPoolKind, awaitTurn } = {},
+  ) => {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     signal?.throwIfAborted();
     const began = this.#vms.deps.clock.monotonic();
@@ -117,10 +120,12 @@ export class SandboxStarts {
     // The restore itself reports files that cannot be read.
     const kind = await this.#findPoolKind(input).catch(() => undefined);
     onPoolKind?.(kind);
+    let endTurn: (() => void) | undefined;
     try {
       const drives = volumes.length === 0 ? [] : await this.#prepareVolumes(input, signal);
       const readConfig = () => readRestoreConfig(this.#vms.deps, input);
       const deps = { ...(await this.#vms.restoreDeps()), pool: this.pool, kind, readConfig };
+      endTurn = await awaitTurn?.();
       const started = await startSandbox(deps, input, began);
       const { vm, ports, backing } = started;
       const { id } = vm.process;
@@ -145,9 +150,16 @@ export class SandboxStarts {
       this.#vms.register(sandboxId, started);
       if (onRefusal !== undefined) vm.onRefusal(onRefusal);
       const control = { record, vm, agent: undefined, signal: this.#vms.until(signal) };
-      const timings = await this.#complete(input, started, drives, this.#vms.live(control));
+      const timings = await this.#complete(
+        input,
+        started,
+        drives,
+        this.#vms.live(control),
+        endTurn,
+      );
       return { ...sandbox, timings: { ...sandbox.timings, ...timings }, maxSize: maxSize(backing) };
     } finally {
+      endTurn?.();
       endUse();
       onEnded(kind);
     }
@@ -175,6 +187,7 @@ export class SandboxStarts {
     started: Restored,
     drives: readonly string[],
     live: LiveSandbox,
+    endTurn?: () => void,
   ) {
     const { sandboxId } = input;
     const { agent } = started;
@@ -184,7 +197,11 @@ export class SandboxStarts {
         ...started,
         drives,
         onResized: () => this.#vms.memory.follow(sandboxId),
-        onMain: () => agent && this.#vms.exits.listenTo(sandboxId, agent),
+        onMain: () => {
+          // A probe may take minutes.
+          endTurn?.();
+          if (agent !== undefined) this.#vms.exits.listenTo(sandboxId, agent);
+        },
       });
     } catch (error) {
       await this.#vms.stop(sandboxId);
