@@ -185,7 +185,9 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       await sandbox.commit({ type: "start" });
       await beforeMounting(info, context.volumes);
       // Such a sandbox is deleted after a power cut, so waiting for the host's disk gains nothing.
-      const isTransient = request.delete_when === "detached" && driver.capabilities.diskSync;
+      // Only for images, because the warm VMs of a template cannot change this setting.
+      const isTransient =
+        request.delete_when === "detached" && request.idle === true && driver.capabilities.diskSync;
       const guest = toGuestSpec(
         isTransient ? { ...effective, disk_sync: false } : effective,
         context.isolateGuests,
