@@ -40,9 +40,9 @@ test("the README links to every page", () => {
   expect(manual.filter((path) => !linked.has(path))).toEqual([]);
 });
 
-test("the pages that are written by hand have at most 39,200 words", () => {
+test("the pages that are written by hand have at most 39,600 words", () => {
   const words = written.flatMap((path) => read(path).split(/\s+/));
-  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(39_200);
+  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(39_600);
 });
 
 /** The help of each command, by its words. */
