@@ -56,6 +56,13 @@ export const ownerRecordSchema = z.looseObject({
 });
 export type OwnerRecord = z.infer<typeof ownerRecordSchema>;
 
+/**
+ * Reports whether a subject that no node has may be between two nodes, or return from a copy. The
+ * record of an earlier move also outlasts a subject that was lost with a disk.
+ */
+export const mayReappear = (record: OwnerRecord | undefined): boolean =>
+  record?.open !== undefined || record?.saved !== undefined;
+
 export const OWNER_PREFIX = "owner-";
 
 /** An id or name may be used again, so the time of the creation is part of the record's id. */

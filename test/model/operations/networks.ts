@@ -1,8 +1,8 @@
 /** Operations on private networks, and the routes of a client's folders. */
 import type { NetworkRecord } from "../../../src/domain/index.ts";
 import { fuseRequest } from "../../support/fuse-requests.ts";
-import { type Api, expectRefusal } from "../client.ts";
-import { Finding } from "../finding.ts";
+import { type Api, expectRefusal, isRequestError } from "../client.ts";
+import { Finding, awaitAgreement } from "../finding.ts";
 import { checkContents } from "../guests.ts";
 import {
   type Model,
@@ -91,7 +91,16 @@ const leave = onSandbox({
 export const deleteNetwork = onNetwork("delete network", 2, DELETE, async (api, model, project) => {
   if (listMembers(model, project).length > 0)
     return expectRefusal(api.send(DELETE, { params }), "network_in_use");
-  await api.send(DELETE, { params });
+  // A lost member stays until all nodes have responded that they lack it.
+  await awaitAgreement("network stays in use", () =>
+    api.send(DELETE, { params }).then(
+      () => [],
+      (error: unknown) => {
+        if (isRequestError(error, "network_in_use")) return [error.message];
+        throw error;
+      },
+    ),
+  );
   model.networks = model.networks.filter((one) => one !== project);
 });
 

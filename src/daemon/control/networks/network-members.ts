@@ -11,6 +11,7 @@ import {
   type SandboxInfo,
   addMember,
   isAppError,
+  mayReappear,
   mayWorkIn,
   networkKey,
   ownReference,
@@ -216,10 +217,8 @@ export class NetworkMembers {
       if (own?.created_at === created_at) continue;
       if (own === undefined) {
         const { location, unanswered } = await sandboxRpc.find(sandbox_id);
-        // A sandbox with an owner record may be between two nodes, or return from a copy.
-        const mayReturn =
-          unanswered.length > 0 ||
-          records.get("owner", ownerRecordId("sandbox", sandbox_id, created_at)) !== undefined;
+        const owner = records.get("owner", ownerRecordId("sandbox", sandbox_id, created_at));
+        const mayReturn = unanswered.length > 0 || mayReappear(owner);
         if (location === undefined ? mayReturn : !location.isEnded) continue;
       }
       await this.#change(key, (one) => (isOf(member)(one) ? [] : one));

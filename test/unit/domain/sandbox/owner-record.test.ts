@@ -1,4 +1,5 @@
-import { expect, it } from "vitest";
+import { expect, it, test } from "vitest";
+import { mayReappear } from "../../../../src/domain/index.ts";
 import {
   abortMove,
   commitMove,
@@ -29,4 +30,13 @@ it("keeps the target of an earlier attempt from committing", () => {
 it("fences a former owner", () => {
   const late = { ...move, move_id: "late", to: "c" };
   expect(() => openMove(commitMove(opened, move), late)).toThrow("a has an outdated copy");
+});
+
+test("a sandbox that no node has may reappear during a move, but not after its move", () => {
+  const moved = { node_id: "b", epoch: 1, committed: "first", stale: [] };
+  expect([undefined, moved, { ...moved, open: "second" }].map(mayReappear)).toEqual([
+    false,
+    false,
+    true,
+  ]);
 });
