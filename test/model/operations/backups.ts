@@ -1,4 +1,5 @@
 /** Backups, and their restore into the same cluster or into a new one. */
+import { cpSync, existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { awaitAgreement, Finding } from "../finding.ts";
@@ -8,9 +9,16 @@ import type { Operation, Runner } from "../operation.ts";
 const BACKUP = "POST /v1/backup";
 const RESTORE = "POST /v1/restore";
 
+/** The keys of secrets are in no backup, so the operator keeps their files beside it. */
+function copySecretKeys(fromDir: string, toDir: string): void {
+  const from = join(fromDir, "secret-keys");
+  if (existsSync(from)) cpSync(from, join(toDir, "secret-keys"), { recursive: true, force: false });
+}
+
 export async function backUp({ cluster, model }: Runner, node: string): Promise<void> {
   const bytes = await cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" } });
   await writeFile(join(cluster.dir, "backup"), bytes);
+  for (const { dataDir } of cluster.daemons.values()) copySecretKeys(dataDir, cluster.dir);
   const { sources, tags, webhooks, networks, secrets } = model;
   model.backup = structuredClone({ sources, tags, webhooks, networks, secrets });
 }
@@ -19,6 +27,7 @@ export async function backUp({ cluster, model }: Runner, node: string): Promise<
 export async function restore({ cluster, model }: Runner, node: string): Promise<void> {
   const api = cluster.api(node);
   const body = await readFile(join(cluster.dir, "backup"));
+  copySecretKeys(cluster.dir, cluster.daemon(node).dataDir);
   await api.send(RESTORE, { query: { merge: "true" }, body, type: "application/x-tar" });
   const readProgress = () => api.get<{ waiting: number; failed: unknown[] }>("/v1/restore");
   // Each template may take the time of a boot.

@@ -1,4 +1,4 @@
-import { expect, it, test } from "vitest";
+import { expect, it } from "vitest";
 import { mayReappear } from "../../../../src/domain/index.ts";
 import {
   abortMove,
@@ -32,7 +32,7 @@ it("fences a former owner", () => {
   expect(() => openMove(commitMove(opened, move), late)).toThrow("a has an outdated copy");
 });
 
-test("a sandbox that no node has may reappear during a move, but not after its move", () => {
+it("a sandbox that no node has may reappear during a move, but not after its move", () => {
   const moved = { node_id: "b", epoch: 1, committed: "first", stale: [] };
   expect([undefined, moved, { ...moved, open: "second" }].map(mayReappear)).toEqual([
     false,
