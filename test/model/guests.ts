@@ -122,3 +122,5 @@ export async function checkContents(api: Api, sandbox: Sandbox, model: Model): P
   const volume = model.volumes[sandbox.volume ?? ""];
   if (volume !== undefined) volume.content = confirm("volume", volume.content, content);
 }
+
+export const endLoad = (api: Api, id: string) => runScript(api, id, `: > ${LOAD_FLAG}`);

@@ -2,6 +2,7 @@
 import type { SandboxInfo } from "../../../src/domain/index.ts";
 import type { Api } from "../client.ts";
 import { awaitAgreement } from "../finding.ts";
+import { endLoad } from "../guests.ts";
 import {
   EMPTY,
   exceedsQuota,
@@ -263,8 +264,13 @@ export const awaitSandbox = (
     return isReached(listed) ? [] : [JSON.stringify(listed)];
   });
 
-export const awaitSleep = (api: Api, sandbox: Sandbox): Promise<void> =>
-  awaitSandbox(api, sandbox, "sleep", ({ asleep_since }) => asleep_since !== undefined);
+export async function awaitSleep(api: Api, sandbox: Sandbox): Promise<void> {
+  const isAsleep = ({ asleep_since }: SandboxInfo) => asleep_since !== undefined;
+  // A pause or a snapshot may have kept the load of an earlier step.
+  if (!isAsleep(await api.get<SandboxInfo>("/v1/sandboxes/{id}", sandbox.id)))
+    await endLoad(api, sandbox.id);
+  await awaitSandbox(api, sandbox, "sleep", isAsleep);
+}
 
 const fallAsleep: Operation = {
   name: "fall asleep",
