@@ -157,7 +157,8 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }
   if (nodeCapabilities(node).runsGuests || rootfsOnly) return [];
-  const next = "install qemu-system-x86 and run `templatecenter guest install`, then restart";
+  const next =
+    "install qemu-system-x86 (on arm64: qemu-system-arm) and run `templatecenter guest install`, then restart";
   const why = `this host has no micro-VM driver: ${driver_detail}`;
   return [{ ...about, since: started_at, why, next }];
 }

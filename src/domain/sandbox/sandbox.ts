@@ -154,6 +154,8 @@ export const sandboxSchema = z.looseObject({
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
   main: mainStateSchema.optional().describe("present if a client has given it a main command"),
+  architecture: z.string().optional().describe("absent: amd64"),
+  variant_of: z.string().optional().describe("the template of which template_id is a variant"),
   has_config: z.boolean().optional().describe("it was started with main, guest or client_data"),
   pid: z.number().int().optional(),
   ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),

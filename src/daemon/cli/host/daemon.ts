@@ -28,6 +28,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--exec-driver <path>", "executable of the exec driver"],
   ["--guest-dir <dir>", "folder of the guest kernel and initramfs"],
   ["--cgroups <mode>", "whether each VM gets a cgroup: auto (default), on or off"],
+  ["--architectures <list>", "of guests, such as arm64,amd64; foreign ones are emulated"],
   ["--guest-cpu <model>", "CPU model of guests, as QEMU names it (default max)"],
   ["--guest-network <mode>", "internet, open, isolated or auto (internet in new data folders)"],
   ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],

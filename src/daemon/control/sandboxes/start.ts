@@ -12,6 +12,7 @@ import {
   type SandboxRequest,
   type Sizing,
   type SleepSetting,
+  architectureField,
   assertCapability,
   assertNoDurableSharing,
   assertNoProblems,
@@ -51,6 +52,7 @@ import type { Sandbox } from "./sandbox.ts";
 export interface RunInput {
   readonly request: RunSandboxRequest;
   readonly templateId: string;
+  readonly variantOf?: string | undefined;
   readonly effective: SandboxRequest;
   readonly snapshot: DriverSnapshot;
   /** Generation of the template's replica on this node. */
@@ -101,6 +103,8 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     template_id: snapshot.snapshotId === undefined ? input.templateId : snapshot.templateId,
     snapshot_id: snapshot.snapshotId,
     generation: input.generation,
+    variant_of: input.variantOf,
+    ...architectureField(effective),
     labels: {},
     ...pickFields(request, REQUEST_FIELDS),
     cpu_count: cpus,

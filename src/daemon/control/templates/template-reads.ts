@@ -1,29 +1,32 @@
 /** Reads templates from the catalog in memory. Other services look templates up through this. */
 import {
   AppError,
-  CLUSTER,
-  imageInfo,
-  pendingReplicas,
-  renderRequest,
-  noticeView,
-  valuesIn,
-  valuesOfBuild,
-  projectField,
-  qualifiedName,
-  sharingField,
-  sleepField,
-  durableFields,
-  mayWorkIn,
-  mayRun,
-  storageOptions,
-  type GuestNetworkMode,
   type ArtifactRecord,
   type ArtifactStore,
+  CLUSTER,
+  type GuestNetworkMode,
   type JobRecord,
   type ReplicaStatus,
   type TemplateInfo,
   type TemplateRecord,
   type TemplateService,
+  describeVariants,
+  durableFields,
+  imageInfo,
+  isShared,
+  mayRun,
+  mayWorkIn,
+  noticeView,
+  pendingReplicas,
+  pickFields,
+  projectField,
+  qualifiedName,
+  renderRequest,
+  sharingField,
+  sleepField,
+  storageOptions,
+  valuesIn,
+  valuesOfBuild,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
@@ -78,6 +81,13 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       },
       listReplicas(catalog, template.template_id),
       artifact,
+    );
+    const parent =
+      template.variant_of === undefined ? undefined : record.template(template.variant_of);
+    Object.assign(
+      view,
+      describeVariants(template, record.template),
+      parent && { shared: isShared(parent) },
     );
     return artifact_disk_bytes === undefined ? view : { ...view, artifact_disk_bytes };
   };
@@ -216,6 +226,7 @@ function pseudoTemplate(job: JobRecord): TemplateInfo {
     ...projectField(job),
     // The commit of a project's sandbox gets its owner only with its record.
     shared: false,
+    ...pickFields(job, ["variant_of"]),
     labels: job.request?.labels ?? {},
     protected: false,
     last_error: job.error_message,
