@@ -31,7 +31,7 @@ export const replicaSchema = z.looseObject({
   node_ip: shortTextSchema.default(""),
   instance_type: shortTextSchema.optional(),
   spec: shortTextSchema.optional(),
-  status: z.enum(["READY", "FAILED"]),
+  status: z.enum(["READY", "PENDING", "FAILED"]).describe("PENDING: it is being fetched or booted"),
   phase: z.enum(REPLICA_PHASES),
   artifact_id: shortTextSchema.optional(),
   last_job_id: shortTextSchema.optional(),

@@ -177,7 +177,7 @@ export function whyNoReplica(
   const hint = "try again when the guest has booted";
   const own = replicas.find(({ node_id }) => node_id === selfId);
   const former = replicas.find(({ node_id }) => node_id === formerName);
-  if (former !== undefined && (own === undefined || replicaState(own) === "MAKING")) {
+  if (former !== undefined && (own === undefined || replicaState(own) === "PENDING")) {
     const renamed = `this node was renamed from ${former.node_id} to ${selfId}`;
     const scope = template.distribution_scope ?? [];
     if (own !== undefined || inScope({ node_id: selfId, node_ip: former.node_ip }, scope)) {
@@ -189,7 +189,7 @@ export function whyNoReplica(
     };
   }
   const booting = replicas
-    .filter((one) => replicaState(one) === "MAKING" && nodes.get(one.node_id)?.healthy === true)
+    .filter((one) => replicaState(one) === "PENDING" && nodes.get(one.node_id)?.healthy === true)
     .map(({ node_id }) => node_id)
     .filter((id) => !preferredNodeId || id === preferredNodeId);
   if (booting.length === 0) return undefined;

@@ -36,7 +36,7 @@ export const addLifecycleFlags = (command: Command): Command =>
   command
     .option("--name <name>", "name that can be used instead of the id")
     .option("--timeout <time>", "ends it after this time: 90s, 15m, 1h30m, 1d", wholeSeconds)
-    .option("--on-timeout <action>", "stop deletes it then (default); pause keeps its memory")
+    .option("--on-timeout <action>", "delete (default), or pause, which keeps its memory")
     .option("--auto-resume", "resumes it when it is paused and somebody uses it")
     .option(
       "--restart <policy>",

@@ -257,7 +257,7 @@ const replicaTable = (items: readonly ReplicaStatus[]): string =>
     items.map((one) => [
       one.node_id,
       one.node_ip,
-      replicaState(one) === "MAKING" ? "PENDING" : one.status,
+      replicaState(one),
       one.phase,
       one.spec ?? "",
       one.error_message ?? "",

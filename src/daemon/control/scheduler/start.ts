@@ -158,6 +158,7 @@ export class Scheduler {
         ...withoutFields(request, "boot", "restart", "platform"),
         ...(platform !== undefined && { platform }),
         ...(request.boot === true && { boot: true }),
+        ...(request.on_timeout === "delete" && { on_timeout: undefined }),
         ...(hasRestartPolicy(request) && { restart: request.restart }),
         template_id,
         ...(Object.keys(node_labels).length > 0 && { node_labels }),

@@ -25,6 +25,7 @@ import {
   sharingField,
   sleepField,
   storageOptions,
+  toReplicaView,
   valuesIn,
   valuesOfBuild,
 } from "../../../domain/index.ts";
@@ -166,7 +167,10 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       const template = record.template(findTemplate(id).template_id);
       if (template === undefined) return [];
       const begun = listReplicas(catalog, template.template_id);
-      return [...begun, ...pendingReplicas(template, begun, (node) => deps.nodes.get(node))];
+      return [
+        ...begun.map(toReplicaView),
+        ...pendingReplicas(template, begun, (node) => deps.nodes.get(node)),
+      ];
     },
     resolveRevision: () => revision,
     filterId,
@@ -204,7 +208,7 @@ function templateView(
     artifact_id: template.artifact_id ?? "",
     artifact_digest: artifact?.digest ?? "",
     artifact_size_bytes: artifact?.ext4_size_bytes ?? 0,
-    replicas: [...replicas],
+    replicas: replicas.map(toReplicaView),
     desired_nodes: template.desired_nodes,
     ...storageOptions(template),
     cube_egress_ca_baked: artifact?.cube_egress_ca_baked ?? false,
