@@ -16,23 +16,25 @@ async function buildImage(work, archive) {
   const trust = "echo cafile=/etc/ssl/certs/ca-certificates.crt >/root/.npmrc";
   const base = await assembleDebianImage("container-base", [], trust, "trixie");
   const buildah = (...args) =>
-    run("buildah", [
-      `--root=${work}/storage`,
-      `--runroot=${work}/run`,
-      "--storage-driver=vfs",
-      ...args,
-    ]);
+    run(
+      "buildah",
+      [`--root=${work}/storage`, `--runroot=${work}/run`, "--storage-driver=vfs", ...args],
+      work,
+    );
+  // buildah names an image after its path, which may have parts that no name can have.
+  run("cp", ["-a", base.replace("oci:", ""), join(work, "base")]);
   const name = "localhost/templatecenter";
+  buildah("pull", "oci:base");
   buildah(
     "build",
     "--isolation=chroot",
     "--format=docker",
-    `--build-arg=BASE=${base}`,
+    "--build-arg=BASE=localhost/base",
     "-f",
-    "container/Dockerfile",
+    join(source, "container/Dockerfile"),
     "-t",
     name,
-    ".",
+    source,
   );
   buildah("push", name, `docker-archive:${archive}:${name}`);
 }

@@ -48,6 +48,7 @@ const overflow = (page: Page): Promise<number> =>
 const screen = (page: Page) => page.locator("#terminal .xterm-rows");
 
 async function openTerminal(page: Page): Promise<void> {
+  await followLink(page, "Terminal");
   await page.getByRole("button", { name: /^Open a/ }).click();
   await screen(page).getByText("#").first().waitFor();
 }
@@ -111,7 +112,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
       const large = randomBytes(9_000_000);
       await writeFile(join(dir, "large ä.bin"), large);
       await writeFile(join(dir, 'a "note".txt'), "a <b>note</b>\n");
-      await page.getByRole("link", { name: "Open its files" }).click();
+      await followLink(page, "Files");
       await page.getByLabel("Folder", { exact: true }).fill("/tmp");
       await page.getByRole("button", { name: "Go" }).click();
       const files = ["large ä.bin", 'a "note".txt'].map((name) => join(dir, name));

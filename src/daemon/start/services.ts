@@ -260,6 +260,7 @@ export function createControl(
     status: {
       overview: () =>
         createOverview({
+          now: state.clock.now(),
           services,
           builds: templates.builds(),
           jobs: [...records.list("job")],
