@@ -40,5 +40,5 @@ export const awaitVariant = (daemon: TestDaemon, name: string, status = "READY")
         .body as TemplateInfo;
       return variants?.find((one) => one.status === status);
     },
-    240_000,
+    90_000,
   );

@@ -174,6 +174,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
       });
       expect(await response.text()).toContain('"exited":{"code":0');
     };
+    await followLink(page, "Log");
     const log = page.getByRole("log");
     await write(1, 100);
     await log.getByText("line 100").waitFor();
@@ -308,6 +309,7 @@ test("another node shows what a sandbox uses: in the list, in graphs, and for it
     .getByText(/% of 1 CPU/)
     .waitFor();
   await followLink(page, "one");
+  await followLink(page, "History");
   await page
     .locator("figure", { hasText: "Memory" })
     .getByText(/MiB of \d+ MiB/)
@@ -332,7 +334,7 @@ longTest(
 
     await page.goto(`${b.url}/ui/run`);
     await fillForm(page, {
-      Template: "web",
+      "Image or template": "web",
       Name: "with-options",
       Timeout: "1h",
       Environment: "GREETING=a=b",
@@ -474,7 +476,7 @@ longTest(
     await pressButton(page, "Create secret");
     await page.getByRole("row", { name: "KEY" }).getByText("api.example.test").waitFor();
     await page.goto(`${b.url}/ui/run`);
-    await fillForm(page, { Template: "web", Secrets: "KEY=TOKEN" });
+    await fillForm(page, { "Image or template": "web", Secrets: "KEY=TOKEN" });
     await pressButton(page, "Run sandbox");
     await page.getByText("KEY as TOKEN").waitFor();
     await page.getByRole("link", { name: "Show the latest requests" }).click();

@@ -114,8 +114,8 @@ export const templateRecordSchema = z.looseObject({
   /** By architecture; see template/variants.ts. Absent if the template can have no other. */
   variants: z.record(shortTextSchema, variantSchema).optional(),
   variant_of: shortTextSchema.optional(),
-  /** The image index from which later variants are made, wherever its tag points then. */
-  index_digest: shortTextSchema.optional(),
+  /** The image of later variants, with the digest of its index. Artifacts are shared by images. */
+  variant_source: textSchema.optional(),
   artifact_id: shortTextSchema.optional(),
   image_info: textSchema.optional(),
   /** A problem in how it was made that its users should know. */

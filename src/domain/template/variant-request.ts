@@ -1,7 +1,6 @@
 /** Derives the request for a variant from the template's record, which outlasts the first job. */
 import { pickFields, withoutUndefined } from "../base/fields.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
-import { splitLocalImage } from "../image/local-image.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import {
   type ContainerSpec,
@@ -9,7 +8,6 @@ import {
   createFromImageSchema,
 } from "../records/request-schema.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
-import { imageInfo } from "../records/template.ts";
 import { ANNOTATIONS, sortedEnv } from "./create-request.ts";
 
 const GENERATED: readonly string[] = [
@@ -42,11 +40,9 @@ export function toVariantRequest(
   image: ImageConfig,
 ): CreateFromImageRequest {
   const { annotations = {}, containers = [] } = template.request;
-  const { source_image_ref: reference } = artifact;
+
   return createFromImageSchema.parse({
-    source_image_ref: splitLocalImage(reference)
-      ? reference
-      : imageInfo(reference, template.index_digest ?? ""),
+    source_image_ref: template.variant_source ?? artifact.source_image_ref,
     writable_layer_size: artifact.writable_layer_size,
     with_cube_ca: artifact.cube_egress_ca_fingerprint !== "",
     ...pickFields(template.request, ["instance_type", "network_type", "cube_network_config"]),

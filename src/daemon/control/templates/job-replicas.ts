@@ -32,7 +32,6 @@ import {
   storageOptions,
   wantedGeneration,
   withAgentVersion,
-  withoutUndefined,
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
@@ -160,9 +159,12 @@ function variantFields(
   if (variant_of !== undefined) return { variant_of, shared: false };
   const isFixed = platform !== undefined && build?.["variants"] === undefined;
   const isSingle = (build ?? index_digest ?? splitLocalImage(source_image_ref)) === undefined;
-  return isFixed || isSingle
-    ? {}
-    : withoutUndefined({ variants: current?.variants ?? {}, index_digest });
+  if (isFixed || isSingle) return {};
+  const digest = splitLocalImage(source_image_ref) === undefined ? index_digest : undefined;
+  return {
+    variants: current?.variants ?? {},
+    variant_source: imageInfo(source_image_ref, digest ?? ""),
+  };
 }
 
 /** A new build of a name is shared, and sleeps, like the build before it. */
