@@ -323,13 +323,7 @@ export const aRetentionReport = (over: Partial<RetentionReport> = {}): Retention
 };
 
 const compatInput = (templates: readonly TemplateInfo[]): CompatInput => ({
-  templates: templates.map((one) => ({
-    ...one,
-    status: "READY",
-    generation: 0,
-    request: {},
-    variants: undefined,
-  })),
+  templates: templates.map((one) => ({ ...one, status: "READY", generation: 0, request: {} })),
   nodes: [aNode()],
   replicas: templates.flatMap(({ template_id: id, replicas }) =>
     replicas.map((value) => ({ id, value })),

@@ -19,7 +19,6 @@ import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rule
 import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
 import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/launcher.ts";
-import { MICROVM } from "../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { withFilter } from "../../../src/daemon/runtime/qemu/network.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
@@ -66,7 +65,6 @@ async function launch({ isolated = true, hasLandlock = true } = {}) {
   fs.linkSync(at("template/memory"), join(cwd, "origin-memory"));
   const vm: VmOptions = {
     name: "probe",
-    type: MICROVM,
     accelerator: "tcg",
     machine: { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] },
     memory: { path: at("template/memory"), share: false },

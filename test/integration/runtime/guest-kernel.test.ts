@@ -148,12 +148,7 @@ describe("the small kernel of", () => {
     ],
   ])("%s is found by apt, with its modules decompressed", async (name, release, _, made) => {
     publish(name.replaceAll(" ", "-"), made(release));
-    const packages = {
-      scratch: mkdtempSync(join(work, "scratch-")),
-      signal: undefined,
-      architecture: "amd64",
-      aptOptions: [],
-    };
+    const packages = { scratch: mkdtempSync(join(work, "scratch-")), signal: undefined };
     const names = await kernelPackages(packages);
     expect(names).toContain(`linux-image-${release}`);
     const root = await unpackPackages(names, packages);
@@ -165,14 +160,7 @@ describe("the small kernel of", () => {
 
   test("another distribution is unknown to apt", async () => {
     publish("other", [{ name: "linux-image-extra" }]);
-    expect(
-      await kernelPackages({
-        scratch: work,
-        signal: undefined,
-        architecture: "amd64",
-        aptOptions: [],
-      }),
-    ).toEqual([]);
+    expect(await kernelPackages({ scratch: work, signal: undefined })).toEqual([]);
   });
 });
 

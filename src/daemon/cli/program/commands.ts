@@ -1,4 +1,4 @@
-/** The commands that talk to a daemon. */
+/** The commands that talk to a daemon, in the order of the help. */
 import type { Command } from "commander";
 import { registerAudit } from "../access/audit.ts";
 import { registerProject } from "../access/project.ts";
@@ -21,7 +21,6 @@ import { registerDebug } from "../host/debug.ts";
 import { registerDoctor } from "../host/doctor.ts";
 import { registerCompletion } from "../kit/completion.ts";
 import type { CliContext, CommandTable } from "../kit/context.ts";
-import { registerMcp } from "../mcp/command.ts";
 import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
 import { registerNetworks } from "../sandboxes/network.ts";
@@ -48,7 +47,6 @@ const COMMANDS: CommandTable = [
   [["sandbox"], registerSandbox],
   [["port-forward"], registerPortForward],
   [["docker-api"], registerDockerApi],
-  [["mcp"], registerMcp],
   [["volume"], registerVolume],
   [["network"], registerNetworks],
   [["secret"], registerSecrets],
@@ -81,9 +79,14 @@ const COMMANDS: CommandTable = [
  * takes half of the time of an empty Node.js program
  */
 export function registerCommands(program: Command, context: CliContext, only?: string): void {
-  for (const [names, register] of [...DOCKER_COMMANDS, ...COMMANDS]) {
-    if (only === undefined || names.includes(only)) register(program, context);
-  }
+  const add = (heading: string, table: CommandTable): void => {
+    program.commandsGroup(heading);
+    for (const [names, register] of table) {
+      if (only === undefined || names.includes(only)) register(program, context);
+    }
+  };
+  add("Commands as in docker:", DOCKER_COMMANDS);
+  add("Commands:", COMMANDS);
 }
 
 /** Finds the command after the program's options. Undefined if all commands may be needed. */

@@ -92,10 +92,7 @@ export async function createMissingVolumes(
   }
 }
 
-export function toRequest(
-  { templateId, image }: RunTarget,
-  { request, flags }: Pick<Run, "request" | "flags">,
-): StartRequest {
+function toRequest({ templateId, image }: RunTarget, { request, flags }: Run): StartRequest {
   const chosen = request.ports ?? [];
   const others = (flags.publishAll === true ? (image?.exposed_ports ?? []) : [])
     .filter((port) => !chosen.some((one) => one.port === port))

@@ -4,21 +4,20 @@
  */
 import { z } from "zod";
 import {
-  AppError,
   LIMITS,
   SANDBOX_STATUSES,
-  type SandboxFilter,
-  type SandboxPage,
-  type SandboxSummary,
-  type VolumeInfo,
-  architectureField,
+  sandboxSchema,
+  volumeSchema,
+  selectSandboxes,
+  AppError,
   findSandbox,
   firstOfPage,
-  sandboxSchema,
-  selectSandboxes,
   templateScope,
-  volumeSchema,
   whyBoundToNode,
+  type SandboxSummary,
+  type SandboxFilter,
+  type VolumeInfo,
+  type SandboxPage,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
@@ -134,12 +133,8 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
   const claims = new Claims(deps);
   const whyBound = (one: SandboxSummary): string | undefined => {
-    const template = deps.records.get("template", one.template_id);
-    return whyBoundToNode(
-      { ...one, ...architectureField(template?.request) },
-      templateScope(template),
-      () => nodes.all(),
-    );
+    const scope = templateScope(deps.records.get("template", one.template_id));
+    return whyBoundToNode(one, scope, () => nodes.all());
   };
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {

@@ -4,6 +4,11 @@
  */
 import {
   AppError,
+  imageInfo,
+  isErrorCode,
+  newJobId,
+  prepareRequest,
+  projectField,
   type CallContext,
   type CreateTemplateRequest,
   type JobRecord,
@@ -11,13 +16,6 @@ import {
   type PreparedRequest,
   type TemplateInfo,
   type TemplateService,
-  architectureField,
-  imageInfo,
-  isErrorCode,
-  newJobId,
-  prepareRequest,
-  projectField,
-  withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { jobEnd } from "../jobs/job-end.ts";
@@ -87,10 +85,7 @@ function createJob(deps: CreateDeps, prepared: PreparedRequest, requestId: strin
     ...(display_name === "" ? {} : { display_name }),
     labels: request.labels ?? {},
     image_info: imageInfo(artifact.source_image_ref, artifact.source_image_digest),
-    request: {
-      ...withoutFields(request, "architecture"),
-      ...architectureField(artifact.image_config),
-    },
+    request,
     created_at: new Date(nowMs).toISOString(),
   };
   return pendingJob(

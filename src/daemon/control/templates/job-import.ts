@@ -4,12 +4,11 @@
  */
 import {
   AppError,
-  type ArtifactRecord,
-  type JobRecord,
-  getArchitecture,
   isSameTemplate,
   portableTemplateSchema,
   projectField,
+  type ArtifactRecord,
+  type JobRecord,
 } from "../../../domain/index.ts";
 import { firstNodes } from "../records/nodes.ts";
 import type { JobSteps } from "./job-replicas.ts";
@@ -42,12 +41,7 @@ export async function defineImported(
     distribution_scope: scope,
     ...(copies === undefined ? {} : { on_demand: true, copies }),
   };
-  const nodes = firstNodes(
-    steps.nodes.all(),
-    placement,
-    artifact,
-    getArchitecture(parsed.data.request),
-  );
+  const nodes = firstNodes(steps.nodes.all(), placement, artifact);
   const at = steps.now();
   const { data: wanted } = parsed;
   await records.update("template", wanted.template_id, (current) => {

@@ -1,11 +1,10 @@
 /** Templates, jobs and artifacts as clients of `/cube/` know them. */
-import {
-  type ArtifactInfo,
-  type JobInfo,
-  type ReplicaStatus,
-  type Services,
-  type TemplateInfo,
-  toLegacyStatus,
+import type {
+  ArtifactInfo,
+  JobInfo,
+  Services,
+  ReplicaStatus,
+  TemplateInfo,
 } from "../../../domain/index.ts";
 import type { RouteDeps } from "../kit/ports.ts";
 
@@ -15,7 +14,7 @@ const replicaView = (templateId: string, instanceType: string) => (replica: Repl
   node_ip: replica.node_ip,
   instance_type: replica.instance_type ?? instanceType,
   spec: replica.spec ?? "",
-  status: toLegacyStatus(replica.status),
+  status: replica.status,
   phase: replica.phase,
   artifact_id: replica.artifact_id ?? "",
   last_job_id: replica.last_job_id ?? "",

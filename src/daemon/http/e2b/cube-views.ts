@@ -1,12 +1,11 @@
 /** Templates, jobs and compat as clients of CubeSandbox see them. */
 import {
   type JobInfo,
-  type SandboxRequest,
   type Services,
+  type SandboxRequest,
   type SnapshotInfo,
   type TemplateCompatMatrix,
   type TemplateInfo,
-  toLegacyStatus,
 } from "../../../domain/index.ts";
 import { matrixPages, wholeList } from "../kit/whole-list.ts";
 
@@ -39,10 +38,7 @@ export const cubeTemplate = (template: TemplateInfo) => ({
 
 /** CubeSandbox's fields of a single template, with its replicas and its sandbox request. */
 export function cubeDetail(services: Services, template: TemplateInfo) {
-  const view = {
-    ...cubeTemplate(template),
-    replicas: template.replicas.map((one) => ({ ...one, status: toLegacyStatus(one.status) })),
-  };
+  const view = { ...cubeTemplate(template), replicas: template.replicas };
   let request: SandboxRequest;
   try {
     request = services.templates.storedRequest(template.template_id);

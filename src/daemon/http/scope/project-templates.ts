@@ -4,16 +4,15 @@
 import {
   ANNOTATIONS,
   AppError,
+  findArtifactId,
+  maySee,
+  templateSeenBy,
   type ArtifactService,
   type BuildTemplateRequest,
-  type CopyStep,
   type CreateTemplateRequest,
   type SandboxRequest,
   type TemplateService,
-  findArtifactId,
-  mapStages,
-  maySee,
-  templateSeenBy,
+  type CopyStep,
 } from "../../../domain/index.ts";
 import { projectUploadName } from "../../control/builds/uploads.ts";
 import { invalidField } from "../kit/response.ts";
@@ -37,11 +36,12 @@ const scopeUploads = ({ project }: ProjectScope, step: CopyStep): CopyStep => ({
 
 /** Replaces what the steps name by what it means for the project. */
 function scopeBuild(scope: ProjectScope, request: BuildTemplateRequest): BuildTemplateRequest {
-  return mapStages(request, (stage) => ({
+  const stages = request.stages.map((stage) => ({
     ...stage,
     ...(stage.template === undefined ? {} : { template: scope.templateId(stage.template) }),
     steps: stage.steps.map((step) => (step.type === "copy" ? scopeUploads(scope, step) : step)),
   }));
+  return { ...request, stages };
 }
 
 /** Ids are unique in the cluster, so a chosen one would show whether another project has it. */

@@ -12,17 +12,15 @@ import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import {
   AppError,
-  type ComponentVersions,
-  type Log,
-  describeArchitecture,
   errorText,
   shellWord,
+  type ComponentVersions,
+  type Log,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { HOST_ARCHITECTURE, toGuestDir } from "../../host/architecture.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
-import { type Packages, kernelPackages, openPackages, unpackPackages } from "./distribution.ts";
+import { kernelPackages, unpackPackages, type Packages } from "./distribution.ts";
 import { GUEST_MODULES, INIT_SCRIPT } from "./guest-init.ts";
 import { MODULES_RECIPE, packOptionalModules } from "./guest-modules.ts";
 import { findKernel, readKernel, type Kernel, type KernelFiles } from "./guest-kernel.ts";
@@ -57,17 +55,10 @@ export interface GuestAssets {
     "guest_image_version" | "agent_version" | "kernel_version"
   >;
   readonly record: GuestRecord;
-  /** The command that installs them again. */
-  readonly installCommand: string;
 }
 
 export interface InstallOptions {
-  /** The folder for the host's architecture; see `toGuestDir`. */
   readonly dir: string;
-  /** Default: the host's. */
-  readonly architecture?: string | undefined;
-  /** The operator's own static busybox. */
-  readonly busybox?: string | undefined;
   readonly log: Log;
   /** Installs the assets again even if they are intact. */
   readonly refresh?: boolean;
@@ -78,11 +69,11 @@ export interface InstallOptions {
 
 const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
 
-const recipe = (architecture: string): string =>
+const recipe = (): string =>
   sha256(
     Buffer.concat([
       Buffer.from(INIT_SCRIPT + GUEST_MODULES.join() + MODULES_RECIPE),
-      agentProgram(architecture),
+      agentProgram(),
     ]),
   );
 
@@ -92,27 +83,21 @@ async function hashFile(path: string): Promise<string> {
   return hash.digest("hex");
 }
 
-/** Returns the command that installs the assets. */
-function toInstallCommand(guestDir: string, architecture: string): string {
-  const platform = architecture === HOST_ARCHITECTURE ? "" : ` --platform ${architecture}`;
-  return `templatecenter guest install --dir ${shellWord(guestDir)}${platform}`;
-}
+const missing = (dir: string, cause?: unknown): AppError =>
+  new AppError(
+    "guest_assets_missing",
+    `no guest kernel and initramfs in ${dir}; run: templatecenter guest install --dir ${shellWord(dir)}`,
+    { meta: { guest_dir: dir }, cause },
+  );
 
 /**
  * Returns the installed assets after checking their sizes.
  * @throws AppError guest_assets_missing with the command that installs them
  */
-export async function readGuestAssets(
-  guestDir: string,
-  architecture = HOST_ARCHITECTURE,
-): Promise<GuestAssets> {
-  const dir = toGuestDir(guestDir, architecture);
-  const installCommand = toInstallCommand(guestDir, architecture);
+export async function readGuestAssets(dir: string): Promise<GuestAssets> {
   try {
     const text = await readFile(join(dir, RECORD), "utf8");
     const record = recordSchema.parse(JSON.parse(text));
-    if (record.architecture !== architecture)
-      throw new Error(`they are for ${record.architecture}`);
     for (const name of [KERNEL, INITRAMFS] as const) {
       const { size } = await stat(join(dir, name));
       if (size !== record.files[name].size_bytes) throw new Error(`${name} has the wrong size`);
@@ -123,11 +108,9 @@ export async function readGuestAssets(
       initramfs: join(dir, INITRAMFS),
       versions: { guest_image_version, agent_version, kernel_version },
       record,
-      installCommand,
     };
   } catch (cause) {
-    const what = `no guest kernel and initramfs in ${dir}; run: ${installCommand}`;
-    throw new AppError("guest_assets_missing", what, { meta: { guest_dir: dir }, cause });
+    throw missing(dir, cause);
   }
 }
 
@@ -135,11 +118,10 @@ export async function readGuestAssets(
  * True when every file matches its recorded SHA-256 and was made by this version of the init
  * script.
  */
-async function isWhole(guestDir: string, architecture: string): Promise<boolean> {
-  const dir = toGuestDir(guestDir, architecture);
+async function isWhole(dir: string): Promise<boolean> {
   try {
-    const { record } = await readGuestAssets(guestDir, architecture);
-    if (record.recipe !== recipe(architecture)) return false;
+    const { record } = await readGuestAssets(dir);
+    if (record.recipe !== recipe()) return false;
     for (const name of [KERNEL, INITRAMFS] as const) {
       if ((await hashFile(join(dir, name))) !== record.files[name].sha256) return false;
     }
@@ -158,22 +140,22 @@ async function isWhole(guestDir: string, architecture: string): Promise<boolean>
 export async function installGuestAssets(
   options: InstallOptions,
 ): Promise<GuestAssets & { readonly installed: boolean }> {
-  const { log, signal, architecture = HOST_ARCHITECTURE } = options;
-  describeArchitecture(architecture);
-  const dir = toGuestDir(options.dir, architecture);
-  const isWanted = options.refresh === true || (options.kernel ?? options.busybox) !== undefined;
-  if (!isWanted && (await isWhole(options.dir, architecture))) {
-    return { ...(await readGuestAssets(options.dir, architecture)), installed: false };
+  const { dir, log, signal } = options;
+  if (process.arch !== "x64") {
+    throw new AppError("driver_unavailable", `sandboxes need an x86-64 host, not ${process.arch}`);
+  }
+  const isWanted = options.refresh === true || options.kernel !== undefined;
+  if (!isWanted && (await isWhole(dir))) {
+    return { ...(await readGuestAssets(dir)), installed: false };
   }
   const scratch = await scratchBeside(dir);
   try {
-    const packages = await openPackages(scratch, architecture, signal);
-    const busybox = await staticBusybox(packages, options);
-    const unpacker = architecture === HOST_ARCHITECTURE ? busybox.path : "busybox";
-    const kernel = await readKernel(await kernelFiles(options, packages), unpacker, architecture);
+    const packages = { scratch, signal };
+    const busybox = await staticBusybox(packages, log);
+    const kernel = await readKernel(await kernelFiles(options, packages), busybox.path);
     const made = join(scratch, "made");
     await mkdir(made, { mode: 0o755 });
-    await writeAssets(made, architecture, { kernel, busybox: busybox.content });
+    await writeAssets(made, { kernel, busybox: busybox.content });
     await replaceFolder(made, dir, scratch);
   } catch (cause) {
     if (cause instanceof AppError || signal?.aborted === true) throw cause;
@@ -184,7 +166,7 @@ export async function installGuestAssets(
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
-  const assets = await readGuestAssets(options.dir, architecture);
+  const assets = await readGuestAssets(dir);
   log.info("guest assets installed", { dir, ...assets.versions });
   return { ...assets, installed: true };
 }
@@ -208,43 +190,24 @@ interface Busybox {
 
 const BUSYBOX_PATHS = ["bin/busybox", "usr/bin/busybox", "usr/sbin/busybox", "bin/busybox.static"];
 
-async function busyboxIn(
-  root: string,
-  architecture: string,
-  names = BUSYBOX_PATHS,
-): Promise<Busybox | undefined> {
-  const { elfMachine } = describeArchitecture(architecture);
-  for (const name of names) {
+async function busyboxIn(root: string): Promise<Busybox | undefined> {
+  for (const name of BUSYBOX_PATHS) {
     const path = join(root, name);
     const content = await readFile(path).catch(() => undefined);
-    if (content !== undefined && isStatic(content) && content.readUInt16LE(18) === elfMachine)
-      return { path, content };
+    if (content !== undefined && isStatic(content)) return { path, content };
   }
   return undefined;
 }
 
 /** Returns the host's busybox if it is static, otherwise the one of the busybox-static package. */
-async function staticBusybox(
-  packages: Packages,
-  { log, busybox }: InstallOptions,
-): Promise<Busybox> {
-  const { architecture } = packages;
-  const installed = await busyboxIn(
-    "/",
-    architecture,
-    busybox === undefined ? undefined : [busybox],
-  );
+async function staticBusybox(packages: Packages, log: Log): Promise<Busybox> {
+  const installed = await busyboxIn("/");
   if (installed !== undefined) return installed;
-  if (busybox !== undefined)
-    throw new Error(`${busybox} is not a static program for ${architecture}`);
   log.info("downloading busybox", { package: "busybox-static" });
   const found = await unpackPackages(["busybox-static"], packages).then(
-    (root) => busyboxIn(root, architecture),
+    busyboxIn,
     (cause: unknown) => {
-      throw new Error(
-        `there is no static busybox: install the package busybox-static, or name a file for ${architecture} with --busybox`,
-        { cause },
-      );
+      throw new Error("there is no static busybox: install the package busybox-static", { cause });
     },
   );
   if (found === undefined) throw new Error("package busybox-static has no static busybox");
@@ -271,8 +234,6 @@ async function kernelFiles(
     if (packages.signal?.aborted === true) throw error;
     why = errorText(error);
   }
-  if (packages.architecture !== HOST_ARCHITECTURE)
-    throw new Error(`${why}; give a kernel with --kernel FILE --modules DIR`);
   const own = release();
   log.info("using this host's own kernel for guests", { kernel: own, why });
   try {
@@ -300,11 +261,7 @@ export function isStatic(elf: Buffer): boolean {
   return true;
 }
 
-async function makeInitramfs(
-  kernel: Kernel,
-  busybox: Buffer,
-  architecture: string,
-): Promise<Buffer> {
+async function makeInitramfs(kernel: Kernel, busybox: Buffer): Promise<Buffer> {
   const folders = ["bin", "dev", "guest", "image", "modules", "proc", "sys"];
   const file = (path: string, mode: number, content: Uint8Array) => ({
     path,
@@ -316,28 +273,24 @@ async function makeInitramfs(
     // The kernel opens the console for process 1 before anything is mounted.
     { path: "dev/console", mode: FILE_TYPE.character | 0o600, device: { major: 5, minor: 1 } },
     file("bin/busybox", 0o755, busybox),
-    file("agent", 0o755, agentProgram(architecture)),
+    file("agent", 0o755, agentProgram()),
     file("init", 0o755, Buffer.from(INIT_SCRIPT)),
     ...kernel.modules.map(({ name, content }) => file(`modules/${name}.ko`, 0o644, content)),
     ...(await packOptionalModules(kernel.optionalModules)),
   ]);
 }
 
-async function writeAssets(
-  dir: string,
-  architecture: string,
-  parts: { kernel: Kernel; busybox: Buffer },
-): Promise<void> {
+async function writeAssets(dir: string, parts: { kernel: Kernel; busybox: Buffer }): Promise<void> {
   // Not compressed: the guest needs longer to inflate it than the host to read it.
-  const initramfs = await makeInitramfs(parts.kernel, parts.busybox, architecture);
+  const initramfs = await makeInitramfs(parts.kernel, parts.busybox);
   const entry = (bytes: Buffer) => ({ sha256: sha256(bytes), size_bytes: bytes.length });
   const record: GuestRecord = {
     format: 1,
     guest_image_version: `1.0.0+${sha256(initramfs).slice(0, 12)}`,
-    agent_version: agentVersion(architecture),
+    agent_version: agentVersion(),
     kernel_version: parts.kernel.release,
-    architecture,
-    recipe: recipe(architecture),
+    architecture: "amd64",
+    recipe: recipe(),
     files: { [KERNEL]: entry(parts.kernel.image), [INITRAMFS]: entry(initramfs) },
   };
   await writeFile(join(dir, KERNEL), parts.kernel.image, { mode: 0o644, flush: true });

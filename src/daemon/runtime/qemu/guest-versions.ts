@@ -1,13 +1,11 @@
 /** The versions that a guest depends on when one installed QEMU boots or restores it. */
 import {
   AppError,
-  type GuestSupport,
-  describeArchitecture,
   findMachineNeed,
   formatCpuFeatures,
-  getArchitecture,
+  type GuestSupport,
 } from "../../../domain/index.ts";
-import {} from "./command.ts";
+import { MACHINE } from "./command.ts";
 import { cpuModel } from "./cpu-model.ts";
 import { describeGuestCpu, findModelProblem, toCpuArgument } from "./guest-cpu.ts";
 import type { Chosen } from "./trial.ts";
@@ -28,11 +26,7 @@ export class GuestVersions {
   readonly #chosen: Chosen;
 
   constructor(
-    qemu: {
-      readonly qemuVersion: string;
-      readonly cpuinfo: string;
-      readonly architecture?: string;
-    },
+    qemu: { readonly qemuVersion: string; readonly cpuinfo: string },
     chosen: Chosen,
     isNested: boolean,
   ) {
@@ -41,7 +35,7 @@ export class GuestVersions {
     this.#chosen = chosen;
     this.ofBoot = {
       qemu_version: qemu.qemuVersion,
-      machine: describeArchitecture(getArchitecture(qemu)).machine,
+      machine: MACHINE,
       accelerator,
       // Earlier releases compare this version, and its first word names the model.
       ...(accelerator === "kvm" ? { guest_cpu: cpu.digest } : { cpu_model }),

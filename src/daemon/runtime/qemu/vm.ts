@@ -36,7 +36,6 @@ import {
   saveState,
   type Machine,
 } from "./machine.ts";
-import { BOOT_FILES } from "./machines/machine-type.ts";
 import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
 import { type RootDriveDeps, createRootDrive } from "./root-drive.ts";
@@ -216,7 +215,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
       VM_FILES.qmp,
       VM_FILES.agent,
       VM_FILES.incoming,
-      ...Object.values(BOOT_FILES),
+      VM_FILES.initrd,
       CONTROL_SOCKET,
       DISK_SOCKET,
     ]) {

@@ -1,5 +1,6 @@
 /** Boots a template once, and takes a snapshot of the ready guest. */
 import { rm } from "node:fs/promises";
+import { dirname } from "node:path";
 import { PassThrough } from "node:stream";
 import { within } from "../within.ts";
 import {
@@ -10,6 +11,7 @@ import {
   errorText,
   explainFailure,
   isAppError,
+  shellWord,
   untilAborted,
 } from "../../../../domain/index.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
@@ -50,9 +52,10 @@ export interface TemplateBoot extends RestoreDeps, Pick<BootConfig, "disk" | "ma
 }
 
 /** Refuses the agents before 1.2, which would never respond to the request to start the command. */
-function assertBootable({ installCommand, versions }: GuestAssets): void {
+function assertBootable({ kernel, versions }: GuestAssets): void {
   if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
-  const text = `the guest files are those of an earlier release; run: ${installCommand}`;
+  const command = `templatecenter guest install --dir ${shellWord(dirname(kernel))}`;
+  const text = `the guest files are those of an earlier release; run: ${command}`;
   throw new AppError("guest_assets_missing", text);
 }
 
@@ -76,7 +79,7 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
   try {
     const diskBytes = await readDiskSize(rootfsPath);
     const began = boot.clock.monotonic();
-    boot.onStep(`booting with ${versions.extra["accelerator"] ?? boot.hypervisor.label}`);
+    boot.onStep(`booting with ${boot.launcher.accelerator}`);
     const guestPorts = probePorts(guest);
     const { maxSize, isBase } = boot;
     const config = {

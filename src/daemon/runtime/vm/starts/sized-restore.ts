@@ -5,15 +5,14 @@
 import { rm } from "node:fs/promises";
 import {
   AppError,
-  type DriverSandbox,
-  type DriverSnapshot,
-  type GuestSize,
-  MAX_GUEST_SIZE,
-  type Sizing,
-  findSavedArchitecture,
   fitsSize,
   formatGuestSize,
   isAppError,
+  MAX_GUEST_SIZE,
+  type DriverSandbox,
+  type DriverSnapshot,
+  type GuestSize,
+  type Sizing,
 } from "../../../../domain/index.ts";
 import { findSizeClass, type BaseSnapshots } from "./base-snapshots.ts";
 import type { SnapshotRecord } from "../hypervisor.ts";
@@ -62,13 +61,7 @@ export async function restoreSized(sized: SizedRestore): Promise<DriverSandbox> 
   if (sizeClass === undefined) throw refusal(`choose at most ${formatGuestSize(MAX_GUEST_SIZE)}`);
   try {
     const linked = await bases.link(
-      {
-        templateId,
-        rootfsPath: record.rootfsPath,
-        sizeClass,
-        dir,
-        architecture: findSavedArchitecture(snapshot.versions.extra),
-      },
+      { templateId, rootfsPath: record.rootfsPath, sizeClass, dir },
       { signal },
     );
     const sandbox = await restore(linked);

@@ -59,10 +59,7 @@ async function withBase() {
   });
   onTestFinished(() => bases.close().then(() => rmSync(top, { recursive: true })));
   const link = (name: string) =>
-    bases.link(
-      { architecture: "amd64", templateId: name, rootfsPath, sizeClass, dir: join(top, name) },
-      { signal },
-    );
+    bases.link({ templateId: name, rootfsPath, sizeClass, dir: join(top, name) }, { signal });
 
   await Promise.allSettled([link("a"), link("b")]);
   const [dir = ""] = host.boots;
