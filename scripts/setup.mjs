@@ -15,13 +15,22 @@ const run = (file, args, options = {}) =>
   execFileSync(file, args, { cwd: root, stdio: ["ignore", 2, 2], ...options });
 
 /** Debian packages, each with a program or file that shows that it is installed. */
+const QEMU = {
+  x64: { "qemu-system-x86": "/usr/bin/qemu-system-x86_64" },
+  arm64: { "qemu-system-arm": "/usr/bin/qemu-system-aarch64" },
+};
 const DEMO = {
-  "qemu-system-x86": "/usr/bin/qemu-system-x86_64",
+  ...QEMU[process.arch],
   e2fsprogs: "/sbin/e2fsck",
   "busybox-static": "/bin/busybox",
 };
 const TEST = {
   ...DEMO,
+  ...QEMU.x64,
+  ...QEMU.arm64,
+  ...(process.arch === "x64"
+    ? { "gcc-aarch64-linux-gnu": "/usr/bin/aarch64-linux-gnu-gcc" }
+    : { "gcc-x86-64-linux-gnu": "/usr/bin/x86_64-linux-gnu-gcc" }),
   "qemu-utils": "/usr/bin/qemu-img",
   umoci: "/usr/bin/umoci",
   skopeo: "/usr/bin/skopeo",
@@ -59,7 +68,13 @@ const PACKAGES = {
     iproute2: TEST.iproute2,
     faketime: TEST.faketime,
   },
-  hosts: { ...DEMO, debootstrap: "/usr/sbin/debootstrap" },
+  hosts: {
+    ...DEMO,
+    ...QEMU.x64,
+    ...QEMU.arm64,
+    buildah: TEST.buildah,
+    debootstrap: "/usr/sbin/debootstrap",
+  },
   bench: {
     ...TEST,
     wrk: "/usr/bin/wrk",
@@ -138,6 +153,9 @@ function installGuest() {
   mkdirSync(dirname(dir), { recursive: true });
   // Does nothing when the guest assets are complete and of this version.
   run(process.execPath, [main, "guest", "install", "--dir", dir]);
+  if (goal !== "test") return;
+  const foreign = process.arch === "x64" ? "arm64" : "amd64";
+  run(process.execPath, [main, "guest", "install", "--dir", dir, "--platform", foreign]);
 }
 
 installModules();

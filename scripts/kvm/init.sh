@@ -1,6 +1,6 @@
 #!/bin/sh
 # Process 1 of the emulated host (see kvm.mjs): does what a distribution's boot does, then runs the
-# part as a user without privileges, with Ubuntu's restriction of ptrace.
+# part, by default as a user without privileges, with Ubuntu's restriction of ptrace.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 mount -t proc proc /proc
 mount -t sysfs sys /sys
@@ -12,10 +12,10 @@ mount -t tmpfs -o mode=1777 tmp /tmp
 mount -t tmpfs run /run
 busybox ip link set lo up
 busybox hostname kvm-host
-modprobe kvm_amd
+[ -e /dev/kvm ] || modprobe kvm_amd
 chmod 666 /dev/kvm
 echo 1 >/proc/sys/kernel/yama/ptrace_scope
-chmod 644 /boot/vmlinuz-*
-su fleet -c "cd && node /opt/scripts/kvm/$PART.mjs"
+[ ! -d /boot ] || chmod 644 /boot/vmlinuz-*
+su "${PART_USER:-fleet}" -c "cd && node /opt/scripts/kvm/$PART.mjs"
 sync
 exec busybox poweroff -f

@@ -1,15 +1,19 @@
 // Creates the image of the demo and the benches: static busybox, a web page and its server, in 3
 // layers.
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
-import { assembleOciLayout } from "./oci-layout.mjs";
+import { join } from "node:path";
+import { unpackPackage } from "./foreign-packages.mjs";
+import { assembleOciLayout, ociArchitecture } from "./oci-layout.mjs";
 
 /** Begins a page. Some HTTP clients refuse a response whose header lines end differently. */
 const CGI_START = "#!/bin/sh\nprintf 'content-type: text/plain\\r\\n\\r\\n'\n";
 const BUSYBOX = ["/bin/busybox", "/usr/bin/busybox"];
 
-/** Finds a static busybox on this host or in the guest's package cache. */
-function findBusybox() {
-  const found = BUSYBOX.find((path) => existsSync(path));
+/** Reads this host's static busybox, or the distribution's for another architecture. */
+export function findBusybox(architecture) {
+  const root =
+    architecture === ociArchitecture() ? "/" : unpackPackage("busybox-static", architecture);
+  const found = BUSYBOX.map((path) => join(root, path)).find((path) => existsSync(path));
   if (found === undefined) throw new Error("busybox-static is not installed");
   return readFileSync(found);
 }
@@ -18,7 +22,10 @@ function findBusybox() {
  * Writes an OCI layout to `dir`, tagged `demo`. `pages` adds shell programs in /cgi-bin, by name.
  * @returns {Promise<{reference: string, layers: number, bytes: number}>}
  */
-export async function assembleDemoImage(dir, { text = "hello from a sandbox", pages = {} } = {}) {
+export async function assembleDemoImage(
+  dir,
+  { text = "hello from a sandbox", pages = {}, architecture = ociArchitecture() } = {},
+) {
   mkdirSync(dir, { recursive: true });
   const applets = [
     "sh",
@@ -39,7 +46,7 @@ export async function assembleDemoImage(dir, { text = "hello from a sandbox", pa
     {
       entries: [
         ...["bin", "etc", "www", "www/cgi-bin", "tmp", "root"].map(folder),
-        file("bin/busybox", findBusybox(), 0o755),
+        file("bin/busybox", findBusybox(architecture), 0o755),
         ...applets.map((name) => ({
           path: `bin/${name}`,
           type: "symlink",
@@ -78,6 +85,7 @@ export async function assembleDemoImage(dir, { text = "hello from a sandbox", pa
   const made = await assembleOciLayout(dir, {
     layers,
     tag: "demo",
+    architecture,
     config: {
       Entrypoint: ["/bin/httpd", "-f", "-v", "-p", "8080"],
       Cmd: ["-h", "/www"],

@@ -1,8 +1,10 @@
 // Compiles the C code of native/. The binaries are in the repository, so hosts need no compiler.
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { readFileSync, readdirSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { basename, dirname, join, relative } from "node:path";
+import { unpackPackage } from "./foreign-packages.mjs";
+import { ociArchitecture } from "./oci-layout.mjs";
 
 const root = join(import.meta.dirname, "../..");
 export const SOURCES = join(root, "native");
@@ -30,21 +32,39 @@ export const SANITIZERS = [
   "-fno-sanitize-recover=all",
 ];
 
-const binary = (folder, file, kind) => ({
-  folder,
-  path: join(root, "src/daemon/runtime/assets", file),
-  flags: [...FLAGS, ...kind],
-});
-
-export const BINARIES = {
-  agent: binary("guest/agent", "agent-x86-64", STATIC_PIE),
-  "grow-volume": binary("guest/grow-volume", "grow-volume-x86-64", STATIC_PIE),
-  "run-command": binary("guest/run-command", "run-command-x86-64", STATIC_PIE),
-  launcher: binary("host/launcher", "launcher-x86-64", STATIC_PIE),
-  netfilter: binary("host/netfilter", "netfilter-x86-64", STATIC_PIE),
-  "listen-shim": binary("host/listen-shim", "listen-shim-x86-64.so", PRELOADED),
-  "open-shim": binary("host/open-shim", "open-shim-x86-64.so", PRELOADED),
+const TARGETS = {
+  amd64: { cpu: "x86_64", suffix: "x86-64", flags: [] },
+  // The sources assume the signed `char` of x86-64.
+  arm64: { cpu: "aarch64", suffix: "arm64", flags: ["-fsigned-char"] },
 };
+const FOLDERS = [
+  ...["guest/agent", "guest/grow-volume", "guest/run-command"],
+  ...["host/launcher", "host/netfilter", "host/listen-shim", "host/open-shim"],
+];
+
+function describeBinary(folder, architecture) {
+  const { suffix, flags } = TARGETS[architecture];
+  const isShim = folder.endsWith("-shim");
+  const file = `${basename(folder)}-${suffix}${isShim ? ".so" : ""}`;
+  const path = join(root, "src/daemon/runtime/assets", file);
+  return {
+    folder,
+    architecture,
+    path,
+    flags: [...FLAGS, ...flags, ...(isShim ? PRELOADED : STATIC_PIE)],
+  };
+}
+
+/** By the names of their files. */
+export const SHIPPED = Object.fromEntries(
+  Object.keys(TARGETS)
+    .flatMap((architecture) => FOLDERS.map((folder) => describeBinary(folder, architecture)))
+    .map((binary) => [basename(binary.path), binary]),
+);
+/** Those that run on this host, by the names of their programs. */
+export const BINARIES = Object.fromEntries(
+  FOLDERS.map((folder) => [basename(folder), describeBinary(folder, ociArchitecture())]),
+);
 export const AGENT = BINARIES.agent.path;
 export const NETFILTER = BINARIES.netfilter.path;
 
@@ -58,8 +78,15 @@ function runCompiler(compiler, folder, args) {
   execFileSync(compiler, [...args, ...listUnits(cwd)], { cwd, stdio: ["ignore", 2, 2] });
 }
 
-export const compile = ({ folder, flags }, to) =>
-  runCompiler("musl-gcc", folder, [...flags, "-o", to]);
+/** Does what musl-gcc does, with the unpacked musl of the target and its cross compiler. */
+export function compile({ folder, flags, architecture }, to) {
+  const { cpu } = TARGETS[architecture];
+  const musl = unpackPackage("musl-dev", architecture);
+  const installed = readFileSync(join(musl, `usr/lib/${cpu}-linux-musl/musl-gcc.specs`), "utf8");
+  const specs = join(musl, "unpacked.specs");
+  writeFileSync(specs, installed.replaceAll("/usr/", `${musl}/usr/`));
+  runCompiler(`${cpu}-linux-gnu-gcc`, folder, [...flags, "-specs", specs, "-o", to]);
+}
 
 /** Links the host's C library, because the sanitizers do not work with a static musl. */
 export const compileSanitized = ({ folder }, to) =>
@@ -89,9 +116,18 @@ export function describeToolchain() {
     const { stdout, stderr } = spawnSync(program, ["--version"], { env });
     return pattern.exec(`${stdout ?? ""}${stderr ?? ""}`)?.[1] ?? "unknown";
   };
-  return {
-    gcc: versionOf("musl-gcc", /\) (\S+)/),
-    ld: versionOf("ld", /(.+)/),
-    musl: versionOf("/lib/ld-musl-x86_64.so.1", /Version (\S+)/),
-  };
+  return Object.fromEntries(
+    Object.entries(TARGETS).map(([architecture, { cpu }]) => [
+      architecture,
+      {
+        gcc: versionOf(`${cpu}-linux-gnu-gcc`, /\) (\S+)/),
+        ld: versionOf(`${cpu}-linux-gnu-ld`, /(.+)/),
+        musl: sha256(
+          readFileSync(
+            join(unpackPackage("musl-dev", architecture), `usr/lib/${cpu}-linux-musl/libc.a`),
+          ),
+        ),
+      },
+    ]),
+  );
 }

@@ -2,6 +2,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
 import { type SecretServer, openSecretServer } from "../support/secret-server.ts";
@@ -20,6 +21,8 @@ interface ClusterView {
 }
 
 export class Cluster {
+  /** Of all guests in this process. */
+  static architecture = HOST_ARCHITECTURE;
   readonly client = new Client();
   readonly daemons = new Map<string, TestDaemon>();
   /** Has the data folders, the images and the latest backup. */
@@ -43,6 +46,7 @@ export class Cluster {
     );
     await mkdir(cluster.imagesDir);
     const env = {
+      TEMPLATECENTER_ARCHITECTURES: Cluster.architecture,
       TEMPLATECENTER_REGISTRY_CA_FILE: join(cluster.dir, "ca.pem"),
       TEMPLATECENTER_GUEST_NETWORK_ALLOW: `127.0.0.1:${cluster.secretServer.port}`,
     };

@@ -3,8 +3,11 @@ import { randomInt } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
+import { parsePlatform } from "../../src/daemon/cli/kit/platform-flag.ts";
+import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
 import { errorText } from "../../src/domain/index.ts";
 import { hideExtraCertificates } from "../support/npm.ts";
+import { Cluster } from "./cluster.ts";
 import type { Finding } from "./finding.ts";
 import { StepGenerator } from "./generator.ts";
 import { GROUPS, MODELLED_ROUTES } from "./operations/all.ts";
@@ -17,6 +20,7 @@ const USAGE = `npm run test:model -- [options]: random operations on three daemo
   --seed S       the seed of the first sequence; the next has S + 1 (default: a random seed)
   --steps N      the length of a sequence (default: 300)
   --only A,B     only the operations of these files, such as starts,sandboxes,volumes
+  --platform P   amd64 or arm64: the guests, which are emulated if the host differs
   --shorten N    begin attempts to shorten a failed sequence for N minutes (default: 10)
   --replay FILE  run the steps that a failed run has stored`;
 
@@ -31,6 +35,7 @@ function readOptions() {
         shorten: text(10),
         only: { type: "string", default: Object.keys(GROUPS).join() },
         replay: { type: "string" },
+        platform: { type: "string", default: HOST_ARCHITECTURE },
         help: { type: "boolean" },
       },
     });
@@ -44,6 +49,7 @@ function readOptions() {
       throw new Error(`--${name} takes a whole number of at least ${least}, not "${value}"`);
     };
     return {
+      architecture: parsePlatform(values.platform),
       minutes: read("minutes", 1),
       seed: read("seed", 0),
       length: read("steps", 1),
@@ -79,6 +85,7 @@ mkdirSync(".cache/model", { recursive: true });
 const dir = mkdtempSync(resolve(`.cache/model/seed-${options.seed}-`));
 process.env["TEST_SHARED_DIR"] = dir;
 hideExtraCertificates();
+Cluster.architecture = options.architecture;
 
 const replay = (steps: readonly Step[], name: string) =>
   runSequence((_model, index) => steps[index], join(dir, name));

@@ -323,7 +323,13 @@ export const aRetentionReport = (over: Partial<RetentionReport> = {}): Retention
 };
 
 const compatInput = (templates: readonly TemplateInfo[]): CompatInput => ({
-  templates: templates.map((one) => ({ ...one, status: "READY", generation: 0, request: {} })),
+  templates: templates.map((one) => ({
+    ...one,
+    status: "READY",
+    generation: 0,
+    request: {},
+    variants: undefined,
+  })),
   nodes: [aNode()],
   replicas: templates.flatMap(({ template_id: id, replicas }) =>
     replicas.map((value) => ({ id, value })),

@@ -91,6 +91,15 @@ export async function startMember(
   around: Surroundings = {},
 ): Promise<TestDaemon> {
   const member = await guestDaemon(["--node-id", nodeId, ...LOOPBACK], around);
+  return joinMember(first, member, nodeId);
+}
+
+/** Like `startMember`, for a daemon that the caller has configured. */
+export async function joinMember(
+  first: TestDaemon,
+  member: TestDaemon,
+  nodeId: string,
+): Promise<TestDaemon> {
   await member.start();
   const { body } = await first.request("POST", "/v1/cluster/join-tokens", {});
   const joined = await member.request("POST", "/v1/cluster/join", { token: body["token"] });

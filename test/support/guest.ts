@@ -1,8 +1,10 @@
 /** Parts for tests that boot real guests: installed assets, a small root filesystem, a driver. */
 import { execFileSync } from "node:child_process";
-import { chmodSync, copyFileSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
+import { findBusybox } from "../../scripts/lib/demo-image.mjs";
+import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
@@ -75,12 +77,16 @@ printf 'Content-Type: text/plain\\r\\n\\r\\nwritten'
 };
 
 /** Creates an ext4 image whose only program is a static busybox; /srv is served on port 80. */
-export function makeGuestRootfs(workDir: string, size = "32M"): string {
+export function makeGuestRootfs(
+  workDir: string,
+  size = "32M",
+  architecture = HOST_ARCHITECTURE,
+): string {
   const tree = join(workDir, "tree");
   for (const folder of ["bin", "srv/cgi-bin", "tmp", "usr/local/bin"]) {
     mkdirSync(join(tree, folder), { recursive: true });
   }
-  copyFileSync("/bin/busybox", join(tree, "bin/busybox"));
+  writeFileSync(join(tree, "bin/busybox"), findBusybox(architecture), { mode: 0o755 });
   for (const applet of APPLETS) symlinkSync("busybox", join(tree, "bin", applet));
   writeFileSync(join(tree, "srv/note"), "as built\n");
   writeFileSync(join(tree, "srv/cgi-bin/state"), STATE);
@@ -128,6 +134,7 @@ export async function openDriver(
     ownTrial?: boolean;
     kvmDevice?: string;
     cpu?: string;
+    architecture?: string;
     hasSnapshotsBy?: DriverOptions["hasSnapshotsBy"];
     nodeNetwork?: DriverOptions["nodeNetwork"];
     disks?: DriverOptions["disks"];
@@ -145,6 +152,7 @@ export async function openDriver(
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,
     trialMs: 10_000,
+    architectures: [options.architecture ?? HOST_ARCHITECTURE],
     cpu: options.cpu ?? "max",
     stateDir: dataDir,
     sandboxesDir,

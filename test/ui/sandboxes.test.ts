@@ -48,6 +48,7 @@ const overflow = (page: Page): Promise<number> =>
 const screen = (page: Page) => page.locator("#terminal .xterm-rows");
 
 async function openTerminal(page: Page): Promise<void> {
+  await followLink(page, "Terminal");
   await page.getByRole("button", { name: /^Open a/ }).click();
   await screen(page).getByText("#").first().waitFor();
 }
@@ -111,7 +112,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
       const large = randomBytes(9_000_000);
       await writeFile(join(dir, "large ä.bin"), large);
       await writeFile(join(dir, 'a "note".txt'), "a <b>note</b>\n");
-      await page.getByRole("link", { name: "Open its files" }).click();
+      await followLink(page, "Files");
       await page.getByLabel("Folder", { exact: true }).fill("/tmp");
       await page.getByRole("button", { name: "Go" }).click();
       const files = ["large ä.bin", 'a "note".txt'].map((name) => join(dir, name));
@@ -173,6 +174,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
       });
       expect(await response.text()).toContain('"exited":{"code":0');
     };
+    await followLink(page, "Log");
     const log = page.getByRole("log");
     await write(1, 100);
     await log.getByText("line 100").waitFor();
@@ -307,6 +309,7 @@ test("another node shows what a sandbox uses: in the list, in graphs, and for it
     .getByText(/% of 1 CPU/)
     .waitFor();
   await followLink(page, "one");
+  await followLink(page, "History");
   await page
     .locator("figure", { hasText: "Memory" })
     .getByText(/MiB of \d+ MiB/)
@@ -331,7 +334,7 @@ longTest(
 
     await page.goto(`${b.url}/ui/run`);
     await fillForm(page, {
-      Template: "web",
+      "Image or template": "web",
       Name: "with-options",
       Timeout: "1h",
       Environment: "GREETING=a=b",
@@ -473,7 +476,7 @@ longTest(
     await pressButton(page, "Create secret");
     await page.getByRole("row", { name: "KEY" }).getByText("api.example.test").waitFor();
     await page.goto(`${b.url}/ui/run`);
-    await fillForm(page, { Template: "web", Secrets: "KEY=TOKEN" });
+    await fillForm(page, { "Image or template": "web", Secrets: "KEY=TOKEN" });
     await pressButton(page, "Run sandbox");
     await page.getByText("KEY as TOKEN").waitFor();
     await page.getByRole("link", { name: "Show the latest requests" }).click();

@@ -252,6 +252,7 @@ static int open_signals(void) {
 /* Kernels before 6.14 leave the old timer running that they do not use. Each of its ticks, 36 times
  * a second, wakes the host's emulation of it. */
 static void stop_unused_timer(void) {
+#ifdef __x86_64__
   char name[16] = "";
   int fd = open("/sys/devices/system/clockevents/clockevent0/current_device", O_RDONLY | O_CLOEXEC);
   ssize_t length = fd < 0 ? 0 : read(fd, name, sizeof name - 1);
@@ -262,6 +263,7 @@ static void stop_unused_timer(void) {
   outb(0, 0x40);
   outb(0, 0x40);
   ioperm(0x40, 4, 0);
+#endif
 }
 
 static void boot_image(void) {

@@ -20,16 +20,14 @@ enum { SOCKET_TYPE = 0xf, IOCTL_GROUP = 0xff00, KVM_GROUP = 0xae00, FILE_GROUP =
 
 static const uint16_t refused[] = {
   /* Other processes. */
-  SYS_ptrace, SYS_process_vm_readv, SYS_process_vm_writev, SYS_kcmp, SYS_fork, SYS_vfork,
+  SYS_ptrace, SYS_process_vm_readv, SYS_process_vm_writev, SYS_kcmp,
   SYS_setpriority, SYS_ioprio_set, SYS_sched_setaffinity, SYS_sched_setparam,
   SYS_sched_setscheduler, SYS_sched_setattr, SYS_migrate_pages, SYS_move_pages,
   /* Names and attributes of files. */
-  SYS_chmod, SYS_fchmod, SYS_fchmodat, SYS_chown, SYS_fchown, SYS_lchown, SYS_fchownat, SYS_utime,
-  SYS_utimes, SYS_futimesat, SYS_utimensat, SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr,
-  SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr, SYS_truncate, SYS_mknod, SYS_mknodat,
-  SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
-  SYS_mkdir, SYS_mkdirat, SYS_rmdir, SYS_open_by_handle_at, SYS_inotify_init, SYS_inotify_init1,
-  SYS_fanotify_init,
+  SYS_fchmod, SYS_fchmodat, SYS_fchown, SYS_fchownat, SYS_utimensat, SYS_setxattr, SYS_lsetxattr,
+  SYS_fsetxattr, SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr, SYS_truncate, SYS_mknodat,
+  SYS_linkat, SYS_symlinkat, SYS_renameat, SYS_renameat2, SYS_mkdirat, SYS_open_by_handle_at,
+  SYS_inotify_init1, SYS_fanotify_init,
   /* What the processes of a user share. */
   SYS_keyctl, SYS_add_key, SYS_request_key, SYS_shmget, SYS_shmat, SYS_shmctl, SYS_semget,
   SYS_semop, SYS_semtimedop, SYS_semctl, SYS_msgget, SYS_msgsnd, SYS_msgrcv, SYS_msgctl,
@@ -37,6 +35,9 @@ static const uint16_t refused[] = {
   /* Parts of the kernel that QEMU does not need. */
   SYS_unshare, SYS_setns, SYS_mount, SYS_umount2, SYS_pivot_root, SYS_chroot, SYS_bpf,
   SYS_perf_event_open, SYS_userfaultfd, SYS_syslog,
+  WITH_LEGACY_CALLS(SYS_fork, SYS_vfork, SYS_chmod, SYS_chown, SYS_lchown, SYS_utime, SYS_utimes,
+                    SYS_futimesat, SYS_mknod, SYS_link, SYS_symlink, SYS_rename, SYS_mkdir,
+                    SYS_rmdir, SYS_inotify_init)
 };
 
 static struct step steps[512];
@@ -143,17 +144,17 @@ static void restrict_ioctls(void) {
 
 void restrict_calls(int is_offline, int are_signals_scoped) {
   add(LOAD, 0, 0, MACHINE_AT);
-  return_unless(X86_64, KILL);
+  return_unless(AUDIT_MACHINE, KILL);
   add(LOAD, 0, 0, NUMBER_AT);
   restrict_ioctls();
   restrict_sockets(is_offline);
   restrict_signals(are_signals_scoped);
-  refuse_truncation(SYS_open, 1);
+  WITH_LEGACY_CALLS(refuse_truncation(SYS_open, 1));
   refuse_truncation(SYS_openat, 2);
   allow_only(SYS_clone, 0, CLONE_THREAD, CLONE_THREAD);
   allow_only(SYS_prlimit64, 0, ~0u, 0);
   /* QEMU removes its sockets when it exits, and would log any other error. */
-  return_if(SYS_unlink, REFUSE(ENOENT));
+  WITH_LEGACY_CALLS(return_if(SYS_unlink, REFUSE(ENOENT)));
   return_if(SYS_unlinkat, REFUSE(ENOENT));
   for (size_t at = 0; at < sizeof refused / sizeof *refused; at++)
     return_if(refused[at], REFUSE(EPERM));

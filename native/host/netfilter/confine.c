@@ -4,14 +4,15 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define MAY(call) {IS_EQUAL, 0, 1, SYS_##call}, {RETURN, 0, 0, ALLOW}
+#define MAY(call) {IS_EQUAL, 0, 1, call}, {RETURN, 0, 0, ALLOW}
 
 void confine(void) {
   static const struct step steps[] = {
-    {LOAD, 0, 0, MACHINE_AT}, {IS_EQUAL, 1, 0, X86_64}, {RETURN, 0, 0, KILL},
+    {LOAD, 0, 0, MACHINE_AT}, {IS_EQUAL, 1, 0, AUDIT_MACHINE}, {RETURN, 0, 0, KILL},
     {LOAD, 0, 0, NUMBER_AT},
-    MAY(read), MAY(write), MAY(poll), MAY(close), MAY(accept4),
-    MAY(clock_gettime), MAY(getrandom), MAY(restart_syscall), MAY(rt_sigreturn), MAY(exit_group),
+    MAY(SYS_read), MAY(SYS_write), MAY(POLL_CALL), MAY(SYS_close), MAY(SYS_accept4),
+    MAY(SYS_clock_gettime), MAY(SYS_getrandom), MAY(SYS_restart_syscall), MAY(SYS_rt_sigreturn),
+    MAY(SYS_exit_group),
     {RETURN, 0, 0, KILL},
   };
   const struct steps all = {sizeof steps / sizeof *steps, steps};

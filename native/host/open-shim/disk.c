@@ -33,7 +33,7 @@ static int accept_server(void) {
     if (fd < 0) continue;
     /* Servers that were killed while QEMU read nothing have left their connections behind. */
     struct pollfd state = {fd, 0, 0};
-    if (syscall(SYS_poll, &state, 1, 0) <= 0) return fd;
+    if (poll(&state, 1, 0) <= 0) return fd;
     close(fd);
   }
 }

@@ -4,6 +4,8 @@ import { ERRORS, isAppError, shellWord, type AppError } from "../../domain/core.
 import { chooseServer } from "./cubemastercli/server.ts";
 import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./cubemastercli/arguments.ts";
 import { findCommandName, registerCommands } from "./program/commands.ts";
+import { type TypedCommand, describeFieldErrors } from "./program/field-errors.ts";
+import { groupHelp } from "./program/help-groups.ts";
 import { keepNamedOptions } from "./program/named-options.ts";
 import { COMPLETE } from "./kit/completion.ts";
 import { createContext, Interrupted } from "./kit/context.ts";
@@ -61,6 +63,8 @@ export async function runCli(
   const needsAll = argv[0] === COMPLETE || argv[0] === "help";
   const program = createProgram(io, options, needsAll ? undefined : argv);
   let isRun = false;
+  let typed: TypedCommand | undefined;
+  program.hook("preAction", (_program, command) => void (typed = { command, argv }));
   try {
     if (argv.length === 0) {
       program.outputHelp();
@@ -79,7 +83,7 @@ export async function runCli(
     await program.parseAsync([...own, ...separated.args], { from: "user" });
     return 0;
   } catch (error) {
-    const code = report(error, io);
+    const code = report(error, io, typed);
     const isOwn = isRun && !(error instanceof ExitCode) && code > 0 && code < EXIT_RUN_FAILED;
     return isOwn ? EXIT_RUN_FAILED : code;
   }
@@ -113,6 +117,7 @@ function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[])
   if (name !== undefined && !program.commands.some(isNamed)) return createProgram(io, options);
   addExamples(program);
   inheritSettings(program);
+  groupHelp(program);
   requireOptionsLast(program);
   expandIdArguments(program, context);
   return program;
@@ -150,7 +155,7 @@ function inheritSettings(command: Command): void {
   }
 }
 
-function report(error: unknown, io: CliIo): number {
+function report(error: unknown, io: CliIo, typed: TypedCommand | undefined): number {
   if (error instanceof ExitCode) return error.code;
   // Commander prints only the errors that it throws itself, not those that an action throws.
   if (error instanceof InvalidArgumentError) io.err(`error: ${plain(error.message)}\n`);
@@ -168,10 +173,8 @@ function report(error: unknown, io: CliIo): number {
   // An error returned by the daemon has no cause; a local one names what the system reported.
   const text = error.code === "daemon_unreachable" ? error.message : formatError(error);
   const problems = Array.isArray(meta["problems"]) ? meta["problems"].map(String) : [];
-  for (const one of problems.length > 1 ? problems : [text]) io.err(`error: ${plain(one)}\n`);
-  for (const { pointer, detail } of meta.errors ?? []) {
-    io.err(`  ${plain(pointer)}: ${plain(detail)}\n`);
-  }
+  const lines = problems.length > 1 ? problems : describeFieldErrors(error, text, typed);
+  for (const line of lines) io.err(`error: ${plain(line)}\n`);
   const hint = typeof meta["hint"] === "string" ? meta["hint"] : findHint(error);
   if (hint !== undefined) io.err(`hint: ${plain(hint)}\n`);
   if (error.code === "internal" && typeof meta["request_id"] === "string") {

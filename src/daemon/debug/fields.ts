@@ -38,6 +38,7 @@ const TEXTS = toSet(`
 const NESTED = toSet(`
   quorum members leaders sessions divergence entries warnings messages tokens storage wire
   retention versions_extra phases replicas redo timings end checks retention_rule guest_support
+  architecture architectures platform variant_of
 `);
 
 /** A line of a log file may be any JSON, even JSON that is nested too deeply for the stack. */

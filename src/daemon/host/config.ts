@@ -7,6 +7,7 @@ import { isAbsolute, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
 import { z } from "zod";
 import {
+  ARCHITECTURES,
   AppError,
   GUEST_NETWORK_MODES,
   LIMITS,
@@ -207,9 +208,17 @@ export const configSchema = z.strictObject({
     )
     .default("")
     .describe("HTTP or SOCKS5 proxy for guests' TCP connections to public addresses; blank: none"),
+  architectures: list
+    .pipe(z.array(z.enum(Object.keys(ARCHITECTURES))))
+    .refine((names) => new Set(names).size === names.length, "must name each architecture once")
+    .default([])
+    .describe(
+      "architectures of guests, the preferred one first, such as arm64,amd64; those that the host " +
+        "lacks are emulated; empty: only the host's; see docs/operate/architectures.md",
+    ),
   guest_cpu: z
     .string()
-    .regex(/^[\w.-]+$/, "must be a model that `qemu-system-x86_64 -cpu help` lists")
+    .regex(/^[\w.-]+$/, "must be a model that QEMU's `-cpu help` lists")
     .default("max")
     .describe(
       "CPU model of guests that boot from now on; a saved guest runs on every host that has its " +

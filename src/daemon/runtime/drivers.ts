@@ -24,7 +24,7 @@ import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
 import type { DiskServer } from "./nbd/disk-server.ts";
 import type { ProxyAddress } from "./network/node-rules.ts";
-import { findQemu } from "./qemu/host.ts";
+import { tryFindQemu } from "./qemu/hosts.ts";
 import { QemuHypervisor } from "./qemu/hypervisor.ts";
 import { probeKernel } from "./qemu/launcher.ts";
 import { TRIAL_FILE } from "./qemu/trial.ts";
@@ -45,6 +45,8 @@ export interface DriverOptions extends Pick<VmDriverDeps, "makeFileSystem"> {
   /** Absolute path of the exec driver's executable, or blank. */
   readonly execDriver?: string;
   readonly guestDir: string;
+  /** Of QEMU's guests. Default: only the host's. */
+  readonly architectures?: readonly string[];
   /** Time limit for the trial guest of the qemu driver. */
   readonly trialMs: number;
   readonly kvmDevice?: string;
@@ -92,14 +94,13 @@ export interface SelectedDriver {
 export async function assertDriver(
   options: Pick<
     DriverOptions,
-    "requested" | "execDriver" | "guestDir" | "stateDir" | "sandboxesDir"
+    "requested" | "execDriver" | "guestDir" | "architectures" | "stateDir" | "sandboxesDir"
   >,
 ): Promise<void> {
   if (options.requested === "exec") await assertExecutable(options.execDriver ?? "");
   if (options.requested !== "qemu" || (await isNeeded(options))) return;
-  await findQemu(options.guestDir).catch((cause: unknown) => {
-    throw withoutQemu(cause);
-  });
+  const found = await tryFindQemu(options.guestDir, options.architectures?.[0]);
+  if (found instanceof AppError) throw withoutQemu(found);
 }
 
 const withoutQemu = (cause: unknown): AppError =>
@@ -114,11 +115,8 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
     const driver = await ExecDriver.open({ ...options, path: options.execDriver ?? "" });
     return { driver, detail: () => driver.detail(), failure: () => driver.failure() };
   }
-  const found = await findQemu(options.guestDir).catch((error: unknown) =>
-    error instanceof AppError
-      ? error
-      : new AppError("driver_unavailable", undefined, { cause: error }),
-  );
+  const [first, ...others] = options.architectures ?? [];
+  const found = await tryFindQemu(options.guestDir, first);
   if (!(found instanceof AppError) || (await isNeeded(options))) {
     if (found instanceof AppError) {
       const why = errorText(found);
@@ -138,7 +136,8 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
         return { landlock: 0, seccomp: false };
       }),
     ]);
-    const qemu = new QemuHypervisor({ ...options, ...known, cgroups, kernel }, found);
+    const further = await Promise.all(others.map((name) => tryFindQemu(options.guestDir, name)));
+    const qemu = new QemuHypervisor({ ...options, ...known, cgroups, kernel }, found, ...further);
     return { driver: createVmDriver(options, qemu), detail: qemu.detail, failure: qemu.failure };
   }
   const why = errorText(found);

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
 import { makeFolders } from "../../storage/durable.ts";
 import { serveJobRpc } from "../control/jobs/job-rpc.ts";
+import { Variants } from "../control/templates/variants.ts";
 import type { Egress } from "./egress.ts";
 import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
@@ -12,7 +13,6 @@ import { neededBytes } from "../images/disk-space.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../images/rootfs-builder.ts";
 import { listRootfsPackages } from "../images/rootfs-packages.ts";
-import { hostPlatform } from "../images/source/platform.ts";
 import { createImageSource } from "../images/source/source.ts";
 import { forModule } from "./deps.ts";
 import { sourceOptions } from "./secrets.ts";
@@ -33,6 +33,7 @@ import type { BuildDeps } from "../control/templates/job-run.ts";
 export interface Work {
   readonly artifacts: Artifacts;
   readonly builds: BuildsWorker;
+  readonly variants: Variants;
   readonly inspectImage: TemplateServiceDeps["inspectImage"];
   readonly cleanup: Cleanup;
   readonly grace: GraceTimes;
@@ -66,7 +67,7 @@ export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
     ...made,
     source,
     builder: createRootfsBuilder({ clock }),
-    platform: hostPlatform(process.arch),
+
     scratchDir: async (jobId) => {
       await makeFolders(scratch(jobId), 0o700);
       return scratch(jobId);
@@ -106,7 +107,7 @@ function openSteps(state: State, { driver, memory, egress, buildEgress }: Guests
 
 interface SourceDeps extends Pick<
   BuildDeps,
-  "source" | "platform" | "scratchDir" | "dropScratch" | "planInjection" | "steps"
+  "source" | "scratchDir" | "dropScratch" | "planInjection" | "steps"
 > {
   readonly builder: RootfsBuilder;
   readonly stepCache?: StepCache;
@@ -150,10 +151,17 @@ export function createBuilds(
       ),
     isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
   });
-  const builds = new BuildsWorker({
+  const variants = new Variants({
+    ...state,
+    ...sourceDeps,
+    jobDeadlineMs: config.job_deadline_ms,
+    keepCredentials: (...input) => builds.keepCredentials(...input),
+  });
+  const builds: BuildsWorker = new BuildsWorker({
     ...forModule(state, "builds"),
     ...sourceDeps,
     artifacts,
+    variants,
     concurrency: config.concurrent_builds,
     onJobEnd: (job) => metrics.jobEnded(job),
     fetchCredentials: (job) => jobRpc.credentials(job),
@@ -165,8 +173,9 @@ export function createBuilds(
   return {
     artifacts,
     builds,
+    variants,
     inspectImage: (request, call) =>
-      inspectImage({ ...sourceDeps, records, random }, request, call),
+      inspectImage({ ...sourceDeps, records, random, nodes: state.nodes }, request, call),
     cleanup,
     grace,
     files,

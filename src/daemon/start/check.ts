@@ -63,6 +63,7 @@ export const checkDriver = async (config: Config): Promise<void> =>
     requested: config.driver,
     execDriver: config.exec_driver,
     guestDir: config.guest_dir,
+    architectures: config.architectures,
     stateDir: config.data_dir,
     sandboxesDir: join(config.data_dir, "sandboxes"),
   });

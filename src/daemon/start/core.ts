@@ -8,6 +8,7 @@ import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { RETRY, type WorkQueue } from "../control/work/work-queue.ts";
+import { listOwnArchitectures } from "../host/architecture.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { startCounting } from "./disk-use.ts";
@@ -57,6 +58,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     labels: Object.fromEntries(config.node_labels.map(parseNodeLabel)),
     cpuCount: host.cpuCount,
     memoryBytes: host.memoryBytes,
+    architectures: listOwnArchitectures(config.architectures, runtime.driver.name),
     resnapshotIntervalMs: config.resnapshot_interval_ms,
     retention: {
       keep_last: config.retention_keep_last,

@@ -119,6 +119,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
     requested: config.driver,
     execDriver: config.exec_driver,
     guestDir: config.guest_dir,
+    architectures: config.architectures,
     trialMs: config.kvm_trial_timeout_ms,
     cpu: config.guest_cpu,
     isNested: config.nested_virtualization === "on",

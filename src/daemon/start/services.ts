@@ -176,6 +176,7 @@ export function createControl(
     volumeService,
     templates: templateService,
     templateNames: (id) => templateNames(catalog, id),
+    findVariantOf: (id) => records.get("template", id)?.variant_of,
     isFrozen(id, generation) {
       const template = catalog.get(CLUSTER, "template", id)?.value;
       return template?.kind !== "template" || frozenFor(template, generation) !== undefined;
@@ -186,7 +187,8 @@ export function createControl(
       return effectiveCompat(replica, state.facts.get("node", state.nodeId)) === "STALE";
     },
     defaults(id, project = "") {
-      const sources = [records.get("template", id), state.projects.find(project)];
+      const { variant_of: named = id } = records.get("template", id) ?? {};
+      const sources = [records.get("template", named), state.projects.find(project)];
       return { ...sleepField(...sources), ...durableFields(...sources) };
     },
     refuseWhenDraining,
@@ -258,6 +260,7 @@ export function createControl(
     status: {
       overview: () =>
         createOverview({
+          now: state.clock.now(),
           services,
           builds: templates.builds(),
           jobs: [...records.list("job")],

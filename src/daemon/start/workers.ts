@@ -68,6 +68,9 @@ export async function startWorkers(
   awaitAtStop(control.resnapshot.queue.start());
   leaveAtStop(queues.start(control.deletions.unfinished));
   leaveAtStop(queues.start(lostImageWork({ ...forModule(shared, "lost-images"), redo })));
+  leaveAtStop(
+    control.variants.start((id) => control.deletions.remove(id, { force: true, actor: "repair" })),
+  );
   const recovery: WorkQueue = queues.start({
     name: "artifact-recovery",
     resyncMs: RESYNC_MS,

@@ -61,9 +61,32 @@ export function parseStoredBuild(job: Pick<JobRecord, "build">): StoredBuild | u
   return build;
 }
 
+type WithStages = Pick<BuildTemplateRequest, "stages" | "variants">;
+
+/** Lists the stages of every architecture. */
+export const listAllStages = ({ stages, variants = {} }: WithStages): BuildStage[] => [
+  ...stages,
+  ...Object.values(variants).flatMap((one) => one.stages),
+];
+
+/** Changes the stages of every architecture. */
+export function mapStages<Build extends WithStages>(
+  build: Build,
+  change: (stage: BuildStage) => BuildStage,
+): Build {
+  const variants = Object.entries(build.variants ?? {}).map(
+    ([name, one]) => [name, mapStages(one, change)] as const,
+  );
+  return {
+    ...build,
+    stages: build.stages.map(change),
+    ...(build.variants && { variants: Object.fromEntries(variants) }),
+  };
+}
+
 /** Values of a build that only its owner should know. */
 export const valuesOfBuild = (job: Pick<JobRecord, "build">): string[] =>
-  (parseStoredBuild(job)?.stages ?? []).flatMap(({ steps }) =>
+  listAllStages(parseStoredBuild(job) ?? { stages: [] }).flatMap(({ steps }) =>
     steps.flatMap((step) => ("values" in step ? step.values.map(([, value]) => value) : [])),
   );
 
@@ -132,6 +155,12 @@ export function withoutTimes(step: BuildStep): BuildStep {
 export function assertBuild(request: BuildTemplateRequest): void {
   const { cpu, memory, tags = [], stages } = request;
   const problems: FieldProblem[] = stages.flatMap((_, index) => [...stageProblems(stages, index)]);
+  for (const [name, variant] of Object.entries(request.variants ?? {})) {
+    const own = variant.stages.flatMap((_, index) => [...stageProblems(variant.stages, index)]);
+    problems.push(...own.map((one) => ({ ...one, pointer: `/variants/${name}${one.pointer}` })));
+    if (request.platform === undefined)
+      problems.push({ pointer: "/variants", detail: "needs platform" });
+  }
   if (cpu !== undefined && parseCpuMillis(cpu) === undefined) {
     problems.push({ pointer: "/cpu", detail: CPU_DETAIL });
   }
@@ -147,9 +176,9 @@ export function assertBuild(request: BuildTemplateRequest): void {
   assertNoProblems(problems);
 }
 
-/** Returns the stored form of the request: without the password and the request id. */
+/** Returns the stored form of the request: without password, request id and platform. */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
-  const { registry_password: _secret, request_id: _id, ...stored } = request;
+  const { registry_password: _secret, request_id: _id, platform: _job, ...stored } = request;
   return stored;
 }
 

@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
+import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { secretUsesSchema } from "../guest/egress.ts";
 import { healthCheckSchema } from "../guest/health-check.ts";
@@ -152,6 +153,19 @@ export const buildTemplateSchema = z.strictObject({
       "by the `image` of a stage: the digest to pull from its registry, whatever its tag is",
     ),
   image_changes: imageChangesSchema.optional(),
+  platform: platformSchema.describe(
+    "only this architecture and those of variants; default: those of the nodes",
+  ),
+  variants: z
+    .partialRecord(
+      z.enum(["amd64", "arm64"]),
+      z.strictObject({
+        stages: z.array(stageSchema).min(1).max(64),
+        image_changes: imageChangesSchema.optional(),
+      }),
+    )
+    .optional()
+    .describe("with platform: the steps for other architectures"),
   /**
    * A program that runs beside an idle main process, as the stage's last user: the sandbox keeps
    * running when the program exits. If absent, the image's own command is the sandbox's main

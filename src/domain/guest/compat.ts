@@ -62,12 +62,26 @@ function fits(was: string, is: string): boolean {
   return was === is || (major !== undefined && major === OWN_VERSION.exec(is)?.[1]);
 }
 
+/** Returns the host's versions for the machine of a saved guest: each architecture has its own. */
+function selectMachine(
+  saved: PublishedVersions,
+  host: PublishedVersions | undefined,
+): PublishedVersions | undefined {
+  const machine = saved.versions_extra?.["machine"];
+  const other = host?.guest_support?.other_machines?.find(
+    (one) => one.versions_extra["machine"] === machine,
+  );
+  return other === undefined ? host : { ...host, ...other };
+}
+
 /** Returns the words that complete "it needs …", if that version of the driver is an obstacle. */
 export function findExtraNeed(
   name: string,
-  { versions_extra: saved = {} }: PublishedVersions,
-  current: PublishedVersions | undefined,
+  bound: PublishedVersions,
+  host: PublishedVersions | undefined,
 ): string | undefined {
+  const { versions_extra: saved = {} } = bound;
+  const current = selectMachine(bound, host);
   const was = normalizeVersion(saved[name]);
   const is = normalizeVersion(current?.versions_extra?.[name]);
   if (was === "" || is === "" || was === is) return undefined;
@@ -115,9 +129,10 @@ const listSurplus = (own: string, other: string): string =>
 /** Lists the differences between both sides, for an operator; empty when there are none. */
 export function versionDeltas(
   bound: PublishedVersions,
-  current: PublishedVersions | undefined,
+  host: PublishedVersions | undefined,
   policy: CompatPolicy,
 ): VersionDelta[] {
+  const current = selectMachine(bound, host);
   const isStrict = policy === "STRICT";
   const deltas: VersionDelta[] = [];
   const compare = (component: string, isCompared: boolean, left?: string, right?: string) => {
@@ -198,7 +213,7 @@ export function adoptedBaseline(
     guest_image_version: normalizeVersion(node.guest_image_version),
     agent_version: normalizeVersion(node.agent_version),
     kernel_version: normalizeVersion(node.kernel_version),
-    versions_extra: { ...node.versions_extra },
+    versions_extra: { ...selectMachine(replica, node)?.versions_extra },
     compat_status: "OK",
   };
 }

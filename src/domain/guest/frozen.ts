@@ -3,6 +3,7 @@
  * distributed as an artifact, and the versions that a node must match to resume the guest. Pure.
  */
 import { z } from "zod";
+import { findSavedArchitecture } from "../base/architectures.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { transferFileSchema } from "../base/transfer-file.ts";
 import { evaluateCompat, versionDeltas, findExtraNeed, type PublishedVersions } from "./compat.ts";
@@ -67,6 +68,11 @@ export function misfit(
     return `it was frozen by the driver ${frozen.driver}, but the node runs ${host.driver}`;
   }
   if (evaluateCompat(frozen, host, "STRICT") === "OK") return undefined;
+  const [needed, offered] = [frozen, host].map(({ versions_extra = {} }) =>
+    findSavedArchitecture(versions_extra),
+  );
+  if (needed !== offered && findExtraNeed("machine", frozen, host) !== undefined)
+    return `it needs a node that runs ${needed} guests`;
   const differing = versionDeltas(frozen, host, "STRICT").flatMap((delta) => {
     const { component, bound, current, is_stale } = delta;
     if (component !== "guest_image" && component !== "agent")

@@ -28,6 +28,8 @@ export interface DriverProbe {
 
 /** The program that a guest runs, derived from the template's create request. */
 export interface GuestSpec {
+  /** Absent for amd64. */
+  readonly architecture?: string;
   readonly command: readonly string[];
   readonly args: readonly string[];
   readonly env: readonly string[];

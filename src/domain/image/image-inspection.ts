@@ -1,5 +1,6 @@
 /** The configuration of an image, for clients that translate Dockerfiles. */
 import { z } from "zod";
+import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { healthCheckSchema } from "../guest/health-check.ts";
 
@@ -10,6 +11,9 @@ export const inspectImageSchema = z.strictObject({
     .min(1)
     .max(1_024)
     .describe("a reference; docker-archive:@SHA256 is an upload"),
+  platform: platformSchema.describe(
+    "such as linux/arm64; default: the first of the nodes that the image has",
+  ),
   registry_username: shortTextSchema.optional(),
   registry_password: z.string().max(4_096).optional(),
 });
@@ -30,6 +34,7 @@ export type ImageExtras = z.infer<typeof imageExtrasSchema>;
 export const imageInspectionSchema = z.object({
   reference: z.string().describe("normalised"),
   digest: z.string().describe("of what the reference names; for `image_digests` of a build"),
+  architecture: z.string().optional(),
   env: texts,
   user: z.string(),
   working_dir: z.string(),

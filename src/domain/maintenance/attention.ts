@@ -32,6 +32,7 @@ export function compatAttention(
     found.push({
       ...about,
       subject: stale(templates, "template"),
+      ...((state === "running" || state === "waiting") && { isPassing: true }),
       why:
         `the memory of their stale replicas${on} cannot run: they were made with other versions ` +
         "than the nodes have now",
@@ -83,8 +84,11 @@ export const warningAttention = ({ warnings }: ClusterView): readonly Attention[
     next: one.advice,
   }));
 
+/** A node that joins a large catalog may differ from the others for this long. */
+const MAX_SYNC_MS = 120_000;
+
 /** Reports a lost quorum, dead members and lasting divergence. A lone node has none of them. */
-export function clusterAttention(view: ClusterView): readonly Attention[] {
+export function clusterAttention(view: ClusterView, now = Infinity): readonly Attention[] {
   if (!view.clustered) return [];
   const down = view.members.filter((member) => member.liveness === "dead");
   const dead = down.map((member): Attention => ({
@@ -98,6 +102,7 @@ export function clusterAttention(view: ClusterView): readonly Attention[] {
     subject: one.node_id,
     kind: "cluster",
     since: one.since,
+    ...(now - Date.parse(one.since) < MAX_SYNC_MS && { isPassing: true }),
     why: `its records differ from those of ${view.node_id} ${differingOn(one)}`,
     next:
       "the nodes keep synchronizing; if it lasts, `templatecenter cluster refused` on both names " +
@@ -157,7 +162,8 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }
   if (nodeCapabilities(node).runsGuests || rootfsOnly) return [];
-  const next = "install qemu-system-x86 and run `templatecenter guest install`, then restart";
+  const next =
+    "install qemu-system-x86 (on arm64: qemu-system-arm) and run `templatecenter guest install`, then restart";
   const why = `this host has no micro-VM driver: ${driver_detail}`;
   return [{ ...about, since: started_at, why, next }];
 }

@@ -11,7 +11,7 @@ import {
   versionDeltas,
   type CompatStatus,
 } from "../guest/compat.ts";
-import { inScope } from "../template/resolve.ts";
+import { mayHoldTemplate } from "../template/resolve.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 
@@ -150,7 +150,7 @@ function listCells(
     const isExpected =
       node.healthy &&
       node.instance_type === template.instance_type &&
-      inScope(node, template.distribution_scope ?? []);
+      mayHoldTemplate(node, template);
     if (replica === undefined && !isExpected) continue;
     cells.push({ node, replica, status: cellStatus(replica, node) });
   }

@@ -1,6 +1,6 @@
 /** Finds failed templates and snapshots, and those of them that a later build has superseded. */
 import { qualifiedName } from "../access/ownership.ts";
-import type { TemplateInfo } from "../records/template-schema.ts";
+import { AWAITS_RESTORE, type TemplateInfo } from "../records/template-schema.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import type { Attention } from "../records/responses.ts";
 import { IMAGE_IS_LOST } from "../template/holders.ts";
@@ -74,11 +74,24 @@ export function failedBuilds(
       (other) => other !== undefined && other.created_at > build.created_at,
     );
     const about = describe(build, one);
-    if (later === undefined) attention.push({ ...about, next: adviceOn(one, job) });
+    if (later === undefined && isCatchingUp(one))
+      attention.push({
+        ...about,
+        next: "nodes are making their replicas; nothing has failed",
+        isPassing: true,
+      });
+    else if (later === undefined) attention.push({ ...about, next: adviceOn(one, job) });
     else settled.push({ ...about, next: whyItNeedsNothing(later) });
   }
   return { attention, settled };
 }
+
+/** A node that is down is reported by itself. */
+const isCatchingUp = ({ status, last_error, replicas }: TemplateInfo): boolean =>
+  last_error === AWAITS_RESTORE ||
+  (status === "PARTIALLY_READY" &&
+    last_error !== IMAGE_IS_LOST &&
+    replicas.every(({ phase }) => phase !== "FAILED"));
 
 /** A build that somebody cancelled, and of which nothing is left. */
 const wasGivenUp = (one: TemplateInfo, job: ReturnType<FindJob>): boolean =>
@@ -123,8 +136,6 @@ function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
     return `start one of its holders, or wait until it is built again: \`templatecenter job log ${job_id}\``;
   }
   if (status === "PARTIALLY_READY") {
-    const isRepaired = one.on_demand === true && !one.replicas.some((it) => it.phase === "FAILED");
-    if (isRepaired) return "wait: its copies are being repaired, and sandboxes start meanwhile";
     return `fix the cause on these nodes, then: \`templatecenter tpl redo ${id} --failed-only\``;
   }
   const change = OTHER_REQUEST[job?.error_code ?? ""];

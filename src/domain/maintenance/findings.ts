@@ -116,7 +116,7 @@ function qemuFinding(found: Finding, extra: NodeFact["versions_extra"]): Finding
     result: "warn",
     fix:
       "without KVM, guests are emulated, which is many times slower: enable virtualisation in " +
-      "the firmware or the hypervisor, load kvm_intel or kvm_amd, and add the daemon's user to " +
+      "the firmware or the hypervisor, on x86-64 load kvm_intel or kvm_amd, and add the daemon's user to " +
       "the group kvm",
   };
 }
@@ -133,12 +133,13 @@ export function driverFinding(node: NodeFact): Finding {
   }
   const found = { check: "driver", detail: `${driver}: ${driver_detail}` };
   if (driver === "qemu") return qemuFinding({ ...found, result: "ok" }, versions_extra);
-  // Nothing can be installed on a host of another architecture, which still builds and delivers.
-  const isUnfit = driver_detail.includes("need an x86-64 host");
+  // No package helps a host of another architecture or page size, which still builds and delivers.
+  const isUnfit = driver_detail.includes("sandboxes need a");
   if (nodeCapabilities(node).runsGuests || isUnfit)
     return { ...found, result: isUnfit ? "warn" : "ok" };
   const fix =
-    "to run sandboxes here, install qemu-system-x86, run `templatecenter guest install`, and start " +
+    "to run sandboxes here, install qemu-system-x86 (on arm64: qemu-system-arm)," +
+    " run `templatecenter guest install`, and start " +
     "the daemon with --driver auto";
   return { ...found, result: "warn", fix };
 }

@@ -4,7 +4,7 @@ import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 
 export const MAX_CPU_MODELS = 64;
 
-export const guestSupportSchema = z.looseObject({
+const supportSchema = z.looseObject({
   cpu_features: textSchema
     .optional()
     .describe("the processor features that it can give, encoded; absent during its trial boot"),
@@ -15,5 +15,18 @@ export const guestSupportSchema = z.looseObject({
   unloadable_qemu: z
     .array(shortTextSchema)
     .describe("releases of QEMU, such as 7.2, whose saved guests have failed its trial loads"),
+});
+
+export const guestSupportSchema = supportSchema.extend({
+  other_machines: z
+    .array(
+      z.looseObject({
+        versions_extra: z.record(shortTextSchema, textSchema),
+        guest_support: supportSchema,
+      }),
+    )
+    .max(8)
+    .optional()
+    .describe("for each of its architectures after the first"),
 });
 export type GuestSupport = z.infer<typeof guestSupportSchema>;

@@ -29,6 +29,11 @@ export const nodeFactSchema = z.looseObject({
     .record(shortTextSchema, shortTextSchema)
     .optional()
     .describe("its setting node_labels, by which requests choose nodes"),
+  architectures: z
+    .array(shortTextSchema)
+    .max(8)
+    .optional()
+    .describe("of its guests, the preferred one first; absent: amd64"),
   driver: shortTextSchema.describe("qemu, rootfs or exec"),
   driver_capabilities: z
     .array(z.string().max(64))

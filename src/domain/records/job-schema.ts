@@ -36,6 +36,11 @@ export const jobRecordSchema = z.looseObject({
   artifact_fresh: z.boolean().optional(),
   /** Bytes of data in the root filesystem that the job built. */
   artifact_bytes: z.number().nonnegative().optional(),
+  /** The only architecture that its request allows. */
+  platform: shortTextSchema.optional(),
+  /** The architecture for which its steps run, once that is chosen. */
+  architecture: shortTextSchema.optional(),
+  variant_of: shortTextSchema.optional().describe("it makes a variant of this template"),
   template_spec_fingerprint: shortTextSchema.optional(),
   source_image_ref: textSchema.optional(),
   source_image_digest: shortTextSchema.optional(),

@@ -1,5 +1,6 @@
 /** Schemas of the requests that create templates. Records store these requests. */
 import { z } from "zod";
+import { platformSchema } from "../base/platform-schema.ts";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
 import { storedEgressSchema } from "../guest/egress.ts";
 import { guestOptionsSchema } from "../guest/guest-options.ts";
@@ -30,6 +31,9 @@ export const createFromImageSchema = z.strictObject({
   writable_layer_size: z.string().trim().min(1, "must not be blank").max(32),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
+  platform: platformSchema.describe(
+    "only this architecture, such as linux/arm64; default: those of the nodes",
+  ),
   on_demand: z
     .boolean()
     .optional()
@@ -81,6 +85,7 @@ export const sandboxRequestSchema = z.looseObject({
   preferred_node_id: shortTextSchema.optional(),
   instance_type: shortTextSchema.optional(),
   network_type: shortTextSchema.optional(),
+  architecture: shortTextSchema.optional().describe("of the guest; absent in a template: amd64"),
   runtime_handler: shortTextSchema.optional(),
   namespace: shortTextSchema.optional(),
   annotations: stringMapSchema.optional(),

@@ -26,6 +26,8 @@ export interface Overview {
    * templates and snapshots, low disk space, a driver that cannot run.
    */
   readonly attention: readonly Attention[];
+  /** What the nodes are repairing by themselves. */
+  readonly passing?: readonly Attention[];
   /** Failures that need nothing: a later build of the same name has succeeded, or is running. */
   readonly settled?: readonly Attention[];
 }
@@ -40,6 +42,8 @@ export interface Attention {
   readonly since: string;
   readonly why: string;
   readonly next: string;
+  /** The nodes end it by themselves, so it is no reason for an alarm. */
+  readonly isPassing?: true;
 }
 
 /** Runtime refs found on all nodes. */

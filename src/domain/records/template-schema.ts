@@ -31,7 +31,7 @@ export const replicaSchema = z.looseObject({
   node_ip: shortTextSchema.default(""),
   instance_type: shortTextSchema.optional(),
   spec: shortTextSchema.optional(),
-  status: z.enum(["READY", "FAILED"]),
+  status: z.enum(["READY", "PENDING", "FAILED"]).describe("PENDING: it is being fetched or booted"),
   phase: z.enum(REPLICA_PHASES),
   artifact_id: shortTextSchema.optional(),
   last_job_id: shortTextSchema.optional(),
@@ -79,6 +79,13 @@ const deletionSchema = z.looseObject({
 });
 export type Deletion = z.infer<typeof deletionSchema>;
 
+const variantSchema = z.looseObject({
+  template_id: shortTextSchema.optional(),
+  job_id: shortTextSchema.optional(),
+  error: z.string().optional().describe("why the template lacks this architecture, until a redo"),
+});
+export type Variant = z.infer<typeof variantSchema>;
+
 export const templateRecordSchema = z.looseObject({
   template_id: shortTextSchema,
   instance_type: shortTextSchema,
@@ -104,6 +111,11 @@ export const templateRecordSchema = z.looseObject({
   ...durableDefaultFields,
   rootfs_size_bytes_at_snapshot: z.number().nonnegative().optional(),
   frozen: frozenSchema.optional(),
+  /** By architecture; see template/variants.ts. Absent if the template can have no other. */
+  variants: z.record(shortTextSchema, variantSchema).optional(),
+  variant_of: shortTextSchema.optional(),
+  /** The image of later variants, with the digest of its index. Artifacts are shared by images. */
+  variant_source: textSchema.optional(),
   artifact_id: shortTextSchema.optional(),
   image_info: textSchema.optional(),
   /** A problem in how it was made that its users should know. */
@@ -179,6 +191,12 @@ export const templateInfoSchema = z.object({
   image_info: z.string(),
   job_id: z.string(),
   artifact_id: z.string(),
+  architecture: z.string().optional().describe("of its artifact and replicas; absent: amd64"),
+  variants: z
+    .array(variantSchema.extend({ architecture: z.string(), status: z.string() }))
+    .optional()
+    .describe("its other architectures, each with an artifact and replicas under its own id"),
+  variant_of: z.string().optional().describe("the template whose name, tags and settings it has"),
   artifact_digest: z.string(),
   artifact_size_bytes: z.number().describe("size of the root filesystem, with its free space"),
   artifact_disk_bytes: z

@@ -69,3 +69,6 @@ export function imageInfo(reference: string, digest: string): string {
   const bare = digest.slice(digest.lastIndexOf("@") + 1);
   return bare === "" || reference.includes("@") ? reference : `${reference}@${bare}`;
 }
+
+export const isInService = (template: { readonly status: string } | undefined): boolean =>
+  template?.status === "READY" || template?.status === "PARTIALLY_READY";

@@ -3,6 +3,7 @@
  * receive it, and what prevents a node from receiving it, as far as that is known before copying.
  * Pure.
  */
+import { findSavedArchitecture, runsArchitecture } from "../base/architectures.ts";
 import { assertNodeCapability, nodeCapabilities } from "../guest/capabilities.ts";
 import { z } from "zod";
 import { hasVersions } from "../guest/compat.ts";
@@ -121,8 +122,10 @@ export function assertDeliverable(snapshot: TemplateRecord | undefined): Templat
 
 type Bound = Parameters<typeof misfit>[0];
 
-export const canBootSnapshot = ({ driver }: Pick<Bound, "driver">, node: NodeFact): boolean =>
-  driver === node.driver && nodeCapabilities(node).bootSnapshot;
+export const canBootSnapshot = ({ driver, versions_extra }: Bound, node: NodeFact): boolean =>
+  driver === node.driver &&
+  nodeCapabilities(node).bootSnapshot &&
+  runsArchitecture(node, findSavedArchitecture(versions_extra ?? {}));
 
 /** Versions the guest was frozen with: from the record, else from the replica that has it. */
 function findBoundVersions(

@@ -1,6 +1,7 @@
 /** Decides whether a new sandbox is durable, and what a durable one may not do. */
 import { z } from "zod";
 import { qualifiedName } from "../access/ownership.ts";
+import { getArchitecture, runsArchitecture } from "../base/architectures.ts";
 import { durableFields, type DurableSetting } from "../base/durable-setting.ts";
 import { AppError } from "../base/errors.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -57,14 +58,18 @@ export function assertNoDurableSharing(info: SandboxInfo, others: readonly Sandb
  * @param scope see `templateScope`
  */
 export function whyBoundToNode(
-  sandbox: Pick<SandboxInfo, "node_id" | "template_id" | "node_labels">,
+  sandbox: Pick<SandboxInfo, "node_id" | "template_id" | "node_labels" | "architecture">,
   scope: readonly string[],
-  listNodes: () => readonly Pick<NodeFact, "node_id" | "node_ip" | "labels">[],
+  listNodes: () => readonly Pick<NodeFact, "node_id" | "node_ip" | "labels" | "architectures">[],
 ): string | undefined {
   const { node_id, template_id } = sandbox;
   const labels = Object.entries(sandbox.node_labels ?? {});
+  const architecture = getArchitecture(sandbox);
+  const members = listNodes().filter((node) => node.node_id !== node_id);
+  const able = members.filter((node) => runsArchitecture(node, architecture));
+  if (members.length > 0 && able.length === 0) return `no other node runs ${architecture} guests`;
   if (scope.length === 0 && labels.length === 0) return undefined;
-  const others = listNodes().filter((node) => node.node_id !== node_id && inScope(node, scope));
+  const others = able.filter((node) => inScope(node, scope));
   if (others.length === 0 && scope.length > 0) {
     const redo = `templatecenter tpl redo ${template_id} --node NODE`;
     return `its template is limited to ${node_id} (\`${redo}\` adds a node)`;

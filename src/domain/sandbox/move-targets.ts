@@ -1,4 +1,5 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
+import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
 import { NO_CONTAINERS, NO_IDLE_TIMEOUTS, hasFeature } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
@@ -13,6 +14,8 @@ export interface MoveNeeds {
   readonly driver?: string | undefined;
   /** Absent if there is no memory to resume. */
   readonly versions?: PublishedVersions | undefined;
+  /** Absent for a volume alone. */
+  readonly architecture?: string | undefined;
   readonly hasVolumes: boolean;
   readonly hasIdleTimeout?: boolean;
   readonly isContainer?: boolean;
@@ -56,6 +59,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   if (driver !== node.driver) {
     return obstacle("snapshot_incompatible", `has the driver ${node.driver}, not ${driver}`);
   }
+  if (needs.architecture !== undefined && !runsArchitecture(node, needs.architecture))
+    return obstacle("snapshot_incompatible", describeUnrun(needs.architecture));
   const why = versions && misfit({ ...versions, driver }, node);
   if (why !== undefined) return obstacle("snapshot_incompatible", `cannot resume it: ${why}`);
   const [key, value] = Object.entries(labels).find(([k, v]) => node.labels?.[k] !== v) ?? [];

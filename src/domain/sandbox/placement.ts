@@ -4,6 +4,7 @@
  * node of the cluster, they would overrun it before any of them noticed.
  */
 import { z } from "zod";
+import { describeUnrun } from "../base/architectures.ts";
 import type { Random } from "../base/effects.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
 import { NO_CONTAINERS, NO_IDLE_TIMEOUTS } from "../cluster/releases.ts";
@@ -26,6 +27,10 @@ export interface Candidate {
   /** It runs 0.2.0. */
   readonly lacksIdleTimeouts?: boolean;
   readonly lacksContainers?: boolean;
+  /** The sandbox's architecture, if the node does not run it. */
+  readonly lacksArchitecture?: string | undefined;
+  /** The node prefers another architecture than the sandbox's. */
+  readonly isEmulated?: boolean;
   /** Its replica of the sandbox's template or snapshot. */
   readonly replica: "ready" | "stale" | "none";
   /** The template is on demand, and the node would first have to make its replica. */
@@ -65,6 +70,11 @@ const missingCapability = (node: Candidate, needs: PlacementNeeds) =>
 
 /** Lasting obstacles come first, so the node that fails last says whether a retry can help. */
 const FILTERS: readonly Filter[] = [
+  {
+    passes: (node) => node.lacksArchitecture === undefined,
+    code: "template_has_no_ready_replica",
+    reason: (node) => describeUnrun(node.lacksArchitecture ?? ""),
+  },
   {
     passes: (node, needs) => missingLabel(node, needs) === undefined,
     code: "node_not_found",
@@ -113,6 +123,7 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
 function tier(node: Candidate, needs: PlacementNeeds): number {
   const { isTroubled, isCold, capabilities, lacksIdleTimeouts } = node;
+  if (node.isEmulated === true) return 3;
   if (needs.idleTimeouts !== undefined && lacksIdleTimeouts === true) return 2;
   const mustDownload = isCold && !capabilities.onDemand;
   return isTroubled || mustDownload ? 1 : 0;

@@ -78,7 +78,9 @@ export const pageSize = ({ limit, next_token }: SandboxFilter): number =>
  * Makes a test for the sandboxes that belong on the filter's page or on a later one.
  * @throws AppError invalid_request
  */
-export function sandboxMatcher(filter: SandboxFilter): (one: SandboxSummary) => boolean {
+export function sandboxMatcher(
+  filter: SandboxFilter,
+): (one: SandboxSummary & Pick<SandboxInfo, "variant_of">) => boolean {
   const { statuses, labels = [], template, name, project, started_after: after } = filter;
   const hasLabels = labels.map(labelFilter);
   const since = after === undefined ? -Infinity : Date.parse(after);
@@ -88,7 +90,8 @@ export function sandboxMatcher(filter: SandboxFilter): (one: SandboxSummary) => 
   return (one) => {
     const fits =
       (statuses === undefined || statuses.includes(one.status)) &&
-      (template === undefined || one.template_id === template || one.snapshot_id === template) &&
+      (template === undefined ||
+        [one.template_id, one.snapshot_id, one.variant_of].includes(template)) &&
       (name === undefined || one.name === name) &&
       (project === undefined || one.project === project) &&
       hasLabels.every((has) => has(one.labels));

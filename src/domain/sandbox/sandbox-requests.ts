@@ -1,6 +1,7 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
+import { platformSchema } from "../base/platform-schema.ts";
 import { egressSchema } from "../guest/egress.ts";
 import { guestOptionsSchema } from "../guest/guest-options.ts";
 import { healthLogSchema } from "../guest/health-check.ts";
@@ -132,6 +133,9 @@ export const runSandboxSchema = z.strictObject({
     .boolean()
     .optional()
     .describe("boots from the disk of the snapshot or template, also where its memory cannot run"),
+  platform: platformSchema.describe(
+    "such as linux/arm64; default: the one that the chosen node prefers",
+  ),
   disk_sync: z
     .boolean()
     .optional()

@@ -15,7 +15,7 @@ import { volumeMountSchema } from "../guest/volume.ts";
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;
 
-const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
+const TIMEOUT_ACTIONS = ["delete", "pause", "stop"] as const;
 const DELETE_CONDITIONS = ["stopped", "detached"] as const;
 /** Longest timeout: a year. */
 const MAX_SANDBOX_TIMEOUT_S = 366 * 24 * 3_600;
@@ -49,7 +49,9 @@ export const sandboxLifecycleFields = {
   on_timeout: z
     .enum(TIMEOUT_ACTIONS)
     .optional()
-    .describe("at the timeout, stop deletes the sandbox (default); pause keeps memory and disk"),
+    .describe(
+      "delete (default), or pause, which keeps memory and disk; stop is the older name of delete",
+    ),
   timeout_pause_mode: pauseModeSchema.optional(),
   delete_when: z
     .enum(DELETE_CONDITIONS)
@@ -154,6 +156,8 @@ export const sandboxSchema = z.looseObject({
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
   main: mainStateSchema.optional().describe("present if a client has given it a main command"),
+  architecture: z.string().optional().describe("absent: amd64"),
+  variant_of: z.string().optional().describe("the template of which template_id is a variant"),
   has_config: z.boolean().optional().describe("it was started with main, guest or client_data"),
   pid: z.number().int().optional(),
   ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),
@@ -172,7 +176,7 @@ export const sandboxSchema = z.looseObject({
     .string()
     .optional()
     .describe("when its idle timeout expires unless it is used; present while it is RUNNING"),
-  on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
+  on_timeout: z.enum(["stop", "pause"]).optional().describe("absent or stop: it is deleted"),
   auto_resume: z.boolean().optional(),
   auto_resume_timeout_s: sandboxTimeoutS.optional(),
   delete_when: z.enum(DELETE_CONDITIONS).optional(),

@@ -16,6 +16,7 @@ import {
   type ReplicaStatus,
   type TemplateRecord,
 } from "../records/template-schema.ts";
+import { toReplicaView } from "../template/replica.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import { sandboxRequestSchema } from "../records/request-schema.ts";
 
@@ -168,7 +169,7 @@ export function snapshotInfo(
     runtime_ref_count: refs.count,
     runtime_ref_sandboxes: [...refs.sandboxes],
     ...(record.copies === undefined ? {} : { copies: record.copies }),
-    replicas: [...replicas],
+    replicas: replicas.map(toReplicaView),
     ...(options.includeRequest === true ? { create_request: record.request } : {}),
   };
 }

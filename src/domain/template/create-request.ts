@@ -2,6 +2,7 @@
  * The create request of a template's sandboxes, generated from the image's configuration and the
  * client's request, and the guest that it describes.
  */
+import { architectureField } from "../base/architectures.ts";
 import { toGuestEgress } from "../guest/guest-trust.ts";
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
 import { toGuestNetwork } from "../guest/network-rules.ts";
@@ -51,7 +52,7 @@ export const isLegacyRequest = (request: SandboxRequest | undefined): boolean =>
   return container !== undefined && container.security_context?.["user"] === undefined;
 };
 
-const sortedEnv = (env: readonly string[]): { key: string; value: string }[] =>
+export const sortedEnv = (env: readonly string[]): { key: string; value: string }[] =>
   env
     .map((line) => {
       const at = line.indexOf("=");
@@ -130,6 +131,7 @@ export function generateCreateRequest(input: CreateRequestInput): SandboxRequest
   const sizeLimit = request.writable_layer_size;
   return {
     template_id: input.templateId,
+    ...architectureField(input.image),
     instance_type: request.instance_type ?? "cubebox",
     network_type: request.network_type ?? "tap",
     annotations: buildAnnotations(input),
@@ -155,6 +157,7 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     .map(Number)
     .filter((port) => Number.isInteger(port) && port > 0);
   return {
+    ...architectureField(request),
     command: container.command ?? [],
     args: container.args ?? [],
     env,

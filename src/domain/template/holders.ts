@@ -8,7 +8,7 @@ import { isWritable } from "../node/storage-status.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import { DEFAULT_COPIES } from "../records/request-schema.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
-import { inScope } from "./resolve.ts";
+import { type Scoped, mayHoldTemplate } from "./resolve.ts";
 
 /** Error of an on-demand template whose image has to be built again. */
 export const IMAGE_IS_LOST = "no node that is up holds its image whole";
@@ -26,7 +26,7 @@ export interface HolderSight {
   readonly isAwaited: (nodeId: string) => boolean;
 }
 
-export type Placed = Pick<TemplateRecord, "copies" | "desired_nodes" | "distribution_scope">;
+export type Placed = Pick<TemplateRecord, "copies" | "desired_nodes"> & Scoped;
 
 /** Templates of one image have the same order, and so share their copies. */
 const inOrder = ({ artifact }: Pick<HolderSight, "artifact">, nodeIds: readonly string[]) =>
@@ -48,11 +48,11 @@ export function firstHolders(
 
 /** Chooses the holders of a template that is in service, sorted. */
 export function chooseHolders(template: Placed, sight: HolderSight): string[] {
-  const { copies = DEFAULT_COPIES, distribution_scope: scope = [] } = template;
+  const { copies = DEFAULT_COPIES } = template;
   const { nodes, isWhole } = sight;
   const current = template.desired_nodes.filter(sight.isMember);
   const eligible = nodes
-    .filter((node) => node.healthy && !node.drained && inScope(node, scope))
+    .filter((node) => node.healthy && !node.drained && mayHoldTemplate(node, template))
     .filter((node) => isWhole(node.node_id) || isWritable(node.storage.mode))
     .map(({ node_id }) => node_id);
   const staying = current.filter((id) => eligible.includes(id));

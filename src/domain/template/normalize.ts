@@ -15,7 +15,7 @@ import { networkProblems } from "../guest/network-rules.ts";
 
 /**
  * Gives the stored form of a from-image request: with defaults, ports sorted and unique, and
- * without the password, the ignored template id and the request envelope.
+ * without the password, the ignored template id and the request envelope. The job has the platform.
  * @throws AppError invalid_request naming every invalid field
  */
 export function normalizeFromImage(request: CreateFromImageRequest): CreateFromImageRequest {
@@ -54,7 +54,8 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
   );
   const { on_demand, copies, ...others } = request;
   assertNoProblems([...problems, ...copiesProblems(request)]);
-  const { registry_password, request_id, template_id, wait, enable_ivshmem, ...rest } = others;
+  const { registry_password, request_id, template_id, wait, enable_ivshmem, platform, ...rest } =
+    others;
   return {
     ...rest,
     ...storedSizes(rest),

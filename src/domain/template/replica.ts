@@ -35,16 +35,21 @@ const MAKING: ReadonlySet<ReplicaStatus["phase"]> = new Set([
   "SNAPSHOTTING",
 ]);
 
-/**
- * Gives the real state of a replica. `status` has only two values, READY and FAILED, and is FAILED
- * while the replica is being made as well.
- */
+/** Release 0.2.0 and CubeSandbox's clients know no PENDING, and tell progress by the phase. */
+export const toLegacyStatus = (status: ReplicaStatus["status"]) =>
+  status === "READY" ? status : "FAILED";
+
+/** Returns a replica's fact as the API shows it. */
+export const toReplicaView = (replica: ReplicaStatus): ReplicaStatus =>
+  replicaState(replica) === "PENDING" ? { ...replica, status: "PENDING" } : replica;
+
+/** Gives the real state of a replica, whose fact has the result of `toLegacyStatus`. */
 export function replicaState({
   status,
   phase,
-}: Pick<ReplicaStatus, "status" | "phase">): "READY" | "MAKING" | "FAILED" {
+}: Pick<ReplicaStatus, "status" | "phase">): "READY" | "PENDING" | "FAILED" {
   if (status === "READY") return status;
-  return MAKING.has(phase) ? "MAKING" : "FAILED";
+  return MAKING.has(phase) ? "PENDING" : "FAILED";
 }
 
 /** Reports whether a replica counts for the template's status: it serves, or is the wanted one. */
@@ -71,7 +76,7 @@ export function pendingReplicas(
       node_id,
       node_ip: findNode(node_id)?.node_ip ?? "",
       instance_type: template.instance_type,
-      status: "FAILED",
+      status: "PENDING",
       phase: "PENDING",
       generation: wantedGeneration(template, node_id),
     }));

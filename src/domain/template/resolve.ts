@@ -2,12 +2,18 @@
  * Chooses the replica that a sandbox starts from and merges its request. Pure, and computed from
  * what this node knows: when its facts about a peer are outdated, that peer's health says so.
  */
+import {
+  type WithArchitectures,
+  getArchitecture,
+  runsArchitecture,
+} from "../base/architectures.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import { effectiveCompat } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
 import { misfit } from "../guest/frozen.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import { isInService } from "../records/template.ts";
 import { replicaState } from "./replica.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 
@@ -32,14 +38,23 @@ export const inScope = (
   scope: readonly string[],
 ): boolean => scope.length === 0 || scope.includes(node.node_id) || scope.includes(node.node_ip);
 
+/** What limits the nodes of a template. */
+export interface Scoped extends Pick<TemplateRecord, "distribution_scope"> {
+  readonly request?: Pick<SandboxRequest, "architecture">;
+}
+
+/** Reports whether the node is in the template's scope, and runs its architecture. */
+export const mayHoldTemplate = (
+  node: Parameters<typeof inScope>[0] & WithArchitectures,
+  { distribution_scope = [], request }: Scoped,
+): boolean => inScope(node, distribution_scope) && runsArchitecture(node, getArchitecture(request));
+
 /** Reports whether the node makes a replica of the template by itself when a sandbox needs one. */
 export const startsOnDemand = (
-  { on_demand, status, distribution_scope = [] }: TemplateRecord,
-  node: Parameters<typeof inScope>[0],
+  template: TemplateRecord,
+  node: Parameters<typeof mayHoldTemplate>[0],
 ): boolean =>
-  on_demand === true &&
-  (status === "READY" || status === "PARTIALLY_READY") &&
-  inScope(node, distribution_scope);
+  template.on_demand === true && isInService(template) && mayHoldTemplate(node, template);
 
 /** Adds, for each node that has no usable replica, the one that it would make for a sandbox. */
 export function withReplicasOnDemand(input: ResolveInput, all: readonly NodeFact[]): ResolveInput {
@@ -79,6 +94,7 @@ function schedulable({ template, replicas, nodes, scope, start }: ResolveInput) 
     const node = nodes.get(replica.node_id);
     if (replica.status !== "READY" || node?.healthy !== true) continue;
     if (!inScope(replica, scope ?? [])) continue;
+    if (!runsArchitecture(node, getArchitecture(template.request))) continue;
     const isStale = effectiveCompat(replica, node) === "STALE";
     if (isStale && (needsMemory || !nodeCapabilities(node).bootSnapshot))
       stale.push(replica.node_id);
@@ -161,7 +177,7 @@ export function whyNoReplica(
   const hint = "try again when the guest has booted";
   const own = replicas.find(({ node_id }) => node_id === selfId);
   const former = replicas.find(({ node_id }) => node_id === formerName);
-  if (former !== undefined && (own === undefined || replicaState(own) === "MAKING")) {
+  if (former !== undefined && (own === undefined || replicaState(own) === "PENDING")) {
     const renamed = `this node was renamed from ${former.node_id} to ${selfId}`;
     const scope = template.distribution_scope ?? [];
     if (own !== undefined || inScope({ node_id: selfId, node_ip: former.node_ip }, scope)) {
@@ -173,7 +189,7 @@ export function whyNoReplica(
     };
   }
   const booting = replicas
-    .filter((one) => replicaState(one) === "MAKING" && nodes.get(one.node_id)?.healthy === true)
+    .filter((one) => replicaState(one) === "PENDING" && nodes.get(one.node_id)?.healthy === true)
     .map(({ node_id }) => node_id)
     .filter((id) => !preferredNodeId || id === preferredNodeId);
   if (booting.length === 0) return undefined;

@@ -9,6 +9,7 @@ import type { LogicalValues } from "../catalog/carried.ts";
 import { splitLocalImage } from "../image/local-image.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
+import { isInService } from "../records/template.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
 export const BACKUP_VERSION = 1;
@@ -124,6 +125,3 @@ export function isIrreplaceable(
   const isLocal = splitLocalImage(artifact.source_image_ref) !== undefined;
   return isLocal || !isFromImage(template, artifact);
 }
-
-export const isInService = ({ status }: Pick<TemplateRecord, "status">): boolean =>
-  status === "READY" || status === "PARTIALLY_READY";

@@ -97,7 +97,6 @@ const memberRow = (member: MemberView, now: number): Html => {
     </td>
     <td>${sync(member)}</td>
     <td class="num">${member.lag_ms === undefined ? "–" : `${Math.round(member.lag_ms)} ms`}</td>
-    <td class="num">${member.leads}</td>
     <td class="num">${timeAgo(member.liveness_since, now)}</td>
     <td>
       <div class="acts">
@@ -126,7 +125,7 @@ const MEMBER_HEADS = [
   "Replicas ready",
   "State",
   "Lag",
-  "Leads",
+
   "Since",
   "Action",
 ];

@@ -90,9 +90,19 @@ function settledList({ settled = [] }: Overview, now: number): Html {
 
 const MAX_SETTLED = 20;
 
+const passingList = ({ passing = [] }: Overview, now: number): Html =>
+  passing.length === 0
+    ? nothing
+    : html`<details id="passing">
+        <summary>In progress, without you: ${passing.length}</summary>
+        <ul>
+          ${join(passing.slice(0, MAX_SETTLED).map((entry) => problem(entry, now, "ready")))}
+        </ul>
+      </details>`;
+
 /** Problems that need an operator, with time, reason and next step. Id: `attention`. */
 export function attentionList(overview: Overview, now: number): Html {
-  const settled = settledList(overview, now);
+  const settled = join([passingList(overview, now), settledList(overview, now)]);
   if (overview.attention.length === 0) {
     return html`<div id="attention" class="calm">
       <p>${icon("ready")} Nothing needs your attention.</p>

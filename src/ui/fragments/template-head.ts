@@ -1,4 +1,9 @@
-import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
+import {
+  DEFAULT_ARCHITECTURE,
+  type JobInfo,
+  type TemplateInfo,
+  formatArchitectures,
+} from "../../domain/index.ts";
 import { DEFAULT_COPIES, durationText, isActiveJob, isShared } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, shortDigest, shortJob } from "../frame/format.ts";
@@ -150,6 +155,7 @@ export const templateFacts = (
           ? undefined
           : `after ${durationText(template.expire_after_s)} without a sandbox`,
       ],
+      ["Architectures", formatArchitectures(template) || DEFAULT_ARCHITECTURE],
       ["Image", template.image_info === "" ? undefined : copyable(template.image_info)],
       [
         "Root filesystem",

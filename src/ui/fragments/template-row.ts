@@ -32,7 +32,7 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
         title="${templateName(template)}"
         >${templateName(template)}</a
       >
-      ${template.display_name === "" ? nothing : html`<span class="sub">${template.template_id}</span>`}
+      ${templateName(template) === template.template_id ? nothing : html`<span class="sub">${template.template_id}</span>`}
       ${projectNote(template)}
       ${Object.keys(template.labels).length === 0 ? nothing : labelLinks(template.labels, 3)}
     </th>

@@ -2,7 +2,7 @@ import { html, join, nothing, type Html } from "./html.ts";
 import { icon, sprite } from "./icons.ts";
 import type { Settings } from "./session.ts";
 import { navigation, type Section } from "./navigation.ts";
-import { signInUrl, type Access } from "./access.ts";
+import { type Access, isOfProject, signInUrl } from "./access.ts";
 import type { Assets } from "./assets.ts";
 import type { Tone } from "./status.ts";
 
@@ -73,18 +73,23 @@ export const submitButton = (page: PageContext, verb: string, kind: string): Htm
           >Sign in to ${verb.charAt(0).toLowerCase()}${verb.slice(1)}</a
         >`;
 
+/** A customer works in a project, and an operator at a node. */
+const place = ({ access: { caller }, nodeId }: PageContext): Html =>
+  caller?.project === undefined
+    ? html`<a
+        class="me host"
+        href="/ui/nodes/${nodeId}"
+        title="This page is served by node ${nodeId}"
+        >${nodeId}</a
+      >`
+    : html`<a class="me host" href="/ui/" title="Your project">${caller.project}</a>`;
+
 const header = (view: PageView, page: PageContext): Html =>
   html`<header class="top">
     <div class="in">
       <a class="brand" href="/ui/">${icon("mark")}<b>templatecenter</b></a>
       <button type="button" class="btn small menu" popovertarget="menu">Menu</button>
-      <a
-        class="me host"
-        href="/ui/nodes/${page.nodeId}"
-        title="This page is served by node ${page.nodeId}"
-        >${page.nodeId}</a
-      >
-      ${visitor(page)}
+      ${place(page)} ${visitor(page)}
       <button type="button" class="live" id="live" hidden aria-pressed="false">Connecting</button>
       <noscript><a class="live" href="${view.path}">Refresh</a></noscript>
     </div>
@@ -152,6 +157,7 @@ export const layout = (view: PageView, page: PageContext): Html =>
       <body
         data-shortcuts="${page.settings.shortcuts}"
         data-role="${page.access.name === undefined ? "" : (page.access.caller?.role ?? "")}"
+        ${isOfProject(page.access) ? html`data-project` : nothing}
         hx-headers:inherited='{"X-CSRF-Token":"${page.token}"}'
         ${stream(view)}
       >

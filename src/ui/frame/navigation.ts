@@ -17,7 +17,7 @@ const FOR_ALL = { projectRole: "read" } as const;
 
 /** An entry's name is its address below `/ui`. */
 const GROUPS = {
-  "": { overview: { text: "Overview", key: "o" } },
+  "": { overview: { text: "Overview", key: "o", ...FOR_ALL } },
   Workloads: {
     sandboxes: { text: "Sandboxes", key: "b", ...FOR_ALL },
     templates: { text: "Templates", key: "t", ...FOR_ALL },

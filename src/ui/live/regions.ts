@@ -37,7 +37,7 @@ import { templateTags } from "../fragments/tag-parts.ts";
 import { tagBody } from "../pages/tags.ts";
 import type { Region, Topic } from "./topic.ts";
 import { templateFacts, templateHead } from "../fragments/template-head.ts";
-import { jobSentence, templateSentence } from "../models/templates.ts";
+import { jobSentence, templateName, templateSentence } from "../models/templates.ts";
 
 /** Returns the job, or undefined if it does not exist. */
 export function findJob(services: Services, id: string): JobInfo | undefined {
@@ -73,8 +73,12 @@ export function findVisibleLeader(services: Services, template: TemplateInfo) {
 /** Returns the name of a template or snapshot, blank if it has none or is gone. */
 export const nameOfTemplate =
   (services: Services) =>
-  (id: string): string =>
-    findTemplate(services, id)?.display_name ?? "";
+  (id: string): string => {
+    const found = findTemplate(services, id);
+    const template =
+      found?.variant_of === undefined ? found : findTemplate(services, found.variant_of);
+    return template === undefined || templateName(template) === id ? "" : templateName(template);
+  };
 
 /** Returns the current name of the job's template or snapshot, blank if it has none. */
 export const nameOfJob =

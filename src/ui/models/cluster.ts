@@ -42,12 +42,11 @@ export interface HealthItem {
 
 const as = (of: string, word: string): Status => ({ ...status(of), word });
 
-/** Health of members, quorum, synchronisation and leaders, each with details. */
+/** Health of members, quorum and synchronisation, each with details. */
 export const healthItems = (view: ClusterView): readonly HealthItem[] => [
   membersHealth(view),
   quorumHealth(view),
   agreementHealth(view),
-  leadersHealth(view),
 ];
 
 function membersHealth({ members }: ClusterView): HealthItem {
@@ -103,16 +102,6 @@ function agreementHealth({ divergence, members }: ClusterView): HealthItem {
   }
   const detail = others.length === 0 ? "no other nodes" : "all nodes are in sync";
   return { name, state: as("IN_SYNC", "In sync"), detail };
-}
-
-function leadersHealth(view: ClusterView): HealthItem {
-  const valid = view.leaders.filter((leader) => leader.valid);
-  const nodes = new Set(valid.map((leader) => leader.node_id)).size;
-  return {
-    name: "Leaders",
-    state: as(valid.length === 0 ? "STOPPED" : "OK", String(valid.length)),
-    detail: valid.length === 0 ? "none needed without work" : `on ${count(nodes, "node")}`,
-  };
 }
 
 /* ---- distribution ---------------------------------------------------------------------------- */

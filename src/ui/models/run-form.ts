@@ -14,8 +14,8 @@ export const runInputs = (
 ): Input[] => [
   {
     name: "template_id",
-    label: "Template",
-    hint: "Name, tag or id of a template or snapshot",
+    label: "Image or template",
+    hint: "An image such as debian:13, or the name, tag or id of a template or snapshot",
     required: true,
     options: templates.map(([name, { image_info }]) => [name, image_info]),
     flag: "",
@@ -168,6 +168,12 @@ export const RUN_OPTIONS: Readonly<Record<string, readonly Input[]>> = {
       hint: "Without the saved memory, also where that cannot run",
       kind: "checkbox",
       flag: "--boot",
+    },
+    {
+      name: "platform",
+      label: "Architecture",
+      hint: "amd64 or arm64; default: that of the node",
+      flag: "--platform",
     },
     {
       name: "max_cpus",

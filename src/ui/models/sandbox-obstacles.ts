@@ -1,13 +1,15 @@
 /**
- * Finds the lasting reasons why a sandbox does not allow an action, whatever its state. Pages have
+ * Finds the reasons why an action on a sandbox must fail, besides its status. Pages have
  * no link to such an action, and its form shows the reason instead of a button.
  */
 import {
-  capabilityAction,
-  nodeCapabilities,
   type DriverCapability,
   type NodeFact,
   type SandboxInfo,
+  capabilityAction,
+  findMoveObstacle,
+  getArchitecture,
+  nodeCapabilities,
 } from "../../domain/index.ts";
 
 /** By the last part of the action's address. */
@@ -18,6 +20,8 @@ const CAPABILITIES: Readonly<Partial<Record<string, DriverCapability>>> = {
   move: "move",
   fork: "fork",
   snapshot: "snapshot",
+  shell: "guestAccess",
+  files: "guestAccess",
 };
 
 /** A node whose fact has not arrived counts as capable, and checks for itself. */
@@ -34,9 +38,32 @@ export function findObstacle(
   if ((action === "fork" || action === "snapshot") && (box.volumes ?? []).length > 0) {
     return `A sandbox with volumes allows no ${action}s.`;
   }
+  if (capability !== undefined && box.unreachable === true)
+    return `Its node ${box.node_id} is down.`;
+  if (capability === "guestAccess") {
+    const isOpen =
+      box.status === "RUNNING" ||
+      (box.status === "PAUSED"
+        ? box.auto_resume === true
+        : box.status === "STOPPED" && action === "files");
+    return isOpen ? undefined : "It does not run.";
+  }
+  if (action === "resize" && box.max_cpu_count === 1 && box.max_memory_mib === box.memory_mib)
+    return "It can have no other size: start a sandbox with --max-cpus or --max-memory.";
   if (action !== "move") return undefined;
   if (box.delete_when === "detached") return "It ends with its client's connection.";
-  return nodes.some(({ node_id }) => node_id !== box.node_id)
+  const needs = {
+    driver: node?.driver,
+    architecture: getArchitecture(box),
+    hasVolumes: (box.volumes ?? []).length > 0,
+    labels: {},
+    scope: [],
+  };
+  const obstacles = nodes
+    .filter(({ node_id }) => node_id !== box.node_id)
+    .map((other) => findMoveObstacle(other, needs));
+  if (obstacles.length === 0) return "There is no other node.";
+  return obstacles.includes(undefined)
     ? undefined
-    : "There is no other node.";
+    : `No node can take it: ${obstacles[0]?.message}.`;
 }

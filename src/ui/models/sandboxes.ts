@@ -125,6 +125,7 @@ export const memoryText = (use: SandboxStats): string =>
     : `${formatSize(use.memory_used_bytes)} of ${formatSize(use.memory_total_bytes)}`;
 
 export interface SandboxQuery {
+  readonly text: string;
   readonly status: string;
   readonly label: string;
   readonly template: string;
@@ -150,14 +151,16 @@ export function readSandboxQuery(
   const [node, project] = [word("node"), word("project")];
   const status = SANDBOX_STATUSES.find((one) => one === word("status").toUpperCase()) ?? "";
   const all = word("all") !== "" || status === "DELETED";
+  const text = word("text");
   return {
+    text,
     status,
     label,
     template,
     node,
     project,
     all,
-    isFiltered: [status, label, template, node, project].some((text) => text !== "") || all,
+    isFiltered: [text, status, label, template, node, project].some((one) => one !== "") || all,
     filter: {
       cluster: true,
       all,

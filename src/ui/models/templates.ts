@@ -48,8 +48,15 @@ const PHASE_LABELS: Readonly<Record<string, string>> = {
 export const phaseWord = (phase: string): string => PHASE_LABELS[phase] ?? sentenceCase(phase);
 
 /** Returns the display name, or the id if there is none. */
-export const templateName = (template: Pick<TemplateInfo, "template_id" | "display_name">) =>
-  template.display_name === "" ? template.template_id : template.display_name;
+/** Returns the name, or else the image without its digest, or else the id. */
+export const templateName = (
+  template: Pick<TemplateInfo, "template_id" | "display_name"> &
+    Partial<Pick<TemplateInfo, "image_info" | "origin_sandbox_id">>,
+): string =>
+  template.display_name ||
+  (!template.origin_sandbox_id &&
+    template.image_info?.replace(/^docker\.io\/(library\/)?|@.*/g, "")) ||
+  template.template_id;
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 

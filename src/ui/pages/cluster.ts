@@ -42,19 +42,22 @@ const clusterSections = (view: ClusterView, swarms: readonly SwarmView[], now: n
       <h2>Distribution</h2>
       ${swarmList(swarms)}
     </section>
-    <section>
-      <h2>Leaders</h2>
-      ${leaderTable(view, now)}
-    </section>
-    <section>
-      <h2>Disagreement</h2>
-      ${divergenceList(view, now)}
-    </section>
-    <section>
-      <h2>Sessions</h2>
-      ${sessionTable(view)}
-    </section>
-    <section>
-      <h2>Gossip</h2>
-      ${messageTable(view)}
-    </section>`;
+    <details id="protocol">
+      <summary>Details of the protocol</summary>
+      <section>
+        <h2>Leaders</h2>
+        ${leaderTable(view, now)}
+      </section>
+      <section>
+        <h2>Disagreement</h2>
+        ${divergenceList(view, now)}
+      </section>
+      <section>
+        <h2>Sessions</h2>
+        ${sessionTable(view)}
+      </section>
+      <section>
+        <h2>Gossip</h2>
+        ${messageTable(view)}
+      </section>
+    </details>`;

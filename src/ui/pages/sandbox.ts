@@ -49,6 +49,8 @@ export interface SandboxModel {
   readonly visit: Visit;
   /** Absent if the visitor may work in it; otherwise the reason. */
   readonly denial: Html | undefined;
+  /** False for a token that may not work in it. Others are led to the sign-in. */
+  readonly mayChange: boolean;
   readonly now: number;
 }
 
@@ -68,18 +70,36 @@ const live = (id: string, { box, visit }: SandboxModel, content: Html): Html =>
     ${content}
   </div>`;
 
-function actions({ box, nodes }: SandboxModel): Html {
+function actions({ box, nodes, mayChange }: SandboxModel): Html {
   const link = (action: string, text: string, kind = ""): Html =>
     findObstacle(action, box, nodes) === undefined
       ? confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind)
       : nothing;
-  if (box.status === "DELETED") return nothing;
+  if (box.status === "DELETED" || !mayChange) return nothing;
   const links = SANDBOX_ACTIONS.map((action) => {
     const offer = action.link(box);
     return offer === undefined ? nothing : link(action.name, offer.text, offer.kind);
   });
   return join([box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing, ...links]);
 }
+
+/** The style sheet shows the part that the address names, so a terminal outlasts a change of tabs. */
+function tabs({ box, nodes, denial }: SandboxModel): Html {
+  const tab = (name: string, text: string, href = `#${name}`) =>
+    findObstacle(name, box, nodes) === undefined ? html`<a href="${href}">${text}</a>` : nothing;
+  return html`<nav class="tabs" aria-label="Parts of the sandbox">
+    ${join([
+      tab("summary", "Summary"),
+      tab("shell", "Terminal"),
+      tab("output", "Log"),
+      tab("history", "History"),
+      denial === undefined ? tab("files", "Files", sandboxPath(box.sandbox_id, "/files")) : nothing,
+    ])}
+  </nav>`;
+}
+
+const panel = (name: string, content: Html): Html =>
+  html`<div class="panel" id="${name}">${content}</div>`;
 
 const head = (model: SandboxModel): Html => {
   const { box } = model;
@@ -96,7 +116,7 @@ const head = (model: SandboxModel): Html => {
         <div class="acts">${actions(model)}</div>
       </div>
       ${box.note === undefined ? nothing : html`<p class="attention">${box.note}</p>`}
-      ${warningText(box)}`,
+      ${warningText(box)}${tabs(model)}`,
   );
 };
 
@@ -175,30 +195,17 @@ const log = ({ box, denial }: SandboxModel): Html => {
   </section>`;
 };
 
-const files = ({ box, denial }: SandboxModel): Html =>
-  box.status === "DELETED"
-    ? nothing
-    : html`<section>
-        <h2>Files</h2>
-        ${
-          denial ??
-          html`<p>
-            <a class="btn" href="${sandboxPath(box.sandbox_id, "/files")}">Open its files</a>
-          </p>`
-        }
-      </section>`;
-
 const sandboxFacts = (model: SandboxModel): Html => {
   const { box, templateName, visit, now } = model;
   const labels = Object.entries(box.labels).map(([key, value]) => `${key}=${value}`);
-  const memory = box.memory_mib === undefined ? "" : `, ${formatSize(box.memory_mib * 1_048_576)}`;
+  // A running sandbox shows its memory among its measurements.
+  const memoryMib = box.status === "RUNNING" ? undefined : box.memory_mib;
   return live(
     "sandbox-facts",
     model,
     html`<div class="card">
       <h2>Facts</h2>
       ${facts([
-        ["Sandbox", copyable(box.sandbox_id)],
         ["Template", html`<a href="/ui/templates/${box.template_id}">${templateName}</a>`],
         [
           "Snapshot",
@@ -225,7 +232,9 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ],
         ["Outdated copy of", box.stale_copy_of],
         ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
-        ["Size", box.cpu_count === undefined ? undefined : `${box.cpu_count} CPU${memory}`],
+        ["Processors", box.cpu_count?.toString()],
+        ["Memory", memoryMib === undefined ? undefined : formatSize(memoryMib * 1_048_576)],
+        ["Architecture", box.architecture],
         [
           "Volumes",
           box.volumes
@@ -235,12 +244,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
             )
             .join("; "),
         ],
-        [
-          "Largest size",
-          box.max_cpu_count === undefined
-            ? undefined
-            : `${box.max_cpu_count} CPU, ${formatSize((box.max_memory_mib ?? 0) * 1_048_576)}`,
-        ],
+
         [
           "Sleeps",
           box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
@@ -266,6 +270,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
               >Show the latest requests</a
             >`,
         ],
+        ["Id", copyable(box.sandbox_id)],
         ["Labels", labels.join(", ")],
         ["Started", timeAgo(box.created_at, now)],
         ["Started by", box.started_by],
@@ -298,9 +303,9 @@ export const sandboxUse = (id: string, use: SandboxStats | undefined): Html =>
       use === undefined
         ? html`<p><a href="${sandboxPath(id, "/use")}">Measure what it uses</a></p>`
         : facts([
-            ["Processors", cpuText(use)],
+            ["Load", cpuText(use)],
             ["Memory", memoryText(use)],
-            ["On the host", use.memory_host_bytes && formatSize(use.memory_host_bytes)],
+
             [
               "Disk",
               use.disk_used_bytes === undefined
@@ -322,20 +327,26 @@ export const sandboxPage = (model: SandboxModel): Html => {
   // A name means another sandbox in each project, and passes on when its sandbox is deleted.
   const id = box.sandbox_id;
   const request = portCommand(box, model.visit);
-  return html`${head(model)}${terminal(model)}${graphsPlaceholder({ sandbox: box.sandbox_id })}${log(model)}${files(model)}
-    <section class="split">
-      ${sandboxFacts(model)}
-      <div class="card">
-        ${
-          box.status === "RUNNING"
-            ? html`<h2>Uses</h2>
-                ${sandboxUse(box.sandbox_id, undefined)}`
-            : nothing
-        }
-        <h2>From the command line</h2>
-        ${commandBox(commandLines.sandbox(id), "Show")}
-        ${request === undefined || hasEnded(box) ? nothing : commandBox(request, "Port")}
-        ${box.status === "DELETED" ? nothing : commandBox(commandLines.deleteSandbox(id), "Delete")}
-      </div>
-    </section>`;
+  const summary = html`<section class="split">
+    ${sandboxFacts(model)}
+    <div class="card">
+      ${
+        box.status === "RUNNING"
+          ? html`<h2>Uses</h2>
+              ${sandboxUse(box.sandbox_id, undefined)}`
+          : nothing
+      }
+      <h2>From the command line</h2>
+      ${commandBox(commandLines.sandbox(id), "Show")}
+      ${request === undefined || hasEnded(box) ? nothing : commandBox(request, "Port")}
+      ${box.status === "DELETED" ? nothing : commandBox(commandLines.deleteSandbox(id), "Delete")}
+    </div>
+  </section>`;
+  return join([
+    head(model),
+    panel("summary", summary),
+    panel("shell", terminal(model)),
+    panel("output", log(model)),
+    panel("history", graphsPlaceholder({ sandbox: id })),
+  ]);
 };

@@ -26,8 +26,9 @@ const textField = (name: string, label: string, value: string): Html =>
       spellcheck="false"
     />`;
 
-const filterFields = ({ status, label, template, node, project, all }: SandboxQuery): Html =>
+const filterFields = ({ text, status, label, template, node, project, all }: SandboxQuery): Html =>
   join([
+    textField("text", "Name, id or image", text),
     html`<label for="b-status" class="vh">Status</label
       ><select id="b-status" name="status">
         <option value="">Any status</option>
@@ -74,7 +75,7 @@ const POLL_TRIGGER = ", every 10s";
 export function sandboxesPage(model: SandboxListModel): Html {
   const { page, query, rows, path, measured, hasOthers } = model;
   const content =
-    page.items.length > 0
+    page.items.length > 0 || page.next_token !== undefined
       ? join([sandboxRows({ ...rows, boxes: page.items }), pager(path, page.next_token)])
       : query.isFiltered
         ? emptyState(
@@ -84,7 +85,7 @@ export function sandboxesPage(model: SandboxListModel): Html {
           )
         : emptyState(
             "No sandboxes are running",
-            "Open a ready template and start a sandbox from it.",
+            "A sandbox starts from an image or a template.",
             html`<p><a class="btn" href="/ui/templates?status=READY">Ready templates</a></p>
               ${commandBox(commandLines.runSandbox("TEMPLATE"), "Or")}`,
           );

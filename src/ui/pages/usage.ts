@@ -1,13 +1,15 @@
-/** Shows what projects have consumed this month, and one project's limits with their use. */
+/** Shows what projects have consumed in a period, and one project's limits with their use. */
+
 import {
-  durationText,
   type QuotaStatus,
+  USAGE_PERIODS,
   type UsageReport,
   type UsageRow,
+  durationText,
 } from "../../domain/index.ts";
 import { missingNodes, useMeter } from "../fragments/bits.ts";
 import { formatSize } from "../frame/format.ts";
-import { html, nothing, type Html } from "../frame/html.ts";
+import { join, html, nothing, type Html } from "../frame/html.ts";
 import { storageTable } from "./storage.ts";
 
 const MIB = 1024 ** 2;
@@ -53,7 +55,8 @@ export const usageTable = ({ items, period }: UsageReport): Html =>
   storageTable(
     "Usage",
     [
-      period === "day" ? "Day (UTC)" : "Project",
+      "Project",
+      "From (UTC)",
       "Sandbox hours",
       "Processor hours",
       "Memory GiB-hours",
@@ -64,9 +67,8 @@ export const usageTable = ({ items, period }: UsageReport): Html =>
     items.map(
       (row) =>
         html`<tr>
-          <th scope="row">
-            ${period === "day" ? row.period_start.slice(0, 10) : projectLink(row)}
-          </th>
+          <th scope="row">${projectLink(row)}</th>
+          <td>${row.period_start.slice(0, period === "hour" ? 16 : 10).replace("T", " ")}</td>
           <td>${hours(row.sandbox_seconds)}</td>
           <td>${hours(row.cpu_seconds)}</td>
           <td>${hours(row.memory_mib_seconds / 1_024)}</td>
@@ -77,8 +79,32 @@ export const usageTable = ({ items, period }: UsageReport): Html =>
     ),
   );
 
+interface UsageChoice {
+  readonly project?: string | undefined;
+  readonly to?: string | undefined;
+}
+
+const periodForm = ({ since, period }: UsageReport, { project = "", to = "" }: UsageChoice): Html =>
+  html`<form class="filter" method="get" action="/ui/usage">
+    <input type="hidden" name="project" value="${project}" />
+    <label for="from">From</label
+    ><input type="date" id="from" name="from" value="${since.slice(0, 10)}" />
+    <label for="to">To</label><input type="date" id="to" name="to" value="${to}" />
+    <label for="period">Rows</label
+    ><select id="period" name="period">
+      ${join(USAGE_PERIODS.map((one) => html`<option value="${one}" ${one === period ? html` selected` : nothing}>${one === "total" ? "Totals" : `By ${one}`}</option>`))}
+    </select>
+    <button class="btn">Show</button
+    ><button class="btn" name="format" value="csv">Download CSV</button>
+  </form>`;
+
 /** @param quota absent for all projects, and for a deleted one */
-export const usagePage = (title: string, report: UsageReport, quota?: QuotaStatus): Html =>
+export const usagePage = (
+  title: string,
+  report: UsageReport,
+  choice: UsageChoice,
+  quota?: QuotaStatus,
+): Html =>
   html`<div class="head">
       <div>
         <h1>${title}</h1>
@@ -88,5 +114,6 @@ export const usagePage = (title: string, report: UsageReport, quota?: QuotaStatu
         </p>
       </div>
     </div>
-    ${missingNodes(report.unanswered)} ${quota === undefined ? nothing : limitsTable(quota)}
+    ${periodForm(report, choice)}${missingNodes(report.unanswered)}
+    ${quota === undefined ? nothing : limitsTable(quota)}
     ${report.items.length === 0 ? nothing : html`<section>${usageTable(report)}</section>`}`;

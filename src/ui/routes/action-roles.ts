@@ -142,6 +142,12 @@ function sharedRule(): string {
   return `main:has(.not-owned) a:is(${links.join()}){display:none!important}\n`;
 }
 
+/** No role of a project may use these. */
+const OF_OPERATORS = ["/import", "/compat", "/cluster", "/storage"];
+
+const projectRule = (): string =>
+  `[data-project] :is(#b-project,a:is(${OF_OPERATORS.map(linkSelector).join()})){display:none!important}\n`;
+
 /** Hides from each role the links to what it may not do. */
 export function roleSheet(): string {
   const rules = ROLES.slice(1).map((need) => {
@@ -152,5 +158,5 @@ export function roleSheet(): string {
     const bodies = roles.map((role) => `[data-role="${role}"]`).join();
     return `body:is(${bodies}) a:is(${[...new Set(links)].join()}){display:none!important}\n`;
   });
-  return [...rules, sharedRule()].join("");
+  return [...rules, sharedRule(), projectRule()].join("");
 }

@@ -40,6 +40,7 @@ import { nodePage, nodesPage } from "../pages/nodes.ts";
 import { overviewPage } from "../pages/overview.ts";
 import { problemPage } from "../pages/problem.ts";
 import { templatePage } from "../pages/template.ts";
+import { showProjectOverview } from "./project-overview.ts";
 import { registerRedo } from "./redo.ts";
 import {
   allTags,
@@ -227,7 +228,8 @@ const HEADERS = {
 
 async function overview(ui: Ui, c: UiContext): Promise<Response> {
   const { services } = ui;
-  if (isOfProject(c.get("access"))) return c.redirect("/ui/sandboxes", 303);
+  const { project } = c.get("access").caller ?? {};
+  if (project !== undefined) return showProjectOverview(ui, c, project);
   const [use] = await Promise.all([services.history.latest(), services.status.caughtUp?.()]);
   const stream = streamUrl(ui, "overview");
   const state = services.status.overview();

@@ -1,11 +1,13 @@
 /** The form that starts a sandbox with options. */
 import type { Hono } from "hono";
-import { nameWithin, qualifiedName, runSandboxSchema } from "../../domain/index.ts";
+import { isAppError, nameWithin, qualifiedName, runSandboxSchema } from "../../domain/index.ts";
 import { RUN_OPTIONS, runInputs } from "../models/run-form.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { withNotice } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
+import { runImage } from "./run-image.ts";
+import { callApi } from "./sandbox-calls.ts";
 
 const MAX_SUGGESTIONS = 200;
 
@@ -29,7 +31,7 @@ export function registerRun(app: Hono<UiEnv>, ui: Ui): void {
     schema: runSandboxSchema,
     describe: (c) => ({
       title: "New sandbox",
-      lead: "Only the template is required.",
+      lead: "Only the image or template is required.",
       back: { href: "/ui/sandboxes", text: "Sandboxes" },
       verb: "Run sandbox",
       command: "sandbox run",
@@ -37,8 +39,16 @@ export function registerRun(app: Hono<UiEnv>, ui: Ui): void {
       folded: RUN_OPTIONS,
       initial: { template_id: c.req.query("template") },
     }),
-    async submit(request, context) {
-      const { sandbox_id } = await services.sandboxes.run(request, context);
+    async submit(request, context, c) {
+      const { sandbox_id, main } = await services.sandboxes
+        .run(request, context)
+        .catch((error: unknown) => {
+          if (!isAppError(error, "template_not_found") || /^(tpl|snap)-/.test(request.template_id))
+            throw error;
+          return runImage(ui, request, context);
+        });
+      if (main?.pending === true)
+        await callApi(ui, c, sandbox_id, { method: "POST", path: "/start", body: "{}" });
       return withNotice(sandboxPath(sandbox_id), "sandbox-started");
     },
   });

@@ -19,6 +19,7 @@ import { assertToken } from "./actions.ts";
 import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { fetchSandbox, callApi, describeDenial, identifyVisitor } from "./sandbox-calls.ts";
+import { searchSandboxes } from "./sandbox-search.ts";
 
 export const readVisit = (ui: Ui, c: UiContext): Visit => ({
   url: c.req.url,
@@ -68,7 +69,7 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, jsonUrl);
     if (json !== undefined) return json;
     const stream = streamUrl(ui, "sandboxes");
-    const page = await services.sandboxes.list(query.filter);
+    const page = await searchSandboxes(services, query);
     url.searchParams.set("use", "yes");
     return ui.show(c, {
       title: "Sandboxes",
@@ -123,6 +124,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
         body: sandboxPage({
           box,
           denial,
+          mayChange: denial === undefined || c.get("access").name === undefined,
           nodes: services.nodes.list(),
           templateName: nameOfTemplate(services)(box.template_id) || box.template_id,
           visit: readVisit(ui, c),

@@ -26,7 +26,7 @@ function expectHardened(path: string): void {
   expect(elf).toContain("-fstack-protector-strong");
 }
 
-describe.each(Object.entries(BINARIES))("%s", (name, binary) => {
+describe.each(Object.entries(native.SHIPPED))("%s", (name, binary) => {
   test("was compiled from the present sources and flags", () => {
     expect(computeDigests(binary), "run: node scripts/native.mjs").toEqual(manifest.digests[name]);
   });
@@ -61,6 +61,6 @@ test("the digests notice a changed source, header, flag or binary without a comp
 });
 
 test("the shipped folder has only these binaries, and musl's notice", () => {
-  const names = Object.values(BINARIES).map(({ path }) => basename(path));
+  const names = Object.values(native.SHIPPED).map(({ path }) => basename(path));
   expect(readdirSync(dirname(native.AGENT)).sort()).toEqual([...names, "musl-licence.txt"].sort());
 });

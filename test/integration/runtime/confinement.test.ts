@@ -19,6 +19,7 @@ import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rule
 import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
 import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/launcher.ts";
+import { MICROVM } from "../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { withFilter } from "../../../src/daemon/runtime/qemu/network.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
@@ -65,6 +66,7 @@ async function launch({ isolated = true, hasLandlock = true } = {}) {
   fs.linkSync(at("template/memory"), join(cwd, "origin-memory"));
   const vm: VmOptions = {
     name: "probe",
+    type: MICROVM,
     accelerator: "tcg",
     machine: { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] },
     memory: { path: at("template/memory"), share: false },

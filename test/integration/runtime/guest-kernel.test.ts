@@ -148,7 +148,12 @@ describe("the small kernel of", () => {
     ],
   ])("%s is found by apt, with its modules decompressed", async (name, release, _, made) => {
     publish(name.replaceAll(" ", "-"), made(release));
-    const packages = { scratch: mkdtempSync(join(work, "scratch-")), signal: undefined };
+    const packages = {
+      scratch: mkdtempSync(join(work, "scratch-")),
+      signal: undefined,
+      architecture: "amd64",
+      aptOptions: [],
+    };
     const names = await kernelPackages(packages);
     expect(names).toContain(`linux-image-${release}`);
     const root = await unpackPackages(names, packages);
@@ -160,7 +165,14 @@ describe("the small kernel of", () => {
 
   test("another distribution is unknown to apt", async () => {
     publish("other", [{ name: "linux-image-extra" }]);
-    expect(await kernelPackages({ scratch: work, signal: undefined })).toEqual([]);
+    expect(
+      await kernelPackages({
+        scratch: work,
+        signal: undefined,
+        architecture: "amd64",
+        aptOptions: [],
+      }),
+    ).toEqual([]);
   });
 });
 

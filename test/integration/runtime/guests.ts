@@ -55,7 +55,7 @@ export class Guests {
   async start(): Promise<void> {
     await guestAssets();
     mkdirSync(this.dataDir, { recursive: true });
-    this.rootfsPath = makeGuestRootfs(this.short);
+    this.rootfsPath = makeGuestRootfs(this.short, undefined, this.guest.architecture);
     await this.openAgain();
     const onLog = (line: string) => void this.consoleLines.push(line);
     this.template = await this.driver.makeSnapshot(this.bootOf("tpl", this.guest), { onLog });
@@ -95,6 +95,7 @@ export class Guests {
     } = await openDriver(this.dataDir, {
       log: this.log,
       disks: this.disks,
+      architecture: this.guest.architecture,
     }));
   }
 

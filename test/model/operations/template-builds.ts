@@ -4,7 +4,7 @@ import { assembleDemoImage } from "../../../scripts/lib/demo-image.mjs";
 import type { TemplateInfo } from "../../../src/domain/index.ts";
 import { isActive, waitFor, type Job, type Row } from "../../support/daemon.ts";
 import { RequestError, type Api } from "../client.ts";
-import type { Cluster } from "../cluster.ts";
+import { Cluster } from "../cluster.ts";
 import { Finding } from "../finding.ts";
 import { FILES, toChecksum } from "../guests.ts";
 import {
@@ -44,7 +44,8 @@ const hasRoom = ({ sources }: Model): boolean =>
   Object.values(sources).filter(isTemplate).length < MAX_TEMPLATES;
 
 const writeImage = async ({ imagesDir }: Cluster, key: string, text = key): Promise<string> =>
-  (await assembleDemoImage(join(imagesDir, key), { text })).reference;
+  (await assembleDemoImage(join(imagesDir, key), { text, architecture: Cluster.architecture }))
+    .reference;
 
 const awaitJobEnd = (api: Api, id: string): Promise<Job> =>
   waitFor(

@@ -113,7 +113,6 @@ export class DaemonNode extends SimNode {
     const work = createBuilds(state, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
-      platform: { os: "linux", architecture: "amd64" },
       scratchDir: async (jobId) => `/work/job-${jobId}`,
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
       planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),

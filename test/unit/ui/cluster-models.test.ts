@@ -26,7 +26,6 @@ describe("the health items", () => {
       detail: "node-2 in 1 entry",
       since: expect.any(String),
     });
-    expect(item(view, "Leaders")?.state.word).toBe("2");
   });
 
   test("say that two nodes need each other, and No when one is down", () => {

@@ -4,12 +4,13 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import { type BuildTemplateRequest, SCRATCH } from "../../../domain/index.ts";
+import { type BuildTemplateRequest, SCRATCH, parseArchitecture } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { changeArchive } from "../../images/archives.ts";
 import { normalizedReference, parseReference } from "../../images/source/reference.ts";
 import type { BaseImage } from "../dockerfile/scope.ts";
-import { type TranslateOptions, listImages } from "../dockerfile/translate.ts";
+import { type TranslateOptions, dependsOnPlatform, listImages } from "../dockerfile/translate.ts";
+import { fetchFirstArchitecture } from "../kit/node-architectures.ts";
 import { runTar } from "../sandboxes/sandbox-copy.ts";
 import { unsupported } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
@@ -18,8 +19,8 @@ import { Exchange } from "./exchange.ts";
 import { toDockerId, toImageId } from "./ids.ts";
 import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
 import {
-  checkPlatform,
   findImage,
+  findPlatform,
   loginSchema,
   pullImage,
   readJsonHeader,
@@ -49,7 +50,9 @@ async function findBases(engine: Engine, call: Exchange, text: string, options: 
     )?.image;
     if (!name) return bases;
     let image = await findImage(engine.client, name);
-    if (image === undefined || (call.flag("pull") && image.source !== undefined)) {
+    const isOther =
+      findPlatform(call) !== undefined && image?.config.architecture !== options.architecture;
+    if (image === undefined || ((call.flag("pull") || isOther) && image.source !== undefined)) {
       const reference = parseReference(name);
       const host = reference.kind === "registry" ? reference.host : undefined;
       const [, login = {}] =
@@ -66,7 +69,6 @@ async function findBases(engine: Engine, call: Exchange, text: string, options: 
 }
 
 async function build(engine: Engine, call: Exchange, scratch: string): Promise<void> {
-  checkPlatform(call);
   for (const name of ["remote", "extrahosts", "ulimits", "networkmode", "cpuquota", "cpusetcpus"]) {
     if (!/^(|0|null|\[\]|default|bridge)$/.test(call.text(name)))
       throw unsupported(`the option ${name} of a build`);
@@ -88,8 +90,11 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
   if (!existsSync(dockerfile))
     throw new DockerError(400, `Cannot locate specified Dockerfile: ${file}`);
   const text = await readTextFile(dockerfile, "the Dockerfile");
+  const platform =
+    findPlatform(call) ?? parseArchitecture(/^FROM\s+--platform=(\S+)/im.exec(text)?.[1] ?? "");
   const options = {
     ...IMAGE_OPTIONS,
+    architecture: platform ?? (await fetchFirstArchitecture(engine.client)),
     file,
     target: call.text("target") || undefined,
     buildArgs: new Map(Object.entries(readPairs(call, "buildargs"))),
@@ -102,6 +107,7 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
     print("note: shmsize has no effect: /dev/shm may take half of the VM's memory");
   const complete = ({ memory, image_changes, ...request }: BuildTemplateRequest) => ({
     ...request,
+    platform: dependsOnPlatform(text) ? options.architecture : platform,
     force: call.flag("nocache"),
     memory: call.flag("memory") ? toMemory(Number(call.text("memory"))) : memory,
     image_changes: {

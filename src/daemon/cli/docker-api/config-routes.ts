@@ -18,7 +18,7 @@ import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
-import { checkPlatform, getImage } from "./images.ts";
+import { findPlatform, getImage } from "./images.ts";
 import { deleteSandbox } from "../sandboxes/sandbox-stop.ts";
 import { listStartNetworks } from "./network-routes.ts";
 import {
@@ -88,6 +88,7 @@ async function startSandbox(
     const body = {
       ...request,
       template_id: templateId,
+      platform: findPlatform(call),
       name: name || undefined,
       networks,
       guest: { ...guest, folders: [...binds, ...shares].map(toGuestFolder) },
@@ -122,7 +123,6 @@ async function create(engine: Engine, call: Exchange): Promise<void> {
   const { client, containers, sign, watch } = engine;
   const given = containerConfigSchema.parse(await call.json());
   const Warnings = checkOptions(given);
-  checkPlatform(call);
   const image = await getImage(client, given.Image);
   const made = await startSandbox(
     engine,

@@ -1,5 +1,10 @@
 /** Makes an image from the text of a Dockerfile, for `build`, `commit` and `import`. */
-import type { BuildStep, BuildTemplateRequest, JobInfo } from "../../../domain/index.ts";
+import {
+  type BuildStep,
+  type BuildTemplateRequest,
+  DEFAULT_ARCHITECTURE,
+  type JobInfo,
+} from "../../../domain/index.ts";
 import { cancelBuild, sendUploads } from "../dockerfile/build.ts";
 import { prepareBuild } from "../dockerfile/prepare.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
@@ -25,7 +30,7 @@ interface ImageBuild {
 }
 
 export const IMAGE_OPTIONS = {
-  architecture: "amd64",
+  architecture: DEFAULT_ARCHITECTURE,
   isImage: true,
   buildArgs: new Map<string, string>(),
 };

@@ -15,7 +15,6 @@ import { Exchange } from "./exchange.ts";
 import { compileFilters, isTrue } from "./filters.ts";
 import { toDockerId, toImageId } from "./ids.ts";
 import {
-  checkPlatform,
   convertImage,
   getImage,
   joinName,
@@ -51,7 +50,6 @@ function matchesReference(image: ImageInfo, pattern: string): boolean {
 }
 
 async function pull(engine: Engine, call: Exchange): Promise<void> {
-  checkPlatform(call);
   if (call.text("fromImage") === "")
     return withScratchFolder((dir) => importImage(engine, call, dir));
   const name = joinName(call.text("fromImage"), call.text("tag"));
@@ -160,12 +158,12 @@ export const imageRoutes: EngineRoutes = {
   },
   async "GET /distribution/*/json"({ client }, call, image) {
     const body = { image, ...loginSchema.parse(readJsonHeader(call, "x-registry-auth")) };
-    const { digest } = (await client.json("/v1/images/inspect", {
+    const { digest, architecture } = (await client.json("/v1/images/inspect", {
       method: "POST",
       body,
     })) as ImageInspection;
-    // The node refuses an image that lacks its own platform, and reads no other.
-    return { Descriptor: { digest }, Platforms: [{ architecture: "amd64", os: "linux" }] };
+    // The node reads only the first platform that the cluster runs.
+    return { Descriptor: { digest }, Platforms: [{ architecture, os: "linux" }] };
   },
   async "POST /images/*/tag"(engine, call, name) {
     await publishImage(engine, (await getImage(engine.client, name)).template_id, [

@@ -28,9 +28,8 @@ const POLL = { times: 40, pauseMs: 250 };
 export const shortName = (reference: string): string =>
   reference.replace(/^docker\.io\/(library\/)?/, "");
 
-export function checkPlatform(call: Exchange): void {
-  if (call.text("platform") !== "") parsePlatform(call.text("platform"));
-}
+export const findPlatform = (call: Exchange): string | undefined =>
+  call.text("platform") === "" ? undefined : parsePlatform(call.text("platform"));
 
 /** Returns a header that has JSON in base64. */
 export const readJsonHeader = (call: Exchange, name: string): unknown =>
@@ -99,7 +98,7 @@ export async function convertImage(
   const { signal } = call;
   const { template_id, job_id } = (await client.json("/v1/images/template", {
     method: "POST",
-    body: { ...request, pull: "always" },
+    body: { ...request, pull: "always", platform: findPlatform(call) },
     signal,
     silenceMs: 0,
   })) as ImageTemplate;

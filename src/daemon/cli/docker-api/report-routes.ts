@@ -1,11 +1,13 @@
 /** Routes that describe containers and the cluster. */
 import {
+  ARCHITECTURES,
   type NodeFact,
   type ProcessRow,
   type SandboxStats,
   labelFilter,
 } from "../../../domain/index.ts";
 import { isSameName } from "../../images/source/reference.ts";
+import { fetchFirstArchitecture } from "../kit/node-architectures.ts";
 import { allPages } from "../kit/template-args.ts";
 import { unsupported } from "./container-config.ts";
 import {
@@ -132,7 +134,7 @@ async function info({ io, client, containers }: Engine) {
     LoggingDriver: "json-file",
     OperatingSystem: "templatecenter",
     OSType: "linux",
-    Architecture: "x86_64",
+    Architecture: ARCHITECTURES[await fetchFirstArchitecture(client)]?.uname,
     NCPU: nodes.reduce((sum, node) => sum + (node.cpu_count ?? 0), 0),
     MemTotal: nodes.reduce((sum, node) => sum + (node.memory_bytes ?? 0), 0),
     Containers: states.length,
@@ -156,13 +158,13 @@ export const reportRoutes: EngineRoutes = {
     call.begin("text/plain");
     return call.write("OK");
   },
-  "GET /version": ({ version }) => ({
+  "GET /version": async ({ version, client }) => ({
     Platform: { Name: `templatecenter ${version}` },
     Version: ENGINE_VERSION,
     ApiVersion: API_VERSION,
     MinAPIVersion: "1.24",
     Os: "linux",
-    Arch: "amd64",
+    Arch: await fetchFirstArchitecture(client),
   }),
   "GET /info": info,
   "GET /events": events,

@@ -2,6 +2,7 @@
 import { Option, type Command } from "commander";
 import type { SandboxPage } from "../../../domain/index.ts";
 import { withJson, type CliContext, type CommandTable } from "../kit/context.ts";
+import { platformOption } from "../kit/platform-flag.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { addPullFlags, type ImageFlags } from "../sandboxes/run-flags.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
@@ -67,6 +68,7 @@ function registerWait(program: Command, context: CliContext): void {
 
 function registerPull(program: Command, context: CliContext): void {
   addPullFlags(program.command("pull"))
+    .addOption(platformOption("of the image (default: those of the nodes)"))
     .description("convert the newest version of an image for run, and print its template's id")
     .argument("<image>", "as in docker pull, or a local image")
     .option("-q, --quiet", "print no progress")

@@ -20,17 +20,21 @@ import {
   parseSecretUse,
 } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
-import { hostPlatform } from "../../images/source/platform.ts";
 import type { Client } from "../kit/client.ts";
 import { hintFor, Interrupted, type CliContext } from "../kit/context.ts";
 import { registryPassword } from "../kit/create-options.ts";
+import {
+  type NodeArchitectures,
+  OWN_ARCHITECTURE,
+  fetchArchitectures,
+} from "../kit/node-architectures.ts";
 import type { Upload } from "./archive.ts";
 import { inspectBaseImages, pinnedDigests, type BaseImageDeps } from "./base-images.ts";
 import type { BuildPlan } from "./plan.ts";
 import { prepareBuild, type PreparedBuild } from "./prepare.ts";
 import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./display.ts";
 import { BuildProgress } from "./progress.ts";
-import { translateDockerfile } from "./translate.ts";
+import { dependsOnPlatform, translateDockerfile } from "./translate.ts";
 import type { CliIo } from "../kit/io.ts";
 import { printJobResult, verifyName } from "../kit/job-result.ts";
 import { followLog } from "../kit/job-lines.ts";
@@ -75,13 +79,37 @@ export async function runBuild(
   flags: BuildFlags,
 ): Promise<void> {
   const { io } = context;
-  const prepared = await readBuild(io, dir, flags, (body) =>
+  const inspect: BaseImageDeps["inspect"] = (body) =>
     context.withClient(command, async (client) => {
       const call = { method: "POST" as const, body, silenceMs: 0 };
       return (await client.json("/v1/images/inspect", call)) as ImageInspection;
-    }),
+    });
+  const dockerfile = await readDockerfile(io, dir, flags);
+  const { platform } = flags;
+  // A check needs no daemon. For a build, a later request reports what is wrong with the daemon.
+  const architectures = platform
+    ? { preferred: [platform], all: [platform] }
+    : await context.withClient(command, fetchArchitectures).catch(() => OWN_ARCHITECTURE);
+  const isChosen = platform !== undefined || architectures.all.length > 1;
+  const [prepared, ...others] = await readForEach(io, architectures, (architecture) =>
+    readBuild(io, dir, flags, { ...dockerfile, architecture }, (image) =>
+      inspect(isChosen ? { ...image, platform: architecture } : image),
+    ),
   );
-  const body = await buildRequest(io, flags, prepared);
+  printNotes(io, flags, prepared);
+  const isFixed = platform !== undefined || others.length > 0 || dependsOnPlatform(dockerfile.text);
+  const variants = others.map(
+    ({ architecture, files, plan }) =>
+      [
+        architecture,
+        { stages: withSecrets(files.stages, flags.secret), image_changes: plan.image_changes },
+      ] as const,
+  );
+  const body = {
+    ...(await buildRequest(io, flags, prepared)),
+    ...(isFixed && { platform: prepared.architecture }),
+    ...(others.length > 0 && { variants: Object.fromEntries(variants) }),
+  };
   const { checkRequest } = await import("./check-request.ts");
   checkRequest(body);
   if (flags.check === true) {
@@ -90,7 +118,8 @@ export async function runBuild(
   }
   await context.withClient(command, async (client) => {
     const { files } = prepared;
-    await sendUploads(io, client, files.uploads, flags.quiet !== true && flags.json !== true);
+    const uploads = new Map([prepared, ...others].flatMap((one) => [...one.files.uploads]));
+    await sendUploads(io, client, uploads, flags.quiet !== true && flags.json !== true);
     const headers = { "idempotency-key": newKey() };
     const call = { method: "POST" as const, body, headers };
     const job = (await client.json("/v1/templates/build", call)) as JobInfo;
@@ -99,6 +128,7 @@ export async function runBuild(
 }
 
 interface ReadBuild {
+  readonly architecture: string;
   readonly plan: BuildPlan;
   readonly files: PreparedBuild;
   readonly bases: ReadonlyMap<string, ImageInspection>;
@@ -114,13 +144,32 @@ async function readLogin(io: CliIo, flags: BuildFlags): Promise<BaseImageDeps["l
   return registry_username === undefined ? {} : { registry_username, registry_password };
 }
 
-/** @throws AppError invalid_request with everything that is wrong, by line; errors of images */
-async function readBuild(
+/**
+ * Translates the Dockerfile for each preferred architecture, or else for an emulated one.
+ * @throws the first error, if the Dockerfile suits no architecture
+ */
+async function readForEach(
   io: CliIo,
-  dir: string,
-  flags: BuildFlags,
-  inspect: BaseImageDeps["inspect"],
-): Promise<ReadBuild> {
+  { preferred, all }: NodeArchitectures,
+  read: (architecture: string) => Promise<ReadBuild>,
+): Promise<[ReadBuild, ...ReadBuild[]]> {
+  const builds: ReadBuild[] = [];
+  const errors = new Map<string, unknown>();
+  for (const architecture of all) {
+    if (builds.length > 0 && !preferred.includes(architecture)) break;
+    await read(architecture).then(
+      (build) => builds.push(build),
+      (error: unknown) => errors.set(architecture, error),
+    );
+  }
+  const [first, ...others] = builds;
+  if (first === undefined) throw [...errors.values()][0];
+  for (const [architecture, error] of errors)
+    io.err(`warning: not built for ${architecture}: ${plain(errorText(error))}\n`);
+  return [first, ...others];
+}
+
+async function readDockerfile(io: CliIo, dir: string, flags: BuildFlags) {
   const isTyped = flags.file === "-";
   if (dir === "-") {
     const advice = "-f - reads the Dockerfile from standard input, and a folder has its files";
@@ -137,25 +186,48 @@ async function readBuild(
     ? decodeText(Buffer.from(await io.readStdin()), "standard input")
     : await readTextFile(path, name);
   const file = isTyped ? "Dockerfile" : (flags.file ?? found);
+  return {
+    text,
+    file,
+    dockerfile: isTyped ? undefined : resolve(path),
+    login: await readLogin(io, flags),
+  };
+}
+
+/** @throws AppError invalid_request with everything that is wrong, by line; errors of images */
+async function readBuild(
+  io: CliIo,
+  dir: string,
+  flags: BuildFlags,
+  {
+    text,
+    file,
+    dockerfile,
+    login,
+    architecture,
+  }: Awaited<ReturnType<typeof readDockerfile>> & { architecture: string },
+  inspect: BaseImageDeps["inspect"],
+): Promise<ReadBuild> {
   const options = {
     file,
     target: flags.target,
     buildArgs: buildArguments(io, flags.buildArg),
-    architecture: flags.platform === undefined ? hostPlatform(process.arch).architecture : "amd64",
+    architecture,
   };
-  const login = await readLogin(io, flags);
   // A check also works without a daemon, or before the base image is pushed.
   const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
   const onUnknown = flags.check === true ? warn : undefined;
   const bases = await inspectBaseImages(text, options, { dir, login, inspect, onUnknown });
   const plan = translateDockerfile(text, { ...options, bases });
-  const dockerfile = isTyped ? undefined : resolve(path);
+
   const files = await prepareBuild(plan, { dir, dockerfile, file });
-  if (flags.quiet !== true) {
-    for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
-    for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
-  }
-  return { plan, files, bases, login };
+  return { architecture, plan, files, bases, login };
+}
+
+function printNotes(io: CliIo, { quiet }: BuildFlags, { plan, files }: ReadBuild): void {
+  if (quiet === true) return;
+  for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
+  for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
 }
 
 function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {

@@ -1,5 +1,11 @@
 /** Translates a Dockerfile into stages of steps. Nothing is read, packed or run here. */
-import { AppError, isPrompt, nearest, withoutVariables } from "../../../domain/core.ts";
+import {
+  parseArchitecture,
+  AppError,
+  isPrompt,
+  nearest,
+  withoutVariables,
+} from "../../../domain/core.ts";
 import { parseFlags } from "./flags.ts";
 import { findProbe } from "./image-settings.ts";
 import { readInstructions, type Instruction } from "./instructions.ts";
@@ -36,6 +42,10 @@ const platformValues = (architecture: string): [string, string][] =>
     [`${side}ARCH`, architecture],
     [`${side}VARIANT`, ""],
   ]);
+
+/** Reports whether the steps of a Dockerfile may be valid for one architecture only. */
+export const dependsOnPlatform = (text: string): boolean =>
+  /(TARGET|BUILD)(ARCH|PLATFORM)|--platform/.test(text);
 
 const FROM_FLAGS = { platform: true } as const;
 
@@ -199,7 +209,8 @@ class Translator {
     const platform = this.#globals.value(from.line, given).toLowerCase();
     const [os = "", architecture = ""] = platform.split("/");
     const { architecture: own } = this.#options;
-    if (os === "linux" && [own, ""].includes(ALIASES[architecture] ?? architecture)) return;
+    if (os === "linux" && [own, ""].includes(parseArchitecture(architecture) ?? architecture))
+      return;
     const what = `--platform=${platform} is not possible: this build is for linux/${own}`;
     this.#findings.refuse(from.line, what);
   }
@@ -316,8 +327,6 @@ class Translator {
     }
   }
 }
-
-const ALIASES: Readonly<Record<string, string>> = { x86_64: "amd64", aarch64: "arm64" };
 
 const stageName = ({ name, number }: WrittenStage): string => name || `stage-${number}`;
 

@@ -5,7 +5,9 @@
 import type { Command } from "commander";
 import { traceTarget } from "../../host/tracing/target.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
+import { createContext } from "../kit/context.ts";
 import type { CliIo } from "../kit/io.ts";
+import { withWaitNotice } from "../kit/wait-notice.ts";
 
 export const DEFAULT_FILE = "/etc/templatecenter/config.toml";
 
@@ -28,6 +30,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--exec-driver <path>", "executable of the exec driver"],
   ["--guest-dir <dir>", "folder of the guest kernel and initramfs"],
   ["--cgroups <mode>", "whether each VM gets a cgroup: auto (default), on or off"],
+  ["--architectures <list>", "of guests, such as arm64,amd64; foreign ones are emulated"],
   ["--guest-cpu <model>", "CPU model of guests, as QEMU names it (default max)"],
   ["--guest-network <mode>", "internet, open, isolated or auto (internet in new data folders)"],
   ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],
@@ -76,10 +79,17 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ],
 ];
 
+const UNINSTALL = `
+To uninstall, with every sandbox and template of this node:
+  templatecenter daemon stop --pause
+  templatecenter install-units --remove    # if it is a service; prints the remaining steps
+  npm uninstall --global templatecenter    # or delete the clone
+  rm -r /var/lib/templatecenter /etc/templatecenter ~/.cache/templatecenter`;
+
 export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts): void {
   const daemon = program
     .command("daemon")
-    .description("run the service, in the foreground by default")
+    .description("run the service, stop it, or show its status")
     .option("--detach", "run it in the background, with its log in the data folder")
     .option("--config <file>", `configuration file (default ${DEFAULT_FILE})`);
   for (const [flags, description] of FLAGS) daemon.option(flags, description);
@@ -87,7 +97,12 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
     if (detach === true) {
       const { readConfig } = await import("./read-config.ts");
       const { config } = await readConfig(daemon, io, DEFAULT_FILE);
-      return (await import("./detach.ts")).startDetached(io, config.data_dir);
+      const { startDetached } = await import("./detach.ts");
+      return withWaitNotice(
+        io,
+        () => "the daemon to open its catalog",
+        startDetached(io, config.data_dir),
+      );
     }
     const [{ readConfig }, { serve }] = await Promise.all([
       import("./read-config.ts"),
@@ -95,6 +110,25 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
     ]);
     await serve(() => readConfig(daemon, io, DEFAULT_FILE), io.env, ports);
   });
+
+  const control =
+    (name: "showDaemon" | "stopDaemon") => async (flags: object, command: Command) => {
+      const { showDaemon, stopDaemon } = await import("./daemon-process.ts");
+      await createContext(io).withClient(command, (client) =>
+        ({ showDaemon, stopDaemon })[name](io, client, flags),
+      );
+    };
+  daemon
+    .command("status")
+    .description("show whether this host's daemon runs; exit code 3 if it does not")
+    .option("--json", "print JSON")
+    .action(control("showDaemon"));
+  daemon
+    .command("stop")
+    .description("stop this host's daemon, and wait for its end; sandboxes keep running")
+    .option("--pause", "pause the sandboxes too; the next daemon continues them")
+    .action(control("stopDaemon"));
+  daemon.addHelpText("after", UNINSTALL);
 
   const config = program.command("config").description("the daemon's configuration");
   const check = config

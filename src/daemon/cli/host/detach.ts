@@ -2,11 +2,13 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/core.ts";
+import { shellWord } from "../../../domain/index.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
 import { createClient, findTarget } from "../kit/client.ts";
 import { Interrupted } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
 import { makeFolders } from "../../../storage/durable.ts";
+import { DEFAULT_DATA_DIR } from "../kit/start-hint.ts";
 
 const POLL_MS = 50;
 const LAST_LINES = 20;
@@ -40,7 +42,10 @@ export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
     const url = await findReady(io, dataDir, pid);
     if (url !== undefined) {
       io.out(`the daemon runs; its page is at ${url}/ui/\n`);
-      return io.out(`its log is ${logPath}; stop it with: kill ${pid}\n`);
+      const option = dataDir === DEFAULT_DATA_DIR ? "" : ` --data-dir ${shellWord(dataDir)}`;
+      return io.out(
+        `its log is ${logPath}; stop it with: templatecenter daemon stop${option}, or kill ${pid}\n`,
+      );
     }
     if (io.interrupted.aborted)
       throw new Interrupted(`it goes on starting; stop it with: kill ${pid}`);

@@ -1,17 +1,20 @@
 /** `templatecenter guest`: the kernel and initramfs that guests boot, and their saved memory. */
-import { resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import type { Log } from "../../../domain/index.ts";
 import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../host/guest-folder.ts";
 import type { CliIo } from "../kit/io.ts";
+import { platformOption } from "../kit/platform-flag.ts";
 import { DEFAULT_DATA_DIR } from "../kit/start-hint.ts";
 
 interface InstallFlags {
   kernel?: string;
   modules?: string;
   refresh?: boolean;
+  busybox?: string;
+  platform?: string;
   json?: boolean;
 }
 
@@ -27,8 +30,8 @@ export function registerGuest(program: Command, io: CliIo): void {
     const given = dir ?? io.env["TEMPLATECENTER_GUEST_DIR"];
     return resolve(given ?? defaultGuestDir(dataDir ?? io.env["TEMPLATECENTER_DATA_DIR"]));
   };
-  const show = (dir: string, assets: GuestAssets, json: boolean | undefined) => {
-    const info = { dir, ...assets.versions };
+  const show = (assets: GuestAssets, json: boolean | undefined) => {
+    const info = { dir: dirname(assets.kernel), ...assets.versions };
     io.out(
       json === true
         ? `${JSON.stringify(info, null, 2)}\n`
@@ -48,6 +51,10 @@ export function registerGuest(program: Command, io: CliIo): void {
     .option("--dir <dir>", `where to put them (default ${SYSTEM_GUEST_DIR}, or in --data-dir)`)
     .option("--kernel <file>", "use this kernel image instead", path)
     .option("--modules <dir>", "folder with the modules of --kernel, as in /lib/modules", path)
+    .option("--busybox <file>", "use this static busybox instead", path)
+    .addOption(
+      platformOption("of the guests (default: this host's); others go to DIR-ARCHITECTURE"),
+    )
     .option("--refresh", "build them again, for example with a newer kernel")
     .option("--json", "print JSON")
     .action(async (options: InstallFlags, command: Command) => {
@@ -59,8 +66,16 @@ export function registerGuest(program: Command, io: CliIo): void {
       const { installGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
       const own =
         image === undefined || modules === undefined ? {} : { kernel: { image, modules } };
-      const deps = { dir, log: talk(io), signal: io.interrupted, refresh, ...own };
-      show(dir, await installGuestAssets(deps), options.json);
+      const deps = {
+        dir,
+        log: talk(io),
+        signal: io.interrupted,
+        refresh,
+        ...own,
+        busybox: options.busybox,
+        architecture: options.platform,
+      };
+      show(await installGuestAssets(deps), options.json);
     });
   const convertData = (name: "expandAll" | "flattenAll") => async (_: object, command: Command) => {
     const { dataDir = io.env["TEMPLATECENTER_DATA_DIR"] ?? DEFAULT_DATA_DIR } =
@@ -89,12 +104,13 @@ export function registerGuest(program: Command, io: CliIo): void {
   guest
     .command("info")
     .description("show what is installed")
+    .addOption(platformOption("of the guests (default: this host's)"))
     .option("--dir <dir>", `where (default ${SYSTEM_GUEST_DIR}, or in --data-dir)`)
     .option("--json", "print JSON")
-    .action(async (options: { json?: boolean }, command: Command) => {
+    .action(async (options: InstallFlags, command: Command) => {
       const dir = guestDir(command);
       const { readGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
-      show(dir, await readGuestAssets(dir), options.json);
+      show(await readGuestAssets(dir, options.platform), options.json);
     });
 }
 

@@ -7,6 +7,7 @@ import type { CliIo } from "./io.ts";
 import { wantsColor } from "./io.ts";
 import { CLEAR_LINE, phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
 import { createOverloadRetry } from "./retry.ts";
+import { withWaitNotices } from "./wait-notice.ts";
 
 export interface CliContext {
   readonly io: CliIo;
@@ -27,7 +28,7 @@ export const createContext = (io: CliIo): CliContext => ({
     const target = await findTarget(io, { dataDir: rest.dataDir ?? data, ...rest });
     const client = createClient(target, io.interrupted, createOverloadRetry(io));
     try {
-      return await work(client);
+      return await work(withWaitNotices(io, client));
     } finally {
       client.close();
     }

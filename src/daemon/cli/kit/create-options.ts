@@ -17,6 +17,7 @@ import { readTextFile } from "../../host/text-file.ts";
 import { collect } from "./context.ts";
 import type { CliIo } from "./io.ts";
 import { readLabels, readVariables, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
+import { platformOption } from "./platform-flag.ts";
 import { mebibytes, wholeSeconds } from "./quantities.ts";
 
 export interface CreateFlags {
@@ -30,6 +31,7 @@ export interface CreateFlags {
   readonly networkType?: string;
   readonly node?: string[];
   readonly onDemand?: boolean;
+  readonly platform?: string;
   readonly copies?: number;
   readonly expireAfter?: number;
   readonly allowInternetAccess?: boolean;
@@ -78,6 +80,7 @@ function address(text: string, all: string[] | undefined): string[] {
 
 export const withOnDemand = (command: Command): Command =>
   command
+    .addOption(platformOption("of the template (default: those of the nodes)"))
     .option("--on-demand", "store the image on a few nodes; the others fetch what sandboxes read")
     .option(
       "--copies <n>",
@@ -165,6 +168,7 @@ export async function createRequest(
     exposed_ports: flags.exposePort,
     distribution_scope: flags.node,
     on_demand: flags.onDemand,
+    platform: flags.platform,
     copies: flags.copies,
     expire_after_s: flags.expireAfter,
     registry_username: flags.registryUsername,

@@ -1,10 +1,16 @@
-/** `--platform`, which scripts pass to docker. Sandboxes have only one platform. */
-import { InvalidArgumentError, type Command } from "commander";
+/** `--platform`, which chooses the architecture of guests. */
+import { InvalidArgumentError, Option } from "commander";
+import { PLATFORM_DETAIL, parseArchitecture } from "../../../domain/core.ts";
+import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 
+/** Returns the architecture. As for docker, `linux` alone means that of this host. */
 export function parsePlatform(text: string): string {
-  if (/^(linux|(linux\/)?(amd64|x86[_-]64)(\/v1)?)$/i.test(text)) return text;
-  throw new InvalidArgumentError("sandboxes run only linux/amd64.");
+  const architecture = /^linux$/i.test(text) ? HOST_ARCHITECTURE : parseArchitecture(text);
+  if (architecture !== undefined) return architecture;
+  throw new InvalidArgumentError(`the platform ${PLATFORM_DETAIL}.`);
 }
 
-export const withPlatform = (command: Command): Command =>
-  command.option("--platform <platform>", "only linux/amd64 is possible", parsePlatform);
+export const platformOption = (meaning: string): Option =>
+  new Option("--platform <platform>", `amd64 or arm64: the architecture ${meaning}`).argParser(
+    parsePlatform,
+  );

@@ -1,4 +1,4 @@
-/** The commands that talk to a daemon, in the order of the help. */
+/** The commands that talk to a daemon. */
 import type { Command } from "commander";
 import { registerAudit } from "../access/audit.ts";
 import { registerProject } from "../access/project.ts";
@@ -21,6 +21,7 @@ import { registerDebug } from "../host/debug.ts";
 import { registerDoctor } from "../host/doctor.ts";
 import { registerCompletion } from "../kit/completion.ts";
 import type { CliContext, CommandTable } from "../kit/context.ts";
+import { registerMcp } from "../mcp/command.ts";
 import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
 import { registerNetworks } from "../sandboxes/network.ts";
@@ -47,6 +48,7 @@ const COMMANDS: CommandTable = [
   [["sandbox"], registerSandbox],
   [["port-forward"], registerPortForward],
   [["docker-api"], registerDockerApi],
+  [["mcp"], registerMcp],
   [["volume"], registerVolume],
   [["network"], registerNetworks],
   [["secret"], registerSecrets],
@@ -79,14 +81,9 @@ const COMMANDS: CommandTable = [
  * takes half of the time of an empty Node.js program
  */
 export function registerCommands(program: Command, context: CliContext, only?: string): void {
-  const add = (heading: string, table: CommandTable): void => {
-    program.commandsGroup(heading);
-    for (const [names, register] of table) {
-      if (only === undefined || names.includes(only)) register(program, context);
-    }
-  };
-  add("Commands as in docker:", DOCKER_COMMANDS);
-  add("Commands:", COMMANDS);
+  for (const [names, register] of [...DOCKER_COMMANDS, ...COMMANDS]) {
+    if (only === undefined || names.includes(only)) register(program, context);
+  }
 }
 
 /** Finds the command after the program's options. Undefined if all commands may be needed. */

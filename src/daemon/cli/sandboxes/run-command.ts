@@ -92,7 +92,10 @@ export async function createMissingVolumes(
   }
 }
 
-function toRequest({ templateId, image }: RunTarget, { request, flags }: Run): StartRequest {
+export function toRequest(
+  { templateId, image }: RunTarget,
+  { request, flags }: Pick<Run, "request" | "flags">,
+): StartRequest {
   const chosen = request.ports ?? [];
   const others = (flags.publishAll === true ? (image?.exposed_ports ?? []) : [])
     .filter((port) => !chosen.some((one) => one.port === port))

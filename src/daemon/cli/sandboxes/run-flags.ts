@@ -2,7 +2,6 @@
 import { InvalidArgumentError, Option, type Command } from "commander";
 import type { RunSandboxRequest } from "../../../domain/index.ts";
 import { port } from "../kit/create-options.ts";
-import { withPlatform } from "../kit/platform-flag.ts";
 import type { ProcessFlags } from "./process-stream.ts";
 import { addProcessFlags } from "./sandbox-exec.ts";
 
@@ -19,6 +18,7 @@ export interface ImageFlags {
   readonly entrypoint?: string;
   readonly publishAll?: boolean;
   readonly pull?: string;
+  readonly platform?: string;
   readonly writableLayerSize?: string;
   readonly registryUsername?: string;
   readonly registryPasswordFile?: string;
@@ -64,7 +64,7 @@ export const addImageFlags = (command: Command): Command =>
     );
 
 export const addPullFlags = (command: Command): Command =>
-  withPlatform(command)
+  command
     .option("--writable-layer-size <size>", "free space in an image's filesystem (default: 10Gi)")
     .option("--registry-username <name>", "registry user (default: the node's saved login)")
     .option("--registry-password-file <file>", "read the registry password from a file");

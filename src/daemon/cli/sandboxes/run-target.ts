@@ -37,6 +37,7 @@ export async function prepareImage(
   const body = {
     image: absoluteReference(reference),
     pull: flags.pull,
+    platform: flags.platform,
     writable_layer_size: flags.writableLayerSize,
     cpus: size?.cpus,
     memory: size?.memory,

@@ -7,6 +7,7 @@ import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
+import { platformOption } from "../kit/platform-flag.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { sandboxPath } from "../kit/sandbox-path.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
@@ -25,6 +26,7 @@ export interface LifecycleFlags {
   readonly autoResume?: boolean;
   readonly restart?: string;
   readonly diskSync?: boolean;
+  readonly platform?: string;
   readonly sleepAfter?: number;
   readonly durable?: boolean;
   readonly checkpointEvery?: number;
@@ -34,13 +36,14 @@ export const addLifecycleFlags = (command: Command): Command =>
   command
     .option("--name <name>", "name that can be used instead of the id")
     .option("--timeout <time>", "ends it after this time: 90s, 15m, 1h30m, 1d", wholeSeconds)
-    .option("--on-timeout <action>", "stop deletes it then (default); pause keeps its memory")
+    .option("--on-timeout <action>", "delete (default), or pause, which keeps its memory")
     .option("--auto-resume", "resumes it when it is paused and somebody uses it")
     .option(
       "--restart <policy>",
       "starts it again: no (default), on-failure[:N], always or unless-stopped",
     )
     .option("--disk-sync", "what it has synced survives a power cut (default)")
+    .addOption(platformOption("of the sandbox (default: its node's)"))
     .option("--no-disk-sync", "its syncs return at once, and a power cut may damage its disk")
     .option(
       "--sleep-after <time>",
@@ -63,6 +66,7 @@ export const lifecycleFields = ({
   autoResume,
   restart,
   diskSync,
+  platform,
   sleepAfter,
   durable,
   checkpointEvery,
@@ -73,6 +77,7 @@ export const lifecycleFields = ({
   auto_resume: autoResume,
   restart,
   disk_sync: diskSync,
+  platform,
   sleep_after_s: sleepAfter,
   durable,
   checkpoint_every_s: checkpointEvery,

@@ -4,14 +4,16 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { Readable } from "node:stream";
 import type { Command } from "commander";
-import { AppError } from "../../../domain/core.ts";
-import type { Imported } from "../../../domain/index.ts";
+import { getArchitecture, AppError } from "../../../domain/core.ts";
+import type { Imported, TemplateInfo } from "../../../domain/index.ts";
 import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
+import type { Client } from "../kit/client.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { withOnDemand } from "../kit/create-options.ts";
 import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
+import { platformOption } from "../kit/platform-flag.ts";
 import { json, lines } from "../kit/table.ts";
-import { withWait } from "../kit/template-args.ts";
+import { templatePath, withWait } from "../kit/template-args.ts";
 
 const EXAMPLES = `
 Examples:
@@ -22,20 +24,37 @@ Examples:
 const BUNDLE_TYPE = "application/x-tar";
 const STANDARD = "-";
 
+/** A bundle has one architecture. @throws AppError image_platform_missing */
+async function findVariantId(client: Client, name: string, architecture: string): Promise<string> {
+  const template = (await client.json(templatePath(name))) as TemplateInfo;
+  const found = [template, ...(template.variants ?? [])].find(
+    (one) => getArchitecture(one) === architecture,
+  );
+  if (found?.template_id !== undefined) return found.template_id;
+  throw new AppError(
+    "image_platform_missing",
+    `template ${name} has no variant for ${architecture}`,
+  );
+}
+
 /** Adds the `export` command to the group of a resource at `/v1/<resource>`. */
 export function registerExport(
   group: Command,
   context: CliContext,
   what: { readonly name: string; readonly resource: "templates" | "snapshots" },
 ): void {
-  group
-    .command("export")
+  const exporting = group.command("export");
+  if (what.resource === "templates")
+    exporting.addOption(platformOption("of the variant to export"));
+  exporting
     .description(`write a ${what.name} to one signed file that \`import\` reads elsewhere`)
     .argument(`<${what.name}>`, "id or name")
     .requiredOption("-o, --output <file>", "the file, or - for standard output")
-    .action(async (id: string, flags: { output: string }, command: Command) =>
+    .action(async (typed: string, flags: { output: string; platform?: string }, command: Command) =>
       context.withClient(command, async (client) => {
         if (flags.output !== STANDARD) await checkOutput(flags.output, "replace");
+        const id =
+          flags.platform === undefined ? typed : await findVariantId(client, typed, flags.platform);
         const path = `/v1/${what.resource}/${encodeURIComponent(id)}/export`;
         const signal = context.io.interrupted;
         // No time limit on silence: a snapshot's memory is hashed before the first byte is sent.

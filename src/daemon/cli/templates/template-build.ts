@@ -4,11 +4,12 @@ import type { BuildFlags } from "../dockerfile/build.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { pair, port, positive } from "../kit/create-options.ts";
 import { withLabelFile } from "../kit/pair-files.ts";
-import { withPlatform } from "../kit/platform-flag.ts";
+import { platformOption } from "../kit/platform-flag.ts";
 import { mebibytes } from "../kit/quantities.ts";
 
 export function registerBuild(group: Command, context: CliContext): void {
-  withLabelFile(withJson(withPlatform(group.command("build"))))
+  withLabelFile(withJson(group.command("build")))
+    .addOption(platformOption("of the template (default: those of the nodes)"))
     .description("create a template from a Dockerfile, and wait for it")
     .argument("[dir]", "folder with the files that the Dockerfile copies", ".")
     .option("-f, --file <file>", "the Dockerfile; - reads standard input (default: DIR/Dockerfile)")

@@ -1,5 +1,6 @@
 import { Option, type Command } from "commander";
 import {
+  formatArchitectures,
   AppError,
   formatBytes,
   isAppError,
@@ -223,6 +224,8 @@ function templateText(one: TemplateDetail): string {
     ["deleted_by_retention", one.retention?.due_at ?? ""],
     ["created_at", one.created_at],
     ["image_info", one.image_info],
+    ["architectures", formatArchitectures(one)],
+    ["variant_of", one.variant_of ?? ""],
     ["origin_sandbox_id", one.origin_sandbox_id],
     ["parent_id", one.parent_id],
     ["job_id", one.job_id],
@@ -254,7 +257,7 @@ const replicaTable = (items: readonly ReplicaStatus[]): string =>
     items.map((one) => [
       one.node_id,
       one.node_ip,
-      replicaState(one) === "MAKING" ? "PENDING" : one.status,
+      replicaState(one),
       one.phase,
       one.spec ?? "",
       one.error_message ?? "",

@@ -1,27 +1,30 @@
 /** Runs garbage collection on request, and explains what is removed and what is kept. */
 import {
   AppError,
-  SCANNED_PER_TURN,
-  errorText,
-  effectiveCompat,
-  explainArtifact,
-  explainReplica,
-  explainStep,
-  gcStep,
-  groupBy,
-  inScope,
-  isActiveJob,
-  keptUntil,
-  slicesInTurns,
-  takesAway,
   type ArtifactRecord,
   type ArtifactSight,
   type ArtifactWhy,
   type Catalog,
   type GcReport,
   type RefsFact,
+  SCANNED_PER_TURN,
   type TemplateRecord,
   type TemplateWhy,
+  describeUnrun,
+  effectiveCompat,
+  errorText,
+  explainArtifact,
+  explainReplica,
+  explainStep,
+  gcStep,
+  getArchitecture,
+  groupBy,
+  inScope,
+  isActiveJob,
+  keptUntil,
+  runsArchitecture,
+  slicesInTurns,
+  takesAway,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
@@ -280,7 +283,10 @@ async function whyTemplate(
       const isInScope = inScope(node, template.distribution_scope ?? []);
       const held = catalog.get(node.node_id, "holding", artifact_id)?.value;
       const holdsArtifact = held?.complete === true;
-      const why = explainReplica({ template, artifact, node, replica, isInScope, holdsArtifact });
+      const architecture = getArchitecture(template.request);
+      const why = !runsArchitecture(node, architecture)
+        ? `it ${describeUnrun(architecture)}`
+        : explainReplica({ template, artifact, node, replica, isInScope, holdsArtifact });
       return {
         node_id: node.node_id,
         ready: why === "",

@@ -16,16 +16,19 @@ import {
   SCRATCH,
   type StoredArtifact,
   type StoredBuild,
+  architectureField,
   assertCapability,
   buildResources,
   builtConfig,
   errorText,
   findBuildBase,
   findStage,
+  getArchitecture,
   isAppError,
   isImage,
   neededStages,
   parseStoredBuild,
+  requireVariant,
   requiredCapability,
   toArtifactId,
   toGuestSpec,
@@ -135,7 +138,7 @@ class StepBuild {
     deps: StepBuildDeps,
     build: StoredBuild,
     hooks: StepBuildHooks,
-    { job_id, project }: JobRecord,
+    { job_id, project, architecture }: JobRecord,
   ) {
     this.#job = { jobId: job_id, project };
     this.#owner = project === undefined ? [] : [project];
@@ -143,7 +146,7 @@ class StepBuild {
     this.#build = build;
     this.#hooks = hooks;
     const idle = { command: [], args: [], resources: buildResources(build) };
-    this.#guest = toGuestSpec({ containers: [idle] }, deps.isolateGuests);
+    this.#guest = toGuestSpec({ containers: [idle], architecture }, deps.isolateGuests);
   }
 
   async run(job: JobRecord) {
@@ -231,7 +234,12 @@ class StepBuild {
     this.#bases.set(index, base);
     const { file, image } = base;
     const { cpuMillis, memoryMib, isolated } = this.#guest;
-    const machineConfig = [cpuMillis, memoryMib, isolated];
+    const machineConfig = [
+      cpuMillis,
+      memoryMib,
+      isolated,
+      ...Object.values(architectureField(this.#guest)),
+    ];
     // Snapshots only fit the versions that made them, and those are known after the trial boot.
     await driver.probe({ signal });
     const { extra, guest_support: _host, ...guestVersions } = await driver.versions();
@@ -261,9 +269,12 @@ class StepBuild {
     const { records } = this.#deps;
     const { image, template: id } = this.#build.stages[index] ?? {};
     if (id === undefined) return this.#fromImage(image ?? SCRATCH);
-    const template = records.get("template", id);
-    const artifact = records.get("artifact", template?.artifact_id ?? "");
-    if (template === undefined) throw new AppError("template_not_found", `template ${id} is gone`);
+    const named = records.get("template", id);
+    if (named === undefined) throw new AppError("template_not_found", `template ${id} is gone`);
+    const template = requireVariant(named, getArchitecture(this.#guest), (one) =>
+      records.get("template", one),
+    );
+    const artifact = records.get("artifact", template.artifact_id ?? "");
     if (artifact?.status !== "READY") {
       throw new AppError("artifact_not_ready", `template ${id} has no root filesystem`);
     }

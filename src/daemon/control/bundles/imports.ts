@@ -5,32 +5,35 @@
  */
 import {
   AppError,
+  type ArtifactRecord,
+  type BundleManifest,
   CONCURRENT_IMPORTS,
+  type CallContext,
+  DEFAULT_COPIES,
+  type DriverSnapshot,
+  type ImportRequest,
+  type Imported,
+  type JobRecord,
+  type PortableTemplate,
   ROOTFS_FILE,
+  type RuntimeDriver,
+  type TemplateRecord,
   assertCapability,
+  assertNoProblems,
+  copiesProblems,
   createFromImageSchema,
+  describeUnrun,
+  getArchitecture,
   isSameTemplate,
   newJobId,
   newSnapshotId,
   newTemplateId,
   parseTemplateId,
   renamedTemplate,
+  runsArchitecture,
   takeProvenance,
   timestampNow,
   visibleText,
-  DEFAULT_COPIES,
-  assertNoProblems,
-  copiesProblems,
-  type ArtifactRecord,
-  type BundleManifest,
-  type CallContext,
-  type DriverSnapshot,
-  type ImportRequest,
-  type Imported,
-  type JobRecord,
-  type PortableTemplate,
-  type RuntimeDriver,
-  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { pendingJob } from "../jobs/job-record.ts";
@@ -278,8 +281,14 @@ export function createImports(deps: ImportDeps) {
           );
           await deps.provenances.assertValid(takeProvenance(incoming.artifact));
           assertRunnable(incoming, deps.driver);
+          const architecture = getArchitecture(template.request);
           if (incoming.kind === "template")
-            targetNodes(nodes.all(), request.distribution_scope ?? []);
+            targetNodes(nodes.all(), request.distribution_scope ?? [], architecture);
+          else if (!runsArchitecture(nodes.get(nodes.self) ?? {}, architecture))
+            throw new AppError(
+              "snapshot_incompatible",
+              `node ${nodes.self} ${describeUnrun(architecture)}: import the snapshot on another node`,
+            );
           const bytes = incoming.files.reduce((sum, file) => sum + file.stored_bytes, 0);
           reservation = await deps.space.reserve(bytes, "import");
         },

@@ -2,16 +2,17 @@
  * Publishes this node's fact (address, versions, capacity, disk) at the start and when it changes.
  */
 import {
-  FEATURES,
-  RECORD_LEVEL,
-  WIRE,
-  formatCapabilities,
-  timestampNow,
-  sortKeys,
   type AuditHead,
   type BucketFact,
+  DEFAULT_ARCHITECTURE,
+  FEATURES,
   type NodeFact,
+  RECORD_LEVEL,
   type RuntimeDriver,
+  WIRE,
+  formatCapabilities,
+  sortKeys,
+  timestampNow,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
@@ -32,6 +33,7 @@ export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly certificateEnd?: () => number | undefined;
   readonly bucket?: (() => BucketFact) | undefined;
   readonly labels?: Readonly<Record<string, string>>;
+  readonly architectures: readonly string[];
   readonly cpuCount: number;
   readonly memoryBytes: number;
   /** Pause between stale replicas that are made again; 0 disables it. */
@@ -89,6 +91,9 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       healthy: true,
       drained: false,
       ...(Object.keys(labels).length === 0 ? {} : { labels }),
+      ...(deps.architectures.join() !== DEFAULT_ARCHITECTURE && {
+        architectures: [...deps.architectures],
+      }),
       driver: deps.driver.name,
       driver_capabilities: formatCapabilities(deps.driver.capabilities),
       driver_detail: deps.driverDetail(),

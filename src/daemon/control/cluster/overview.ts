@@ -21,6 +21,7 @@ import {
 
 export interface OverviewDeps {
   readonly services: Services;
+  readonly now: number;
   /** Templates and snapshots, in any order. */
   readonly builds: readonly Build[];
   readonly jobs: readonly JobRecord[];
@@ -42,17 +43,19 @@ export function createOverview(deps: OverviewDeps): Overview {
   const node = services.nodes.get("self");
   const failed = failedBuilds(builds, getJob);
   const templates = builds.filter(({ kind }) => kind === "template");
+  const problems = [
+    ...clusterProblems(services, builds, deps.now),
+    ...nodeProblems(services, node, rootfsOnly),
+    ...failed.attention,
+  ];
   return {
     node,
     templates: countBy(templates, ({ status }) => status),
     jobs: countBy(jobs, ({ status }) => status),
     sandboxes: deps.sandboxes,
     active_jobs: activeJobs(services, jobs),
-    attention: [
-      ...clusterProblems(services, builds),
-      ...nodeProblems(services, node, rootfsOnly),
-      ...failed.attention,
-    ],
+    attention: problems.filter(({ isPassing }) => !isPassing),
+    passing: problems.filter(({ isPassing }) => isPassing),
     settled: failed.settled,
   };
 }
@@ -71,14 +74,14 @@ const activeJobs = (services: Services, jobs: readonly JobRecord[]): JobInfo[] =
       }
     });
 
-function clusterProblems(services: Services, builds: readonly Build[]): Attention[] {
+function clusterProblems(services: Services, builds: readonly Build[], now: number): Attention[] {
   const cluster = services.cluster.view();
   const resnapshot = services.compat.resnapshot();
   const id = resnapshot.failure?.template_id;
   const { project, display_name = "" } = builds.find(({ template_id }) => template_id === id) ?? {};
   const name = display_name && qualifiedName(project, display_name);
   return [
-    ...clusterAttention(cluster),
+    ...clusterAttention(cluster, now),
     ...warningAttention(cluster),
     ...resnapshotAttention(resnapshot, name),
     ...compatAttention(services.compat.matrix({ limit: 1 }).summary, resnapshot),

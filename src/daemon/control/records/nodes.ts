@@ -4,14 +4,17 @@
  */
 import {
   AppError,
-  inScope,
-  readRetention,
-  firstHolders,
+  type ArtifactRecord,
   type Catalog,
+  EMULATION_HINT,
   type NodeFact,
   type NodeStorage,
-  type ArtifactRecord,
   type TemplateRecord,
+  firstHolders,
+  getArchitecture,
+  inScope,
+  readRetention,
+  runsArchitecture,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 
@@ -76,11 +79,16 @@ export function createNodes(
 }
 
 /**
- * Returns the healthy, undrained nodes, limited to the scope (node ids or addresses).
+ * Returns the healthy, undrained nodes, limited to the scope (node ids or addresses), and to those
+ * that run the architecture.
  * @throws AppError no_template_nodes, invalid_request "target nodes are not healthy or not found:
  * a,b"
  */
-export function targetNodes(nodes: readonly NodeFact[], scope: readonly string[]): string[] {
+export function targetNodes(
+  nodes: readonly NodeFact[],
+  scope: readonly string[],
+  architecture?: string,
+): string[] {
   const healthy = nodes.filter((node) => node.healthy && !node.drained);
   if (healthy.length === 0) throw new AppError("no_template_nodes");
   const missing = scope.filter(
@@ -92,7 +100,13 @@ export function targetNodes(nodes: readonly NodeFact[], scope: readonly string[]
       meta: { errors: [{ pointer: "/distribution_scope", detail: `unknown: ${names}` }] },
     });
   }
-  return healthy.filter((node) => inScope(node, scope)).map((node) => node.node_id);
+  const named = healthy.filter((node) => inScope(node, scope));
+  const able = named.filter(
+    (node) => architecture === undefined || runsArchitecture(node, architecture),
+  );
+  if (able.length > 0) return able.map((node) => node.node_id);
+  const what = `no ${scope.length > 0 ? "named" : "available"} node runs ${architecture} guests`;
+  throw new AppError("no_template_nodes", what, { meta: { hint: EMULATION_HINT } });
 }
 
 /**
@@ -103,8 +117,9 @@ export function firstNodes(
   nodes: readonly NodeFact[],
   template: Pick<TemplateRecord, "distribution_scope" | "on_demand" | "copies">,
   artifact: ArtifactRecord | undefined,
+  architecture = getArchitecture(artifact?.image_config),
 ): string[] {
-  const targets = targetNodes(nodes, template.distribution_scope ?? []);
+  const targets = targetNodes(nodes, template.distribution_scope ?? [], architecture);
   if (template.on_demand !== true) return targets;
   const candidates = nodes.filter(({ node_id }) => targets.includes(node_id));
   return firstHolders(template, artifact, candidates);

@@ -53,7 +53,11 @@ export class OnDemandReplicas {
   #onDemandRecord(templateId: string): TemplateRecord | undefined {
     const { records, facts, nodeIp } = this.#deps;
     const template = records.get("template", templateId);
-    const node = { node_id: facts.nodeId, node_ip: nodeIp };
+    const node = {
+      node_id: facts.nodeId,
+      node_ip: nodeIp,
+      architectures: facts.get("node", facts.nodeId)?.architectures,
+    };
     return template !== undefined && startsOnDemand(template, node) ? template : undefined;
   }
 

@@ -4,18 +4,20 @@
  * leadership only to change a record, so an unchanged template costs nothing.
  */
 import {
-  filesGoneWith,
-  inScope,
-  isActiveJob,
-  isCounted,
-  snapshotStatus,
-  statusFromReplicas,
-  timestampNow,
-  chooseHolders,
-  isWritable,
-  statusFromHolders,
   type NodeFact,
   type TemplateRecord,
+  chooseHolders,
+  filesGoneWith,
+  getArchitecture,
+  isActiveJob,
+  isCounted,
+  isWritable,
+  mayHoldTemplate,
+  runsArchitecture,
+  snapshotStatus,
+  statusFromHolders,
+  statusFromReplicas,
+  timestampNow,
 } from "../../../domain/index.ts";
 import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -112,7 +114,14 @@ export class PlacementWorker {
   #affectsPlacement(nodeId: string): boolean {
     const node = this.#deps.nodes.get(nodeId);
     const hasSpace = node !== undefined && isWritable(node.storage.mode);
-    const now = JSON.stringify([node?.node_ip, node?.healthy, node?.drained, node?.warm, hasSpace]);
+    const now = JSON.stringify([
+      node?.node_ip,
+      node?.healthy,
+      node?.drained,
+      node?.warm,
+      hasSpace,
+      node?.architectures,
+    ]);
     if (this.#placedBy.get(nodeId) === now) return false;
     this.#placedBy.set(nodeId, now);
     return true;
@@ -269,14 +278,18 @@ const goneHolders = (
  */
 export const isPlacedOn = (template: TemplateRecord, node: NodeFact): boolean =>
   template.desired_nodes.includes(node.node_id) ||
-  (template.on_demand !== true &&
-    node.healthy &&
-    !node.drained &&
-    inScope(node, template.distribution_scope ?? []));
+  (template.on_demand !== true && node.healthy && !node.drained && mayHoldTemplate(node, template));
 
 /** Returns the members that should have the template, with those whose fact has not arrived. */
 function placeTemplate(template: TemplateRecord, nodes: Nodes, all: readonly NodeFact[]): string[] {
+  // A node may have stopped emulating the architecture. The files of a snapshot stay all the same.
+  const unfit =
+    template.kind === "snapshot"
+      ? []
+      : all
+          .filter((node) => !runsArchitecture(node, getArchitecture(template.request)))
+          .map(({ node_id }) => node_id);
   const kept = template.desired_nodes.filter((id) => nodes.isMember(id));
   const more = all.filter((node) => isPlacedOn(template, node)).map((node) => node.node_id);
-  return [...new Set([...kept, ...more])].sort();
+  return [...new Set([...kept, ...more])].filter((id) => !unfit.includes(id)).sort();
 }

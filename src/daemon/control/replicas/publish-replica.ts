@@ -1,11 +1,12 @@
 /** Publishes this node's fact about its replica of a template. */
 import {
-  keepBound,
-  wantedGeneration,
   type ComponentVersions,
   type LocalWrite,
   type ReplicaStatus,
   type TemplateRecord,
+  keepBound,
+  toLegacyStatus,
+  wantedGeneration,
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
 
@@ -65,6 +66,7 @@ export async function publishReplica(
     // Sandboxes of the replaced replica may still read the image from other nodes.
     ...(current?.on_demand === true && change.status !== "READY" ? { on_demand: true } : {}),
     ...change,
+    status: toLegacyStatus(change.status),
   };
   const value = change.status === "READY" ? replica : keepBound(current, replica);
   await facts.put("replica", id, value, { local });
@@ -72,7 +74,7 @@ export async function publishReplica(
 
 /** State of a replica while its files are being fetched. */
 export const UNDER_WAY = {
-  status: "FAILED",
+  status: "PENDING",
   phase: "DISTRIBUTING",
   last_error_phase: "DISTRIBUTING",
   cleanup_required: true,

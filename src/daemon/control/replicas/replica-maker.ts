@@ -129,7 +129,7 @@ export class ReplicaMaker {
       const kept = await this.#again(templateId, generation);
       const source = kept === undefined ? await this.#withSharedBase(template, options) : template;
       const thawed = await deliverFrozen(this.#deps, source, options);
-      await this.#publish(template, { status: "FAILED", phase: "DISTRIBUTED" });
+      await this.#publish(template, { status: "PENDING", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
       const snapshot = await this.#boots.run(template.project, async () => {
@@ -197,7 +197,7 @@ export class ReplicaMaker {
   ): Promise<DriverSnapshot> {
     signal.throwIfAborted();
     await this.#publish(template, {
-      status: "FAILED",
+      status: "PENDING",
       phase: "SNAPSHOTTING",
       last_error_phase: "SNAPSHOTTING",
       cleanup_required: true,

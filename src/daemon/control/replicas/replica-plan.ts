@@ -68,7 +68,7 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
     if (!isHere || sight.isKept) return "nothing";
     if (!sight.isInUse()) return "remove";
     // A sandbox that has moved here, or its copy, uses the template without a replica.
-    const isInterrupted = replica !== undefined && replicaState(replica) === "MAKING";
+    const isInterrupted = replica !== undefined && replicaState(replica) === "PENDING";
     return isInterrupted && !isMade && !isUnusable ? "forget" : "nothing";
   }
   if (template.status === "DELETING") return "nothing";
@@ -94,7 +94,7 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   const isFirst = (isFrozen || isImageHolder) && sight.retry === "none";
   if (isFailed && !isRequestedAgain && !isFirst && sight.retry !== "due") return "nothing";
   if (template.status === "FAILED" && !isFrozen) {
-    return replica !== undefined && replicaState(replica) === "MAKING" ? "abandon" : "nothing";
+    return replica !== undefined && replicaState(replica) === "PENDING" ? "abandon" : "nothing";
   }
   return sight.artifact?.status === "READY" ? "make" : "nothing";
 }

@@ -9,17 +9,6 @@
 import { z } from "zod";
 import {
   AppError,
-  attemptAt,
-  candidateOrder,
-  errorText,
-  frozenArtifactId,
-  frozenFor,
-  frozenSchema,
-  isAppError,
-  misfit,
-  nodeCapabilities,
-  wantedGeneration,
-  isSameMachine,
   type DriverSnapshot,
   type Frozen,
   type NodeFact,
@@ -27,6 +16,19 @@ import {
   type RuntimeDriver,
   type SharedBase,
   type TemplateRecord,
+  attemptAt,
+  candidateOrder,
+  errorText,
+  frozenArtifactId,
+  frozenFor,
+  frozenSchema,
+  getArchitecture,
+  getPreferredArchitecture,
+  isAppError,
+  isSameMachine,
+  misfit,
+  nodeCapabilities,
+  wantedGeneration,
 } from "../../../domain/index.ts";
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -163,6 +165,8 @@ export class SharedBases {
     for (let awaited = { id: "", since: 0 }; ; await clock.sleep(POLL_MS, { signal })) {
       const self = nodes.get(nodes.self);
       if (self === undefined || !canShare(self)) return undefined;
+      // The versions by which nodes are compared are those of their preferred architecture.
+      if (getPreferredArchitecture(self) !== getArchitecture(template.request)) return undefined;
       const alike = this.#listAlike(template, generation, self);
       // A replica may be older than its node's present versions.
       const holder = alike.find(

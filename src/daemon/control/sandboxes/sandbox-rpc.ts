@@ -4,20 +4,21 @@
  */
 import { z } from "zod";
 import {
+  AppError,
   LIMITS,
   SANDBOX_STATUSES,
-  sandboxSchema,
-  volumeSchema,
-  selectSandboxes,
-  AppError,
+  type SandboxFilter,
+  type SandboxPage,
+  type SandboxSummary,
+  type VolumeInfo,
+  architectureField,
   findSandbox,
   firstOfPage,
+  sandboxSchema,
+  selectSandboxes,
   templateScope,
+  volumeSchema,
   whyBoundToNode,
-  type SandboxSummary,
-  type SandboxFilter,
-  type VolumeInfo,
-  type SandboxPage,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
@@ -133,8 +134,12 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
   const claims = new Claims(deps);
   const whyBound = (one: SandboxSummary): string | undefined => {
-    const scope = templateScope(deps.records.get("template", one.template_id));
-    return whyBoundToNode(one, scope, () => nodes.all());
+    const template = deps.records.get("template", one.template_id);
+    return whyBoundToNode(
+      { ...one, ...architectureField(template?.request) },
+      templateScope(template),
+      () => nodes.all(),
+    );
   };
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {

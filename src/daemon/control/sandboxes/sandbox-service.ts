@@ -15,6 +15,7 @@ import {
   findSandbox,
   labelProblems,
   projectField,
+  readPlatform,
   sandboxKeys,
   selectSandboxes,
   withContainerFields,
@@ -44,6 +45,7 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly joinNetwork: NetworkService["join"];
   /** The id, name and tags of a template. */
   readonly templateNames: (templateId: string) => NamedTemplate;
+  readonly findVariantOf: (templateId: string) => string | undefined;
   /** Whether a generation of a template continues from the memory of a sandbox. */
   readonly isFrozen: (templateId: string, generation: number) => boolean;
   /** Whether sandboxes start from the image, because the template's replica here is stale. */
@@ -91,6 +93,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         {
           template_id: request.template_id,
           preferred_node_id: deps.nodeId,
+          ...(request.platform !== undefined && { architecture: readPlatform(request) }),
         },
         request,
       );
@@ -115,6 +118,9 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         request,
         from: request.boot === true ? "disk" : unlessBooted,
         templateId: chosen.template_id,
+        variantOf: deps.findVariantOf(
+          made.snapshot.snapshotId === undefined ? chosen.template_id : made.snapshot.templateId,
+        ),
         defaultSleep: defaults,
         durability: chooseDurability(request, defaults),
         effective: withStartNetwork(

@@ -12,6 +12,7 @@ import {
   type SandboxRequest,
   type Sizing,
   type SleepSetting,
+  architectureField,
   assertCapability,
   assertNoDurableSharing,
   assertNoProblems,
@@ -51,6 +52,7 @@ import type { Sandbox } from "./sandbox.ts";
 export interface RunInput {
   readonly request: RunSandboxRequest;
   readonly templateId: string;
+  readonly variantOf?: string | undefined;
   readonly effective: SandboxRequest;
   readonly snapshot: DriverSnapshot;
   /** Generation of the template's replica on this node. */
@@ -70,7 +72,7 @@ export interface RunInput {
 /** Fields that a sandbox takes from its start request as they are. */
 const REQUEST_FIELDS = [
   ...(["sandbox_id", "name", "labels", "node_labels", "volumes", "delete_when"] as const),
-  ...(["timeout_s", "idle_timeout_s", "on_timeout", "timeout_pause_mode"] as const),
+  ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode"] as const),
   ...(["auto_resume", "auto_resume_timeout_s", "restart"] as const),
   ...(["public_ports", "request_host", "https_ports"] as const),
 ];
@@ -101,8 +103,11 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     template_id: snapshot.snapshotId === undefined ? input.templateId : snapshot.templateId,
     snapshot_id: snapshot.snapshotId,
     generation: input.generation,
+    variant_of: input.variantOf,
+    ...architectureField(effective),
     labels: {},
     ...pickFields(request, REQUEST_FIELDS),
+    on_timeout: request.on_timeout === "delete" ? undefined : request.on_timeout,
     cpu_count: cpus,
     memory_mib: memoryMib,
     limits: effective.limits,
@@ -164,7 +169,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
   const sizing = toSizing(context, input);
   context.memory.assertHolds(chosenMemoryBytes(request));
   if (request.on_timeout === "pause" && !driver.capabilities.pause) {
-    const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
+    const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be delete`;
     throw new AppError("driver_unsupported", what);
   }
   if ((request.sleep_after_s ?? 0) > 0) assertCapability(driver, "sleep");

@@ -129,7 +129,7 @@ async function expire(
     const end = { reason: "timed_out", detail, at: timestampNow(clock) } as const;
     return deleteSandbox(context, sandbox, withoutUndefined(end));
   };
-  const action = pausesAtEnd(info) ? "pause" : "stop";
+  const action = pausesAtEnd(info) ? "pause" : "delete";
   if (action === "pause" && status !== "RUNNING") return;
   const isLimited = !isIdle && info.requested_end_at !== undefined;
   const limit = status === "PAUSED" ? "max_paused_s" : isLimited ? "max_lifetime_s" : undefined;
@@ -137,7 +137,7 @@ async function expire(
     ? `not used for ${durationText(info.idle_timeout_s ?? 0)}`
     : limit && `by ${limit} of project ${project}`;
   log.info("the sandbox has timed out", { sandbox_id, action, detail });
-  if (action === "stop") return remove(detail);
+  if (action === "delete") return remove(detail);
   try {
     await pauseLocally(context, sandbox, info.timeout_pause_mode, signal);
   } catch (error) {

@@ -1,16 +1,23 @@
 /** Describes members for the placement of a sandbox, from the facts that this node has. */
 import {
-  effectiveCompat,
-  hasFeature,
-  isWritable,
-  nodeCapabilities,
   CLUSTER,
-  startsOnDemand,
-  isOfImage,
   type Candidate,
   type DriverCapabilities,
   type NodeFact,
   type ReplicaStatus,
+  chooseVariant,
+  effectiveCompat,
+  findVariant,
+  getArchitecture,
+  getPreferredArchitecture,
+  hasFeature,
+  isOfImage,
+  isWritable,
+  listVariantIds,
+  nodeCapabilities,
+  requireVariant,
+  runsArchitecture,
+  startsOnDemand,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -45,22 +52,29 @@ export class Candidates {
   }
 
   /** Undefined unless the node is a member that has published its fact. */
-  describe(nodeId: string, templateId: string): Candidate | undefined {
+  describe(nodeId: string, templateId: string, architecture?: string): Candidate | undefined {
     const { catalog, members, liveness } = this.#deps;
     if (nodeId !== members.self && !members.has(nodeId)) return undefined;
     const fact = catalog.get(nodeId, "node", nodeId)?.value;
     if (fact === undefined) return undefined;
-    const replica = catalog.get(nodeId, "replica", templateId)?.value;
+    const named = this.#getTemplate(templateId);
+    const template =
+      named &&
+      ((architecture === undefined
+        ? chooseVariant(named, fact, this.#getTemplate)
+        : findVariant(named, architecture, this.#getTemplate)) ??
+        named);
+    const needed = template ? getArchitecture(template.request) : getPreferredArchitecture(fact);
+    const replica = catalog.get(nodeId, "replica", template?.template_id ?? templateId)?.value;
     const verdict = replica?.status === "READY" ? this.#judge(replica, fact) : "none";
-    const template = verdict === "ready" ? undefined : catalog.get(CLUSTER, "template", templateId);
-    const isCold = template?.value !== undefined && startsOnDemand(template.value, fact);
+    const isCold = verdict !== "ready" && template !== undefined && startsOnDemand(template, fact);
     const capabilities = this.#capabilitiesOf(fact);
     const startsFromImage =
       verdict === "stale" &&
       !isCold &&
       capabilities.bootSnapshot &&
-      template?.value !== undefined &&
-      isOfImage(template.value);
+      template !== undefined &&
+      isOfImage(template);
     return {
       nodeId,
       isHealthy: fact.healthy && liveness.isUp(nodeId),
@@ -71,6 +85,8 @@ export class Candidates {
       lacksIdleTimeouts: !hasFeature(fact, "idle_timeouts"),
       replica: isCold || startsFromImage ? "ready" : verdict,
       isCold,
+      lacksArchitecture: runsArchitecture(fact, needed) ? undefined : needed,
+      isEmulated: needed !== getPreferredArchitecture(fact),
       isTroubled:
         startsFromImage ||
         fact.driver_error !== undefined ||
@@ -79,9 +95,24 @@ export class Candidates {
     };
   }
 
-  all(templateId: string): Candidate[] {
-    return this.nodeIds().flatMap((nodeId) => this.describe(nodeId, templateId) ?? []);
+  all(templateId: string, architecture?: string): Candidate[] {
+    return this.nodeIds().flatMap(
+      (nodeId) => this.describe(nodeId, templateId, architecture) ?? [],
+    );
   }
+
+  /**
+   * Returns the architecture to request from a node. Undefined if the template has only that one.
+   * @throws AppError image_platform_missing
+   */
+  checkArchitecture(templateId: string, architecture: string | undefined): string | undefined {
+    const template = this.#getTemplate(templateId);
+    if (architecture === undefined || template === undefined) return architecture;
+    requireVariant(template, architecture, this.#getTemplate);
+    return listVariantIds(template).length > 0 ? architecture : undefined;
+  }
+
+  readonly #getTemplate = (id: string) => this.#deps.catalog.get(CLUSTER, "template", id)?.value;
 
   /** Call this when a node is full or silent, or has failed a start. */
   avoid(nodeId: string): void {

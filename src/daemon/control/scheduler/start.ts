@@ -25,6 +25,7 @@ import {
   leastLoaded,
   needsContainers,
   placementError,
+  readPlatform,
   sampleNodes,
   withoutFields,
 } from "../../../domain/index.ts";
@@ -142,6 +143,7 @@ export class Scheduler {
       ]);
     }
     const template_id = findTemplate(request.template_id, context);
+    const platform = this.#deps.candidates.checkArchitecture(template_id, readPlatform(request));
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
     const nodeId = await this.#nodeWithVolumes(request, named, context);
     const { among } = options;
@@ -152,9 +154,11 @@ export class Scheduler {
     return {
       // The sandbox keeps the labels for its moves.
       request: {
-        // A node of 0.2.0 refuses these two fields even with their defaults.
-        ...withoutFields(request, "boot", "restart"),
+        // A node of 0.2.0 refuses these fields even with their defaults.
+        ...withoutFields(request, "boot", "restart", "platform"),
+        ...(platform !== undefined && { platform }),
         ...(request.boot === true && { boot: true }),
+        ...(request.on_timeout === "delete" && { on_timeout: undefined }),
         ...(hasRestartPolicy(request) && { restart: request.restart }),
         template_id,
         ...(Object.keys(node_labels).length > 0 && { node_labels }),
@@ -210,7 +214,8 @@ export class Scheduler {
   ): string | undefined {
     if (preferredNode === undefined || needs.nodeId !== undefined) return undefined;
     const { candidates, random } = this.#deps;
-    const describe = (nodeId: string) => candidates.describe(nodeId, request.template_id);
+    const describe = (nodeId: string) =>
+      candidates.describe(nodeId, request.template_id, request.platform);
     return sampleNodes({ nodeIds: [preferredNode], describe, needs, count: 1, random })[0]?.nodeId;
   }
 
@@ -218,8 +223,9 @@ export class Scheduler {
   #mayTryHere({ request, needs }: StartPlan, { capabilities = [] }: StartOptions): boolean {
     const { candidates, nodeId } = this.#deps;
     const isAnyNode = Object.keys(needs.labels).length === 0 && needs.among === undefined;
+    const self = candidates.describe(nodeId, request.template_id, request.platform);
+    if (self?.isEmulated === true && needs.nodeId === undefined) return false;
     if (capabilities.length === 0 && isAnyNode) return true;
-    const self = candidates.describe(nodeId, request.template_id);
     return self !== undefined && fitsNode(self, needs);
   }
 
@@ -228,19 +234,19 @@ export class Scheduler {
    * @throws AppError when no node is left
    */
   async #sendToBest<T>(
-    { request: { template_id, boot }, needs }: StartPlan,
+    { request: { template_id, boot, platform }, needs }: StartPlan,
     refusals: Map<string, AppError>,
     send: (node: Candidate) => Promise<T>,
   ): Promise<T> {
     const { candidates, loads, random, nodeId: self } = this.#deps;
     const describe = (nodeId: string) =>
-      refusals.has(nodeId) ? undefined : candidates.describe(nodeId, template_id);
+      refusals.has(nodeId) ? undefined : candidates.describe(nodeId, template_id, platform);
     for (let count = CHOICES; ; count *= SAMPLE_GROWTH) {
       const sample = sampleNodes({ nodeIds: candidates.nodeIds(), describe, needs, count, random });
       const [first] = sample;
       if (first === undefined) {
         if (needs.nodeId === undefined) this.#deps.assertUsable(template_id, { boot });
-        throw placementError(template_id, candidates.all(template_id), needs, refusals);
+        throw placementError(template_id, candidates.all(template_id, platform), needs, refusals);
       }
       if (sample.length === 1 && first.nodeId === self) return send(first);
       const nodeIds = sample.map(({ nodeId }) => nodeId);

@@ -16,6 +16,8 @@ import {
   findBuildBase,
   imageExtrasSchema,
   isActiveJob,
+  listAllStages,
+  mapStages,
   maySee,
   newJobId,
   newTemplateId,
@@ -32,9 +34,9 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
-import { targetNodes } from "../records/nodes.ts";
 import { describeSource } from "../builds/step-builds.ts";
 import { toBuiltImage } from "./image-templates.ts";
+import { checkPlatform } from "./platforms.ts";
 
 export interface BuildRequestDeps extends NodeDeps<"clock" | "random" | "records" | "nodes"> {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
@@ -50,12 +52,11 @@ export interface BuildRequestDeps extends NodeDeps<"clock" | "random" | "records
 
 /** Names templates by their id, so that a build does not change with a tag. */
 function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps) {
-  const stages = request.stages.map((stage) =>
+  return mapStages(request, (stage) =>
     stage.template === undefined
       ? stage
       : { ...stage, template: templates.get(stage.template).template_id },
   );
-  return { ...request, stages };
 }
 
 /**
@@ -137,7 +138,7 @@ export async function submitBuild(
   reserved?: string,
 ): Promise<string> {
   assertBuild(requested);
-  for (const { image = "scratch" } of requested.stages) {
+  for (const { image = "scratch" } of listAllStages(requested)) {
     if (image !== "scratch") deps.checkReference(image);
   }
   assertClusterCapability(deps.nodes.all(), requiredCapability(requested));
@@ -159,7 +160,7 @@ export async function submitBuild(
   const image = normalizeFromImage(
     as_image === true ? toBuiltImage(wanted, deps.nodes.all()) : wanted,
   );
-  targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
+  const platform = checkPlatform(deps.nodes.all(), request);
   const { project } = job ?? context.caller ?? {};
   await deps.templateQuota.assertFits(
     toNewTemplate({ project, template_id: job?.template_id ?? context.requestId, request: image }),
@@ -171,6 +172,7 @@ export async function submitBuild(
   }
   await fill(deps, jobId, {
     build: packLongTexts(build),
+    ...platform,
     request: image,
     source_image_ref: image.source_image_ref,
     ...(requested.request_id === undefined ? {} : { request_id: requested.request_id }),

@@ -37,12 +37,15 @@ export class BuildsWorker {
   readonly #times: JobTimes;
   readonly #credentials = new Map<string, RegistryCredentials>();
   readonly #slots: FairSlots;
+  /** A template's job holds its slot while it waits for the jobs of its variants. */
+  readonly #variantSlots: FairSlots;
   readonly #stop = new AbortController();
 
   constructor(deps: BuildDeps & { readonly queues: WorkQueues }) {
     this.#deps = deps;
     this.#times = new JobTimes(deps.clock);
     this.#slots = new FairSlots(deps.concurrency);
+    this.#variantSlots = new FairSlots(deps.concurrency);
     const { catalog, records, leases } = deps;
     this.queue = deps.queues.create({
       name: "builds",
@@ -118,7 +121,11 @@ export class BuildsWorker {
       credentials: await this.#findCredentials(job),
     });
     try {
-      await this.#slots.run(job.project, () => run.drive(), signal);
+      await (job.variant_of === undefined ? this.#slots : this.#variantSlots).run(
+        job.project,
+        () => run.drive(),
+        signal,
+      );
     } catch (thrown) {
       // When a step was aborted, the reason for the abort matters, not the error that it caused.
       const error: unknown = signal.aborted ? signal.reason : thrown;

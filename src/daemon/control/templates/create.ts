@@ -4,11 +4,6 @@
  */
 import {
   AppError,
-  imageInfo,
-  isErrorCode,
-  newJobId,
-  prepareRequest,
-  projectField,
   type CallContext,
   type CreateTemplateRequest,
   type JobRecord,
@@ -16,6 +11,13 @@ import {
   type PreparedRequest,
   type TemplateInfo,
   type TemplateService,
+  architectureField,
+  imageInfo,
+  isErrorCode,
+  newJobId,
+  prepareRequest,
+  projectField,
+  withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { jobEnd } from "../jobs/job-end.ts";
@@ -85,7 +87,10 @@ function createJob(deps: CreateDeps, prepared: PreparedRequest, requestId: strin
     ...(display_name === "" ? {} : { display_name }),
     labels: request.labels ?? {},
     image_info: imageInfo(artifact.source_image_ref, artifact.source_image_digest),
-    request,
+    request: {
+      ...withoutFields(request, "architecture"),
+      ...architectureField(artifact.image_config),
+    },
     created_at: new Date(nowMs).toISOString(),
   };
   return pendingJob(

@@ -7,20 +7,21 @@
 import {
   AppError,
   CLUSTER,
-  assertUnprotected,
-  claimDeletion,
+  type DeletionClaim,
+  type JobRecord,
   KeyedLock,
   SCANNED_PER_TURN,
+  type TemplateRecord,
+  type TemplateService,
+  assertUnprotected,
+  claimDeletion,
   errorText,
   isActiveJob,
   isAppError,
   liftDeletion,
+  listVariantIds,
   stillInUse,
   timestampNow,
-  type DeletionClaim,
-  type JobRecord,
-  type TemplateRecord,
-  type TemplateService,
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -94,7 +95,13 @@ class ClusterDeletions implements Deletions {
 
   async remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }> {
     if (await this.#dropUnreadable(idOrName)) return { template_id: idOrName };
-    const { template_id } = this.#deps.templates.get(idOrName);
+    const { template_id, variant_of = "" } = this.#deps.templates.get(idOrName);
+    if (listVariantIds(this.#deps.records.get("template", variant_of)).includes(template_id)) {
+      throw new AppError(
+        "template_in_use",
+        `${template_id} is a variant of ${variant_of}, and is deleted with that template`,
+      );
+    }
     await this.#perTemplate.run(template_id, () => this.#remove(template_id, options));
     return { template_id };
   }
@@ -130,6 +137,8 @@ class ClusterDeletions implements Deletions {
     // Protection also holds for forced deletions, and is checked before anything is changed.
     assertUnprotected(await this.#deps.records.read("template", templateId));
     if (info.status !== "FAILED") await this.#assertUnused(info);
+    for (const template_id of listVariantIds(this.#deps.records.get("template", templateId)))
+      await this.#assertUnused({ ...info, template_id });
     const known = this.#jobs(templateId);
     await this.#endJobs(templateId, options);
     const claim = this.#newClaim();
@@ -234,6 +243,7 @@ class ClusterDeletions implements Deletions {
       if (template.deletion?.from_status !== "FAILED" || refs.length > 0) {
         this.#assertFree(template, refs);
       }
+      await this.#removeVariants(template);
     } catch (error) {
       // Refs are allowed again before the claim is lifted, so that no lock outlives its claim.
       await clusterRefs.unfence(id, holders, version);
@@ -241,6 +251,19 @@ class ClusterDeletions implements Deletions {
       throw error;
     }
     await this.#drop(template, claim);
+  }
+
+  /** @throws AppError template_in_use, which keeps the template as well */
+  async #removeVariants(template: TemplateRecord): Promise<void> {
+    const options = { force: true, actor: `the deletion of ${template.template_id}` };
+    for (const id of listVariantIds(template)) {
+      await this.#deps.records.read("template", id);
+      await this.#perTemplate
+        .run(id, () => this.#remove(id, options))
+        .catch((error: unknown) => {
+          if (!isAppError(error, "template_not_found")) throw error;
+        });
+    }
   }
 
   /** If the record can't be written now, `unfinished` lifts the claim later. */

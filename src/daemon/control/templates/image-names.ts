@@ -54,7 +54,10 @@ export function findNamedImage(
 }
 
 const isOwnImage = (template: TemplateRecord, project: string | undefined): boolean =>
-  template.project === project && isImage(template) && isInService(template);
+  template.project === project &&
+  template.variant_of === undefined &&
+  isImage(template) &&
+  isInService(template);
 
 /** Undefined unless the image has come from a registry. */
 function findSource({ image_info = "", labels = {} }: TemplateRecord) {

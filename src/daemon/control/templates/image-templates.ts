@@ -11,16 +11,20 @@ import {
   type ImageTemplateRequest,
   type TemplateInfo,
   type TemplateService,
+  getArchitecture,
+  getPreferredArchitecture,
   isActiveJob,
   isAppError,
+  listDecidingNodes,
   nodeCapabilities,
+  readPlatform,
   splitLocalImage,
   tcpPorts,
   toGuestSize,
   toGuestSpec,
 } from "../../../domain/index.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 import { findNamedImage } from "./image-names.ts";
 
@@ -130,12 +134,24 @@ export async function ensureImageTemplate(
   const canResize = nodes.some((node) => nodeCapabilities(node).resize);
   const hasSize = (request.cpus ?? request.memory) !== undefined && !canResize;
   const size = hasSize ? { has_size: true } : {};
-  const settings = toSettings(request, hasSize);
+  const platform = readPlatform(request);
+  // The ordinary template has a variant for each architecture that a node prefers.
+  const isUsual =
+    platform === undefined ||
+    listDecidingNodes(nodes).map(getPreferredArchitecture).includes(platform);
+  const settings = { ...toSettings(request, hasSize), ...(!isUsual && { platform }) };
+  const hasPlatform = (one: TemplateInfo) =>
+    platform === undefined ||
+    one.status === "PENDING" ||
+    getArchitecture(one) === platform ||
+    one.variants?.some(
+      ({ architecture, error }) => architecture === platform && error === undefined,
+    ) === true;
   const hash = createHash("sha256").update(JSON.stringify([reference, settings]));
   const key = hash.digest("hex").slice(0, 24);
   // The key leaves this size out, so that the template stays in use when the limits change.
   const defaultSize = deps.templateQuota.defaultSize(context.caller?.project);
-  const find = () => listUsable(templates, key, context.caller?.project);
+  const find = () => listUsable(templates, key, context.caller?.project).filter(hasPlatform);
   const describe = ({ template_id, job_id, status }: TemplateInfo) => {
     const job = records.get("job", job_id);
     // During a redo, the replicas from before still serve.
@@ -148,7 +164,11 @@ export async function ensureImageTemplate(
   const isChecked = splitLocalImage(reference) !== undefined && context.caller?.role !== "use";
   const { pull = isChecked ? "always" : "missing" } = request;
   const named = findNamedImage(records, context.caller?.project, reference);
-  for (const known of pull === "always" ? [] : named ? [templates.get(named)] : find()) {
+  for (const known of pull === "always"
+    ? []
+    : named && hasPlatform(templates.get(named))
+      ? [templates.get(named)]
+      : find()) {
     const config = records.get("artifact", known.artifact_id)?.image_config;
     if (config !== undefined) return { ...describe(known), ...describeImage(config) };
   }
@@ -162,7 +182,7 @@ export async function ensureImageTemplate(
   assertMayConvert(context, `${reference} must be ${step}`);
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
-  const found = await templates.inspectImage({ image, ...login }, context, signal);
+  const found = await templates.inspectImage({ image, platform, ...login }, context, signal);
   const same = find().find(({ labels }) => labels[IMAGE_LABELS.digest] === found.digest);
   if (same !== undefined) return { ...describe(same), ...describeImage(found) };
   const { template_id, job_id } = await templates.createFromImage(

@@ -1,16 +1,17 @@
 /** Reads the configuration of an image without its layers. */
-import type {
-  ImageInspection,
-  ImageSource,
-  InspectImageRequest,
-  Platform,
+import {
+  type ImageInspection,
+  type ImageSource,
+  type InspectImageRequest,
+  readPlatform,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { findReach } from "../records/project-reach.ts";
+import { listCandidates, toPlatform, tryArchitectures } from "./platforms.ts";
 
-interface InspectDeps extends NodeDeps<"random" | "records"> {
+interface InspectDeps extends NodeDeps<"random" | "records" | "nodes"> {
   readonly source: ImageSource;
-  readonly platform: Platform;
+
   readonly scratchDir: (id: string) => Promise<string>;
   readonly dropScratch: (id: string) => Promise<void>;
 }
@@ -22,24 +23,35 @@ export interface InspectCall {
 
 /** @throws AppError as `ImageSource.resolve` */
 export async function inspectImage(
-  { records, source, platform, random, scratchDir, dropScratch }: InspectDeps,
-  { image, registry_username: username = "", registry_password: password }: InspectImageRequest,
+  { records, source, nodes, random, scratchDir, dropScratch }: InspectDeps,
+  {
+    image,
+    platform,
+    registry_username: username = "",
+    registry_password: password,
+  }: InspectImageRequest,
   { project, signal }: InspectCall,
 ): Promise<ImageInspection> {
   const id = `inspect-${random.uuid()}`;
   try {
-    const found = await source.resolve(image, {
-      platform,
-      reach: findReach(records, { project }),
-      scratchDir: await scratchDir(id),
-      ...(signal === undefined ? {} : { signal }),
-      ...(password === undefined ? {} : { credentials: { username, password } }),
-    });
+    const chosen = readPlatform({ platform });
+    const found = await tryArchitectures(
+      chosen ? [chosen] : listCandidates(nodes.all()),
+      async (architecture) =>
+        source.resolve(image, {
+          platform: toPlatform(architecture),
+          reach: findReach(records, { project }),
+          scratchDir: await scratchDir(id),
+          ...(signal === undefined ? {} : { signal }),
+          ...(password === undefined ? {} : { credentials: { username, password } }),
+        }),
+    );
     await found.close();
     const { config } = found;
     return {
       reference: found.reference,
       digest: found.indexDigest ?? found.digest,
+      architecture: config.architecture,
       env: [...config.env],
       user: config.user,
       working_dir: config.working_dir,

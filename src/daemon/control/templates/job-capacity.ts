@@ -5,24 +5,45 @@
  */
 import {
   AppError,
-  parseStoredBuild,
-  isActiveJob,
-  isAppError,
-  nodeCapabilities,
-  requiredCapability,
   type JobRecord,
   type NodeFact,
+  getPreferredArchitecture,
+  isActiveJob,
+  isAppError,
+  listDecidingNodes,
+  nodeCapabilities,
+  parseStoredBuild,
+  requiredCapability,
+  runsArchitecture,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { type Nodes } from "../records/nodes.ts";
 
 const CAPACITY_ERRORS = new Set(["disk_space_low", "storage_not_writable", "no_capacity"]);
 const BUILDING = new Set(["PULLING", "UNPACKING", "BUILDING_EXT4"]);
 
+/** Lists the nodes that may run steps. A node emulates only if no other runs the architecture. */
+export function listBuilders(architecture: string, nodes: Nodes): string[] {
+  const able = nodes.all().filter((node) => runsArchitecture(node, architecture));
+  const prefers = (node: NodeFact) => getPreferredArchitecture(node) === architecture;
+  return (listDecidingNodes(able).some(prefers) ? able.filter(prefers) : able).map(
+    ({ node_id }) => node_id,
+  );
+}
+
+/** Undefined if the job's architecture excludes no node. */
+function findBuilders({ build, platform, architecture = platform }: JobRecord, nodes: Nodes) {
+  return build === undefined || architecture === undefined
+    ? undefined
+    : listBuilders(architecture, nodes);
+}
+
 /** Nodes that could build it, according to their facts. */
 function othersFor(job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] {
   const build = parseStoredBuild(job);
+  const builders = findBuilders(job, nodes);
   return nodes.all().filter((node) => {
     const { node_id, healthy, drained, storage } = node;
+    if (builders?.includes(node_id) === false) return false;
     const canBuild = build === undefined || nodeCapabilities(node)[requiredCapability(build)];
     const isThere = healthy && !drained && node_id !== nodes.self && canBuild;
     const hasCapacity = storage.mode !== "delete_only" && storage.free_bytes >= neededBytes;
@@ -30,9 +51,11 @@ function othersFor(job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] {
   });
 }
 
-/** Reports whether this node had too little capacity, and another may have enough. */
+/** Reports whether this node lacks the capacity or the architecture, and another may have both. */
 export const isLeftToOthers = (job: JobRecord, nodes: Nodes): boolean =>
-  job.no_room_on?.includes(nodes.self) === true && othersFor(job, nodes).length > 0;
+  (job.no_room_on?.includes(nodes.self) === true ||
+    findBuilders(job, nodes)?.includes(nodes.self) === false) &&
+  othersFor(job, nodes).length > 0;
 
 /** Reports whether a run ended because there was too little disk space or memory. */
 const lacksCapacity = (job: JobRecord, error: unknown): error is AppError =>

@@ -4,11 +4,12 @@
  */
 import {
   AppError,
+  type ArtifactRecord,
+  type JobRecord,
+  getArchitecture,
   isSameTemplate,
   portableTemplateSchema,
   projectField,
-  type ArtifactRecord,
-  type JobRecord,
 } from "../../../domain/index.ts";
 import { firstNodes } from "../records/nodes.ts";
 import type { JobSteps } from "./job-replicas.ts";
@@ -41,7 +42,12 @@ export async function defineImported(
     distribution_scope: scope,
     ...(copies === undefined ? {} : { on_demand: true, copies }),
   };
-  const nodes = firstNodes(steps.nodes.all(), placement, artifact);
+  const nodes = firstNodes(
+    steps.nodes.all(),
+    placement,
+    artifact,
+    getArchitecture(parsed.data.request),
+  );
   const at = steps.now();
   const { data: wanted } = parsed;
   await records.update("template", wanted.template_id, (current) => {

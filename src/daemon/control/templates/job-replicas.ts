@@ -17,6 +17,7 @@ import {
   dropUnused,
   durableFields,
   generateCreateRequest,
+  getArchitecture,
   imageInfo,
   isCounted,
   isImage,
@@ -26,6 +27,7 @@ import {
   qualifiedName,
   sharingField,
   sleepField,
+  splitLocalImage,
   statusFromReplicas,
   storageOptions,
   wantedGeneration,
@@ -96,7 +98,7 @@ export async function defineTemplate(
     fresh &&
     request.on_demand === true &&
     isImage(request) &&
-    targetNodes(all, scope).includes(builder);
+    targetNodes(all, scope, getArchitecture(artifact.image_config)).includes(builder);
   const nodes = isPlaced
     ? before.desired_nodes
     : staysHere
@@ -123,6 +125,7 @@ export async function defineTemplate(
       // This step may be repeated, and users may have labelled, renamed or protected it since.
       ...(current?.job_id === jobId ? userEdits(current) : {}),
       ...madeFrom(job, artifact),
+      ...variantFields(job, current),
       job_id: jobId,
       generation: (current?.generation ?? 0) + 1,
       desired_nodes: nodes,
@@ -140,6 +143,28 @@ export async function defineTemplate(
     artifact_status: "READY",
     artifact_fresh: fresh,
   });
+}
+
+function variantFields(
+  job: JobRecord,
+  current: TemplateRecord | undefined,
+): Partial<TemplateRecord> {
+  const {
+    variant_of,
+    platform,
+    build,
+    source_index_digest: index_digest,
+    source_image_ref = "",
+  } = job;
+  if (variant_of !== undefined) return { variant_of, shared: false };
+  const isFixed = platform !== undefined && build?.["variants"] === undefined;
+  const isSingle = (build ?? index_digest ?? splitLocalImage(source_image_ref)) === undefined;
+  if (isFixed || isSingle) return {};
+  const digest = splitLocalImage(source_image_ref) === undefined ? index_digest : undefined;
+  return {
+    variants: current?.variants ?? {},
+    variant_source: imageInfo(source_image_ref, digest ?? ""),
+  };
 }
 
 /** A new build of a name is shared, and sleeps, like the build before it. */

@@ -4,8 +4,14 @@
  */
 import {
   AppError,
+  type ArtifactRecord,
+  type CreateFromImageRequest,
+  type ImageSource,
+  type JobPhase,
+  type JobRecord,
+  type RegistryCredentials,
+  type ResolvedImage,
   backoffMs,
-  toErrorCode,
   errorText,
   imageInfo,
   isActiveJob,
@@ -13,15 +19,8 @@ import {
   parseReservedBuild,
   splitLocalImage,
   timestampNow,
+  toErrorCode,
   toGuestSpec,
-  type ArtifactRecord,
-  type CreateFromImageRequest,
-  type ImageSource,
-  type JobPhase,
-  type JobRecord,
-  type Platform,
-  type RegistryCredentials,
-  type ResolvedImage,
 } from "../../../domain/index.ts";
 import type { Lease } from "../../../gossip/index.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
@@ -33,6 +32,7 @@ import { findReach } from "../records/project-reach.ts";
 import { ledRecords, listReplicas, type Records } from "../records/records.ts";
 import type { StepBuilds } from "../builds/step-builds.ts";
 import { makeFromSteps } from "./job-steps.ts";
+import { listJobCandidates, toPlatform, tryArchitectures } from "./platforms.ts";
 import { claimTemplate, dropLateRedo } from "./redo.ts";
 import { claimTags, claimTemplateName } from "./tags.ts";
 import {
@@ -49,6 +49,7 @@ import { defineImported, sourceIsGone } from "./job-import.ts";
 import { leftToOthers } from "./job-capacity.ts";
 import { recordedSource } from "./job-source.ts";
 import { createProgress, type ProgressReporter } from "./progress.ts";
+import { Variants } from "./variants.ts";
 
 export interface BuildDeps extends NodeDeps<
   "clock" | "log" | "catalog" | "records" | "facts" | "nodes" | "leases"
@@ -62,7 +63,7 @@ export interface BuildDeps extends NodeDeps<
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
   readonly jobLog: JobLog;
-  readonly platform: Platform;
+  readonly variants: Pick<Variants, "completeForJob">;
   readonly concurrency: number;
   /** Creates and returns the job's scratch folder. */
   readonly scratchDir: (jobId: string) => Promise<string>;
@@ -185,6 +186,7 @@ export class JobRun {
         );
         job = await this.#build(job, {}, progress);
       }
+      await this.#deps.variants.completeForJob(job, this.#input);
       await registerReplicas(this.#steps, jobId);
     } finally {
       progress.end();
@@ -371,14 +373,16 @@ export class JobRun {
     }
     const job = this.#records.get("job", jobId);
     const listedBy = job?.source_index_digest;
-    return this.#deps.source.resolve(imageReference(job, request), {
-      platform: this.#deps.platform,
-      scratchDir: await this.#deps.scratchDir(jobId),
-      signal,
-      reach: findReach(this.#records, job),
-      ...(credentials === undefined ? {} : { credentials }),
-      ...(listedBy === undefined ? {} : { listedBy }),
-    });
+    return tryArchitectures(listJobCandidates(this.#deps, job), async (architecture) =>
+      this.#deps.source.resolve(imageReference(job, request), {
+        platform: toPlatform(architecture),
+        scratchDir: await this.#deps.scratchDir(jobId),
+        signal,
+        reach: findReach(this.#records, job),
+        ...(credentials === undefined ? {} : { credentials }),
+        ...(listedBy === undefined ? {} : { listedBy }),
+      }),
+    );
   }
 
   /**

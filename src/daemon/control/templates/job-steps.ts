@@ -2,23 +2,24 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
-  SCRATCH,
-  parseStoredBuild,
-  imageInfo,
-  isLoginFor,
-  splitLocalImage,
-  packLongTexts,
-  unsupportedError,
   type ArtifactRecord,
   type CreateFromImageRequest,
+  EMULATION_HINT,
   type ImageSource,
   type JobPhase,
   type JobRecord,
-  type Platform,
   type RegistryCredentials,
   type ResolvedImage,
   type RootfsBuildProgress,
+  SCRATCH,
   type StoredBuild,
+  architectureField,
+  imageInfo,
+  isLoginFor,
+  packLongTexts,
+  parseStoredBuild,
+  splitLocalImage,
+  unsupportedError,
 } from "../../../domain/index.ts";
 import type { Builder } from "../artifacts/builder.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
@@ -26,13 +27,21 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { findReach } from "../records/project-reach.ts";
 import type { StepBuildHooks, StepBuilds } from "../builds/step-builds.ts";
+import { listBuilders } from "./job-capacity.ts";
+import {
+  listBuildSources,
+  listJobCandidates,
+  readVariant,
+  toPlatform,
+  tryArchitectures,
+} from "./platforms.ts";
 import type { ProgressReporter } from "./progress.ts";
 
-interface StepsDeps extends NodeDeps<"records"> {
+interface StepsDeps extends NodeDeps<"records" | "nodes"> {
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
   readonly jobLog: JobLog;
-  readonly platform: Platform;
+
   readonly scratchDir: (jobId: string) => Promise<string>;
   readonly planInjection: (request: CreateFromImageRequest) => Promise<InjectionPlan>;
   readonly steps?: StepBuilds;
@@ -47,10 +56,9 @@ interface StepsInput {
 }
 
 /** An image without files, of any platform. */
-function emptyImage({ platform }: Pick<StepsDeps, "platform">): ResolvedImage {
+function emptyImage(architecture: string): ResolvedImage {
   const config = {
-    architecture: platform.architecture,
-    os: platform.os,
+    ...toPlatform(architecture),
     working_dir: "",
     user: "",
     entrypoint: [],
@@ -60,7 +68,9 @@ function emptyImage({ platform }: Pick<StepsDeps, "platform">): ResolvedImage {
     labels: {},
   };
   return {
-    digest: `sha256:${createHash("sha256").update(SCRATCH).digest("hex")}`,
+    digest: `sha256:${createHash("sha256")
+      .update(SCRATCH + (architectureField(config).architecture ?? ""))
+      .digest("hex")}`,
     reference: SCRATCH,
     config,
     layers: [],
@@ -74,12 +84,17 @@ function emptyImage({ platform }: Pick<StepsDeps, "platform">): ResolvedImage {
 const isForImage = ({ stages }: StoredBuild, reference: string): boolean =>
   isLoginFor(stages.find(({ image }) => image !== undefined)?.image ?? "", reference);
 
-async function resolve(
-  deps: StepsDeps,
-  { job, build, reference }: { job: JobRecord; build: StoredBuild; reference: string },
-  { credentials, signal }: StepsInput,
+export async function resolveStageImage(
+  deps: Pick<StepsDeps, "source" | "records" | "scratchDir">,
+  {
+    job,
+    build,
+    reference,
+    architecture,
+  }: { job: JobRecord; build: StoredBuild; reference: string; architecture: string },
+  { credentials, signal }: Pick<StepsInput, "credentials" | "signal">,
 ): Promise<ResolvedImage> {
-  if (reference === SCRATCH) return emptyImage(deps);
+  if (reference === SCRATCH) return emptyImage(architecture);
   const needsLogin = job.request?.registry_username !== undefined && isForImage(build, reference);
   if (needsLogin && credentials === undefined) {
     throw new AppError(
@@ -92,11 +107,35 @@ async function resolve(
   const digest = build.image_digests?.[reference];
   const isFixed = digest !== undefined && splitLocalImage(reference) === undefined;
   return deps.source.resolve(isFixed ? imageInfo(reference, digest) : reference, {
-    platform: deps.platform,
+    platform: toPlatform(architecture),
     scratchDir: await deps.scratchDir(job.job_id),
     signal,
     reach: findReach(deps.records, job),
     ...(needsLogin && credentials !== undefined ? { credentials } : {}),
+  });
+}
+
+/** @throws AppError image_platform_missing; driver_unsupported if another node has to build */
+async function chooseArchitecture(
+  deps: StepsDeps,
+  job: JobRecord,
+  input: StepsInput,
+): Promise<string> {
+  const build = parseStoredBuild(job) ?? { stages: [] };
+  const { images, templates } = listBuildSources(build);
+  const candidates = listJobCandidates(deps, job);
+  const chosen = await tryArchitectures(candidates, async (architecture) => {
+    if (candidates.length === 1) return architecture;
+    for (const id of templates) readVariant(deps.records, id, architecture);
+    for (const reference of images)
+      await (await resolveStageImage(deps, { job, build, reference, architecture }, input)).close();
+    return architecture;
+  });
+  const isHere = listBuilders(chosen, deps.nodes).includes(deps.nodes.self);
+  if (candidates.length > 1 || !isHere) await input.enter("PULLING", { architecture: chosen });
+  if (isHere) return chosen;
+  throw new AppError("driver_unsupported", `the steps need a node for ${chosen}`, {
+    meta: { hint: EMULATION_HINT },
   });
 }
 
@@ -111,12 +150,13 @@ export async function makeFromSteps(
   if (steps === undefined) throw unsupportedError("of this node", "buildSteps");
   const { signal, builder, progress, enter } = input;
   const { job_id: jobId } = job;
+  const architecture = await chooseArchitecture(deps, job, input);
   const say = (message: string, level: "info" | "warn" = "info") =>
     jobLog.append(jobId, level, message);
   const image = async (reference: string): Promise<ArtifactRecord> => {
     const known = deps.records.get("job", jobId) ?? job;
     const build = parseStoredBuild(known) ?? { stages: [] };
-    const found = await resolve(deps, { job, build, reference }, input);
+    const found = await resolveStageImage(deps, { job, build, reference, architecture }, input);
     try {
       say(`image ${found.reference} is ${found.digest}`);
       // A signature may be on the index only.
@@ -146,5 +186,8 @@ export async function makeFromSteps(
   const flush = () => jobLog.flush(jobId);
   const announce: StepBuildHooks["announce"] = (message, step) =>
     jobLog.append(jobId, "info", message, step);
-  return steps.make(job, { signal, say, announce, flush, enter, image, isAvailable });
+  return steps.make(
+    { ...job, architecture },
+    { signal, say, announce, flush, enter, image, isAvailable },
+  );
 }

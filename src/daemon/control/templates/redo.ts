@@ -1,23 +1,27 @@
 /** Accepts redo requests. Reasons against a redo are reported at once; the job does the rest. */
 import {
   AppError,
-  assertRedoable,
-  inScope,
-  isActiveJob,
-  newJobId,
-  deriveRedoMode,
-  redoTargets,
-  chooseResumePhase,
-  projectField,
-  firstHolders,
+  type ArtifactRecord,
   type JobRecord,
   type RedoMode,
   type RedoPreview,
   type RedoRequest,
   type ReplicaStatus,
+  type Scoped,
   type TemplateRecord,
   type TemplateService,
-  type ArtifactRecord,
+  assertRedoable,
+  chooseResumePhase,
+  deriveRedoMode,
+  firstHolders,
+  getArchitecture,
+  inScope,
+  isActiveJob,
+  isAppError,
+  newJobId,
+  pickFields,
+  projectField,
+  redoTargets,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
@@ -46,15 +50,17 @@ interface RedoSelection {
  */
 export function targetsOfRedo(
   nodes: Nodes,
-  template: Pick<TemplateRecord, "desired_nodes" | "distribution_scope" | "on_demand" | "copies">,
+  template: Pick<TemplateRecord, "desired_nodes" | "on_demand" | "copies"> & Scoped,
   replicas: readonly ReplicaStatus[],
   { mode, scope, artifact }: RedoSelection,
 ): string[] {
+  // A build that has failed before its record chooses the architecture again.
+  const architecture = template.request && getArchitecture(template.request);
   if (mode === "NODES" || mode === "FAILED_NODES") {
-    return redoTargets(mode, targetNodes(nodes.all(), scope), replicas);
+    return redoTargets(mode, targetNodes(nodes.all(), scope, architecture), replicas);
   }
   const own = template.distribution_scope ?? [];
-  const healthy = new Set(targetNodes(nodes.all(), []));
+  const healthy = new Set(targetNodes(nodes.all(), [], architecture));
   const holding = template.desired_nodes.filter((node) => healthy.has(node));
   const more = nodes.all().filter((node) => healthy.has(node.node_id) && inScope(node, own));
   const all = more.map((node) => node.node_id);
@@ -156,6 +162,36 @@ export async function submitRedo(
     throw error;
   }
   return job.job_id;
+}
+
+/**
+ * Also redoes the template's variants, each on those of the named nodes that run it.
+ * @returns the ids of the jobs, beginning with the template's own
+ * @throws AppError as `submitRedo`, if no job was submitted
+ */
+export async function submitRedos(
+  deps: RedoDeps,
+  idOrName: string,
+  request: RedoRequest,
+  context: { readonly requestId: string },
+): Promise<string[]> {
+  const { template_id: id, variants = [] } = deps.templates.get(idOrName);
+  const others = variants.flatMap(({ template_id, error }) =>
+    error === undefined ? (template_id ?? []) : [],
+  );
+  const [jobIds, errors]: [string[], unknown[]] = [[], []];
+  for (const one of [id, ...others]) {
+    try {
+      jobIds.push(await submitRedo(deps, one, request, context));
+    } catch (error) {
+      const hasNoTarget =
+        isAppError(error, "no_template_nodes") || isAppError(error, "no_failed_template_replicas");
+      if (one === id && !hasNoTarget) throw error;
+      errors.push(error);
+    }
+  }
+  if (jobIds.length === 0) throw errors[0];
+  return jobIds;
 }
 
 /**
@@ -276,6 +312,7 @@ function sourceFields(made: JobRecord, redo: RedoRequest): Partial<JobRecord> {
   const known = redo.registry_password === undefined ? undefined : before;
   const username = redo.registry_username ?? known;
   return {
+    ...pickFields(made, ["platform", "architecture", "variant_of"]),
     ...(made.build === undefined ? {} : { build: made.build }),
     request: { ...request, ...(username === undefined ? {} : { registry_username: username }) },
     ...(source_image_ref === undefined ? {} : { source_image_ref }),

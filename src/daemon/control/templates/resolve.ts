@@ -2,22 +2,31 @@
 import {
   AppError,
   CLUSTER,
-  chooseReplica,
-  isAppError,
-  mergeRequest,
-  whyNoReplica,
-  withReplicasOnDemand,
+  EMULATION_HINT,
+  type OwnStart,
   type ReplicaStatus,
   type ResolveInput,
   type ResolveResult,
   type SandboxRequest,
+  type TemplateRecord,
   type TemplateService,
-  type OwnStart,
+  chooseReplica,
+  chooseVariant,
+  describeUnrun,
+  getArchitecture,
+  isAppError,
+  listDecidingNodes,
+  listVariantIds,
+  mergeRequest,
+  requireVariant,
+  runsArchitecture,
+  whyNoReplica,
+  withReplicasOnDemand,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { findFormerName } from "../records/former-name.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { type Nodes } from "../records/nodes.ts";
 
 export interface ResolveDeps extends NodeDeps<"clock" | "catalog" | "records" | "nodes"> {
   readonly templates: Pick<TemplateService, "get">;
@@ -49,6 +58,31 @@ function chooseOnDemand(deps: ResolveDeps, input: ResolveInput): ReplicaStatus {
   }
 }
 
+/** Returns the template, or its variant for the requested architecture or node. */
+function chooseRecord(
+  { catalog, nodes }: ResolveDeps,
+  template: TemplateRecord,
+  request: SandboxRequest,
+): TemplateRecord {
+  const { architecture, preferred_node_id: nodeId, distribution_scope: scope } = request;
+  const get = (id: string) => catalog.get(CLUSTER, "template", id)?.value;
+  const wanted =
+    architecture === undefined ? undefined : requireVariant(template, architecture, get);
+  if (!nodeId) {
+    if (wanted !== undefined || listVariantIds(template).length === 0) return wanted ?? template;
+    const available = listDecidingNodes(nodes.all(), scope);
+    const node = available.find(({ node_id }) => node_id === nodes.self) ?? available[0];
+    return (node && chooseVariant(template, node, get)) ?? template;
+  }
+  const node = catalog.get(nodeId, "node", nodeId)?.value;
+  const chosen = wanted ?? (node && chooseVariant(template, node, get)) ?? template;
+  const needed = getArchitecture(chosen.request);
+  if (node === undefined || runsArchitecture(node, needed)) return chosen;
+  throw new AppError("template_has_no_ready_replica", `node ${nodeId} ${describeUnrun(needed)}`, {
+    meta: { hint: EMULATION_HINT },
+  });
+}
+
 export function resolveTemplate(
   deps: ResolveDeps,
   request: SandboxRequest,
@@ -68,10 +102,9 @@ export function resolveTemplate(
   }
   const known = catalog.get(CLUSTER, "template", wanted)?.value;
   const id = known?.template_id ?? templates.get(wanted).template_id;
-  const template = known ?? catalog.get(CLUSTER, "template", id)?.value;
-  if (template === undefined) {
-    throw withoutRecord(deps.records, id, "template_has_no_ready_replica");
-  }
+  const named = known ?? catalog.get(CLUSTER, "template", id)?.value;
+  if (named === undefined) throw withoutRecord(deps.records, id, "template_has_no_ready_replica");
+  const template = chooseRecord(deps, named, request);
   const located = clock.monotonic();
   deps.onResolveStage("request", located - began);
   const nodes = new Map<string, NonNullable<ReturnType<Nodes["get"]>>>();

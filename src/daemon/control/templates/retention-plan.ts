@@ -3,17 +3,18 @@
  * its line keeps, so neither one deletion nor one turn has to judge them all.
  */
 import {
+  type RetentionItem,
+  type RetentionPolicy,
   SCANNED_PER_TURN,
+  type TemplateRecord,
   groupBy,
   isActiveJob,
   isRetentionOff,
   limitOfLine,
   lineKey,
+  listVariantIds,
   planRetention,
   slicesInTurns,
-  type RetentionItem,
-  type RetentionPolicy,
-  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -32,7 +33,7 @@ export function planOne(
   if (template === undefined) return undefined;
   const key = lineKey(template);
   const all = policy.keep_last > 0 ? [...deps.records.list("template")] : [];
-  const line = all.filter((one) => lineKey(one) === key);
+  const line = all.filter((one) => one.variant_of === undefined && lineKey(one) === key);
   const limits = new Map([[key, limitOfLine(policy, line, deps.clock.now()) ?? ""]]);
   return planRetention(policy, retentionInput(deps, [template]), limits)[0];
 }
@@ -42,7 +43,7 @@ export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<
   const { records, clock } = deps;
   const isOff = isRetentionOff(policy);
   const templates = [...records.list("template")].filter(
-    (one) => !isOff || one.expire_after_s !== undefined,
+    (one) => one.variant_of === undefined && (!isOff || one.expire_after_s !== undefined),
   );
   const limits = new Map<string, string>();
   const lines = policy.keep_last > 0 ? groupBy(templates, lineKey) : [];
@@ -67,7 +68,8 @@ function retentionInput(
     tags: records.list("tag"),
     use(id: string) {
       const use = { count: 0, lastUsedAt: "", saidAt: [] as string[] };
-      for (const { owner, value } of catalog.list("refs", { id })) {
+      const ids = [id, ...listVariantIds(records.get("template", id))];
+      for (const { owner, value } of ids.flatMap((one) => [...catalog.list("refs", { id: one })])) {
         if (value === undefined || !nodes.isMember(owner)) continue;
         const { count, last_used_at: at = "" } = value;
         use.count += count;

@@ -113,7 +113,7 @@ export function createTemplateEdits(
   const { records, templates } = deps;
   return {
     async rename(idOrName, name, context) {
-      const { template_id: id } = templates.get(idOrName);
+      const { template_id, variant_of: id = template_id } = templates.get(idOrName);
       const { kind, project } = records.get("template", id) ?? absent(records, id);
       // Several snapshots may have the same name.
       if (kind === "snapshot") return edit(deps, id, () => ({ display_name: name }));
@@ -173,7 +173,7 @@ function resolveId(templates: TagDeps["templates"], idOrName: string): string {
 
 /** Returns the template's id. @throws AppError template_not_found, template_has_no_ready_replica */
 async function assertServes({ records, templates }: TagDeps, idOrName: string): Promise<string> {
-  const { template_id: id, status: known } = templates.get(idOrName);
+  const { template_id, variant_of: id = template_id, status: known } = templates.get(idOrName);
   // Reads from a quorum, because the template may be about to be deleted.
   const { status = known } = (await records.read("template", id)) ?? {};
   if (status === "READY" || status === "PARTIALLY_READY") return id;
@@ -190,7 +190,7 @@ async function edit(
   idOrName: string,
   change: (template: TemplateRecord) => Partial<TemplateRecord>,
 ): Promise<TemplateInfo> {
-  const { template_id: id } = templates.get(idOrName);
+  const { template_id, variant_of: id = template_id } = templates.get(idOrName);
   const at = timestampNow(clock);
   const written = await records.update("template", id, (current) => {
     if (current?.status === "DELETING") {

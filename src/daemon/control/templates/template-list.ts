@@ -27,6 +27,7 @@ export type ListedTemplate = Build & {
   readonly labels: Readonly<Record<string, string>>;
   readonly shared?: boolean | undefined;
   readonly artifact_id: string;
+  readonly variant_of?: string | undefined;
   readonly last_error: string;
   readonly updated_at: string;
 };
@@ -86,6 +87,7 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
         display_name: getName(template),
         project: template.project,
         shared: template.shared,
+        variant_of: template.variant_of,
         artifact_id: template.artifact_id ?? "",
         image_info: template.image_info ?? "",
         origin_sandbox_id: template.origin_sandbox_id ?? "",
@@ -110,7 +112,7 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
     listJobs: builds.of,
     builds: () =>
       (unordered ??= Array.from(all.from(), ({ id }) => listed(id, givenName)).filter(
-        (one) => one !== undefined,
+        (one): one is ListedTemplate => one !== undefined && one.variant_of === undefined,
       )),
     *from(key) {
       for (const entry of all.from(key)) {
@@ -176,7 +178,9 @@ export function templateFilter(filter: {
   return (info) =>
     maySee(filter, info) &&
     maySeeTemplate(viewer, info) &&
-    (filter.artifact_id === undefined || info.artifact_id === filter.artifact_id) &&
+    (filter.artifact_id === undefined
+      ? info.variant_of === undefined
+      : info.artifact_id === filter.artifact_id) &&
     (filter.kind === undefined || info.kind === filter.kind) &&
     (status === undefined || info.status === status) &&
     (wanted === undefined ||

@@ -40,6 +40,8 @@ export function taggedId(catalog: Catalog, name: string): string | undefined {
 /** Returns all names by which a template or snapshot can be started, and its owner. */
 export function templateNames(catalog: Catalog, templateId: string): NamedTemplate {
   const template = catalog.get(CLUSTER, "template", templateId)?.value;
+  const parent = catalog.get(CLUSTER, "template", template?.variant_of ?? "")?.value;
+  if (parent !== undefined) return templateNames(catalog, parent.template_id);
   const name = template === undefined ? "" : displayName(catalog, template);
   const tags = [...catalog.list("tag", { owner: CLUSTER })].flatMap(({ value }) =>
     value?.template_id === templateId ? [value.name] : [],

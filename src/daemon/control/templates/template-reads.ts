@@ -1,29 +1,33 @@
 /** Reads templates from the catalog in memory. Other services look templates up through this. */
 import {
   AppError,
-  CLUSTER,
-  imageInfo,
-  pendingReplicas,
-  renderRequest,
-  noticeView,
-  valuesIn,
-  valuesOfBuild,
-  projectField,
-  qualifiedName,
-  sharingField,
-  sleepField,
-  durableFields,
-  mayWorkIn,
-  mayRun,
-  storageOptions,
-  type GuestNetworkMode,
   type ArtifactRecord,
   type ArtifactStore,
+  CLUSTER,
+  type GuestNetworkMode,
   type JobRecord,
   type ReplicaStatus,
   type TemplateInfo,
   type TemplateRecord,
   type TemplateService,
+  describeVariants,
+  durableFields,
+  imageInfo,
+  isShared,
+  mayRun,
+  mayWorkIn,
+  noticeView,
+  pendingReplicas,
+  pickFields,
+  projectField,
+  qualifiedName,
+  renderRequest,
+  sharingField,
+  sleepField,
+  storageOptions,
+  toReplicaView,
+  valuesIn,
+  valuesOfBuild,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
@@ -78,6 +82,13 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       },
       listReplicas(catalog, template.template_id),
       artifact,
+    );
+    const parent =
+      template.variant_of === undefined ? undefined : record.template(template.variant_of);
+    Object.assign(
+      view,
+      describeVariants(template, record.template),
+      parent && { shared: isShared(parent) },
     );
     return artifact_disk_bytes === undefined ? view : { ...view, artifact_disk_bytes };
   };
@@ -156,7 +167,10 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       const template = record.template(findTemplate(id).template_id);
       if (template === undefined) return [];
       const begun = listReplicas(catalog, template.template_id);
-      return [...begun, ...pendingReplicas(template, begun, (node) => deps.nodes.get(node))];
+      return [
+        ...begun.map(toReplicaView),
+        ...pendingReplicas(template, begun, (node) => deps.nodes.get(node)),
+      ];
     },
     resolveRevision: () => revision,
     filterId,
@@ -194,7 +208,7 @@ function templateView(
     artifact_id: template.artifact_id ?? "",
     artifact_digest: artifact?.digest ?? "",
     artifact_size_bytes: artifact?.ext4_size_bytes ?? 0,
-    replicas: [...replicas],
+    replicas: replicas.map(toReplicaView),
     desired_nodes: template.desired_nodes,
     ...storageOptions(template),
     cube_egress_ca_baked: artifact?.cube_egress_ca_baked ?? false,
@@ -216,6 +230,7 @@ function pseudoTemplate(job: JobRecord): TemplateInfo {
     ...projectField(job),
     // The commit of a project's sandbox gets its owner only with its record.
     shared: false,
+    ...pickFields(job, ["variant_of"]),
     labels: job.request?.labels ?? {},
     protected: false,
     last_error: job.error_message,

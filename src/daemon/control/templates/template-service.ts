@@ -17,14 +17,15 @@ import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { deriveJobId } from "../jobs/repeated.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
+import type { Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
 import { ImageNames } from "./image-names.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
-import { previewRedo, submitRedo } from "./redo.ts";
+import { checkPlatform } from "./platforms.ts";
+import { previewRedo, submitRedos } from "./redo.ts";
 import { resolveTemplate, type ResolveDeps } from "./resolve.ts";
 import { createTemplateEdits } from "./tags.ts";
 import type { TemplateReads } from "./template-reads.ts";
@@ -87,11 +88,12 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       refuseWhenDraining();
       deps.checkReference(request.source_image_ref);
       const stored = normalizeFromImage(request);
-      targetNodes(deps.nodes.all(), stored.distribution_scope ?? []);
+      const platform = checkPlatform(deps.nodes.all(), request);
       const requestId = request.request_id ?? context.requestId;
       const isShared = context.joins === true;
       const job = {
         ...newJob(stored, requestId),
+        ...platform,
         ...projectField(context.caller),
         ...(isShared
           ? { job_id: deriveJobId(records, stored, requestId, context.caller?.project) }
@@ -138,9 +140,10 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
         const username = job.request?.registry_username ?? "";
         if (password !== undefined) builds.keepCredentials(job.job_id, { username, password });
       };
-      const jobId = await submitRedo({ ...deps, onJob: keep }, id, request, context);
-      deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
-      return jobs.get(jobId);
+      const jobIds = await submitRedos({ ...deps, onJob: keep }, id, request, context);
+      for (const jobId of jobIds)
+        deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
+      return jobs.get(jobIds[0] ?? "");
     },
     delete: (id, { force = false }, { actor }) => deps.deletions.remove(id, { force, actor }),
   };

@@ -32,6 +32,8 @@ export const wantsTemplates = ({ events }: Pick<Webhook, "events">): boolean =>
   events.some((filter) => !filter.startsWith("sandbox."));
 
 function observed(entry: Entry | undefined): [subject: string, Observation] | undefined {
+  // Receivers know a template under one id, whatever architectures it has.
+  if (entry?.value !== undefined && "variant_of" in entry.value) return undefined;
   if (entry?.kind === "template") {
     return [entry.id, observeTemplate(entry.value as TemplateRecord | undefined, entry.version)];
   }

@@ -1,10 +1,11 @@
 /** Templates, jobs and artifacts as clients of `/cube/` know them. */
-import type {
-  ArtifactInfo,
-  JobInfo,
-  Services,
-  ReplicaStatus,
-  TemplateInfo,
+import {
+  type ArtifactInfo,
+  type JobInfo,
+  type ReplicaStatus,
+  type Services,
+  type TemplateInfo,
+  toLegacyStatus,
 } from "../../../domain/index.ts";
 import type { RouteDeps } from "../kit/ports.ts";
 
@@ -14,7 +15,7 @@ const replicaView = (templateId: string, instanceType: string) => (replica: Repl
   node_ip: replica.node_ip,
   instance_type: replica.instance_type ?? instanceType,
   spec: replica.spec ?? "",
-  status: replica.status,
+  status: toLegacyStatus(replica.status),
   phase: replica.phase,
   artifact_id: replica.artifact_id ?? "",
   last_job_id: replica.last_job_id ?? "",

@@ -1,11 +1,12 @@
 /** Templates, jobs and compat as clients of CubeSandbox see them. */
 import {
   type JobInfo,
-  type Services,
   type SandboxRequest,
+  type Services,
   type SnapshotInfo,
   type TemplateCompatMatrix,
   type TemplateInfo,
+  toLegacyStatus,
 } from "../../../domain/index.ts";
 import { matrixPages, wholeList } from "../kit/whole-list.ts";
 
@@ -38,7 +39,10 @@ export const cubeTemplate = (template: TemplateInfo) => ({
 
 /** CubeSandbox's fields of a single template, with its replicas and its sandbox request. */
 export function cubeDetail(services: Services, template: TemplateInfo) {
-  const view = { ...cubeTemplate(template), replicas: template.replicas };
+  const view = {
+    ...cubeTemplate(template),
+    replicas: template.replicas.map((one) => ({ ...one, status: toLegacyStatus(one.status) })),
+  };
   let request: SandboxRequest;
   try {
     request = services.templates.storedRequest(template.template_id);

@@ -40,6 +40,7 @@ function publicFact(node: NodeFact): NodeFact {
     agent_version: node.agent_version,
     kernel_version: node.kernel_version,
     versions_extra: node.versions_extra,
+    ...(node.architectures && { architectures: node.architectures }),
     cpu_count: node.cpu_count,
     memory_bytes: node.memory_bytes,
     storage: { usage_pct, total_bytes, free_bytes, mode, last_updated_at, last_error: "" },

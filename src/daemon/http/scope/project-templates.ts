@@ -4,15 +4,16 @@
 import {
   ANNOTATIONS,
   AppError,
-  findArtifactId,
-  maySee,
-  templateSeenBy,
   type ArtifactService,
   type BuildTemplateRequest,
+  type CopyStep,
   type CreateTemplateRequest,
   type SandboxRequest,
   type TemplateService,
-  type CopyStep,
+  findArtifactId,
+  mapStages,
+  maySee,
+  templateSeenBy,
 } from "../../../domain/index.ts";
 import { projectUploadName } from "../../control/builds/uploads.ts";
 import { invalidField } from "../kit/response.ts";
@@ -36,12 +37,11 @@ const scopeUploads = ({ project }: ProjectScope, step: CopyStep): CopyStep => ({
 
 /** Replaces what the steps name by what it means for the project. */
 function scopeBuild(scope: ProjectScope, request: BuildTemplateRequest): BuildTemplateRequest {
-  const stages = request.stages.map((stage) => ({
+  return mapStages(request, (stage) => ({
     ...stage,
     ...(stage.template === undefined ? {} : { template: scope.templateId(stage.template) }),
     steps: stage.steps.map((step) => (step.type === "copy" ? scopeUploads(scope, step) : step)),
   }));
-  return { ...request, stages };
 }
 
 /** Ids are unique in the cluster, so a chosen one would show whether another project has it. */

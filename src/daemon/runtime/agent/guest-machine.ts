@@ -7,8 +7,8 @@ import { workOn } from "./file-work.ts";
 
 const { EBUSY, ENODEV, ENOSYS } = constants.errno;
 
-/** The block below 3 GiB, which is offline in every base snapshot. */
-const LAST_LOW_BLOCK = "/sys/devices/system/memory/memory23";
+/** The block at 4 GiB, which is offline in the base snapshots of both architectures. */
+const OFFLINE_BLOCK = "/sys/devices/system/memory/memory32";
 
 const REASONS: Readonly<Record<number, string>> = {
   [EBUSY]: "its kernel cannot give up that much memory",
@@ -48,7 +48,7 @@ export async function tryScratchDisk(connection: AgentConnection): Promise<void>
 
 /** @throws AppError size_unavailable when the guest's kernel has not found its offline memory */
 export async function assertOfflineMemory(connection: AgentConnection): Promise<void> {
-  if ((await workOn(connection, "e", LAST_LOW_BLOCK)).error === 0) return;
+  if ((await workOn(connection, "e", OFFLINE_BLOCK)).error === 0) return;
   const options = "ACPI_TABLE_UPGRADE and ACPI_HOTPLUG_MEMORY";
   throw new AppError("size_unavailable", `the kernel of this node's guests lacks ${options}`);
 }

@@ -1,16 +1,15 @@
 /** Mounts volumes in a guest. Their drives are in its machine from the start, without a driver. */
-import { readFile } from "node:fs/promises";
 import { AppError, type DriverVolume, type GuestSpec } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { workOn, writeBytes } from "./file-work.ts";
 import { makeFolder, readText, startCommand, resolveUser } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
+import { readGuestProgram } from "./guest-programs.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
 const DEVICES = "/sys/bus/virtio/devices";
 
-const GROW_PROGRAM = new URL("../assets/grow-volume-x86-64", import.meta.url);
 /** Every guest has this folder, in its memory. */
 const GROW_PATH = "/dev/.grow-volume";
 const FILL_PATH = "/dev/.fill-volume";
@@ -119,9 +118,14 @@ export async function growFileSystem(
   { mountPath }: DriverVolume,
   blocks: number,
 ): Promise<void> {
-  const error = await writeBytes(connection, GROW_PATH, await readFile(GROW_PROGRAM), {
-    mode: 0o700,
-  });
+  const error = await writeBytes(
+    connection,
+    GROW_PATH,
+    await readGuestProgram(connection, "grow-volume"),
+    {
+      mode: 0o700,
+    },
+  );
   if (error !== 0) throw fileError(GROW_PATH, error);
   const running = run(connection, [GROW_PATH, mountPath, String(blocks)], false);
   const output = await running.finally(() => workOn(connection, "r", GROW_PATH));

@@ -2,16 +2,15 @@
  * Starts a command that does not fit into a frame, through native/guest/run-command. That needs
  * nothing new of the agent, so it also works in the guests of earlier releases.
  */
-import { readFile } from "node:fs/promises";
 import { constants } from "node:os";
 import type { GuestUser } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { STEP } from "./errors.ts";
 import { workOn, writeBytes } from "./file-work.ts";
 import { encode } from "./frames.ts";
+import { readGuestProgram } from "./guest-programs.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
 
-const PROGRAM = new URL("../assets/run-command-x86-64", import.meta.url);
 /** Every guest has this folder in its memory, and only root may create files there. */
 const PATH_PREFIX = "/dev/.command-";
 const BUSY_RETRY = { attempts: 600, ms: 50 } as const;
@@ -49,7 +48,13 @@ export async function startLongCommand(
   { asHelper, asCommand }: Starters,
 ): Promise<GuestStream> {
   const texts = Buffer.concat([...argv, ...env].map((text) => encode(text)));
-  const bytes = encode(await readFile(PROGRAM), texts, texts.length, argv.length, env.length);
+  const bytes = encode(
+    await readGuestProgram(connection, "run-command"),
+    texts,
+    texts.length,
+    argv.length,
+    env.length,
+  );
   const path = PATH_PREFIX + connection.random.uuid();
   const remove = () => workOn(connection, "r", path).catch(() => undefined);
   try {

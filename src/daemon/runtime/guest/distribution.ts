@@ -2,12 +2,16 @@
 import { mkdir, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
+import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 
 /** Enough to download 35 MB over a slow line, or to unpack it on a slow disk. */
 const COMMAND_TIMEOUT_MS = 10 * 60_000;
 
 /** Packages whose dependency is the newest small kernel: of Debian, and of Ubuntu. */
-const KERNEL_PACKAGES = ["linux-image-cloud-amd64", "linux-image-virtual"];
+const listKernelPackages = (architecture: string) => [
+  `linux-image-cloud-${architecture}`,
+  "linux-image-virtual",
+];
 /** Parts of a kernel: some releases put image and modules into packages of their own. */
 const KERNEL_PART = /\blinux-(?:image|binary|modules)(?:-unsigned)?-\d[\w.+~-]*/g;
 
@@ -15,6 +19,37 @@ export interface Packages {
   /** Empty folder for the files. */
   readonly scratch: string;
   readonly signal: AbortSignal | undefined;
+  readonly architecture: string;
+  /** Options for each call of apt. */
+  readonly aptOptions: readonly string[];
+}
+
+/** A foreign architecture gets package lists of its own, so that the host's apt stays as it is. */
+export async function openPackages(
+  scratch: string,
+  architecture: string,
+  signal: AbortSignal | undefined,
+): Promise<Packages> {
+  // As root, apt would switch to a user that cannot write here, and warn.
+  const aptOptions = ["-oAPT::Sandbox::User=root"];
+  if (architecture !== HOST_ARCHITECTURE) {
+    const lists = join(scratch, "lists");
+    await mkdir(lists);
+    await mkdir(join(lists, "partial"));
+    aptOptions.push(
+      ...[`-oAPT::Architecture=${architecture}`, `-oAPT::Architectures=${architecture}`],
+      ...[
+        `-oDir::State::Lists=${lists}`,
+        "-oDir::State::status=/dev/null",
+        `-oDir::Cache=${scratch}`,
+      ],
+    );
+    // Some sources may lack the architecture. A package that is missing then is reported later.
+    await run("apt-get", [...aptOptions, "update"], scratch, signal).catch(() =>
+      signal?.throwIfAborted(),
+    );
+  }
+  return { scratch, signal, architecture, aptOptions };
 }
 
 /** Returns the trimmed standard output. */
@@ -29,8 +64,11 @@ async function run(program: string, args: string[], cwd: string, signal: AbortSi
 }
 
 /** Reads the dependencies of the version that apt would install. Blank for an unknown package. */
-async function readDepends(name: string, { scratch, signal }: Packages): Promise<string> {
-  const args = ["--no-all-versions", "show", name];
+async function readDepends(
+  name: string,
+  { scratch, signal, aptOptions }: Packages,
+): Promise<string> {
+  const args = [...aptOptions, "--no-all-versions", "show", name];
   const output = await run("apt-cache", args, scratch, signal).catch((error: unknown) => {
     if (signal?.aborted === true || (error as NodeJS.ErrnoException).code === "ENOENT") throw error;
     return "";
@@ -44,7 +82,7 @@ async function readDepends(name: string, { scratch, signal }: Packages): Promise
  * @throws Error when there is no apt
  */
 export async function kernelPackages(packages: Packages): Promise<string[]> {
-  for (const name of KERNEL_PACKAGES) {
+  for (const name of listKernelPackages(packages.architecture)) {
     const wanted = (await readDepends(name, packages)).match(KERNEL_PART) ?? [];
     const found = new Set(wanted);
     for (const part of found) {
@@ -65,8 +103,7 @@ export async function unpackPackages(
   const { scratch, signal } = packages;
   const folder = join(scratch, names[0] ?? "packages");
   await mkdir(folder);
-  // As root, apt would switch to a user that cannot write here, and warn.
-  const args = ["-o", "APT::Sandbox::User=root", "download", ...names];
+  const args = [...packages.aptOptions, "download", ...names];
   await run("apt-get", args, folder, signal);
   const files = (await readdir(folder)).filter((file) => file.endsWith(".deb"));
   if (files.length < names.length) throw new Error(`apt-get did not download ${names.join(", ")}`);

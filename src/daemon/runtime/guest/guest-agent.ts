@@ -4,23 +4,29 @@
  */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { HOST_ARCHITECTURE, findProgram } from "../../host/architecture.ts";
 
 /** Name of the virtio-serial port between host and agent. */
 export const AGENT_PORT = "templatecenter.agent";
 /** Bytes of fresh entropy that a restored guest gets. */
 export const ENTROPY_BYTES = 64;
 
-let program: Buffer | undefined;
+const versions = new Map<string, string>();
 
-/** The agent as a static x86-64 executable. */
-export const agentProgram = (): Buffer =>
-  (program ??= readFileSync(new URL("../assets/agent-x86-64", import.meta.url)));
+/** The agent as a static executable. */
+export const agentProgram = (architecture?: string): Buffer =>
+  readFileSync(findProgram("agent", architecture));
 
 /**
  * The agent's version. It includes a hash, so that the compatibility check notices every change.
  */
-export const agentVersion = (): string =>
-  `1.2.0+${createHash("sha256").update(agentProgram()).digest("hex").slice(0, 8)}`;
+export function agentVersion(architecture = HOST_ARCHITECTURE): string {
+  const version =
+    versions.get(architecture) ??
+    `1.2.0+${createHash("sha256").update(agentProgram(architecture)).digest("hex").slice(0, 8)}`;
+  versions.set(architecture, version);
+  return version;
+}
 
 /** The agent of release 0.2.0. */
 const PREVIOUS_AGENT = "1.2.0+4619582a";
@@ -29,8 +35,8 @@ const PREVIOUS_AGENT = "1.2.0+4619582a";
  * Whether guest files with this agent can boot a base snapshot. The number does not tell, because
  * an agent of release 0.1.0 has the same number and cannot.
  */
-export const canBootBase = (version: string): boolean =>
-  version === agentVersion() || version === PREVIOUS_AGENT;
+export const canBootBase = (version: string, architecture?: string): boolean =>
+  version === agentVersion(architecture) || version === PREVIOUS_AGENT;
 
 function isSince(version: string, wanted: number): boolean {
   const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)\./.exec(version) ?? [];

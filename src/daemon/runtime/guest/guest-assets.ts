@@ -12,15 +12,17 @@ import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import {
   AppError,
-  errorText,
-  shellWord,
   type ComponentVersions,
   type Log,
+  describeArchitecture,
+  errorText,
+  shellWord,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
+import { HOST_ARCHITECTURE, toGuestDir } from "../../host/architecture.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
-import { kernelPackages, unpackPackages, type Packages } from "./distribution.ts";
+import { type Packages, kernelPackages, openPackages, unpackPackages } from "./distribution.ts";
 import { GUEST_MODULES, INIT_SCRIPT } from "./guest-init.ts";
 import { MODULES_RECIPE, packOptionalModules } from "./guest-modules.ts";
 import { findKernel, readKernel, type Kernel, type KernelFiles } from "./guest-kernel.ts";
@@ -55,10 +57,17 @@ export interface GuestAssets {
     "guest_image_version" | "agent_version" | "kernel_version"
   >;
   readonly record: GuestRecord;
+  /** The command that installs them again. */
+  readonly installCommand: string;
 }
 
 export interface InstallOptions {
+  /** The folder for the host's architecture; see `toGuestDir`. */
   readonly dir: string;
+  /** Default: the host's. */
+  readonly architecture?: string | undefined;
+  /** The operator's own static busybox. */
+  readonly busybox?: string | undefined;
   readonly log: Log;
   /** Installs the assets again even if they are intact. */
   readonly refresh?: boolean;
@@ -69,11 +78,11 @@ export interface InstallOptions {
 
 const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
 
-const recipe = (): string =>
+const recipe = (architecture: string): string =>
   sha256(
     Buffer.concat([
       Buffer.from(INIT_SCRIPT + GUEST_MODULES.join() + MODULES_RECIPE),
-      agentProgram(),
+      agentProgram(architecture),
     ]),
   );
 
@@ -83,21 +92,27 @@ async function hashFile(path: string): Promise<string> {
   return hash.digest("hex");
 }
 
-const missing = (dir: string, cause?: unknown): AppError =>
-  new AppError(
-    "guest_assets_missing",
-    `no guest kernel and initramfs in ${dir}; run: templatecenter guest install --dir ${shellWord(dir)}`,
-    { meta: { guest_dir: dir }, cause },
-  );
+/** Returns the command that installs the assets. */
+function toInstallCommand(guestDir: string, architecture: string): string {
+  const platform = architecture === HOST_ARCHITECTURE ? "" : ` --platform ${architecture}`;
+  return `templatecenter guest install --dir ${shellWord(guestDir)}${platform}`;
+}
 
 /**
  * Returns the installed assets after checking their sizes.
  * @throws AppError guest_assets_missing with the command that installs them
  */
-export async function readGuestAssets(dir: string): Promise<GuestAssets> {
+export async function readGuestAssets(
+  guestDir: string,
+  architecture = HOST_ARCHITECTURE,
+): Promise<GuestAssets> {
+  const dir = toGuestDir(guestDir, architecture);
+  const installCommand = toInstallCommand(guestDir, architecture);
   try {
     const text = await readFile(join(dir, RECORD), "utf8");
     const record = recordSchema.parse(JSON.parse(text));
+    if (record.architecture !== architecture)
+      throw new Error(`they are for ${record.architecture}`);
     for (const name of [KERNEL, INITRAMFS] as const) {
       const { size } = await stat(join(dir, name));
       if (size !== record.files[name].size_bytes) throw new Error(`${name} has the wrong size`);
@@ -108,9 +123,11 @@ export async function readGuestAssets(dir: string): Promise<GuestAssets> {
       initramfs: join(dir, INITRAMFS),
       versions: { guest_image_version, agent_version, kernel_version },
       record,
+      installCommand,
     };
   } catch (cause) {
-    throw missing(dir, cause);
+    const what = `no guest kernel and initramfs in ${dir}; run: ${installCommand}`;
+    throw new AppError("guest_assets_missing", what, { meta: { guest_dir: dir }, cause });
   }
 }
 
@@ -118,10 +135,11 @@ export async function readGuestAssets(dir: string): Promise<GuestAssets> {
  * True when every file matches its recorded SHA-256 and was made by this version of the init
  * script.
  */
-async function isWhole(dir: string): Promise<boolean> {
+async function isWhole(guestDir: string, architecture: string): Promise<boolean> {
+  const dir = toGuestDir(guestDir, architecture);
   try {
-    const { record } = await readGuestAssets(dir);
-    if (record.recipe !== recipe()) return false;
+    const { record } = await readGuestAssets(guestDir, architecture);
+    if (record.recipe !== recipe(architecture)) return false;
     for (const name of [KERNEL, INITRAMFS] as const) {
       if ((await hashFile(join(dir, name))) !== record.files[name].sha256) return false;
     }
@@ -140,22 +158,22 @@ async function isWhole(dir: string): Promise<boolean> {
 export async function installGuestAssets(
   options: InstallOptions,
 ): Promise<GuestAssets & { readonly installed: boolean }> {
-  const { dir, log, signal } = options;
-  if (process.arch !== "x64") {
-    throw new AppError("driver_unavailable", `sandboxes need an x86-64 host, not ${process.arch}`);
-  }
-  const isWanted = options.refresh === true || options.kernel !== undefined;
-  if (!isWanted && (await isWhole(dir))) {
-    return { ...(await readGuestAssets(dir)), installed: false };
+  const { log, signal, architecture = HOST_ARCHITECTURE } = options;
+  describeArchitecture(architecture);
+  const dir = toGuestDir(options.dir, architecture);
+  const isWanted = options.refresh === true || (options.kernel ?? options.busybox) !== undefined;
+  if (!isWanted && (await isWhole(options.dir, architecture))) {
+    return { ...(await readGuestAssets(options.dir, architecture)), installed: false };
   }
   const scratch = await scratchBeside(dir);
   try {
-    const packages = { scratch, signal };
-    const busybox = await staticBusybox(packages, log);
-    const kernel = await readKernel(await kernelFiles(options, packages), busybox.path);
+    const packages = await openPackages(scratch, architecture, signal);
+    const busybox = await staticBusybox(packages, options);
+    const unpacker = architecture === HOST_ARCHITECTURE ? busybox.path : "busybox";
+    const kernel = await readKernel(await kernelFiles(options, packages), unpacker, architecture);
     const made = join(scratch, "made");
     await mkdir(made, { mode: 0o755 });
-    await writeAssets(made, { kernel, busybox: busybox.content });
+    await writeAssets(made, architecture, { kernel, busybox: busybox.content });
     await replaceFolder(made, dir, scratch);
   } catch (cause) {
     if (cause instanceof AppError || signal?.aborted === true) throw cause;
@@ -166,7 +184,7 @@ export async function installGuestAssets(
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
-  const assets = await readGuestAssets(dir);
+  const assets = await readGuestAssets(options.dir, architecture);
   log.info("guest assets installed", { dir, ...assets.versions });
   return { ...assets, installed: true };
 }
@@ -190,24 +208,43 @@ interface Busybox {
 
 const BUSYBOX_PATHS = ["bin/busybox", "usr/bin/busybox", "usr/sbin/busybox", "bin/busybox.static"];
 
-async function busyboxIn(root: string): Promise<Busybox | undefined> {
-  for (const name of BUSYBOX_PATHS) {
+async function busyboxIn(
+  root: string,
+  architecture: string,
+  names = BUSYBOX_PATHS,
+): Promise<Busybox | undefined> {
+  const { elfMachine } = describeArchitecture(architecture);
+  for (const name of names) {
     const path = join(root, name);
     const content = await readFile(path).catch(() => undefined);
-    if (content !== undefined && isStatic(content)) return { path, content };
+    if (content !== undefined && isStatic(content) && content.readUInt16LE(18) === elfMachine)
+      return { path, content };
   }
   return undefined;
 }
 
 /** Returns the host's busybox if it is static, otherwise the one of the busybox-static package. */
-async function staticBusybox(packages: Packages, log: Log): Promise<Busybox> {
-  const installed = await busyboxIn("/");
+async function staticBusybox(
+  packages: Packages,
+  { log, busybox }: InstallOptions,
+): Promise<Busybox> {
+  const { architecture } = packages;
+  const installed = await busyboxIn(
+    "/",
+    architecture,
+    busybox === undefined ? undefined : [busybox],
+  );
   if (installed !== undefined) return installed;
+  if (busybox !== undefined)
+    throw new Error(`${busybox} is not a static program for ${architecture}`);
   log.info("downloading busybox", { package: "busybox-static" });
   const found = await unpackPackages(["busybox-static"], packages).then(
-    busyboxIn,
+    (root) => busyboxIn(root, architecture),
     (cause: unknown) => {
-      throw new Error("there is no static busybox: install the package busybox-static", { cause });
+      throw new Error(
+        `there is no static busybox: install the package busybox-static, or name a file for ${architecture} with --busybox`,
+        { cause },
+      );
     },
   );
   if (found === undefined) throw new Error("package busybox-static has no static busybox");
@@ -234,6 +271,8 @@ async function kernelFiles(
     if (packages.signal?.aborted === true) throw error;
     why = errorText(error);
   }
+  if (packages.architecture !== HOST_ARCHITECTURE)
+    throw new Error(`${why}; give a kernel with --kernel FILE --modules DIR`);
   const own = release();
   log.info("using this host's own kernel for guests", { kernel: own, why });
   try {
@@ -261,7 +300,11 @@ export function isStatic(elf: Buffer): boolean {
   return true;
 }
 
-async function makeInitramfs(kernel: Kernel, busybox: Buffer): Promise<Buffer> {
+async function makeInitramfs(
+  kernel: Kernel,
+  busybox: Buffer,
+  architecture: string,
+): Promise<Buffer> {
   const folders = ["bin", "dev", "guest", "image", "modules", "proc", "sys"];
   const file = (path: string, mode: number, content: Uint8Array) => ({
     path,
@@ -273,24 +316,28 @@ async function makeInitramfs(kernel: Kernel, busybox: Buffer): Promise<Buffer> {
     // The kernel opens the console for process 1 before anything is mounted.
     { path: "dev/console", mode: FILE_TYPE.character | 0o600, device: { major: 5, minor: 1 } },
     file("bin/busybox", 0o755, busybox),
-    file("agent", 0o755, agentProgram()),
+    file("agent", 0o755, agentProgram(architecture)),
     file("init", 0o755, Buffer.from(INIT_SCRIPT)),
     ...kernel.modules.map(({ name, content }) => file(`modules/${name}.ko`, 0o644, content)),
     ...(await packOptionalModules(kernel.optionalModules)),
   ]);
 }
 
-async function writeAssets(dir: string, parts: { kernel: Kernel; busybox: Buffer }): Promise<void> {
+async function writeAssets(
+  dir: string,
+  architecture: string,
+  parts: { kernel: Kernel; busybox: Buffer },
+): Promise<void> {
   // Not compressed: the guest needs longer to inflate it than the host to read it.
-  const initramfs = await makeInitramfs(parts.kernel, parts.busybox);
+  const initramfs = await makeInitramfs(parts.kernel, parts.busybox, architecture);
   const entry = (bytes: Buffer) => ({ sha256: sha256(bytes), size_bytes: bytes.length });
   const record: GuestRecord = {
     format: 1,
     guest_image_version: `1.0.0+${sha256(initramfs).slice(0, 12)}`,
-    agent_version: agentVersion(),
+    agent_version: agentVersion(architecture),
     kernel_version: parts.kernel.release,
-    architecture: "amd64",
-    recipe: recipe(),
+    architecture,
+    recipe: recipe(architecture),
     files: { [KERNEL]: entry(parts.kernel.image), [INITRAMFS]: entry(initramfs) },
   };
   await writeFile(join(dir, KERNEL), parts.kernel.image, { mode: 0o644, flush: true });

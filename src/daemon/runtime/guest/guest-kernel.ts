@@ -8,6 +8,7 @@ import { basename, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { execa } from "execa";
 import { errorText } from "../../../domain/index.ts";
+import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import { GUEST_MODULES } from "./guest-init.ts";
 import { collectOptionalModules, type KernelModule } from "./guest-modules.ts";
 import { loadZstd } from "../../host/zstd-library.ts";
@@ -65,10 +66,15 @@ const namesIn = (folder: string): Promise<string[]> =>
   );
 
 /** @throws Error when a file cannot be read, is not a kernel, or a module is missing */
-export async function readKernel(files: KernelFiles, busybox: string): Promise<Kernel> {
-  const image = await readFile(files.image);
-  const release = parseRelease(image);
-  if (release === undefined) throw new Error(`${files.image} is not an x86 Linux kernel`);
+export async function readKernel(
+  files: KernelFiles,
+  busybox: string,
+  architecture = HOST_ARCHITECTURE,
+): Promise<Kernel> {
+  const image = await unpackImage(await readFile(files.image));
+  const release = RELEASE_READERS[architecture]?.(image)?.match(/^[\w.+~-]+/)?.[0];
+  if (release === undefined)
+    throw new Error(`${files.image} is not a Linux kernel for ${architecture} with pages of 4 KiB`);
   const folder = basename(files.modules);
   if (/^\d/.test(folder) && folder !== release) {
     throw new Error(`${files.image} is kernel ${release}, but the modules are those of ${folder}`);
@@ -95,12 +101,29 @@ export async function readKernel(files: KernelFiles, busybox: string): Promise<K
   return { release, image, modules, optionalModules };
 }
 
-/** Reads the release from the header of an x86 image. Undefined if it is not one. */
-function parseRelease(image: Buffer): string | undefined {
-  const HEADER = 0x202;
-  if (image.toString("latin1", HEADER, HEADER + 4) !== "HdrS") return undefined;
-  const at = image.readUInt16LE(0x20e) + 0x200;
-  return image.toString("latin1", at, at + 128).match(/^[\w.+~-]+/)?.[0];
+/** Returns a text that begins with the kernel's release. Undefined for any other file. */
+const RELEASE_READERS: Readonly<Record<string, (image: Buffer) => string | undefined>> = {
+  amd64(image) {
+    if (image.toString("latin1", 0x202, 0x206) !== "HdrS") return undefined;
+    const at = image.readUInt16LE(0x20e) + 0x200;
+    return image.toString("latin1", at, at + 128);
+  },
+  arm64(image) {
+    // The flags name the byte order and the page size (Linux, arch/arm64/booting.rst).
+    if (image.toString("latin1", 56, 60) !== "ARMd" || (image.readUInt8(24) & 7) !== 2)
+      return undefined;
+    return /Linux version (\d\S+)/.exec(image.toString("latin1"))?.[1];
+  },
+};
+
+/**
+ * Kernels for arm64 cannot unpack themselves. They come plain, as gzip, or inside an EFI program.
+ */
+async function unpackImage(file: Buffer): Promise<Buffer> {
+  if (file.toString("hex", 0, 2) === "1f8b") return gunzipSync(file);
+  if (file.toString("latin1", 4, 8) !== "zimg") return file;
+  const packed = file.subarray(file.readUInt32LE(8)).subarray(0, file.readUInt32LE(12));
+  return file.toString("latin1", 24, 28) === "zstd" ? decodeZstd(packed) : unpackImage(packed);
 }
 
 const MODULE_FILE = /\.ko(\.xz|\.zst|\.gz)?$/;

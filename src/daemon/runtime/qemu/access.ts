@@ -6,8 +6,9 @@ import { DISK_SOCKET } from "../nbd/messages.ts";
 import type { VmResources } from "../vm/cgroups/cgroup-settings.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { onlineSize } from "../vm/guests/machine-size.ts";
-import { CODE_CACHE_MIB, VM_FILES, type Accelerator, type VmOptions } from "./command.ts";
+import { CODE_CACHE_MIB, VM_FILES, type VmOptions } from "./command.ts";
 import type { Access } from "./launcher.ts";
+import type { Accelerator } from "./machines/machine-type.ts";
 
 /**
  * The VM's folder as a whole is not included: it has links to files that other sandboxes share, and
@@ -24,7 +25,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
       ...drives
         .flatMap(({ dir, files }) => files.slice(dir === undefined ? 0 : 1))
         .map(({ path }) => path),
-      ...(start === "incoming" ? [] : [start.boot.kernel, start.boot.initrd]),
+      ...(start === "incoming" ? [] : [start.boot.kernel, ...start.boot.files.paths]),
       ...[statePath, vm.firmware].filter((path) => path !== undefined),
     ],
     write: memory.share ? [memory.path] : [],

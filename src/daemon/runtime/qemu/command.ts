@@ -3,17 +3,20 @@
  * saved state does not fit. They differ only in the paths of memory, disk and state. Paths are
  * passed as JSON where QEMU accepts it, so that a comma in a folder's name cannot add an option.
  */
-import { MIN_GUEST_MEMORY_MIB, type GuestSpec } from "../../../domain/index.ts";
+import {
+  type GuestSpec,
+  MIN_GUEST_MEMORY_MIB,
+  describeArchitecture,
+} from "../../../domain/index.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
 import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./block-nodes.ts";
+import type { Accelerator, BootFiles, MachineType } from "./machines/machine-type.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
 import { toRootfsNode, type RootfsFile } from "./rootfs-node.ts";
 import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";
-
-export type Accelerator = "kvm" | "tcg";
 
 /** Files in a VM's folder. */
 export const VM_FILES = {
@@ -26,8 +29,7 @@ export const VM_FILES = {
   scratch: "scratch",
   devices: "scratch/devices",
   state: "state",
-  /** The initial root of a guest that boots with offline memory. */
-  initrd: "initrd",
+
   /** Exists only while the QEMU of a restore starts. */
   firmware: "firmware",
   log: "qemu.log",
@@ -53,11 +55,9 @@ export const toMachineConfig = (guest: GuestSpec, cpu: string): MachineConfig =>
   volumeDrives: NEW_DRIVES,
 });
 
-/** Recorded in a replica's versions, because memory snapshots depend on it. */
-export const MACHINE = "microvm";
-
 export interface VmOptions extends VmNetwork {
   readonly name: string;
+  readonly type: MachineType;
   readonly accelerator: Accelerator;
   readonly machine: MachineConfig;
   /** The machine's processor with its exact features. Default: its model. */
@@ -81,7 +81,7 @@ export interface VmOptions extends VmNetwork {
     | {
         readonly boot: {
           kernel: string;
-          initrd: string;
+          files: BootFiles;
           tscKhz: number | undefined;
           parameters?: readonly string[];
         };
@@ -96,41 +96,37 @@ export interface VmOptions extends VmNetwork {
  */
 export const CODE_CACHE_MIB = 256;
 
-/**
- * `microvm` has few devices and firmware that starts in milliseconds. The kernel's clock needs PIT
- * and PIC.
- */
-export const machineArguments = (accelerator: Accelerator, cpu: string, more = ""): string[] => [
+export const machineArguments = (
+  type: MachineType,
+  accelerator: Accelerator,
+  cpu: string,
+  more = "",
+): string[] => [
   ...["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"],
-  ...["-M", `${MACHINE},pit=on,pic=on,rtc=on${more}`, "-cpu", cpu],
+  ...["-M", `${describeArchitecture(type.architecture).machine},${type.properties}${more}`],
+  ...["-cpu", type.toCpuOption(cpu, accelerator)],
   ...["-accel", accelerator === "tcg" ? `tcg,tb-size=${CODE_CACHE_MIB}` : accelerator],
   // Limits what a guest that escapes QEMU can do.
   ...["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
 ];
 
-/**
- * The microvm's ACPI is hardware-reduced: its kernel has no timer interrupt until it knows the
- * frequency of its time stamp counter. Measuring that against the PIT fails on a busy host, and the
- * kernel then waits for a tick for ever. So the frequency is passed if it is known.
- */
 export const kernelCommandLine = (
+  type: MachineType,
   accelerator: Accelerator,
   tscKhz: number | undefined,
   ...more: string[]
 ): string =>
   // The last two keep an idle guest from waking its host.
-  ["console=ttyS0", "reboot=t", "panic=-1", "random.trust_cpu=on", "nowatchdog", "psi=0"]
+  [`console=${type.console}`, "panic=-1", "random.trust_cpu=on", "nowatchdog", "psi=0"]
     // Emulated processors have none of the flaws that these defences cover, and each defence costs
-    // time. Their counter is steady, but on a busy host the kernel would doubt it, and use a clock
-    // that loses time and needs a constant tick.
-    .concat(accelerator === "tcg" ? ["mitigations=off", "tsc=reliable"] : [])
+    // time.
+    .concat(accelerator === "tcg" ? ["mitigations=off"] : [])
     // QEMU translates code anew for each address at which it runs. With random addresses, every
     // process would add its own translation of the C library, until the guest all but stands still.
     .concat(accelerator === "tcg" ? ["norandmaps"] : [])
-    // QEMU runs `rep movsb` one byte at a time, and the kernel would copy and clear memory with it.
-    .concat(accelerator === "tcg" ? ["clearcpuid=erms,fsrm,rep_good"] : [])
+    .concat(type.kernelParameters(accelerator))
     // Nobody logs in at the console. Without udev, systemd would wait 90 s for its device.
-    .concat("systemd.mask=serial-getty@ttyS0.service")
+    .concat(`systemd.mask=serial-getty@${type.console}.service`)
     .concat(tscKhz === undefined ? [] : [`tsc_early_khz=${tscKhz}`], more)
     .join(" ");
 
@@ -153,9 +149,9 @@ export function vmArguments(vm: VmOptions): string[] {
   };
   const { rootfs, syncsDisk = false } = vm;
   const disk = toDriveNode(ROOT_DRIVE, vm.disk, rootfs ? ROOTFS_NODE : null, syncsDisk);
-  return [
+  const words = [
     ...["-name", `guest=templatecenter-${vm.name}`],
-    ...machineArguments(vm.accelerator, vm.cpu ?? vm.machine.cpu, ",memory-backend=ram"),
+    ...machineArguments(vm.type, vm.accelerator, vm.cpu ?? vm.machine.cpu, ",memory-backend=ram"),
     ...(vm.firmware === undefined ? [] : ["-bios", vm.firmware]),
     ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
     ...(rootfs ? ["-blockdev", JSON.stringify(toRootfsNode(rootfs))] : []),
@@ -173,13 +169,15 @@ export function vmArguments(vm: VmOptions): string[] {
     ...(vm.machine.hasBalloon === true ? ["-device", BALLOON] : []),
     ...(vm.start !== "incoming"
       ? [
-          ...["-kernel", vm.start.boot.kernel, "-initrd", vm.start.boot.initrd],
+          ...["-kernel", vm.start.boot.kernel, ...vm.start.boot.files.options],
           ...[
             "-append",
             kernelCommandLine(
+              vm.type,
               vm.accelerator,
               vm.start.boot.tscKhz,
               "quiet",
+              ...vm.start.boot.files.parameters,
               ...(vm.start.boot.parameters ?? []),
             ),
           ],
@@ -193,4 +191,8 @@ export function vmArguments(vm: VmOptions): string[] {
         ]),
     ...["-serial", "chardev:console"],
   ];
+  let places = 0;
+  return words.map((word) =>
+    /^virtio-\w+-device/.test(word) ? vm.type.placeDevice(word, places++) : word,
+  );
 }

@@ -3,7 +3,7 @@
  * features. Under KVM, `-cpu max` depends on the host's CPU; under TCG it is QEMU's own.
  */
 import { createHash } from "node:crypto";
-import type { Accelerator } from "./command.ts";
+import type { Accelerator } from "./machines/machine-type.ts";
 
 const IDENTITY = ["vendor_id", "cpu family", "model", "stepping"];
 

@@ -3,8 +3,8 @@
  * restore gives the guest exactly the features of its boot, on any host that has them.
  */
 import { formatCpuFeatures, parseCpuFeatures } from "../../../domain/index.ts";
-import type { Accelerator } from "./command.ts";
 import { IDENTITY_NUMBERS, type HostCpu } from "./host-cpu.ts";
+import type { Accelerator } from "./machines/machine-type.ts";
 
 /** A snapshot's record has no longer versions. Guests do not get the features that do not fit. */
 const MAX_VERSION_LENGTH = 256;
@@ -53,7 +53,7 @@ export function toCpuArgument(
   host: HostCpu,
   accelerator: Accelerator,
 ): string {
-  if (cpu_features === undefined) return model;
+  if (cpu_features === undefined || host.offered.length === 0) return model;
   const wanted = new Set(parseCpuFeatures(cpu_features));
   // Of another model it is unknown what it has here, so every feature is named.
   const isOwn = model === host.model;

@@ -1,11 +1,13 @@
 /** The versions that a guest depends on when one installed QEMU boots or restores it. */
 import {
   AppError,
+  type GuestSupport,
+  describeArchitecture,
   findMachineNeed,
   formatCpuFeatures,
-  type GuestSupport,
+  getArchitecture,
 } from "../../../domain/index.ts";
-import { MACHINE } from "./command.ts";
+import {} from "./command.ts";
 import { cpuModel } from "./cpu-model.ts";
 import { describeGuestCpu, findModelProblem, toCpuArgument } from "./guest-cpu.ts";
 import type { Chosen } from "./trial.ts";
@@ -26,7 +28,11 @@ export class GuestVersions {
   readonly #chosen: Chosen;
 
   constructor(
-    qemu: { readonly qemuVersion: string; readonly cpuinfo: string },
+    qemu: {
+      readonly qemuVersion: string;
+      readonly cpuinfo: string;
+      readonly architecture?: string;
+    },
     chosen: Chosen,
     isNested: boolean,
   ) {
@@ -35,7 +41,7 @@ export class GuestVersions {
     this.#chosen = chosen;
     this.ofBoot = {
       qemu_version: qemu.qemuVersion,
-      machine: MACHINE,
+      machine: describeArchitecture(getArchitecture(qemu)).machine,
       accelerator,
       // Earlier releases compare this version, and its first word names the model.
       ...(accelerator === "kvm" ? { guest_cpu: cpu.digest } : { cpu_model }),

@@ -1,4 +1,4 @@
-/** Queries QEMU for the processors that this host can give to guests. */
+/** Queries QEMU for the processors that this host can give to amd64 guests. */
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -6,7 +6,9 @@ import { z } from "zod";
 import { MAX_CPU_MODELS, type Clock } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { endProcess } from "../../host/process-id.ts";
-import { VM_FDS, machineArguments, type Accelerator } from "./command.ts";
+import { VM_FDS, machineArguments } from "./command.ts";
+import type { Accelerator } from "./machines/machine-type.ts";
+import { MICROVM } from "./machines/microvm.ts";
 import { Qmp } from "./qmp.ts";
 import { spawnVm } from "./vm-process.ts";
 
@@ -79,7 +81,13 @@ async function withMachine<Result>(
   await makeFolders(join(deps.stateDir, "work"));
   const dir = await mkdtemp(join(deps.stateDir, "work/cpu-"));
   const args = [
-    ...["-name", "guest=templatecenter-cpu", ...machineArguments(accelerator, cpu), "-m", "128M"],
+    ...[
+      "-name",
+      "guest=templatecenter-cpu",
+      ...machineArguments(MICROVM, accelerator, cpu),
+      "-m",
+      "128M",
+    ],
     ...["-smp", String(cpus), "-S"],
     ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
   ];

@@ -8,20 +8,23 @@ import { join } from "node:path";
 import { execa } from "execa";
 import {
   AppError,
-  errorText,
   type Clock,
   type ComponentVersions,
   type DriverProbe,
   type Log,
+  describeArchitecture,
+  errorText,
 } from "../../../domain/index.ts";
+import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
-import { MACHINE } from "./command.ts";
+import {} from "./command.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";
 import { LoadResults } from "./load-results.ts";
+import type { MachineType } from "./machines/machine-type.ts";
+import { findMachineType } from "./machines/machine-types.ts";
 import { canOpenKvm, chooseAccelerator, type Chosen } from "./trial.ts";
 
-const PROGRAMS: Readonly<Record<string, string>> = { x64: "qemu-system-x86_64" };
 /** Minimum time between two searches for a missing QEMU, however often callers ask. */
 const SEARCH_INTERVAL_MS = 2_000;
 /** Time until KVM is tried again after it could be opened but booted no guest. */
@@ -30,6 +33,7 @@ const TRY_AGAIN_MS = 10 * 60_000;
 const RETRY_MS = 60_000;
 
 export interface FoundQemu {
+  readonly architecture: string;
   readonly program: string;
   readonly qemuVersion: string;
   /** Changes when a package update replaces the program. */
@@ -47,24 +51,41 @@ async function readFileId(program: string): Promise<string> {
   return file === undefined ? "" : `${file.dev} ${file.ino} ${file.ctimeMs}`;
 }
 
+/**
+ * Memory layers are stored and mapped in pages of 4 KiB.
+ * @param smaps content of `/proc/self/smaps`
+ */
+export function assertPageSize(smaps: string): void {
+  const [, kib = "4"] = /^KernelPageSize:\s*(\d+) kB/m.exec(smaps) ?? [];
+  if (kib === "4") return;
+  throw new AppError(
+    "driver_unavailable",
+    `sandboxes need a host kernel with pages of 4 KiB, in which their memory is saved; this kernel has ${kib} KiB`,
+  );
+}
+
 /** @throws AppError driver_unavailable or guest_assets_missing, with advice on how to fix it */
-export async function findQemu(guestDir: string): Promise<FoundQemu> {
-  const program = PROGRAMS[process.arch];
-  if (program === undefined) {
-    throw new AppError("driver_unavailable", `sandboxes need an x86-64 host, not ${process.arch}`);
-  }
-  const assets = await readGuestAssets(guestDir);
+export async function findQemu(
+  guestDir: string,
+  architecture = HOST_ARCHITECTURE,
+): Promise<FoundQemu> {
+  describeArchitecture(HOST_ARCHITECTURE);
+  assertPageSize(await readFile("/proc/self/smaps", "utf8").catch(() => ""));
+  const { uname, qemuPackage } = describeArchitecture(architecture);
+  const program = `qemu-system-${uname}`;
+  const assets = await readGuestAssets(guestDir, architecture);
   const fileId = await readFileId(program);
   const requested = await execa(program, ["--version"], { reject: false, timeout: 10_000 });
   const qemuVersion = /version (\S+)/.exec(requested.stdout)?.[1];
   if (requested.failed || qemuVersion === undefined) {
-    throw new AppError("driver_unavailable", `${program} cannot be run: install qemu-system-x86`);
+    throw new AppError("driver_unavailable", `${program} cannot be run: install ${qemuPackage}`);
   }
   const cpuinfo = await readFile("/proc/cpuinfo", "utf8");
-  return { program, qemuVersion, fileId, cpuinfo, assets };
+  return { architecture, program, qemuVersion, fileId, cpuinfo, assets };
 }
 
 export interface HostDeps {
+  readonly architecture: string;
   readonly guestDir: string;
   /** Folder in which the result of the trial boot is stored. */
   readonly stateDir: string;
@@ -84,6 +105,7 @@ export interface HostDeps {
 
 /** QEMU after its trial boot. */
 export interface TriedQemu {
+  readonly type: MachineType;
   readonly program: string;
   readonly chosen: Chosen;
   readonly versions: GuestVersions;
@@ -122,10 +144,10 @@ export class QemuHost {
     else this.#take(found);
   }
 
-  #take({ program, qemuVersion, fileId, cpuinfo, assets }: FoundQemu): void {
+  #take({ architecture, program, qemuVersion, fileId, cpuinfo, assets }: FoundQemu): void {
     const { log, clock, stateDir } = this.#deps;
-    const found = { program, qemuVersion, fileId, cpuinfo, assets };
-    const loads = new LoadResults(stateDir, qemuVersion, log);
+    const found = { architecture, program, qemuVersion, fileId, cpuinfo, assets };
+    const loads = new LoadResults(stateDir, qemuVersion, log, architecture);
     const trial = loads.read().then(() => this.#try(found, loads));
     const present: Present = { ...found, trial, loads, triedMs: clock.monotonic() };
     this.#present = present;
@@ -143,7 +165,13 @@ export class QemuHost {
   async #try(found: FoundQemu, loads: LoadResults): Promise<TriedQemu> {
     const chosen = await chooseAccelerator({ ...this.#deps, ...found }, this.#closing);
     const versions = new GuestVersions(found, chosen, this.#deps.isNested === true);
-    return { program: found.program, chosen, versions, loads };
+    return {
+      program: found.program,
+      type: findMachineType(found.architecture),
+      chosen,
+      versions,
+      loads,
+    };
   }
 
   needsTrialLoad = ({ extra }: ComponentVersions): boolean =>
@@ -194,7 +222,7 @@ export class QemuHost {
     if (present.hasFailed && clock.monotonic() - present.triedMs >= RETRY_MS) this.#take(present);
     if (present.tried === undefined) return;
     const { accelerator, hasKvm } = present.tried.chosen;
-    if ((await canOpenKvm(this.#deps.kvmDevice)) !== hasKvm) {
+    if ((await canOpenKvm(present.architecture, this.#deps.kvmDevice)) !== hasKvm) {
       log.info("this host's access to KVM has changed", { had_kvm: hasKvm });
       if (this.#present === present) this.#take(present);
       return;
@@ -222,7 +250,7 @@ export class QemuHost {
         ? clock.monotonic() - this.#searchedAt >= SEARCH_INTERVAL_MS
         : !["", present.fileId].includes(await readFileId(present.program));
     if (!isDue || this.#present !== present || this.#closing.aborted) return;
-    this.#searching ??= findQemu(guestDir)
+    this.#searching ??= findQemu(guestDir, this.#deps.architecture)
       .then(
         (found) => {
           if (this.#closing.aborted) return;
@@ -270,7 +298,7 @@ export class QemuHost {
    * daemon runs.
    */
   assets(): Promise<GuestAssets> {
-    return readGuestAssets(this.#deps.guestDir);
+    return readGuestAssets(this.#deps.guestDir, this.#deps.architecture);
   }
 
   /** Does not wait for the trial boot: until it has ended, accelerator and CPU are blank. */
@@ -281,7 +309,12 @@ export class QemuHost {
     // Without assets no guest can boot; other nodes then keep seeing the last known versions.
     this.#assets = await this.assets().catch(() => this.#assets);
     const { qemuVersion, tried, loads } = this.#present;
-    const untried = { qemu_version: qemuVersion, machine: MACHINE, cpu_model: "", accelerator: "" };
+    const untried = {
+      qemu_version: qemuVersion,
+      machine: describeArchitecture(this.#deps.architecture).machine,
+      cpu_model: "",
+      accelerator: "",
+    };
     return {
       ...UNKNOWN,
       ...this.#assets?.versions,

@@ -1,15 +1,16 @@
 /** Runs micro-VMs with the distribution's QEMU. */
 import { join } from "node:path";
 import {
-  DRIVER_CAPABILITIES,
-  toCapabilities,
-  toDamagedFile,
   AppError,
   type ComponentVersions,
+  DRIVER_CAPABILITIES,
   type DriverProbe,
   type HostIsolation,
   type NodeNetworkSource,
   type ReadManifest,
+  findSavedArchitecture,
+  toCapabilities,
+  toDamagedFile,
 } from "../../../domain/index.ts";
 import { isDeadSocket } from "../agent/unix-socket.ts";
 import { createDiskFolder, type DiskEntry, type DiskLocation } from "../disk/disk-folder.ts";
@@ -37,16 +38,18 @@ import type {
 } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
 import { toRootDrive, type Drive } from "./block-nodes.ts";
-import { toMachineConfig, VM_FILES, type Accelerator } from "./command.ts";
+import { toMachineConfig, VM_FILES } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
-import { QemuHost, type FoundQemu, type HostDeps, type TriedQemu } from "./host.ts";
+import type { FoundQemu, TriedQemu } from "./host.ts";
+import { type HostsDeps, QemuHosts } from "./hosts.ts";
 import type { KernelSupport } from "./launcher.ts";
 import { assertLayerMapped, writePlan } from "./layer-plan.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
+import { type Accelerator, toBootFiles } from "./machines/machine-type.ts";
 import { toVmNetwork } from "./network.ts";
-import { offlineParameters, writeInitrd } from "./offline-memory.ts";
+import { offlineParameters } from "./offline-memory.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
 import { toRootfsFile } from "./rootfs-node.ts";
@@ -55,7 +58,7 @@ import { findVms } from "./vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
 import { withVolumeDrives } from "./volume-drives.ts";
 
-export interface QemuDeps extends HostDeps {
+export interface QemuDeps extends HostsDeps {
   readonly readManifest: ReadManifest;
   readonly nodeNetwork?: NodeNetworkSource;
   readonly proxy?: ProxyAddress;
@@ -75,27 +78,27 @@ export class QemuHypervisor implements Hypervisor {
   readonly memoryDigests: MemoryDigests;
   readonly layeredDisks: LayeredDisks;
   readonly #deps: QemuDeps;
-  readonly #host: QemuHost;
+  readonly #hosts: QemuHosts;
   readonly #nodeRules: NodeRules;
   readonly #closing = new AbortController();
   readonly #ownPids = new Set<number>();
 
-  /** @param found QEMU and the guest assets, or why no guest can be started now */
-  constructor(deps: QemuDeps, found: FoundQemu | AppError) {
+  /** @param found for each architecture: QEMU and the guest assets, or why they are missing */
+  constructor(deps: QemuDeps, ...found: (FoundQemu | AppError)[]) {
     this.#deps = deps;
     this.layeredDisks = deps.layeredDisks;
     this.memoryDigests = new MemoryDigests(deps.readManifest, deps.clock);
     this.#nodeRules = new NodeRules(deps.nodeNetwork, deps.proxy);
-    this.#host = new QemuHost(deps, found, this.#closing.signal);
+    this.#hosts = new QemuHosts(deps, found, this.#closing.signal);
   }
 
   /** Describes QEMU without waiting for the trial boot. */
-  detail = (): string => this.#host.detail();
+  detail = (): string => this.#hosts.detail();
   /** Why no guest can be started now. Undefined when guests can be started. */
-  failure = (): string | undefined => this.#host.failure();
-  probe = (): Promise<DriverProbe> => this.#host.probe();
-  versions = (): Promise<ComponentVersions> => this.#host.versions();
-  assets = (): Promise<GuestAssets> => this.#host.assets();
+  failure = (): string | undefined => this.#hosts.first.failure();
+  probe = (): Promise<DriverProbe> => this.#hosts.first.probe();
+  versions = (): Promise<ComponentVersions> => this.#hosts.versions();
+  assets: Hypervisor["assets"] = async (architecture) => this.#hosts.get(architecture).assets();
   diskNote = (pid: number): string | undefined => this.#deps.disks?.note(pid);
   isolation = (): HostIsolation => ({
     ...this.#deps.kernel,
@@ -103,30 +106,35 @@ export class QemuHypervisor implements Hypervisor {
     ...(canPing() === false && { lacks_ping: true }),
   });
 
-  needsTrialLoad = (saved: ComponentVersions): boolean => this.#host.needsTrialLoad(saved);
+  needsTrialLoad = (saved: ComponentVersions): boolean =>
+    this.#hosts.find(findSavedArchitecture(saved.extra))?.needsTrialLoad(saved) ?? false;
 
   async launcher(): Promise<VmLauncher> {
-    const program = await this.#host.chosen();
+    const getQemu = await this.#hosts.awaitTrials();
+    const forAssets = ({ record }: GuestAssets) => getQemu(record.architecture);
+    const forSaved = ({ extra }: ComponentVersions) => getQemu(findSavedArchitecture(extra));
     return {
-      accelerator: program.chosen.accelerator,
-      bootVersions: (assets) => ({ ...assets.versions, extra: program.versions.ofBoot }),
+      bootVersions: (assets) => ({ ...assets.versions, extra: forAssets(assets).versions.ofBoot }),
       restoreVersions: (saved, { cpu }) => ({
         ...saved,
-        extra: program.versions.ofRestore(saved.extra, cpu),
+        extra: forSaved(saved).versions.ofRestore(saved.extra, cpu),
       }),
-      boot: (config, dir, signal) => this.#boot(program, config, dir, signal),
-      prepare: (config, dir) => this.#prepare(program, config, dir),
+      boot: async (config, dir, signal) =>
+        this.#boot(forAssets(config.assets), config, dir, signal),
+      prepare: async (config, dir) =>
+        this.#prepare(forSaved(config.snapshot.versions), config, dir),
     };
   }
 
   async #boot(
-    { program, chosen, versions }: TriedQemu,
+    { type, program, chosen, versions }: TriedQemu,
     config: BootConfig,
     dir: string,
     signal: AbortSignal,
   ) {
     const { guest, assets } = config;
-    const { clock, cpu } = this.#deps;
+    const { clock } = this.#deps;
+    const { model: cpu } = chosen.cpu;
     if (versions.bootProblem !== undefined)
       throw new AppError("driver_unavailable", versions.bootProblem);
     const disk = await this.#createDisk(dir, config.disk, config.diskBytes, false);
@@ -134,8 +142,9 @@ export class QemuHypervisor implements Hypervisor {
       { ...toMachineConfig(guest, cpu), hasBalloon: true },
       config.maxSize,
     );
-    const initrd = hasOfflineMemory(machine) ? join(dir, VM_FILES.initrd) : assets.initramfs;
-    if (hasOfflineMemory(machine)) await writeInitrd(machine, assets.initramfs, initrd);
+    const files = hasOfflineMemory(machine)
+      ? await type.prepareOfflineMemory(machine, assets.initramfs, dir)
+      : toBootFiles(assets.initramfs);
     const parameters = [
       ...offlineParameters(machine),
       ...(config.isBase === true ? [BASE_PARAMETER] : []),
@@ -144,6 +153,7 @@ export class QemuHypervisor implements Hypervisor {
     const resources = toResources(chosen.accelerator, machine, { cpuMillis: guest.cpuMillis });
     const options: MachineOptions = {
       name: `boot-${config.templateId}`,
+      type,
       accelerator: chosen.accelerator,
       machine,
       cpu: versions.toCpuArgument(cpu, versions.ofBoot),
@@ -154,7 +164,7 @@ export class QemuHypervisor implements Hypervisor {
       rootfs: await toRootfsFile(config.rootfsPath),
       disks: this.#deps.disks,
       guestPorts: config.guestPorts,
-      start: { boot: { kernel: assets.kernel, initrd, tscKhz: chosen.tscKhz, parameters } },
+      start: { boot: { kernel: assets.kernel, files, tscKhz: chosen.tscKhz, parameters } },
     };
     const started = await startMachine(program, options, dir, undefined, clock, signal);
     this.#own(started.process);
@@ -162,7 +172,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   async #prepare(
-    { program, chosen, versions, loads }: TriedQemu,
+    { type, program, chosen, versions, loads }: TriedQemu,
     config: RestoreConfig,
     dir: string,
   ) {
@@ -186,6 +196,7 @@ export class QemuHypervisor implements Hypervisor {
     const resources = toResources(chosen.accelerator, record.machine, config.resources);
     const options: MachineOptions = {
       name: snapshot.templateId,
+      type,
       accelerator: chosen.accelerator,
       machine: record.machine,
       cpu: versions.toCpuArgument(
@@ -287,22 +298,25 @@ export class QemuHypervisor implements Hypervisor {
     await this.#deps.cgroups.change(pid, toResources(await this.#accelerator(), machine, guest));
   };
 
-  /** VMs run on while QEMU is missing. Emulation needs more memory, so its limits suit both. */
+  /** Emulation needs more memory, so its limits suit all VMs, also while QEMU is missing. */
   async #accelerator(): Promise<Accelerator> {
-    return (await this.#host.probe()).accelerator ?? "tcg";
+    if (this.#hosts.all().length > 1) return "tcg";
+    return (await this.#hosts.first.probe()).accelerator ?? "tcg";
   }
 
   ownPids = (): readonly number[] => [...this.#ownPids];
 
   owns({ id, dir }: FoundVm): boolean {
     const isTrial = dir.startsWith(`${join(this.#deps.stateDir, "work")}/`);
-    return this.#ownPids.has(id.pid) || (this.#host.isTrying && isTrial);
+    return (
+      this.#ownPids.has(id.pid) || (isTrial && this.#hosts.all().some((host) => host.isTrying))
+    );
   }
 
   /** Programs and files for a guest that replays a journal. */
   async #replayDeps(): Promise<ReplayDeps> {
-    const { program, chosen } = await this.#host.chosen();
-    const assets = await this.#host.assets();
+    const { program, chosen } = await this.#hosts.first.chosen();
+    const assets = await this.#hosts.first.assets();
     const onProcess = (process: VmProcess) => this.#own(process);
     const { clock, cgroups, layeredDisks } = this.#deps;
     return { program, chosen, assets, clock, cgroups, layeredDisks, onProcess };
@@ -321,6 +335,6 @@ export class QemuHypervisor implements Hypervisor {
   async close(reason: Error): Promise<void> {
     this.#closing.abort(reason);
     this.#deps.cgroups.close();
-    await this.#host.settled();
+    for (const host of this.#hosts.all()) await host.settled();
   }
 }

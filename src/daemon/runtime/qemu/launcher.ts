@@ -5,14 +5,14 @@ import { realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { z } from "zod";
 import type { Extent } from "../../../domain/index.ts";
+import { findProgram } from "../../host/architecture.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 
-const LAUNCHER = fileURLToPath(new URL("../assets/launcher-x86-64", import.meta.url));
-const OPEN_SHIM = fileURLToPath(new URL("../assets/open-shim-x86-64.so", import.meta.url));
+const LAUNCHER = findProgram("launcher");
+const OPEN_SHIM = findProgram("open-shim.so");
 
 /** Where the launcher searches for QEMU. */
 export const SEARCH_PATH = "/usr/local/bin:/usr/bin:/bin";

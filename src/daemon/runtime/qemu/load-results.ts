@@ -8,6 +8,8 @@ import { join } from "node:path";
 import { z } from "zod";
 import { KeyedLock, toQemuRelease, type Log } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
+import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { toResultFile } from "./trial.ts";
 
 const FILE = "qemu-loads.json";
 /** Failed loads of one release, after which this daemon makes no more trials. */
@@ -28,8 +30,8 @@ export class LoadResults {
   readonly #failures = new Map<string, number>();
   #loads: Record<string, boolean> = {};
 
-  constructor(stateDir: string, qemuVersion: string, log: Log) {
-    this.#path = join(stateDir, FILE);
+  constructor(stateDir: string, qemuVersion: string, log: Log, architecture = HOST_ARCHITECTURE) {
+    this.#path = join(stateDir, toResultFile(FILE, architecture));
     this.#version = qemuVersion;
     this.#log = log;
   }

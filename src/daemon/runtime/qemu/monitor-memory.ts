@@ -12,6 +12,7 @@ import { readExactly } from "../memory/page-reader.ts";
 import { PAGE_BYTES, type PageRun } from "../memory/saved-memory.ts";
 import { VM_FILES } from "./command.ts";
 import type { MemoryReader } from "./guest-memory.ts";
+import { MACHINE_TYPES } from "./machines/machine-types.ts";
 import type { Qmp } from "./qmp.ts";
 import type { WrittenPages } from "./written-pages.ts";
 import { makeFolders } from "../../../storage/durable.ts";
@@ -29,6 +30,8 @@ export class MonitorMemory implements MemoryReader {
   readonly #pages: WrittenPages;
   /** Page from which on the guest has the memory at `UPPER`. */
   #split = Number.POSITIVE_INFINITY;
+  /** The guest's address of the first page. */
+  #start = 0;
 
   constructor(qmp: Qmp, vmDir: string, pages: WrittenPages) {
     this.#qmp = qmp;
@@ -39,8 +42,7 @@ export class MonitorMemory implements MemoryReader {
   async prepare(): Promise<void> {
     await this.close();
     await makeFolders(this.#folder, 0o700);
-    const first = await this.#findPage(0);
-    if (first !== 0) throw new Error("the guest's memory does not begin as expected");
+    this.#start = await this.#findStart();
     this.#split = (await this.#findPage(UPPER)) ?? Number.POSITIVE_INFINITY;
   }
 
@@ -50,7 +52,8 @@ export class MonitorMemory implements MemoryReader {
     /** For each saved page the first page of its group, which names the group's file. */
     const starts = new Uint32Array(this.#pages.memoryPages);
     for (const { page, count } of groupRuns(runs, split)) {
-      const val = page < split ? page * PAGE_BYTES : (page - split) * PAGE_BYTES + UPPER;
+      const val =
+        page < split ? this.#start + page * PAGE_BYTES : (page - split) * PAGE_BYTES + UPPER;
       const filename = `${SAVED}/${page}`;
       await this.#qmp.execute("pmemsave", { val, size: count * PAGE_BYTES, filename });
       starts.fill(page, page, page + count);
@@ -69,6 +72,12 @@ export class MonitorMemory implements MemoryReader {
 
   close(): Promise<void> {
     return rm(this.#folder, { recursive: true, force: true });
+  }
+
+  async #findStart(): Promise<number> {
+    for (const { memoryAddress } of MACHINE_TYPES)
+      if ((await this.#findPage(memoryAddress)) === 0) return memoryAddress;
+    throw new Error("the guest's memory does not begin as expected");
   }
 
   /** Returns the page of the memory at a guest's address. Undefined if the guest has none there. */

@@ -5,17 +5,17 @@
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { execa } from "execa";
 import { ALL_TRAFFIC, AppError } from "../../../domain/index.ts";
+import { findProgram } from "../../host/architecture.ts";
 import { formatGuestRules } from "../network/filter-rules.ts";
 import { formatNameServers } from "../network/name-servers.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
 import type { Qmp } from "./qmp.ts";
 
-const PROGRAM = fileURLToPath(new URL("../assets/netfilter-x86-64", import.meta.url));
+const PROGRAM = findProgram("netfilter");
 /** Gives forwarded ports a long backlog, and a mark by which filters recognize them. */
-const LISTEN_SHIM = fileURLToPath(new URL("../assets/listen-shim-x86-64.so", import.meta.url));
+const LISTEN_SHIM = findProgram("listen-shim.so");
 /** Sockets of a filter in its VM's folder; the first two exist only until QEMU has come. */
 const SOCKETS = {
   guest: "net-guest.sock",

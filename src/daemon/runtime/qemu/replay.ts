@@ -21,6 +21,8 @@ import { toRootDrive } from "./block-nodes.ts";
 import { VM_FILES } from "./command.ts";
 import { readConsole } from "../vm/guests/console.ts";
 import { killMachine, startMachine } from "./machine.ts";
+import { toBootFiles } from "./machines/machine-type.ts";
+import { findMachineType } from "./machines/machine-types.ts";
 import type { RootfsFile } from "./rootfs-node.ts";
 import type { Chosen } from "./trial.ts";
 
@@ -79,6 +81,7 @@ export async function replayJournal(
     program,
     {
       name: "replay",
+      type: findMachineType(assets.record.architecture),
       accelerator: chosen.accelerator,
       machine: MACHINE,
       cgroup: deps.cgroups.reserve(toResources(chosen.accelerator, MACHINE, { cpuMillis: 1_000 })),
@@ -88,7 +91,7 @@ export async function replayJournal(
       disk: toRootDrive(dir, disk),
       rootfs,
       guestPorts: [],
-      start: { boot: { kernel: assets.kernel, initrd: INITRD, tscKhz: chosen.tscKhz } },
+      start: { boot: { kernel: assets.kernel, files: toBootFiles(INITRD), tscKhz: chosen.tscKhz } },
     },
     dir,
     undefined,

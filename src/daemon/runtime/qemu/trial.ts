@@ -11,25 +11,28 @@ import { join } from "node:path";
 import { z } from "zod";
 import type { Clock, Log } from "../../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../../storage/durable.ts";
+import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
 import { endProcess } from "../../host/process-id.ts";
-import {
-  VM_FDS,
-  VM_FILES,
-  kernelCommandLine,
-  machineArguments,
-  type Accelerator,
-} from "./command.ts";
+import { VM_FDS, VM_FILES, kernelCommandLine, machineArguments } from "./command.ts";
 import { readConsole } from "../vm/guests/console.ts";
 import { describeGuestCpu, toCpuArgument } from "./guest-cpu.ts";
 import { hostCpuSchema, queryHostCpu, acceptsCpu, type HostCpu } from "./host-cpu.ts";
+import type { Accelerator } from "./machines/machine-type.ts";
+import { findMachineType } from "./machines/machine-types.ts";
 import { spawnVm } from "./vm-process.ts";
 
 /**
  * File in the data folder with the trial's result. It also shows that QEMU was used on this host.
  */
 export const TRIAL_FILE = "qemu-trial.json";
+/** Each foreign architecture has files of its own. */
+export const toResultFile = (name: string, architecture: string): string =>
+  architecture === HOST_ARCHITECTURE ? name : name.replace(".", `-${architecture}.`);
+
+const getType = ({ assets }: TrialDeps) => findMachineType(assets.record.architecture);
+
 const MEASUREMENTS = 12;
 const MEASURED = /tsc: Detected ([\d.]+) MHz/;
 const NOT_MEASURED = /tsc: (Unable to calibrate|Marking TSC unstable)/;
@@ -74,7 +77,8 @@ export interface TrialDeps {
 }
 
 /** Reports whether this process may use KVM. Groups, permissions and modules can change that. */
-export const canOpenKvm = (device = "/dev/kvm"): Promise<boolean> =>
+export const canOpenKvm = async (architecture: string, device = "/dev/kvm"): Promise<boolean> =>
+  architecture === HOST_ARCHITECTURE &&
   access(device, constants.R_OK | constants.W_OK).then(
     () => true,
     () => false,
@@ -83,10 +87,11 @@ export const canOpenKvm = (device = "/dev/kvm"): Promise<boolean> =>
 /** Takes seconds the first time after the host's boot. Later calls use the stored result. */
 export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): Promise<Chosen> {
   const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
-  const hasKvm = await canOpenKvm(deps.kvmDevice);
+  const { architecture } = deps.assets.record;
+  const hasKvm = await canOpenKvm(architecture, deps.kvmDevice);
   const { guest_image_version: image } = deps.assets.versions;
   const key = [boot, deps.qemuVersion, image, hasKvm ? "kvm" : "no-kvm", deps.cpu].join(" ");
-  const path = join(deps.stateDir, TRIAL_FILE);
+  const path = join(deps.stateDir, toResultFile(TRIAL_FILE, architecture));
   const known = await readFile(path, "utf8")
     .then((text) => outcomeSchema.parse(JSON.parse(text)))
     .catch(() => undefined);
@@ -118,6 +123,12 @@ async function tryCpu(
   accelerator: Accelerator,
   signal: AbortSignal,
 ): Promise<HostCpu> {
+  const identified = getType(deps).identifyCpu?.(await readFile("/proc/cpuinfo", "utf8"));
+  if (identified !== undefined) {
+    const identity = accelerator === "kvm" ? identified : deps.cpu;
+    const lists = { features: [], missing: [], nested: [], offered: [], models: [] };
+    return { model: deps.cpu, identity, digest: `${deps.cpu} ${identity}`, ...lists };
+  }
   const host = await queryHostCpu({ ...deps, accelerator }, signal);
   if (accelerator !== "kvm") return host;
   for (const isNested of [false, true]) {
@@ -135,7 +146,11 @@ async function tryHost(
   knownKhz: number | undefined,
   signal: AbortSignal,
 ): Promise<Omit<z.infer<typeof outcomeSchema>, "key">> {
-  let why = "/dev/kvm cannot be opened";
+  const { architecture, needsTscKhz } = getType(deps);
+  let why =
+    architecture === HOST_ARCHITECTURE
+      ? "/dev/kvm cannot be opened"
+      : `${architecture} is emulated on this host`;
   if (hasKvm) {
     const { matched, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
     if (matched !== undefined) {
@@ -146,7 +161,7 @@ async function tryHost(
       ? `QEMU ended in a trial boot with /dev/kvm${log === "" ? "" : ` (${log})`}`
       : `/dev/kvm did not boot a trial guest in ${deps.trialMs / 1_000} s (kvm_trial_timeout)`;
   }
-  const tscKhz = knownKhz ?? (await measureTsc(deps, signal));
+  const tscKhz = needsTscKhz ? (knownKhz ?? (await measureTsc(deps, signal))) : undefined;
   return {
     accelerator: "tcg",
     tsc_khz: tscKhz,
@@ -188,17 +203,18 @@ async function boot(
   const { program, assets, clock } = deps;
   await makeFolders(join(deps.stateDir, "work"));
   const dir = await mkdtemp(join(deps.stateDir, "work/trial-"));
-  const more = ["earlyprintk=ttyS0", "loglevel=7", "templatecenter.trial"];
+  const type = getType(deps);
+  const more = [`earlyprintk=${type.console}`, "loglevel=7", "templatecenter.trial"];
   const args = [
     ...[
       "-name",
       "guest=templatecenter-trial",
-      ...machineArguments(accelerator, deps.cpu),
+      ...machineArguments(type, accelerator, deps.cpu),
       "-m",
       "128M",
     ],
     ...["-kernel", assets.kernel, "-initrd", assets.initramfs],
-    ...["-append", kernelCommandLine(accelerator, undefined, ...more)],
+    ...["-append", kernelCommandLine(type, accelerator, undefined, ...more)],
     ...["-chardev", `socket,id=console,fd=${VM_FDS.console}`, "-serial", "chardev:console"],
   ];
   const access = { read: [assets.kernel, assets.initramfs], usesKvm: accelerator === "kvm" };

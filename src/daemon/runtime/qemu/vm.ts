@@ -36,6 +36,7 @@ import {
   saveState,
   type Machine,
 } from "./machine.ts";
+import { BOOT_FILES } from "./machines/machine-type.ts";
 import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
 import { type RootDriveDeps, createRootDrive } from "./root-drive.ts";
@@ -215,7 +216,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
       VM_FILES.qmp,
       VM_FILES.agent,
       VM_FILES.incoming,
-      VM_FILES.initrd,
+      ...Object.values(BOOT_FILES),
       CONTROL_SOCKET,
       DISK_SOCKET,
     ]) {

@@ -90,8 +90,11 @@ export interface Hypervisor {
   diskNote?(pid: number): string | undefined;
   /** Whether it is still unknown if the hypervisor loads guests saved with these versions. */
   needsTrialLoad(saved: ComponentVersions): boolean;
-  /** @throws AppError guest_assets_missing */
-  assets(): Promise<GuestAssets>;
+  /**
+   * @param architecture default: the one that the node prefers
+   * @throws AppError guest_assets_missing, driver_unavailable
+   */
+  assets(architecture?: string): Promise<GuestAssets>;
   /**
    * Waits until VMs can be started.
    * @throws AppError driver_unavailable
@@ -187,7 +190,6 @@ export interface RestoreConfig {
 
 /** Starts VMs, each in an existing folder. Their processes outlive the daemon. */
 export interface VmLauncher {
-  readonly accelerator: string;
   /** Returns the versions of a guest that boots with these files. */
   bootVersions(assets: GuestAssets): ComponentVersions;
   /** Returns the versions with which a saved guest runs here. */

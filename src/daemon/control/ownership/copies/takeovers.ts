@@ -159,7 +159,7 @@ export class Takeovers implements WorkKind {
     if (attempts.length > 0 || (nodes.isMember(record.node_id) && force !== true)) {
       return { attempts, obstacles };
     }
-    // Nothing better will come. Its disk can still be booted, read and moved.
+    // The owner will not return, and no node can resume the memory. Any node can keep the files.
     const needs = {
       driver: subject.sandbox && driver.name,
       hasVolumes: subject.volumes.length > 0,

@@ -2,18 +2,19 @@
 import {
   ANY_NODE,
   AppError,
-  candidateOrder,
-  findMoveObstacle,
-  leastLoaded,
-  reaches,
-  templateScope,
-  hasRestartPolicy,
   type CallContext,
   type Checkpoint,
   type MoveNeeds,
   type MoveRequest,
   type NodeFact,
   type NodeLoad,
+  candidateOrder,
+  findMoveObstacle,
+  getArchitecture,
+  hasRestartPolicy,
+  leastLoaded,
+  reaches,
+  templateScope,
 } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 import type { MoveSubject } from "./move-rpc.ts";
@@ -39,6 +40,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
   const template = isForced ? undefined : deps.records.get("template", info?.template_id ?? "");
   return {
     driver: sandbox && deps.driver.name,
+    architecture: info && getArchitecture(info),
     hasVolumes: volumes.length > 0,
     isContainer: info?.has_config,
     hasIdleTimeout: info?.idle_timeout_s !== undefined,

@@ -14,6 +14,7 @@ import {
   type GuestSpec,
   type RuntimeDriver,
   errorText,
+  getArchitecture,
   isAppError,
   toGuestSize,
 } from "../../../../domain/index.ts";
@@ -224,7 +225,8 @@ function toStartedGuest({ guest, disk, isIdle }: Restart): GuestSpec {
 async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
   const { deps, bases, disk, bootDir: dir, signal, watchDisk } = restart;
   const { sandbox, origin } = disk.record;
-  const assets = await deps.hypervisor.assets();
+  const architecture = getArchitecture(restart.guest);
+  const assets = await deps.hypervisor.assets(architecture);
   const [guest, maxSize] = [toStartedGuest(restart), roomToGrow(origin)];
   const image = {
     templateId: sandbox.templateId,
@@ -247,10 +249,12 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
     });
   try {
     if (sizeClass === undefined) return await boot();
-    return await bases.link({ ...image, sizeClass }, { signal }).catch((error: unknown) => {
-      if (!isAppError(error, "size_unavailable")) throw error;
-      return boot();
-    });
+    return await bases
+      .link({ ...image, sizeClass, architecture }, { signal })
+      .catch((error: unknown) => {
+        if (!isAppError(error, "size_unavailable")) throw error;
+        return boot();
+      });
   } catch (cause) {
     signal.throwIfAborted();
     throw toStartError(restart, cause);

@@ -3,6 +3,7 @@ import { rm } from "node:fs/promises";
 import {
   type DriverSnapshot,
   type RuntimeDriver,
+  getArchitecture,
   isAppError,
   untilAborted,
 } from "../../../../domain/index.ts";
@@ -35,7 +36,8 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       const signal = vms.until(options.signal);
       signal.throwIfAborted();
       const deps = await untilAborted(vms.restoreDeps(), signal);
-      const assets = await hypervisor.assets();
+      const architecture = getArchitecture(input.guest);
+      const assets = await hypervisor.assets(architecture);
       signal.throwIfAborted();
       const watchDisk = vms.disks.watchBoot({ templateId: input.templateId });
       const boot = () =>
@@ -43,11 +45,13 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       const sizeClass = input.usesBase === true ? findTemplateClass(input.guest) : undefined;
       if (sizeClass === undefined) return write(input.dir, boot);
       return write(input.dir, () =>
-        bases.link({ ...input, sizeClass }, { signal, onStep }).catch((error: unknown) => {
-          if (!isAppError(error, "size_unavailable")) throw error;
-          onStep(`this node has no base snapshot, so the image is booted: ${error.message}`);
-          return boot();
-        }),
+        bases
+          .link({ ...input, sizeClass, architecture }, { signal, onStep })
+          .catch((error: unknown) => {
+            if (!isAppError(error, "size_unavailable")) throw error;
+            onStep(`this node has no base snapshot, so the image is booted: ${error.message}`);
+            return boot();
+          }),
       );
     },
     async removeSnapshot({ dir }) {

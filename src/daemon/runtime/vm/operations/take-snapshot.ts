@@ -2,10 +2,11 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
-  explainFailure,
   type DriverSnapshot,
   type GuestSpec,
   type RuntimeDriver,
+  explainFailure,
+  getArchitecture,
 } from "../../../../domain/index.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
@@ -67,7 +68,7 @@ async function snapshotFiles(
   const taken = await snapshotLive(live, { snapshotId, dir: takenDir, sync: true });
   try {
     if (taken.unsynced !== undefined) throw new Error(taken.unsynced);
-    const assets = await hypervisor.assets();
+    const assets = await hypervisor.assets(getArchitecture(guest));
     const booted = await bootTemplate({
       ...deps,
       templateId: taken.templateId,

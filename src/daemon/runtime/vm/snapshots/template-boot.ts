@@ -1,6 +1,5 @@
 /** Boots a template once, and takes a snapshot of the ready guest. */
 import { rm } from "node:fs/promises";
-import { dirname } from "node:path";
 import { PassThrough } from "node:stream";
 import { within } from "../within.ts";
 import {
@@ -11,7 +10,6 @@ import {
   errorText,
   explainFailure,
   isAppError,
-  shellWord,
   untilAborted,
 } from "../../../../domain/index.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
@@ -52,10 +50,9 @@ export interface TemplateBoot extends RestoreDeps, Pick<BootConfig, "disk" | "ma
 }
 
 /** Refuses the agents before 1.2, which would never respond to the request to start the command. */
-function assertBootable({ kernel, versions }: GuestAssets): void {
+function assertBootable({ installCommand, versions }: GuestAssets): void {
   if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
-  const command = `templatecenter guest install --dir ${shellWord(dirname(kernel))}`;
-  const text = `the guest files are those of an earlier release; run: ${command}`;
+  const text = `the guest files are those of an earlier release; run: ${installCommand}`;
   throw new AppError("guest_assets_missing", text);
 }
 
@@ -79,7 +76,7 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
   try {
     const diskBytes = await readDiskSize(rootfsPath);
     const began = boot.clock.monotonic();
-    boot.onStep(`booting with ${boot.launcher.accelerator}`);
+    boot.onStep(`booting with ${versions.extra["accelerator"] ?? boot.hypervisor.label}`);
     const guestPorts = probePorts(guest);
     const { maxSize, isBase } = boot;
     const config = {

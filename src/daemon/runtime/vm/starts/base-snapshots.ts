@@ -8,19 +8,18 @@ import { link, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
-  explainFailure,
-  fitsSize,
-  isNoFile,
-  MAX_GUEST_SIZE,
-  MIN_GUEST_MEMORY_MIB,
-  toGuestSize,
-  untilAborted,
-  shellWord,
-  toMachineKey,
   type ComponentVersions,
   type DriverSnapshot,
   type GuestSize,
   type GuestSpec,
+  MAX_GUEST_SIZE,
+  MIN_GUEST_MEMORY_MIB,
+  explainFailure,
+  fitsSize,
+  isNoFile,
+  toGuestSize,
+  toMachineKey,
+  untilAborted,
 } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
 import {
@@ -115,6 +114,7 @@ export interface ImageOnBase {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly sizeClass: SizeClass;
+  readonly architecture: string;
   /** What was written over the image before. The snapshot gets links to its files. */
   readonly disk?: DiskLocation;
   /** The new snapshot's folder. */
@@ -149,7 +149,9 @@ export class BaseSnapshots {
 
   isBase = ({ dir }: DriverSnapshot): boolean => dirname(dir) === this.#deps.dir;
 
-  /** Boots the base if this host lacks it. @throws AppError as `link` */
+  /**
+   * Boots the base of the preferred architecture if this host lacks it. @throws AppError as `link`
+   */
   async prepare(sizeClass: SizeClass, beforeBoot: () => Promise<unknown>): Promise<DriverSnapshot> {
     const current = await this.#current();
     await this.#collecting;
@@ -207,7 +209,11 @@ export class BaseSnapshots {
       await this.#collecting;
       const diskBytes = await readDiskSize(image.rootfsPath);
       const base = await untilAborted(
-        this.#prepare(image.sizeClass, await untilAborted(this.#current(), signal), onStep),
+        this.#prepare(
+          image.sizeClass,
+          await untilAborted(this.#current(image.architecture), signal),
+          onStep,
+        ),
         signal,
       );
       const bytes = await this.#publish(base, image, diskBytes, signal);
@@ -249,12 +255,12 @@ export class BaseSnapshots {
     }
   }
 
-  async #current(): Promise<Current> {
+  async #current(architecture?: string): Promise<Current> {
     const { hypervisor } = this.#deps;
     const launcher = await hypervisor.launcher();
-    const assets = await hypervisor.assets();
-    if (!canBootBase(assets.versions.agent_version)) {
-      const hint = `on that node, run: templatecenter guest install --dir ${shellWord(dirname(assets.kernel))}`;
+    const assets = await hypervisor.assets(architecture);
+    if (!canBootBase(assets.versions.agent_version, assets.record.architecture)) {
+      const hint = `on that node, run: ${assets.installCommand}`;
       const what = "the node's guest files are from another release";
       throw new AppError("size_unavailable", what, { meta: { hint } });
     }

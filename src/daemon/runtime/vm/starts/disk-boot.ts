@@ -1,10 +1,11 @@
 /** Makes a snapshot for one start, in place of a snapshot whose memory is not to be used. */
 import {
   AppError,
+  type DriverSnapshot,
   errorText,
+  getArchitecture,
   isAppError,
   toGuestSize,
-  type DriverSnapshot,
 } from "../../../../domain/index.ts";
 import { snapshotIds } from "../folders/snapshot-folders.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
@@ -30,14 +31,16 @@ export async function replaceMemory(
   { dir, signal }: { readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {
   const deps = await vms.restoreDeps();
-  const assets = await deps.hypervisor.assets();
+  const architecture = getArchitecture(guest);
+  const assets = await deps.hypervisor.assets(architecture);
   try {
     const { machine, rootfsPath } = await readSnapshot(snapshot);
     const image = { templateId: snapshot.templateId, rootfsPath, dir };
     const size = toGuestSize(guest);
     const sizeClass = from === "image" ? findSizeClass(size, sizing?.max ?? size) : undefined;
     try {
-      if (sizeClass !== undefined) return await bases.link({ ...image, sizeClass }, { signal });
+      if (sizeClass !== undefined)
+        return await bases.link({ ...image, sizeClass, architecture }, { signal });
     } catch (error) {
       if (!isAppError(error, "size_unavailable")) throw error;
     }

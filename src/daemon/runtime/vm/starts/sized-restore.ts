@@ -5,14 +5,15 @@
 import { rm } from "node:fs/promises";
 import {
   AppError,
-  fitsSize,
-  formatGuestSize,
-  isAppError,
-  MAX_GUEST_SIZE,
   type DriverSandbox,
   type DriverSnapshot,
   type GuestSize,
+  MAX_GUEST_SIZE,
   type Sizing,
+  findSavedArchitecture,
+  fitsSize,
+  formatGuestSize,
+  isAppError,
 } from "../../../../domain/index.ts";
 import { findSizeClass, type BaseSnapshots } from "./base-snapshots.ts";
 import type { SnapshotRecord } from "../hypervisor.ts";
@@ -61,7 +62,13 @@ export async function restoreSized(sized: SizedRestore): Promise<DriverSandbox> 
   if (sizeClass === undefined) throw refusal(`choose at most ${formatGuestSize(MAX_GUEST_SIZE)}`);
   try {
     const linked = await bases.link(
-      { templateId, rootfsPath: record.rootfsPath, sizeClass, dir },
+      {
+        templateId,
+        rootfsPath: record.rootfsPath,
+        sizeClass,
+        dir,
+        architecture: findSavedArchitecture(snapshot.versions.extra),
+      },
       { signal },
     );
     const sandbox = await restore(linked);

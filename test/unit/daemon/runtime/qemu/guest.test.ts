@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { restoreMessage } from "../../../../../src/daemon/runtime/agent/legacy-agent.ts";
 import { toMachineConfig, vmArguments } from "../../../../../src/daemon/runtime/qemu/command.ts";
+import { MICROVM } from "../../../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { readConsole } from "../../../../../src/daemon/runtime/vm/guests/console.ts";
 import { readForwards } from "../../../../../src/daemon/runtime/qemu/machine.ts";
 import type { GuestSpec } from "../../../../../src/domain/index.ts";
@@ -36,6 +37,7 @@ describe("a guest", () => {
   test("cannot inject a QEMU option by a comma in a folder's name", () => {
     const args = vmArguments({
       name: "x",
+      type: MICROVM,
       accelerator: "tcg",
       machine: toMachineConfig(guest, "max"),
       memory: { path: "/data,share=on/memory", share: false },

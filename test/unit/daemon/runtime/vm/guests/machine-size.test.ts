@@ -1,5 +1,9 @@
-import { expect, test } from "vitest";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
 import { toResources } from "../../../../../../src/daemon/runtime/qemu/access.ts";
+import { MICROVM } from "../../../../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { offlineParameters } from "../../../../../../src/daemon/runtime/qemu/offline-memory.ts";
 import { findTemplateClass } from "../../../../../../src/daemon/runtime/vm/starts/base-snapshots.ts";
 import {
@@ -36,10 +40,17 @@ test("repeated boots of a sandbox do not enlarge its machine", () => {
 test.each([
   [3_072, "memmap=3072M"],
   [3_200, "memmap=4224M"],
-])("the kernel's limit for %i MiB is an address, and skips the devices", (memoryMib, limit) => {
-  const machine = withRoomFor({ ...usual, memoryMib }, { cpus: 2, memoryMib: 8_192 });
-  expect(offlineParameters(machine)).toContain(limit);
-});
+])(
+  "the kernel's limit for %i MiB is an address, and skips the devices",
+  async (memoryMib, limit) => {
+    const machine = withRoomFor({ ...usual, memoryMib }, { cpus: 2, memoryMib: 8_192 });
+    const dir = mkdtempSync(join(tmpdir(), "tc-memory-"));
+    onTestFinished(() => rmSync(dir, { recursive: true }));
+    expect((await MICROVM.prepareOfflineMemory(machine, "/dev/null", dir)).parameters).toContain(
+      limit,
+    );
+  },
+);
 
 test("the cgroup limits the online part of a machine", () => {
   const machine = withRoomFor(

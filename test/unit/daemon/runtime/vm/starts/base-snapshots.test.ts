@@ -59,7 +59,10 @@ async function withBase() {
   });
   onTestFinished(() => bases.close().then(() => rmSync(top, { recursive: true })));
   const link = (name: string) =>
-    bases.link({ templateId: name, rootfsPath, sizeClass, dir: join(top, name) }, { signal });
+    bases.link(
+      { architecture: "amd64", templateId: name, rootfsPath, sizeClass, dir: join(top, name) },
+      { signal },
+    );
 
   await Promise.allSettled([link("a"), link("b")]);
   const [dir = ""] = host.boots;

@@ -1,0 +1,12 @@
+/** Finds the machine type of an architecture. */
+import type { MachineType } from "./machine-type.ts";
+import { MICROVM } from "./microvm.ts";
+import { VIRT } from "./virt.ts";
+
+export const MACHINE_TYPES = [MICROVM, VIRT];
+
+export function findMachineType(architecture: string): MachineType {
+  const type = MACHINE_TYPES.find((one) => one.architecture === architecture);
+  if (type === undefined) throw new Error(`there is no machine for ${architecture}`);
+  return type;
+}

@@ -1,0 +1,39 @@
+import { html } from "hono/html";
+import type { QuotaStatus, UsageReport } from "../../domain/index.ts";
+import { missingNodes } from "../fragments/bits.ts";
+import { type SandboxRows, sandboxRows } from "../fragments/sandbox-list.ts";
+import type { Html } from "../frame/html.ts";
+import { block } from "./list.ts";
+import { limitsTable, usageTable } from "./usage.ts";
+
+/** A project's newest sandboxes, its limits, and this month's usage. */
+
+export function projectOverviewPage(
+  project: string,
+  quota: QuotaStatus,
+  usage: UsageReport,
+  rows: SandboxRows,
+): Html {
+  const content = html`<section>
+      <h2>Newest sandboxes</h2>
+      ${rows.boxes.length === 0 ? html`<p class="dim">The project has no sandboxes.</p>` : sandboxRows(rows)}
+      <p><a href="/ui/sandboxes">All sandboxes</a></p>
+    </section>
+    <section>
+      <h2>Limits</h2>
+      ${limitsTable(quota)}
+    </section>
+    <section>
+      <h2>This month</h2>
+      ${missingNodes(usage.unanswered)}
+      ${usage.items.length === 0 ? html`<p class="dim">Nothing was consumed.</p>` : usageTable(usage)}
+    </section>`;
+  return html`<div class="head">
+      <div><h1>Project ${project}</h1></div>
+      <div class="acts">
+        <a class="btn primary" href="/ui/run">New sandbox</a
+        ><a class="btn" href="/ui/templates/new">New template</a>
+      </div>
+    </div>
+    ${block("project", "sandboxes-changed", "/ui/", content)}`;
+}

@@ -1,0 +1,39 @@
+import { nameOfTemplate } from "../live/regions.ts";
+import { projectOverviewPage } from "../pages/project-overview.ts";
+import { streamUrl } from "./addresses.ts";
+import type { Ui, UiContext } from "./context.ts";
+import { readVisit } from "./sandboxes.ts";
+
+/** The first page of a visitor whose token belongs to a project. */
+
+const MAX_SANDBOXES = 8;
+
+export async function showProjectOverview(
+  ui: Ui,
+  c: UiContext,
+  project: string,
+): Promise<Response> {
+  const { services, clock } = ui;
+  const stream = streamUrl(ui, "sandboxes");
+  const [quota, usage, page] = await Promise.all([
+    services.usage.quota(project),
+    services.usage.report({ project }),
+    services.sandboxes.list({ cluster: true, limit: MAX_SANDBOXES }),
+  ]);
+  const rows = {
+    boxes: page.items,
+    getName: nameOfTemplate(services),
+    use: new Map(),
+    visit: readVisit(ui, c),
+    nodes: services.nodes.list(),
+    now: clock.now(),
+  };
+  return ui.show(c, {
+    title: `Project ${project}`,
+    tone: "idle",
+    section: "overview",
+    path: "/ui/",
+    streamUrl: stream,
+    body: projectOverviewPage(project, quota, usage, rows),
+  });
+}

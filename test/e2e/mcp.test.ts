@@ -1,0 +1,102 @@
+/** `templatecenter mcp` with the official SDK's client, and real guests. */
+import { join } from "node:path";
+import { Client } from "@modelcontextprotocol/client";
+import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
+
+const main = join(import.meta.dirname, "../../dist/daemon/main.js");
+let daemon: TestDaemon;
+
+beforeAll(async () => {
+  ({ daemon } = await startWebDaemon());
+});
+afterAll(() => daemon.remove());
+
+async function connect(...flags: string[]) {
+  const client = new Client({ name: "test", version: "1" });
+  const args = [main, "--data-dir", daemon.dataDir, "mcp", "--image", "web", ...flags];
+  const transport = new StdioClientTransport({ command: process.execPath, args });
+  await client.connect(transport);
+  onTestFinished(() => client.close());
+  const call = async (name: string, input: Row = {}): Promise<Row> => {
+    const result = await client.callTool({ name, arguments: input }, { timeout: 120_000 });
+    if (result.isError) throw new Error(JSON.stringify(result.content));
+    return result.structuredContent as Row;
+  };
+  return { client, transport, call };
+}
+
+const listIds = async () => (await daemon.items("/v1/sandboxes")).map((one) => one["sandbox_id"]);
+
+test("an agent works in a sandbox, with bounded time and output", async () => {
+  const { client, call } = await connect();
+  expect((await client.listTools()).tools).toHaveLength(9);
+  const box = await call("create_sandbox", { env: { WORD: "hi" } });
+  const run = (command: string, more = {}) => call("run_command", { ...box, command, ...more });
+  expect(await run("echo $WORD; pwd >&2; exit 3", { working_dir: "/tmp" })).toEqual({
+    exit_code: 3,
+    stdout: "hi\n",
+    stderr: "/tmp\n",
+  });
+  const { stdout } = await run("busybox seq 20000");
+  expect(stdout).toMatch(/^1\n[^]{8190}\n\[92510 bytes omitted\]\n[^]{8186}20000\n$/);
+  expect(await run("sleep 600; echo late", { timeout_s: 0.2 })).toMatchObject({
+    timed_out: true,
+    stdout: "",
+  });
+
+  const [file, content] = [{ ...box, path: "/site/new/index.html" }, "€".repeat(12_000)];
+  await call("write_file", { ...file, content });
+  await expect(call("write_file", { ...file, content, encoding: "base64" })).rejects.toThrow(
+    "not base64",
+  );
+  const first = await call("read_file", file);
+  const second = await call("read_file", { ...file, offset: first["next_offset"] });
+  expect([first, second].map((one) => one["content"]).join("")).toBe(content);
+  expect(await call("read_file", { ...box, path: "/bin/busybox" })).toMatchObject({
+    encoding: "base64",
+  });
+  await expect(call("read_file", { ...box, path: "/none" })).rejects.toThrow("/none");
+
+  await run("httpd -f -p 9000 -h /site/new", { background: true });
+  const { url } = await call("get_port_url", { ...box, port: 9_000 });
+  const response = await waitFor("the server", () => fetch(String(url)).catch(() => undefined));
+  expect(await response.text()).toBe(content);
+  await client.close();
+  await waitFor("the deletion", async () => (await listIds()).length === 0);
+});
+
+test("forks and snapshots end with the server, and a kept sandbox serves the next one", async () => {
+  const { transport, call } = await connect();
+  const [box, kept] = [await call("create_sandbox"), await call("create_sandbox", { keep: true })];
+  await call("write_file", { ...box, path: "/dev/shm/note", content: "saved" });
+  const { snapshot_id: image } = await call("snapshot_sandbox", box);
+  const [fork] = (await call("fork_sandbox", box))["sandbox_ids"] as string[];
+  for (const copy of [{ sandbox_id: fork }, await call("create_sandbox", { image })]) {
+    expect(await call("read_file", { ...copy, path: "/dev/shm/note" })).toMatchObject({
+      content: "saved",
+    });
+    expect(await daemon.get(`/v1/sandboxes/${String(copy["sandbox_id"])}`)).toHaveProperty(
+      "end_at",
+    );
+  }
+  process.kill(transport.pid!, "SIGTERM");
+  await waitFor("the deletions", async () => (await daemon.items("/v1/snapshots")).length === 0);
+  expect(await listIds()).toEqual([kept["sandbox_id"]]);
+  const next = await connect();
+  expect(await next.call("list_sandboxes")).toMatchObject({ sandboxes: [kept] });
+  await next.call("delete_sandbox", kept);
+  expect(await listIds()).toEqual([]);
+});
+
+test("the tools reach neither other sandboxes nor more than the token allows", async () => {
+  await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "other" });
+  await expect((await connect()).call("delete_sandbox", { sandbox_id: "other" })).rejects.toThrow(
+    "lacks the label",
+  );
+  const { body } = await daemon.request("POST", "/v1/tokens", { role: "read" });
+  const { call } = await connect("--server", daemon.url, "--token", String(body["token"]));
+  await expect(call("create_sandbox")).rejects.toThrow("role");
+});
