@@ -11,8 +11,8 @@ const PACKAGES = ["qemu-system-arm", "busybox-static", "e2fsprogs", "libstdc++6"
 const INIT = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t devtmpfs dev /dev
-for module in virtio virtio_ring virtio_mmio virtio_blk; do insmod /modules/$module.ko; done
-until mount -t ext4 /dev/vda /image; do sleep 1; done
+for module in virtio_ring virtio virtio_mmio virtio_blk; do insmod /modules/$module.ko; done
+mount -t ext4 /dev/vda /image || poweroff -f
 chroot /image busybox --install -s /usr/sbin
 exec switch_root /image /opt/scripts/kvm/init.sh
 `;
