@@ -16,6 +16,23 @@ export const BASE_PARAMETER = "templatecenter.base";
 /** On the kernel's command line of a guest with offline memory: the MiB of its whole machine. */
 export const MAX_MEMORY_PARAMETER = "templatecenter.max_mib";
 
+/** On the kernel's command line of a guest that has to measure the frequency of its APIC timer. */
+export const TIMER_PARAMETER = "templatecenter.check_timer";
+export const TIMER_MARK = "templatecenter: the kernel has measured its timer wrongly";
+/** The kernel's factor from nanoseconds to the ticks of QEMU's timer: 2^32 × 62.5 MHz / 1 GHz. */
+const TIMER_FACTOR = 2 ** 28;
+
+/** Reports a missing or wrong timer, and then waits for the host (see qemu/timer-check.ts). */
+export const TIMER_CHECK = `read -r parameters < /proc/cmdline
+case " $parameters " in
+*" ${TIMER_PARAMETER} "*)
+  set -- $(grep -m 1 ' mult:' /proc/timer_list || echo mult: 0)
+  if [ $2 -lt ${TIMER_FACTOR / 2} ] || [ $2 -gt ${TIMER_FACTOR * 1.25} ]; then
+    echo "${TIMER_MARK}"
+    read -r line
+  fi ;;
+esac`;
+
 /** The modules of every boot, in load order: each needs the ones before it. */
 export const GUEST_MODULES = [
   "virtio_ring",
@@ -41,6 +58,7 @@ mount -t devtmpfs dev /dev
 case " $(cat /proc/cmdline) " in
 *" templatecenter.trial "*) echo "${TRIAL_MARK}"; poweroff -f ;;
 esac
+${TIMER_CHECK}
 for module in ${GUEST_MODULES.join(" ")}; do
   [ ! -f /modules/$module.ko ] || insmod /modules/$module.ko
 done

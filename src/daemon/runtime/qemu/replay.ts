@@ -12,7 +12,7 @@ import { readSuperblock } from "../disk/superblock.ts";
 import { scratchImage, volumeDisk } from "../disk/volume-images.ts";
 import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
-import { GUEST_MODULES } from "../guest/guest-init.ts";
+import { GUEST_MODULES, TIMER_CHECK } from "../guest/guest-init.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
@@ -48,6 +48,8 @@ const SCRIPT = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 export PATH=/bin
 mount -t devtmpfs dev /dev
+mount -t proc proc /proc
+${TIMER_CHECK}
 for module in ${GUEST_MODULES.join(" ")}; do
   [ ! -f /modules/$module.ko ] || insmod /modules/$module.ko
 done
@@ -112,7 +114,8 @@ export async function replayJournal(
     }
     await clock.sleep(isPlayed ? 0 : 20);
     if (isPlayed && !started.process.alive()) return disk;
-    throw new Error(`the filesystem could not be mounted: ${console.tail().slice(-3).join("; ")}`);
+    const what = isPlayed ? "the guest did not power off" : "the filesystem could not be mounted";
+    throw new Error(`${what}: ${console.tail().slice(-3).join("; ")}`);
   } finally {
     await killMachine(started, clock);
     await rm(join(dir, VM_FILES.memory), { force: true });

@@ -2,6 +2,7 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { FILE_TYPE, makeCpio } from "../../guest/cpio.ts";
+import { TIMER_PARAMETER } from "../../guest/guest-init.ts";
 import { onlineSize } from "../../vm/guests/machine-size.ts";
 import type { MachineConfig } from "../../vm/hypervisor.ts";
 import { describeOfflineMemory, makeDeviceTable } from "./acpi.ts";
@@ -40,6 +41,8 @@ const EMULATED_PARAMETERS = [
   "tsc=reliable",
   // QEMU runs `rep movsb` one byte at a time, and the kernel would copy and clear memory with it.
   "clearcpuid=erms,fsrm,rep_good",
+  // With KVM, the timer counts the processor's cycles and needs no measurement.
+  TIMER_PARAMETER,
 ];
 
 export const MICROVM: MachineType = {
