@@ -57,11 +57,18 @@ export const ownerRecordSchema = z.looseObject({
 export type OwnerRecord = z.infer<typeof ownerRecordSchema>;
 
 /**
- * Reports whether a subject that no node has may be between two nodes, or return from a copy. The
- * record of an earlier move also outlasts a subject that was lost with a disk.
+ * Reports whether a subject may still exist although a search of all nodes has not found it: the
+ * subject was moving during the search, or can return from a copy. The record alone does not tell,
+ * because the record of an earlier move outlasts a subject that was lost with a disk.
+ * @param before the record before the search
+ * @param after the record after the search
  */
-export const mayReappear = (record: OwnerRecord | undefined): boolean =>
-  record?.open !== undefined || record?.saved !== undefined;
+export const mayHaveBeenMissed = (
+  before: OwnerRecord | undefined,
+  after: OwnerRecord | undefined,
+): boolean =>
+  before?.epoch !== after?.epoch ||
+  [before, after].some((record) => record?.open !== undefined || record?.saved !== undefined);
 
 export const OWNER_PREFIX = "owner-";
 

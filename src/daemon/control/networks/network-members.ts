@@ -11,7 +11,7 @@ import {
   type SandboxInfo,
   addMember,
   isAppError,
-  mayReappear,
+  mayHaveBeenMissed,
   mayWorkIn,
   networkKey,
   ownReference,
@@ -216,10 +216,15 @@ export class NetworkMembers {
       const [own] = sandboxes.list([sandbox_id]);
       if (own?.created_at === created_at) continue;
       if (own === undefined) {
+        const ownerId = ownerRecordId("sandbox", sandbox_id, created_at);
+        const before = records.get("owner", ownerId);
         const { location, unanswered } = await sandboxRpc.find(sandbox_id);
-        const owner = records.get("owner", ownerRecordId("sandbox", sandbox_id, created_at));
-        const mayReturn = unanswered.length > 0 || mayReappear(owner);
-        if (location === undefined ? mayReturn : !location.isEnded) continue;
+        const isKept =
+          location === undefined
+            ? unanswered.length > 0 ||
+              mayHaveBeenMissed(before, await records.read("owner", ownerId))
+            : !location.isEnded;
+        if (isKept) continue;
       }
       await this.#change(key, (one) => (isOf(member)(one) ? [] : one));
     }

@@ -1,10 +1,11 @@
 import { expect, it } from "vitest";
-import { mayReappear } from "../../../../src/domain/index.ts";
 import {
   abortMove,
   commitMove,
   isCommitted,
+  mayHaveBeenMissed,
   openMove,
+  type SavedMark,
 } from "../../../../src/domain/sandbox/owner-record.ts";
 
 const move = { move_id: "first", record_id: "owner", epoch: 0, from: "a", to: "b" };
@@ -32,11 +33,15 @@ it("fences a former owner", () => {
   expect(() => openMove(commitMove(opened, move), late)).toThrow("a has an outdated copy");
 });
 
-it("a sandbox that no node has may reappear during a move, but not after its move", () => {
-  const moved = { node_id: "b", epoch: 1, committed: "first", stale: [] };
-  expect([undefined, moved, { ...moved, open: "second" }].map(mayReappear)).toEqual([
-    false,
-    false,
-    true,
-  ]);
+const moved = { node_id: "b", epoch: 1, committed: "first", stale: [] };
+const saved = { ...moved, saved: {} as SavedMark };
+it.each([
+  ["has never moved", undefined, undefined, false],
+  ["has moved earlier", moved, moved, false],
+  ["is moving", moved, { ...moved, open: "second" }, true],
+  ["has ended a move meanwhile", { ...moved, open: "second" }, moved, true],
+  ["has moved meanwhile", moved, { ...moved, epoch: 2 }, true],
+  ["has a copy", saved, saved, true],
+])("whether a search may miss a sandbox that %s", (_, before, after, expected) => {
+  expect(mayHaveBeenMissed(before, after)).toBe(expected);
 });
