@@ -21,7 +21,7 @@ test("the help has every command in a short group", async () => {
 
 test.each([
   ["sandbox run web --on-timeout never", "--on-timeout"],
-  ["sandbox run web --name=Not_a_name", "--name"],
+  ["sandbox run web --name=not/a/name", "--name"],
   ["run -d --restart sometimes web", "--restart"],
   ["run -d -v data:/proc web", "-v"],
   ["tpl create-from-image --image x --writable-layer-size 1g --node nowhere", "--node"],

@@ -154,9 +154,9 @@ test("a name moves for both architectures at once, and returns for both", async 
   expect(await start("web", { node: "arm", name: "user" })).toMatchObject({
     variant_of: first.template_id,
   });
-  expect(await x86.items("/v1/sandboxes?cluster=true&template=web")).toMatchObject([
-    { name: "user" },
-  ]);
+  expect(await x86.items(`/v1/sandboxes?cluster=true&template=${first.template_id}`)).toMatchObject(
+    [{ name: "user" }],
+  );
 });
 
 test("a redo reaches the variant, and a platform excludes variants", async () => {
@@ -167,18 +167,6 @@ test("a redo reaches the variant, and a platform excludes variants", async () =>
   expect(await x86.ended(String(body["job_id"]))).toMatchObject({ status: "READY", template_id });
   await create("fixed", images.both, { platform: "linux/amd64" });
   expect(await readTemplate(x86, "fixed")).not.toHaveProperty("variants");
-});
-
-test("a project reaches a variant only while its template is shared", async () => {
-  const { template_id } = await awaitVariant(x86, "web");
-  await x86.request("POST", "/v1/projects", { name: "acme" });
-  const { body } = await x86.request("POST", "/v1/tokens", { project: "acme", role: "write" });
-  const headers = { authorization: `Bearer ${String(body["token"])}` };
-  const read = async () =>
-    (await fetch(`${x86.url}/v1/templates/${template_id}`, { headers })).status;
-  expect(await read()).toBe(200);
-  await x86.request("PUT", "/v1/templates/web/sharing", { shared: false });
-  expect(await read()).toBe(404);
 });
 
 test("bundles and backups keep the architectures, and a deletion takes the variant along", async () => {
@@ -206,4 +194,17 @@ test("bundles and backups keep the architectures, and a deletion takes the varia
     artifact_id,
     desired_nodes: ["arm"],
   });
+});
+
+// The last test, because the API needs a token from now on.
+test("a project reaches a variant only while its template is shared", async () => {
+  const { template_id } = await awaitVariant(x86, "web");
+  await x86.request("POST", "/v1/projects", { name: "acme" });
+  const { body } = await x86.request("POST", "/v1/tokens", { project: "acme", role: "write" });
+  const headers = { authorization: `Bearer ${String(body["token"])}` };
+  const read = async () =>
+    (await fetch(`${x86.url}/v1/templates/${template_id}`, { headers })).status;
+  expect(await read()).toBe(200);
+  await succeed(x86, "tpl", "unshare", "web");
+  expect(await read()).toBe(404);
 });

@@ -30,11 +30,17 @@ beforeAll(async () => {
 afterAll(() => Promise.all([browser.close(), daemon.remove()]));
 
 async function signIn(role: string): Promise<Page> {
-  const { body } = await daemon.request("POST", "/v1/tokens", { project: "acme", role });
+  const { stdout } = await daemon.cli([
+    "token",
+    "create",
+    "--project=acme",
+    `--role=${role}`,
+    "--json",
+  ]);
   const page = await browser.newPage({ baseURL: daemon.url });
   onTestFinished(() => page.close());
   await page.goto("/ui/sign-in");
-  await page.locator("[type=password]").fill(String(body["token"]));
+  await page.locator("[type=password]").fill((JSON.parse(stdout) as { token: string }).token);
   await pressButton(page, "Sign in");
   await page.getByRole("heading", { name: "Project acme" }).waitFor();
   return page;

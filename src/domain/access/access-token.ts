@@ -51,7 +51,7 @@ export const createAccessTokenSchema = z
   })
   .refine(({ role, templates }) => templates === undefined || role === "use", {
     path: ["templates"],
-    message: "only limit the role use",
+    message: "needs the role use",
   })
   .refine(({ role, project }) => project === undefined || role !== "admin", {
     path: ["role"],

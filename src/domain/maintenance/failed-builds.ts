@@ -4,6 +4,7 @@ import { AWAITS_RESTORE, type TemplateInfo } from "../records/template-schema.ts
 import type { JobInfo } from "../records/job-schema.ts";
 import type { Attention } from "../records/responses.ts";
 import { IMAGE_IS_LOST } from "../template/holders.ts";
+import { replicaState } from "../template/replica.ts";
 import { byText } from "./compat-matrix.ts";
 
 /** Entry of a list of templates and snapshots. `display_name` is the name that it was made for. */
@@ -91,7 +92,7 @@ const isCatchingUp = ({ status, last_error, replicas }: TemplateInfo): boolean =
   last_error === AWAITS_RESTORE ||
   (status === "PARTIALLY_READY" &&
     last_error !== IMAGE_IS_LOST &&
-    replicas.every(({ phase }) => phase !== "FAILED"));
+    replicas.every((replica) => replicaState(replica) !== "FAILED"));
 
 /** A build that somebody cancelled, and of which nothing is left. */
 const wasGivenUp = (one: TemplateInfo, job: ReturnType<FindJob>): boolean =>

@@ -29,7 +29,10 @@ test("wrong roles and durations are explained", async () => {
   const soon = await shell.run("token create --role read --expires soon");
   expect([soon.code, soon.err]).toEqual([2, expect.stringContaining("such as 12h or 30d")]);
   const limited = await shell.run("token create --role read --template web");
-  expect([limited.code, limited.err]).toEqual([2, expect.stringContaining("/templates: only")]);
+  expect([limited.code, limited.err]).toEqual([
+    2,
+    expect.stringContaining("--template needs the role use"),
+  ]);
 });
 
 test("tokens are listed, revoked and reset", async () => {

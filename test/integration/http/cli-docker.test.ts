@@ -226,7 +226,9 @@ describe("the help", () => {
         const { args } = separateArguments(program, example.replace(/ [|#].*/, "").split(" "));
         const own = args.slice(0, args.includes("--") ? args.indexOf("--") : undefined);
         const flags = own.filter((word) => /^-(-[a-z-]+|[a-z])$/.test(word));
-        expect([...known, "--data-dir"], example).toEqual(expect.arrayContaining(flags));
+        expect([...known, "--data-dir", "--server", "--token-file"], example).toEqual(
+          expect.arrayContaining(flags),
+        );
       }
     }
   });

@@ -338,7 +338,7 @@ describe("tpl create-from-image", () => {
   it("shows the daemon's field errors", async () => {
     const { code, err } = await run([...args, "--name", "Not Valid", "--detach"]);
     expect(code).toBe(2);
-    expect(err).toContain("/display_name: must be lower-case letters, digits and dashes");
+    expect(err).toContain("--name must be lower-case letters, digits and dashes");
   });
 
   it("with --wait prints plain lines until the job is READY", async () => {

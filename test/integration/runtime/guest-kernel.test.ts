@@ -199,6 +199,6 @@ describe("a host's own kernel", () => {
     const read = (image: string) =>
       readKernel({ ...files, image: join(work, "images", image) }, "busybox");
     await expect(read("other")).rejects.toThrow(`is kernel 5.4.0, but the modules are those of`);
-    await expect(read("text")).rejects.toThrow("is not an x86 Linux kernel");
+    await expect(read("text")).rejects.toThrow("is not a Linux kernel for amd64");
   });
 });

@@ -53,7 +53,7 @@ test("each command and alias is defined without the others, as it is with them",
 
 test("the program's help is the same without the options of its commands", async () => {
   const { text } = await run("help");
-  expect(text).toContain("ps [options]");
+  expect(text).toMatch(/^ {2}ps +\w/m);
   for (const argv of [["--help"], ["--server", "http://a", "-h"], []]) {
     expect((await run(...argv)).text).toBe(text);
   }

@@ -61,6 +61,18 @@ describe("failed builds", () => {
     const running = [build("c", 3, { status: "PENDING" }), ...two];
     expect(ids(failedBuilds(running, none))).toEqual({ attention: [], settled: ["b", "a"] });
   });
+  test.each([
+    ["PENDING", "SNAPSHOTTING", true],
+    ["FAILED", "FAILED", undefined],
+  ] as const)(
+    "raise an alarm only after a failure: a new node's replica is %s",
+    (status, phase, isPassing) => {
+      const replicas = [aReplica(), aReplica({ node_id: "node-b", status, phase })];
+      const partly = { status: "PARTIALLY_READY", replicas, desired_nodes: ["node-a", "node-b"] };
+      const { attention } = failedBuilds([build("a", 1, partly)], none);
+      expect(attention.map((one) => one.isPassing)).toEqual([isPassing]);
+    },
+  );
   test("that somebody cancelled need nobody", () => {
     const findJob = () => aJob({ status: "FAILED", error_code: "job_cancelled" });
     expect(ids(failedBuilds([build("a", 1, failed)], findJob))).toEqual({

@@ -9,7 +9,7 @@ const begun: ReplicaStatus[] = [aReplica({ node_id: "a" })];
 
 it("a node that should hold the template and has not started on it is PENDING", () => {
   const requested = { ...template, generation: 2, generations: { b: 3 } };
-  const pending = { status: "FAILED", phase: "PENDING", instance_type: template.instance_type };
+  const pending = { status: "PENDING", phase: "PENDING", instance_type: template.instance_type };
   expect(pendingReplicas(requested, begun, findNode)).toEqual([
     { ...pending, node_id: "b", node_ip: "ip-b", generation: 3 },
     { ...pending, node_id: "c", node_ip: "", generation: 2 },

@@ -41,6 +41,7 @@ async function withBase() {
     }),
     assets: async () => ({
       kernel: "/guest/vmlinuz",
+      installCommand: "templatecenter guest install --dir /guest",
       versions: { guest_image_version: host.guest, agent_version: host.agent },
       record: {},
     }),
