@@ -13,7 +13,7 @@ const INIT = `#!/bin/busybox sh
 mount -t devtmpfs dev /dev
 for module in virtio_ring virtio virtio_mmio virtio_blk; do insmod /modules/$module.ko; done
 mount -t ext4 /dev/vda /image || poweroff -f
-chroot /image busybox --install -s /usr/sbin
+chroot /image /bin/busybox --install -s /usr/sbin
 exec switch_root /image /opt/scripts/kvm/init.sh
 `;
 
