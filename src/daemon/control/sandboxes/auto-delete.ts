@@ -17,7 +17,10 @@ export class AutoDelete {
   readonly #attached = new Set<string>();
   readonly #queue: WorkQueue;
 
-  /** Create it after the sandboxes were recovered. Their clients went with the last daemon. */
+  /**
+   * Create this object after the sandboxes were recovered. Their clients have lost their
+   * connections with the previous daemon.
+   */
   constructor({ sandboxes, hub, queues }: AutoDeleteDeps) {
     this.#sandboxes = sandboxes;
     this.#queue = queues.create({

@@ -76,7 +76,8 @@ export function watchAutoStarts(
         return await attempt(context, sandbox, signal);
       } catch (error) {
         if (!isAppError(error)) throw error;
-        // The reason is mostly the owner's, such as a quota or a failing command.
+        // The cause is mostly one that the sandbox's user must fix, such as a quota or a failing
+        // command.
         const restart_error = error.message.slice(0, MAX_ERROR_LENGTH);
         if (signal.aborted || restart_error === sandbox.info.restart_error) return NOT_YET;
         log.warn("a sandbox could not run again", {

@@ -12,11 +12,11 @@ import type { Inventory } from "../inventory/inventory.ts";
 export interface SandboxLocation {
   readonly sandboxId: string;
   readonly nodeId: string;
-  /** It was deleted, and only its record and log are left. */
+  /** The sandbox was deleted, and only its record and log are left. */
   readonly isEnded: boolean;
-  /** Its node does not respond, and had it when it was last heard. */
+  /** The sandbox's node does not respond, but had the sandbox when it last reported. */
   readonly isUnreachable?: boolean;
-  /** Absent if it has never moved. */
+  /** Absent if the sandbox has never moved. */
   readonly moveCount?: number | undefined;
 }
 
@@ -69,7 +69,8 @@ export async function findInCluster(
     ...nodesOfSandboxId(key, nodeIds),
   ]);
   await Promise.all([...likely].map(ask));
-  // A name that has ended on one node may be in use on another, of which no gossip has come yet.
+  // A deleted sandbox does not end the search: another node may have a new sandbox of that name,
+  // which gossip has not reported yet.
   const isSettled = locations.some(({ isEnded }) => !isEnded || known.length === 0);
   if (!isSettled) await Promise.all(nodeIds.filter((nodeId) => !likely.has(nodeId)).map(ask));
   // A former owner reports its copy until it has learned that the move was committed.

@@ -35,7 +35,7 @@ export interface ClusterListDeps {
   readonly pageOf: (nodeId: string, filter: SandboxFilter) => Promise<SandboxPage>;
 }
 
-/** The search for a page's end gives up after this many sandboxes for each one that it needs. */
+/** The search for a page's end skips at most this many sandboxes for each entry of the page. */
 const MAX_SKIPPED = 50;
 
 /** Returns the position of the sandbox that the inventory expects as number `count`. */
@@ -145,7 +145,7 @@ export async function listCluster(
     });
     return [...(await Promise.all(lists)).flat(), ...listOwnerless(deps, part)];
   };
-  // One more than the page, which shows whether there is a next one.
+  // The additional sandbox shows whether there is a next page.
   const count = pageSize(filter) + 1;
   const until = estimateEnd(deps, filter, count);
   const first = await read(until === undefined ? filter : { ...filter, until }, count);

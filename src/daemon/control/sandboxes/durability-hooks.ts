@@ -1,4 +1,4 @@
-/** The points in a durable sandbox's life at which control/ownership has a say. */
+/** The calls by which control/ownership takes part in the operations on a durable sandbox. */
 import { AppError, type SandboxInfo } from "../../../domain/index.ts";
 
 export interface DurabilityHooks {
@@ -32,7 +32,7 @@ export class SandboxDurability {
     throw new AppError("driver_unsupported", "this node has no durable sandboxes");
   }
 
-  /** Adds the latest checkpoint and the warnings about durability. No row has either. */
+  /** Adds the latest checkpoint and the warnings about durability, which the row does not store. */
   describe(info: SandboxInfo): SandboxInfo {
     if (info.durable !== true) return info;
     const checkpoint = this.#hooks?.describe(info);

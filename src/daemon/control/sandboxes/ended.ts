@@ -1,7 +1,7 @@
 /**
- * Keeps the records and logs of deleted sandboxes for a while, so that somebody can still find out
- * why one ended. Each project has its share of both. It loses its oldest first, and its largest
- * records when their labels take too much memory.
+ * Keeps the records and logs of deleted sandboxes for a while, so that users can find out why a
+ * sandbox has ended. Each project has a share of the records and logs. Above its share a project
+ * loses its oldest entries, or its largest records if their labels take too much memory.
  */
 import { join } from "node:path";
 import {
@@ -111,7 +111,7 @@ export class EndedSandboxes {
   /** Adds the record of a sandbox that is deleted now. */
   keep(info: SandboxInfo): void {
     const { sandbox_id: id } = info;
-    // The newest one is last.
+    // Deleting the key first keeps the newest record at the end of the map.
     this.#kept.delete(id);
     this.#kept.set(id, { info, logBytes: this.#logBytes.get(id) ?? 0 });
     this.#logBytes.delete(id);
@@ -123,7 +123,9 @@ export class EndedSandboxes {
     return value === undefined ? [] : [{ table: "setting", key: PREFIX + sandboxId, value }];
   }
 
-  /** Removes the oldest ones above the limits. What a full disk keeps goes at the next start. */
+  /**
+   * Removes the oldest records above the limits. If the disk is full, the next start removes them.
+   */
   async trim(): Promise<void> {
     const all = [...this.#kept.values()];
     const old = new Set(all.filter((one) => this.#isOld(one)));

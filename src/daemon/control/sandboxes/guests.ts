@@ -32,7 +32,7 @@ import type { Sandboxes } from "./sandboxes.ts";
 import type { HeldTokens, TokenHolder } from "./sandbox-tokens.ts";
 import type { SignedFile } from "./signed-files.ts";
 
-/** The template's and the sandbox's own values for commands that give none. */
+/** The values that a command gets from its template and its sandbox, unless it has its own. */
 export interface CommandDefaults {
   /** `KEY=VALUE` */
   readonly env: readonly string[];
@@ -83,7 +83,7 @@ export interface SandboxGuests {
   heldTokens(sandboxId: string): readonly HeldTokens[];
   /** Returns the id of the sandbox with whose token the request was signed. */
   findSigner(signed: SignedFile): string | undefined;
-  /** See the driver. */
+  /** Reads the command's log from the driver. */
   log(
     sandboxId: string,
     options: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
@@ -167,7 +167,10 @@ export function createGuests({
       health: health_check && ("starting" as const),
     });
 
-  /** The row changes first, so that only one request starts the command, and its end counts. */
+  /**
+   * The row changes first, so that only one request starts the command, and so that the command's
+   * exit stops the sandbox.
+   */
   const startStoredMain = async (sandboxId: string, { mustBePending = true } = {}) => {
     const guest = await access(sandboxId);
     const {
@@ -213,7 +216,8 @@ export function createGuests({
       if (request.main !== true) return launch(sandboxId, guest, request);
       const main_command = toMainCommand(request);
       const process = await launchMain(sandboxId, guest, request);
-      // Not before: a command that cannot be started must not replace the sandbox's own.
+      // The command is stored only after it has started, so that a command that cannot start does
+      // not replace the sandbox's own command.
       await sandboxes.update(sandboxId, ({ info, spec }) => ({
         spec: { ...withEnvironment(spec, request.env), main_command },
         fields: { main: toStarted(info.main, request) },

@@ -1,4 +1,4 @@
-/** The steps by which a sandbox leaves this node or joins it. control/ownership decides on them. */
+/** The steps by which a sandbox leaves this node or arrives here. control/ownership calls them. */
 import {
   AppError,
   SANDBOX_STATES,
@@ -56,7 +56,7 @@ export class SandboxHandOver {
     this.durability = context.durability;
   }
 
-  /** Keeps all other operations from the sandbox, if it exists. The steps below need this lock. */
+  /** Runs work under the sandbox's lock, if the sandbox exists. The steps below need this lock. */
   lock<T>(sandboxId: string, work: () => Promise<T>): Promise<T> {
     const { registry } = this.#context;
     const sandbox = registry.get(sandboxId);
@@ -98,7 +98,10 @@ export class SandboxHandOver {
   /** Frees the id of a sandbox that has left or has not arrived, once its folder is gone. */
   settle = (sandboxId: string): void => this.#context.registry.dropMoved(sandboxId);
 
-  /** Pauses the guest without a change of the sandbox's status. After a failure it runs on. */
+  /**
+   * Pauses the guest without changing the sandbox's status. After a failure the guest keeps
+   * running.
+   */
   async suspend(sandboxId: string, signal: AbortSignal): Promise<void> {
     const save = () => this.#context.driver.pause({ sandboxId }, { signal });
     await withSaveSpace(this.#context, this.#require(sandboxId), save);
@@ -170,7 +173,7 @@ export class SandboxHandOver {
     }
   }
 
-  /** Like `protectCopy`, for a checkpoint that has its ref from an earlier run. */
+  /** Like `protectCopy`, for a checkpoint whose ref an earlier daemon has stored. */
   noteCopy(recordId: string, info: SandboxInfo): void {
     this.#context.registry.checkpointRefs.set(recordId, toRef(info, CHECKPOINT_COPY));
   }
@@ -181,9 +184,9 @@ export class SandboxHandOver {
   }
 
   /**
-   * Ends the guest of a sandbox that another node has taken over, and gives what it has to a new
-   * paused or stopped sandbox, which nothing resumes or ends by itself. `release` must follow. May
-   * be repeated.
+   * Ends the guest of a sandbox that another node has taken over, and moves its files to a new
+   * paused or stopped sandbox. The new sandbox has no timeout, and never resumes automatically.
+   * `release` must follow. The call may be repeated.
    */
   async setAside(
     sandboxId: string,

@@ -103,7 +103,7 @@ export class HealthChecks {
       exit_code: -1,
       output: errorText(error),
     }));
-    // A stop kills the check a moment before the sandbox is known to have ended.
+    // When the sandbox stops, its check is killed shortly before the daemon learns of the stop.
     if ([-1, 128 + SIGKILL].includes(result.exit_code)) await clock.sleep(STOP_MS);
     // A pause or a stop has ended the check.
     if (this.#find(id)?.startedAt !== startedAt) return;

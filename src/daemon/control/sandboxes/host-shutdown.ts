@@ -20,7 +20,8 @@ const COPY_MS = 30_000;
 async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
   if (!hasProcess(sandbox.info)) return;
   const shutdown_pause = withoutUndefined({ end_at: withoutTimeLimits(sandbox.info).end_at });
-  // Comes first, because the next daemon may find a pause whose row was not written any more.
+  // The mark is written before the pause, because the host may go down between the pause and the
+  // next write.
   await sandbox.record({ type: "update", fields: { shutdown_pause } });
   try {
     await pauseLocally(context, sandbox, "full", signal);
@@ -63,7 +64,7 @@ export async function pauseForShutdown(
         .finally(onProgress);
     return Promise.all(sandboxes.map(run));
   };
-  // A sandbox with an operation may have a process when that has ended.
+  // A busy sandbox is included, because its operation may give it a process.
   const active = registry
     .all()
     .filter(({ info, operation }) => hasProcess(info) || operation !== undefined);

@@ -14,7 +14,9 @@ const MAX_PERIOD_MS = 5_000;
 export const MIN_IDLE_MS = 2_000;
 /** A guest needs its cache between the commands of one task. */
 const DROP_CACHES_AFTER_MS = 10_000;
-/** A guest with less memory of its own has little in its cache that it does not share. */
+/**
+ * Below this much private memory, most of a guest's cache is shared, and dropping it gains little.
+ */
 const MIN_DROP_BYTES = 64 * 1_048_576;
 /** The most processor time that dropping the cache and reporting its pages takes, emulated. */
 const DROP_CPU_MS = 10_000;
@@ -117,7 +119,7 @@ export class IdleWatch {
     if (idleMs < MIN_IDLE_MS) return;
     watched.bytes ??= (await driver.measure?.(id))?.ownMemoryBytes;
     if (watched.hasDroppedCaches === true) {
-      // Its memory shrinks for a while.
+      // A guest's memory keeps shrinking for a while after it has dropped its cache.
       if (this.#isMemoryLow) watched.bytes = (await driver.measure?.(id))?.ownMemoryBytes;
       return;
     }

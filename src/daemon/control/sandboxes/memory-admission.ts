@@ -30,7 +30,10 @@ export interface Reclaimer {
 }
 
 export interface MemoryReservation {
-  /** Call this when the sandboxes run. Soon after, the measurement includes them. */
+  /**
+   * Call this when the sandboxes run. The reservation ends once the host's measurement includes
+   * them.
+   */
   started(): void;
   /** Call this when they did not start. */
   release(): void;
@@ -52,11 +55,13 @@ export async function withReservation<T>(
   }
 }
 
-/** Memory for the guest of a build, which takes it bit by bit. */
+/** Memory for the guest of a build, whose use grows gradually. */
 export interface BuildReservation {
   /** Call this when the guest runs. @param measure returns the bytes that only it uses */
   started(measure: () => Promise<number>): void;
-  /** Call this before the guest ends. Its peak use sets the next reservation for the same base. */
+  /**
+   * Call this before the guest ends. Its peak use sizes the next reservation for the same origin.
+   */
   release(): Promise<void>;
 }
 
@@ -70,7 +75,10 @@ class RunningBuild {
     this.#need = need;
   }
 
-  /** Memory that the guest is expected to take yet. The measurement of the host has the rest. */
+  /**
+   * Memory that the guest is still expected to take. The host's measurement includes what it has
+   * taken.
+   */
   get bytes(): number {
     return Math.max(0, this.#need - this.used);
   }

@@ -112,11 +112,12 @@ export async function refreshSandboxes(context: SandboxContext): Promise<void> {
   const idle = registry.listed().filter(({ operation }) => operation === undefined);
   const infos = idle.map(({ info }) => info);
   const sightings = await surveyHost(context, {
-    // Also when only the files of a sandbox with a note may have been repaired.
+    // Paused sandboxes are also listed for a sandbox with a note, whose files may have been
+    // repaired.
     paused: infos.some((info) => isSaved(info) || info.note !== undefined),
     ended: infos.some(({ status, note }) => status === "STOPPED" && note !== undefined),
   }).catch(async (error: unknown) => {
-    // Refs are never released in doubt.
+    // Without the driver's list it is unknown which sandboxes run, so no ref is released.
     await refs.fail(`the driver could not be queried: ${errorText(error)}`, "driver");
     throw error;
   });

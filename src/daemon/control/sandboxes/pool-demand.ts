@@ -39,7 +39,7 @@ interface Period {
   starts: number;
 }
 
-/** Sandboxes that can use the same warm processes. */
+/** A group of sandboxes that can use the same warm VMs. */
 interface Kind extends PoolKind {
   readonly key: string;
   readonly periods: Set<Period>;
@@ -47,7 +47,7 @@ interface Kind extends PoolKind {
   size: number;
 }
 
-/** The second largest burst, because a pool for a single burst would come after it. */
+/** Returns the size of the second largest burst. A single burst does not predict another burst. */
 function repeatedBurst({ periods }: Kind): number {
   const [, second = 0] = [...periods].map(({ starts }) => starts).sort((a, b) => b - a);
   return second < BURST.minStarts ? 0 : second;
@@ -57,7 +57,7 @@ export class PoolDemand {
   readonly #deps: DemandDeps;
   readonly #kinds = new Map<string, Kind>();
   readonly #timers = new Set<{ cancel(): void }>();
-  /** Changes are serialized, so that the node's limit holds and the last size stays. */
+  /** Changes run one at a time, so that they keep the node's limit and the latest size wins. */
   #changing = Promise.resolve();
   #isClosed = false;
   /** The least recently started first. */
@@ -81,7 +81,7 @@ export class PoolDemand {
     this.#change(kind, true);
   }
 
-  /** Keeps VMs of this kind without any demand, in place of those of the previous call. */
+  /** Keeps warm VMs of this kind even without demand. Each call replaces the previous call. */
   keepStandby(wanted: PoolKind, size: number): void {
     const [before, kind] = [this.#standby?.kind, this.#findKind(wanted)];
     this.#standby = { kind, size };
@@ -90,7 +90,8 @@ export class PoolDemand {
   }
 
   #findKind({ snapshot, guest }: PoolKind): Kind {
-    // A process gets ports, rules and limits at its start. A fixed size serves the first kind.
+    // A VM gets its ports, rules and limits when it starts, so these belong to the key. With a
+    // fixed pool size, a snapshot has one pool, with the settings of its first sandbox.
     const key = this.#deps.poolSize === "auto" ? toPoolKey(snapshot, guest) : snapshot.dir;
     const kind = this.#kinds.get(key) ?? {
       key,
@@ -147,7 +148,7 @@ export class PoolDemand {
   }
 
   #count(kind: Kind, began: number): void {
-    // The guest of a user's snapshot does not run ahead, so its warm VM saves little.
+    // A warm VM of a user's snapshot may not run before it has a sandbox, so it saves little time.
     if (kind.snapshot.snapshotId === undefined) this.#noteRecent(kind);
     kind.starts++;
     this.#expire(kind, DEMAND_MS, () => kind.starts--);
@@ -170,7 +171,7 @@ export class PoolDemand {
     this.#deps.log.warn("no VM process could be prepared", fields);
   }
 
-  /** Without a new start the snapshot may be gone, so the pool then only stays or shrinks. */
+  /** Only a start proves that the snapshot still exists, so only a start lets the pool grow. */
   async #resize(kind: Kind, isStart: boolean): Promise<void> {
     const least = this.#findLeastSize(kind);
     const isInDemand = kind.starts >= STARTS_PER_PROCESS || repeatedBurst(kind) > 0;
@@ -181,7 +182,7 @@ export class PoolDemand {
         : Math.min(kind.size, least);
     if (least + kind.starts + kind.periods.size === 0 && this.#kinds.get(kind.key) === kind)
       this.#kinds.delete(kind.key);
-    // A start repeats the size, because the driver forgets it when a snapshot is replaced.
+    // Each start sets the size again, because the driver forgets it when a snapshot is replaced.
     if (this.#isClosed || (size === kind.size && (size === 0 || !isStart))) return;
     kind.size = size;
     // Not awaited, because the VMs wait for free processors.

@@ -113,7 +113,7 @@ export class SandboxRegistry implements SandboxParent {
     });
   }
 
-  /** Aborts the operations that the next daemon can do without, and refuses further ones. */
+  /** Aborts the operations that need not end before the daemon does, and refuses new operations. */
   async close(): Promise<void> {
     const reason = new AppError("daemon_draining", "the daemon is stopping");
     this.#closing.abort(reason);

@@ -4,7 +4,7 @@
  */
 import { AppError, parseReference, type Clock } from "../../../domain/index.ts";
 
-/** A request of this age is taken for a stream, for whose end no move waits. */
+/** A request of this age counts as a stream. A move does not wait for streams to end. */
 const STREAM_MS = 1_000;
 /** A switch takes longer only for very large changes, or while there is no quorum. */
 const MAX_WAIT_MS = 60_000;
@@ -18,7 +18,9 @@ interface Request {
 }
 
 export interface ClosedGate {
-  /** Resolves when the requests from before have ended, except for streams. */
+  /**
+   * Resolves when the requests that began before the gate closed have ended, except for streams.
+   */
   drain(): Promise<void>;
   /** May be called twice. @param movedTo the node that has the sandbox now, if it has left */
   open(movedTo?: string): void;
@@ -26,7 +28,7 @@ export interface ClosedGate {
 
 export class RequestGate {
   readonly #clock: Clock;
-  /** Like the next field, by each id and name of a sandbox. */
+  /** Each promise resolves when its gate opens. The keys are the ids and names of sandboxes. */
   readonly #closed = new Map<string, Promise<void>>();
   readonly #moved = new Map<string, { readonly nodeId: string }>();
   readonly #requests = new Set<Request>();

@@ -61,13 +61,13 @@ export async function wakeSandbox(
     const found = await driver
       .resume({ sandboxId, guest }, { signal })
       .catch(addBootHint(sandboxId));
-    // The timings stay those of its start.
+    // The sandbox keeps the timings of its first start.
     await sandbox.record({ type: "run", found: { ...found, timings: {} } });
   });
   context.onWoken?.(clock.monotonic() - began);
 }
 
-/** Only extends the timeout of a sandbox that is RUNNING. */
+/** If the sandbox is RUNNING already, this only extends its timeout. */
 export async function resumeSandbox(
   context: SandboxContext,
   sandbox: Sandbox,
@@ -107,7 +107,7 @@ export async function resumeSandbox(
   return { sandbox: sandbox.info, resumed: true };
 }
 
-/** A start on request lets the restart policy begin anew. */
+/** A start that a user requests resets the restart policy's count. */
 export function restartSandbox(
   context: SandboxContext,
   sandbox: Sandbox,

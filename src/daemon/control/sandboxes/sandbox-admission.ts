@@ -23,7 +23,7 @@ const MIB = 1_048_576;
 /** Stopped sandboxes start until the disk limit is exceeded by both that limit and this much. */
 const MIN_RESTART_EXCESS_BYTES = 1_024 * MIB;
 
-/** Sandboxes of one snapshot use more of the host's memory when they are larger. */
+/** The key under which memory use is learned. It has the size, because larger guests use more. */
 export const sizedBase = (info: SandboxInfo): string =>
   `${baseSnapshotId(info)} ${info.memory_mib ?? 0}`;
 
@@ -51,7 +51,8 @@ export class SandboxAdmission {
     // that it has, in order to delete files in them.
     const disk = info.status === "STARTING" ? [restingHolding(info, 0)] : [];
     const demand = { holdings: [...all.map(runningHolding), ...disk], starts: all.length };
-    // Without its host's reboot, the sandbox would have kept running whatever the quota is now.
+    // The quota does not apply after a reboot of the host, without which the sandbox would still
+    // run.
     const isExempt = info.shutdown_pause !== undefined;
     const claim = (isExempt ? undefined : await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
     const reservation = await memory
@@ -87,7 +88,7 @@ export class SandboxAdmission {
     const amounts = Object.fromEntries(grown.map((name) => [name, wanted[name]]));
     if (grown.includes("memory_mib")) {
       memory.assertHolds((resized.memory_mib ?? 0) * MIB);
-      // A node that could start no such sandbox has no memory for its growth either.
+      // The growth is refused if the node lacks the memory to start a sandbox of the new size.
       (await memory.reserve(sizedBase(resized))).release();
     }
     return (await quotas?.claim(before.project, { holdings: [{ key, amounts }] })) ?? NO_CLAIM;
@@ -95,7 +96,7 @@ export class SandboxAdmission {
 
   /**
    * Call this before a stopped sandbox starts. Each start lets a guest write a little more above
-   * the quota, so there must be an end to that.
+   * its quota, so repeated starts need a limit.
    * @throws AppError quota_exceeded
    */
   async assertMayRestart({ project }: SandboxInfo): Promise<void> {

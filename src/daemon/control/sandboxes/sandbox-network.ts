@@ -56,7 +56,10 @@ export function changeNetwork(
   return sandbox.reconfigure(spec, networkFacts(spec, context), apply);
 }
 
-/** Gives a running guest its project's authority. A guest that refuses only harms itself. */
+/**
+ * Gives a running guest the certificate of its project's authority. A failure affects only that
+ * guest's own requests.
+ */
 export async function installGuestTrust(
   { driver, clock, log }: SandboxContext,
   id: string,

@@ -29,7 +29,7 @@ export async function* readSandboxRows(catalog: Catalog): AsyncGenerator<Sandbox
     tokenRows.set(key.slice(TOKEN_ROWS.length), row as StoredTokens);
   }
   for await (const [id, row] of catalog.table("sandbox").range()) {
-    // The driver reports again whether the problem of a note still exists.
+    // The note is dropped, because the driver reports its problem again if that still exists.
     const { spec, tokens, has_tokens, note: _note, ...info } = row as StoredRow;
     yield { info, spec, tokens: has_tokens === true ? tokenRows.get(id) : tokens };
   }

@@ -55,7 +55,7 @@ export const sandboxProtocol = defineProtocol({
             move_count: z.number().optional(),
           })
           .optional(),
-        /** The node to which it has just moved. */
+        /** The node to which the sandbox has just moved. */
         moved_to: z.string().optional(),
         holders,
       }),
@@ -184,7 +184,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
 
   const client = createRpcClient(deps, sandboxProtocol);
   const call: typeof client.call = async (nodeId, name, request) => {
-    // A node that seems to be down would only be waited for.
+    // A request to a node that seems to be down would only run into its time limit.
     if (nodes.get(nodeId)?.healthy === false) throw new Error("it seems to be down");
     return client.call(nodeId, name, request);
   };

@@ -180,7 +180,8 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       if (request.keep === true && before.delete_when !== undefined && before.status === "RUNNING")
         await sandboxes.update(before.sandbox_id, () => ({ fields: { stop_keeps: true } }));
       await sandboxes.whileStopping(before.sandbox_id, (info) => stopSandbox(deps, info, request));
-      // With `delete_when`, it may be between the two lists.
+      // A sandbox with `delete_when` may have left the first list without being in the second list
+      // yet.
       const after = [...sandboxes.list([before.sandbox_id]), ...sandboxes.ended()];
       const found = after.find(({ sandbox_id }) => sandbox_id === before.sandbox_id);
       return found ?? { ...before, status: "DELETED" };

@@ -17,7 +17,7 @@ export class SandboxSleep implements Reclaimer {
     this.#context = context;
     this.#due = context.queues.create({
       name: "sandbox-sleep",
-      // Nobody waits for these saves.
+      // No request waits for these saves, so few of them run at once.
       concurrency: 2,
       findProject: (id) => context.registry.get(id)?.info.project,
       retry: { firstMs: 60_000, maxMs: 60_000 },
@@ -58,7 +58,7 @@ export class SandboxSleep implements Reclaimer {
         const fields = { sandbox_id: sandbox.id, reason: errorText(error) };
         log.warn("an idle sandbox could not be put to sleep, and runs on", fields);
       });
-      // If it still runs, the caller's next round must not choose this sandbox again.
+      // If the sandbox still runs, the caller's next round must not choose it again.
       sandbox.readings.idle?.idleness.noteUse(clock.monotonic());
     });
     await Promise.all(attempts);

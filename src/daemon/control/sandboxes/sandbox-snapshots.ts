@@ -1,4 +1,4 @@
-/** Takes snapshots of a running sandbox, whose lock the caller holds, and returns it to them. */
+/** Takes snapshots of a running sandbox, and rolls it back. The caller holds the sandbox's lock. */
 import {
   assertCapability,
   baseSnapshotId,
@@ -67,7 +67,7 @@ export async function rollBackSandbox(
     const found = await driver.rollback({ sandboxId: sandbox_id, snapshot, guest }, { signal });
     const fields = { rolled_back_at: timestampNow(clock) };
     const recorded = sandbox.record({ type: "run", found }, { type: "update", fields });
-    // In the same turn, so that no refresh gives the new ref another generation.
+    // The ref is taken in the same turn, so that no refresh gives it another generation.
     const ref = { snapshot_id: baseSnapshotId(sandbox.info), sandbox_id, sandbox_gen: generation };
     await Promise.all([recorded, refs.acquire(ref, "driver")]);
     // The snapshot may be older than the HTTP rules.

@@ -17,11 +17,14 @@ export interface HeldTokens extends SandboxTokens {
 
 /** The two secrets are the tokens of the caller that started the sandbox. */
 export interface StoredTokens extends SandboxTokens {
-  /** All other holders, oldest first. */
+  /** All other recipients, oldest first. The field has the name under which it is stored. */
   readonly holders?: readonly TokenHolder[];
 }
 
-/** A signed URL is tried with the token of each holder. One more holder replaces the oldest. */
+/**
+ * Checking a signed URL tries each recipient's token. Above the limit, the oldest recipient is
+ * dropped.
+ */
 const MAX_HOLDERS = 32;
 
 const TOKEN_BYTES = 32;

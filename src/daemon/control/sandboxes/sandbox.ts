@@ -58,7 +58,7 @@ export interface SandboxParent {
   onChange(sandbox: Sandbox): void;
 }
 
-/** Who may abort each operation. All others wait for its end. */
+/** The causes that may abort each operation. Any other cause waits for the operation's end. */
 const INTERRUPTED_BY = {
   start: ["deletion", "shutdown"],
   pause: ["deletion", "shutdown"],
@@ -117,7 +117,10 @@ export class Sandbox implements SandboxModel {
   /** When the sandbox's time is over: as its row says, and by the monotonic clock. */
   deadline: { readonly at?: string; readonly monotonic: number } | undefined;
   readonly idleTimer: IdleTimer;
-  /** Counts the requests that are stopping the guest. They leave the lock free for its exit. */
+  /**
+   * Counts the requests that are stopping the guest. They do not hold the lock, which the handling
+   * of the guest's exit needs.
+   */
   stops = 0;
   /** The sandbox was started by a driver that this daemon does not use now. */
   isForeign = false;
@@ -373,7 +376,10 @@ const READING_FIELDS = ["status", "pid", "asleep_since"] as const;
 const toStored = (model: SandboxModel): SandboxInfo | undefined =>
   isListed(model.state) ? toStoredInfo(model) : undefined;
 
-/** Listeners hear of a restart only when it has succeeded, so that a failure is no second stop. */
+/**
+ * Listeners learn of a restart only after its success, so that a failed restart is not reported as
+ * a second stop.
+ */
 const toPublished = (model: SandboxModel): SandboxInfo =>
   model.state.kind === "restarting" ? toStoredInfo(model) : model.info;
 

@@ -49,7 +49,10 @@ type Work<R, T> = (
   signal: AbortSignal,
 ) => Promise<T>;
 
-/** A node refreshes in every round with up to 50 sandboxes, in every second with 100, and so on. */
+/**
+ * A node with up to 50 sandboxes refreshes them in every round, a node with up to 100 in every
+ * second round, and so on.
+ */
 const SANDBOXES_PER_ROUND = 50;
 const MAX_ROUNDS_PER_REFRESH = 4;
 
@@ -107,7 +110,7 @@ export class Sandboxes {
       admission: new SandboxAdmission(deps),
       durability: new SandboxDurability(),
       demand: new PoolDemand(deps),
-      // A start also waits for the disk.
+      // There is one more slot than processors, because a start also waits for the disk.
       startSlots: new StartSlots(deps.clock, deps.cpuCount + 1),
       beforeProcessEnds: () => Promise.resolve(),
     };
@@ -142,17 +145,23 @@ export class Sandboxes {
 
   pauseForShutdown = (onProgress: () => void) => pauseForShutdown(this.#context, onProgress);
 
-  /** Stops pausing, resuming and ending sandboxes. Those that are being paused keep running. */
+  /**
+   * Ends the work on sandboxes. A pause that is under way is aborted, and its sandbox keeps
+   * running.
+   */
   close(): Promise<void> {
     this.#context.demand.close();
     this.#sleep.close();
-    // Their runs may be waiting for the lock of a sandbox.
+    // The queues' runs may be waiting for the lock of a sandbox.
     for (const queue of [this.#deadlines, this.#filters, this.#standby, ...this.#autoStarts])
       void queue?.stop();
     return this.#registry.close();
   }
 
-  /** A full node refreshes less often: drivers report exits at once. */
+  /**
+   * A node with many sandboxes refreshes less often, which is safe because drivers report exits at
+   * once.
+   */
   round(): Promise<void> {
     const needed = this.#registry.all().length / SANDBOXES_PER_ROUND;
     if (++this.#roundsSinceRefresh < Math.min(needed, MAX_ROUNDS_PER_REFRESH)) {
@@ -353,8 +362,9 @@ export class Sandboxes {
   uses = (templateId: string): boolean => this.#context.refs.count(templateId) > 0;
 
   /**
-   * Reports whether a sandbox uses that generation of the template's replica. A sandbox without a
-   * known generation may use any. One that runs on a snapshot needs none of the template's files.
+   * Reports whether any sandbox uses that generation of the template's replica. A sandbox without a
+   * known generation counts as a user. A sandbox that runs on a snapshot does not, because it needs
+   * none of the template's files.
    */
   runsOn(templateId: string, generation: number): boolean {
     const isUser = ({ info }: Sandbox) =>

@@ -4,7 +4,10 @@
  */
 import { FairSlots, type Clock } from "../../../domain/index.ts";
 
-/** A slower start waits for something else, such as parts of its image, and must not block. */
+/**
+ * A slot is freed after this time. Such a slow start waits for something other than a processor,
+ * such as chunks of its image.
+ */
 const MAX_HELD_MS = 15_000;
 
 export class StartSlots {

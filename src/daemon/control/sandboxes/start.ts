@@ -147,13 +147,15 @@ function runStart(
       const found = await start(signal);
       signal.throwIfAborted();
       const info = await sandbox.commit({ type: "run", found });
-      // The scheduler of another node asks by the template alone.
+      // The use is also learned without the size, because other nodes' schedulers name only the
+      // template.
       learnUse([baseSnapshotId(info), sizedBase(info)], sandbox.id, context);
       return context.durability.describe(info);
     } catch (error) {
       // A deletion that waits for the lock removes the sandbox, and records who has requested that.
       if (!isAppError(signal.reason, "sandbox_not_found")) await undoStart(context, sandbox);
-      // After the driver's own error, the scheduler would start a deleted sandbox on another node.
+      // The deletion's error takes precedence. With the driver's error, the scheduler would start
+      // the deleted sandbox on another node.
       signal.throwIfAborted();
       throw error;
     }

@@ -64,7 +64,7 @@ export async function applyLimits({ registry, admission, clock }: SandboxContext
   for (const sandbox of registry.listed()) {
     const { info, operation } = sandbox;
     const limited = withTimeLimits(info, admission.limits(info), clock.now());
-    // The next pass gets to a busy sandbox, so that one long operation delays no other.
+    // A busy sandbox is left to the next pass, so that its operation delays no other sandbox.
     if (operation !== undefined || LIMIT_FIELDS.every((at) => limited[at] === info[at])) continue;
     await sandbox.run("update", () => sandbox.record({ type: "update", fields: {} }));
   }
@@ -90,7 +90,8 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
     run(id) {
       const sandbox = registry.get(id);
       if (sandbox === undefined) return;
-      // Requests would take a held lock for a pause.
+      // This check needs no lock. With the lock held, requests would assume that a pause is under
+      // way.
       if (leftMs(sandbox) > 0) return plan(sandbox);
       // The timeout may be extended during the wait for the lock.
       return sandbox.run(pausesAtEnd(sandbox.info) ? "pause" : "delete", async (signal) => {
@@ -141,7 +142,7 @@ async function expire(
   try {
     await pauseLocally(context, sandbox, info.timeout_pause_mode, signal);
   } catch (error) {
-    // Without disk quota for the pause it keeps running, but not beyond its lifetime.
+    // If the disk quota prevents the pause, the sandbox keeps running until its lifetime ends.
     const endless = { ...withoutTimeLimits(info), end_at: undefined };
     const { end_at } = withTimeLimits(endless, admission.limits(info), clock.now());
     const isOver = isLimited || (end_at !== undefined && Date.parse(end_at) <= clock.now());

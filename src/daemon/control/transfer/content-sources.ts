@@ -26,7 +26,7 @@ const layersProtocol = defineProtocol({
   id: "layers",
   subject: "a request for stored content",
   methods: {
-    /** May have to hash the file. */
+    /** This request may take long, because the node may have to hash the file. */
     open: {
       request: z.object({ digest: digestSchema }),
       response: z.object({ size_bytes: z.int().nonnegative() }),
@@ -112,7 +112,7 @@ export class ContentSources {
     if (known !== undefined) return known;
     const offer = new Offer(this.#deps);
     const file = { ...stored, name: digest, chunkBytes: stored.chunkBytes ?? CHUNK_SIZE_BYTES };
-    // Goes on when the request times out, so that the next request finds the result.
+    // The hashing continues when the request times out, so that the next request finds the result.
     const opening = offer
       .add([file], new AbortController().signal)
       .then(([found]) => ({ offer, size_bytes: found?.size_bytes ?? 0 }));

@@ -25,12 +25,14 @@ import {
   type Transfer,
 } from "./transfer-rpc.ts";
 
-/** Requests under way for one transfer, which hide the round trips. */
+/** Simultaneous requests of one transfer, so that the round trips overlap. */
 const PARALLEL_REQUESTS = 4;
 /** Requests shrink and grow, so that they stay below their time limit under any `upload_limit`. */
 const REQUEST_MS = { fast: 1_000, slow: 4_000 };
 const FIRST_REQUEST_BYTES = RESPONSE_BYTES / 8;
-/** Measuring the disk for each small file would lengthen a guest's stop. */
+/**
+ * Smaller files reserve no space, because measuring the disk would keep a moving guest suspended.
+ */
 const UNRESERVED_BYTES = 8 * RESPONSE_BYTES;
 const CHUNKS_PER_TURN = 16_384;
 
@@ -156,7 +158,7 @@ export class FileFetcher {
     const known = [...lacking].filter((index) => placeOf(index) >= 0);
     await this.#inBatches(manifest, known, "local", async (batch) => {
       const runs = toRuns(from.manifest, batch.map(placeOf));
-      // The source has what a damaged or collected file cannot give.
+      // If the similar file is damaged or was collected, its chunks are fetched from the source.
       const bytes = await files.read(from.path, runs).catch(() => new Uint8Array());
       const wrong = await findMismatches(files.hashChunks, manifest, batch, bytes);
       if (wrong.length === batch.length) return;

@@ -1,6 +1,7 @@
 /**
- * Brings files to this node, for moves, checkpoints and copies of snapshots alike. A file that the
- * node has is leased, and of the others only the chunks travel that no similar file has.
+ * Brings files to this node, for moves, checkpoints and copies of snapshots. A file that the node
+ * has already is only leased. Of every other file, the node fetches the chunks that no similar file
+ * has.
  */
 import {
   KeyedLock,
@@ -24,7 +25,9 @@ export type ReceivedFile = TransferFile & StoredFile;
 interface ReceiveOptions extends Transfer {
   /** What this node has from earlier states of the subject. They stay as they are. */
   readonly earlier: readonly ReceivedFile[];
-  /** This node's snapshots that the sandbox may have begun with, and that then have its base. */
+  /**
+   * This node's replicas from which the sandbox may have started. They may have its full memory.
+   */
   readonly replicas?: readonly DriverSnapshot[];
 }
 
@@ -77,7 +80,7 @@ export class Receiver {
     const store = async (file: WantedFile): Promise<StoredFile> => {
       const stored = await obtain(file);
       await content.add(stored);
-      // Shortens the resume.
+      // Verifying the file now saves that time in the resume.
       if (file.is_base === true) await driver.moves?.prepareBase?.(stored.path);
       return stored;
     };
@@ -95,11 +98,12 @@ export class Receiver {
   findStored = (files: readonly TransferFile[]): ReceivedFile[] =>
     files.flatMap((file) => {
       const stored = this.#deps.content.find(file.digest);
-      // Without its name, because the store's own link is no lease.
+      // The result has no name, so that `receive` makes a lease instead of using the store's own
+      // link.
       return stored === undefined ? [] : { ...file, ...stored, name: "" };
     });
 
-  /** Equal logs with different names stay apart, because a guest will append to them. */
+  /** Equal files with different names are not linked, because a guest will append to its logs. */
   async *#findEqual(
     file: WantedFile,
     { earlier, replicas = [] }: ReceiveOptions,
@@ -133,7 +137,7 @@ export class Receiver {
         return true;
     } catch (error) {
       signal.throwIfAborted();
-      // The collector has been faster.
+      // The collector has removed the file meanwhile.
       if (isNoFile(error) && !known.name) return false;
       reason = errorText(error);
     }

@@ -203,7 +203,7 @@ export interface VmLauncher {
 export interface VmStatus {
   /** `suspended` is the state that `suspend` and `save` cause; `disk_full` is the host's disk. */
   readonly state: "running" | "suspended" | "disk_full" | "other";
-  /** The hypervisor's own word. */
+  /** The hypervisor's own name of the state. */
   readonly detail: string;
 }
 
@@ -297,7 +297,7 @@ export interface Vm {
   isUnfiltered(): boolean;
   /** Sets the listener for messages about the guest's refused connections. */
   onRefusal(listener: (message: string) => void): void;
-  /** Undefined while nothing counts it. */
+  /** Returns undefined while no filter counts the traffic. */
   traffic(): Promise<GuestTraffic | undefined>;
   /** Whether the VM's redirected connections begin with that token. */
   hasProxyToken(token: string): boolean;
@@ -328,7 +328,7 @@ export interface OwnVm extends Vm {
 export interface BootedVm extends OwnVm {
   /** Its `volumeDrives` are blank: only the booted guest can name them. */
   readonly machine: MachineConfig;
-  /** By these the guest finds the drives for volumes. */
+  /** The serial numbers by which the guest finds the drives for volumes. */
   readonly driveSerials: readonly string[];
   /**
    * Suspends the guest for good, and completes a snapshot's files in the VM's own folder.

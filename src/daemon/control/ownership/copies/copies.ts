@@ -33,11 +33,11 @@ import { orderHolders, toNodeHolder } from "./holders.ts";
 import type { ChunkSource } from "../../transfer/transfer-rpc.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
 
-/** Nodes that are tried for one save besides the wanted number. */
+/** The number of further nodes that a save tries when wanted holders fail. */
 const MAX_SPARES = 3;
 
 export interface SaveOrder extends Omit<Captured, "signal"> {
-  /** How many other nodes should have it. */
+  /** How many other nodes should have the checkpoint. */
   readonly copies: number;
   /** Nothing will change the subject without a call of `beforeChange`. */
   readonly isCurrent: boolean;
@@ -76,7 +76,7 @@ export class Copies {
     return saved === rows || (saved === rows + LAYERED && !needsFlatDisks(this.#deps.nodes.all()));
   }
 
-  /** Reports whether a new save would give the checkpoint more holders that last. */
+  /** Reports whether the checkpoint lacks lasting holders that a new save would give it. */
   needsRepair(subject: MoveSubject, copies: number): boolean {
     const { nodes, outages, externalHolders } = this.#deps;
     const { record_id, epoch } = identify(subject);
@@ -119,7 +119,8 @@ export class Copies {
   async beforeChange(identity: Identity): Promise<void> {
     this.#abortSave(identity);
     const owner = this.#toClaim(identity);
-    // Everywhere, because a save that has found no quorum may still take effect.
+    // The record is written even if it is unchanged, to overrule an earlier save that found no
+    // quorum and might still take effect.
     await this.#deps.owners.update(identity.record_id, (now) => beginChange(now, owner), true);
   }
 
@@ -130,7 +131,7 @@ export class Copies {
     this.#abortSave(identity);
     const holders = (this.find(record_id)?.holders ?? []).filter(isNodeHolder);
     await owners.update(record_id, (now) => dropSaved(now, this.#toClaim(identity)), true);
-    // So that the caller can delete the template next.
+    // The holders release their refs now, so that the caller can delete the template next.
     const collect = (id: string) => client.call(id, "collect", { record_id });
     await Promise.allSettled(holders.filter(outages.isUp).map(collect));
   }
@@ -143,8 +144,8 @@ export class Copies {
   }
 
   /**
-   * Gives a checkpoint that has outlived its cluster a record without an owner, unless its subject
-   * has a record. A node then takes it over.
+   * Creates a record without an owner for a checkpoint from a lost cluster, so that a node takes
+   * the subject over. Does nothing if the subject has a record.
    */
   async restore(saved: SavedCheckpoint, holderId: string): Promise<void> {
     const mark = toMark(saved, [holderId], false);

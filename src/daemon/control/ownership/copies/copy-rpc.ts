@@ -11,7 +11,10 @@ const polled = { response: pollSchema, timeoutMs: POLL_TIMEOUT_MS };
 const takeoverSchema = checkpointRefSchema.extend({
   /** An operator says that the owner's guest does not run. */
   is_forced: z.boolean(),
-  /** `memory`: the node must be able to resume the guest now. `storage`: it only keeps it. */
+  /**
+   * With `memory`, the node must be able to resume the guest now. With `storage`, it only keeps the
+   * files.
+   */
   needs: z.enum(["memory", "versions", "storage"]),
 });
 export type TakeoverOrder = z.infer<typeof takeoverSchema>;

@@ -51,7 +51,8 @@ export class Durability {
     this.lostVolumes = new LostVolumes(deps, this.takeovers);
     this.#held = new HeldCopies(deps);
     const hurry = (recordId: string) => {
-      // A run changes its own subject. These events must not end the pause after its failure.
+      // A run causes events about its own subject. Those must not shorten the back-off after its
+      // failure.
       for (const queue of this.#queues) if (!queue.running(recordId)) queue.hurry(recordId);
     };
     const sandboxes = new DurableSandboxes(deps, this.copies);
@@ -101,7 +102,8 @@ export class Durability {
       isDue: (recordId) => kind.isDue(recordId),
       async run(recordId, signal) {
         await kind.run(recordId, signal);
-        // Also work that has succeeded but is due again waits, so that nothing can spin.
+        // Work that has succeeded and is still due waits before its next run, which prevents a busy
+        // loop.
         return kind.isDue(recordId) ? NOT_YET : undefined;
       },
     });

@@ -33,13 +33,19 @@ import { findOwnSandbox } from "./own-subjects.ts";
 /** Other nodes that hold a sandbox's checkpoint. */
 const COPIES = 1;
 
-/** A stopped sandbox does not keep others from changing its volumes. */
+/**
+ * The checkpoint of a stopped sandbox with volumes is never current, because other sandboxes may
+ * change those volumes.
+ */
 const staysCurrent = ({ sandbox, volumes }: MoveSubject): boolean =>
   sandbox !== undefined &&
   !hasProcess(sandbox.info) &&
   (sandbox.info.status !== "STOPPED" || volumes.length === 0);
 
-/** A stopped sandbox leaves out volumes with their own copies, which may become newer than its. */
+/**
+ * The checkpoint of a stopped sandbox leaves out volumes that have copies of their own, because
+ * those copies may become newer than the checkpoint.
+ */
 function readSubject(deps: CopyDeps, id: string): MoveSubject {
   const subject = readSandboxSubject(deps, id);
   if (subject.sandbox?.info.status !== "STOPPED") return subject;
@@ -124,7 +130,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     try {
       subject = readSubject(this.#deps, info.sandbox_id);
     } catch {
-      // It is starting, or cannot be used at the moment.
+      // The sandbox is starting, or cannot be used at the moment.
       return false;
     }
     if (subject.volumes.map(volumeKey).some(this.#deps.volumes.isHeld)) return false;
@@ -152,7 +158,8 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
         await this.#deps.sandboxes.handOver.lock(id, begin)
       )?.saved;
     } catch (error) {
-      // The sandbox's warning tells its owner, and the work stays due. The node has no fault.
+      // An exceeded quota is no failure of the node. The sandbox gets a warning, and the work stays
+      // due.
       if (!isAppError(error, "quota_exceeded")) throw error;
     }
   }
@@ -181,9 +188,10 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     const diskBytes = isRunning ? undefined : bytes;
     const order = { subject, exported, isFlat, takenAt, diskBytes, signal, copies: COPIES };
     const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
-    // From now on the checkpoint counts by the owner record, if it was saved.
+    // After the save, the quota counts the checkpoint by its owner record instead of the claim.
     const saved = saving.finally(() => claim.done()).finally(() => exported.release());
-    // The caller awaits it only after it has left the lock.
+    // This prevents an unhandled rejection: the caller awaits the save only after it has left the
+    // lock.
     saved.catch(() => undefined);
     return { saved };
   }

@@ -36,7 +36,10 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
   readonly #deps: CopyDeps;
   readonly #copies: Copies;
   readonly #hurry: (recordId: string) => void;
-  /** Saves under way. The worker begins no other one, which would abort them. */
+  /**
+   * Saves under way. The background queue starts no second save of a volume, which would abort the
+   * first.
+   */
   readonly #saving = new Set<{ readonly key: string }>();
 
   constructor(deps: CopyDeps, copies: Copies, hurry: (recordId: string) => void) {
@@ -110,7 +113,8 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
       mark?.is_current !== staysCurrent(having, key) ||
       !this.#copies.hasRows(subject) ||
       this.#copies.needsRepair(subject, countOthers(volume));
-    // Each attempt gives a volume that is in use another layer.
+    // A save is attempted only if there is a holder, because each attempt adds a layer to a volume
+    // in use.
     const hasHolder = () =>
       orderHolders(this.#deps, subject).nodeIds.length > 0 ||
       externalHolders().some((one) => one.isUp());
@@ -141,7 +145,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     const { sandboxes, volumes, random } = this.#deps;
     const entry = { key };
     this.#saving.add(entry);
-    // The next start removes it, if the daemon dies.
+    // If the daemon dies, its next start removes this copy.
     const scratch = `${volumes.imagePath(key)}.${random.uuid()}`;
     try {
       // The transfer needs no lock: a change of the volume aborts it.
@@ -183,13 +187,17 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
       ...frozen,
       isFlat: needsFlatDisks(this.#deps.nodes.all()),
     });
-    // The caller awaits it only after it has left the lock.
+    // This prevents an unhandled rejection: the caller awaits the save only after it has left the
+    // lock.
     saved.catch(() => undefined);
     return { saved };
   }
 }
 
-/** A durable sandbox takes the volume to another node under its own record, even to read it. */
+/**
+ * A volume's checkpoint is not current while a durable sandbox has the volume, even for reading: a
+ * takeover of that sandbox takes the volume along, under the sandbox's record.
+ */
 const staysCurrent = (having: readonly SandboxInfo[], key: string): boolean =>
   having.every(({ durable }) => durable !== true) &&
   volumeUsers(having, key).every((user) => user.read_only);

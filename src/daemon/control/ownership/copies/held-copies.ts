@@ -89,7 +89,7 @@ export class HeldCopies implements WorkKind {
     return this.exclusively(saved.record_id, () => this.store(saved, { source, ...options }));
   }
 
-  /** Keeps transfers and the collection from the subject's copies. */
+  /** Runs work while no transfer and no collection uses the subject's copies. */
   exclusively = <T>(recordId: string, work: () => Promise<T>): Promise<T> =>
     this.#lock.run(recordId, work);
 
@@ -149,7 +149,10 @@ export class HeldCopies implements WorkKind {
     }
   }
 
-  /** Also lists the records that take this node for a holder: its disk may have been replaced. */
+  /**
+   * Also lists the records that name this node as a holder of a copy that it lacks, as after a
+   * replaced disk.
+   */
   *list(): Generator<string> {
     yield* this.#held.keys();
     for (const [id, { saved }] of this.#deps.inventory.saved.list()) {

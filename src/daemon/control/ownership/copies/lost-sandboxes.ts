@@ -46,7 +46,8 @@ export class LostSandboxes {
       const lost = this.#takeovers.findLost("sandbox", key);
       if (lost !== undefined) {
         const owner = await this.#takeovers.takeOver(lost);
-        // At another node's request, this one may have committed the takeover and not ended it.
+        // This node may have committed the takeover for another node's request, and still be
+        // completing it.
         if (owner === nodes.self) (await sandboxes.gate.enter(key))();
         return owner;
       }

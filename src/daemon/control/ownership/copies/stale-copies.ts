@@ -1,8 +1,8 @@
 /**
- * Brings what this node has into line with the owner records. A copy that another node has taken
- * over is removed if it equals the checkpoint. Otherwise its guest ends, and it is kept under
- * another name. A subject that this node should have but has lost is given up, so that another node
- * takes it.
+ * Compares this node's sandboxes and volumes with their owner records. If another node has taken a
+ * subject over, the local copy is removed when it equals the checkpoint. Otherwise its guest is
+ * ended, and the copy is kept under another name. If this node has lost a subject that it owns, it
+ * gives the subject up, so that another node takes it over.
  */
 import {
   NO_OWNER,
@@ -57,7 +57,7 @@ export class StaleCopies implements WorkKind {
     const own = findOwnSandbox(this.#deps, recordId) ?? findOwnVolume(this.#deps, recordId);
     if (own === undefined) return this.#isLost(recordId, record);
     if (this.#judge(recordId, own) === undefined) return false;
-    // The sandbox that has a volume goes first, and takes it along.
+    // A volume that a sandbox has is handled together with that sandbox.
     return (
       "sandbox_id" in own || volumeUsers(this.#deps.sandboxes.list(), volumeKey(own)).length === 0
     );
@@ -74,7 +74,10 @@ export class StaleCopies implements WorkKind {
     );
   }
 
-  /** A deletion drops the checkpoint first. A row with the id may only have lost its fields. */
+  /**
+   * A deleted subject is not lost, because its deletion drops the checkpoint first. Neither is a
+   * subject whose id still has a row, which may only be damaged.
+   */
   #isLost(recordId: string, { node_id, saved }: OwnerRecord): boolean {
     const { nodes, owners, sandboxes, volumes, inventory } = this.#deps;
     if (node_id !== nodes.self || saved === undefined || owners.isBusy(recordId)) return false;
@@ -137,7 +140,7 @@ export class StaleCopies implements WorkKind {
     const { sandbox_id, name, project, move_count: epoch = 0 } = info;
     const mounts = info.volumes?.map((mount) => {
       const key = qualifiedName(project, mount.name);
-      // An earlier attempt may have renamed it.
+      // An earlier attempt may have renamed the volume.
       const isTaken = taken.some((one) => volumeKey(one) === key) || !volumes.has(key);
       return isTaken ? { ...mount, name: toStaleName(mount.name, epoch) } : mount;
     });

@@ -89,7 +89,7 @@ function toSubject(
   record: OwnerRecord,
 ): MoveSubject {
   let moved = subject;
-  // It may have changed its owner after the checkpoint.
+  // The subject may have moved after the checkpoint was taken.
   for (let at = epoch; at < move.epoch; at++) moved = afterMove(moved, { ...move, epoch: at });
   if (moved.sandbox === undefined) return moved;
   const { info } = moved.sandbox;

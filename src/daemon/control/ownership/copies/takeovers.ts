@@ -29,9 +29,9 @@ const MAX_TARGETS = 5;
 export interface TakeoverOptions {
   /** An operator says that the owner's guest does not run, and accepts the loss of its work. */
   readonly force?: boolean;
-  /** Only this node may take it. */
+  /** Only the named node may take the subject over. */
   readonly node?: string;
-  /** Nobody is about to resume it, so its new node needs no free memory. */
+  /** No request waits to resume the subject, so its new node needs no free memory. */
   readonly isUnused?: boolean;
 }
 
@@ -77,7 +77,8 @@ export class Takeovers implements WorkKind {
   }
 
   /**
-   * Without a new owner nobody would replace a lost holder. One node does this for each subject.
+   * A lost subject is taken over even without a request, because only an owner replaces lost
+   * holders. For each subject, one node does this.
    */
   isDue(recordId: string): boolean {
     const { inventory, outages, nodes } = this.#deps;
@@ -135,7 +136,10 @@ export class Takeovers implements WorkKind {
     throw new AppError(failures[0]?.code ?? "no_capacity", what);
   }
 
-  /** Holders come first, because they have the files. A node without room can keep it paused. */
+  /**
+   * Orders the possible new owners. Holders come first, because they have the files. A node without
+   * free memory can still keep the sandbox paused.
+   */
   async #plan(record: SavedRecord, saved: SavedCheckpoint, options: TakeoverOptions) {
     const { nodes, driver } = this.#deps;
     const { subject, checkpoint } = saved;
@@ -147,9 +151,9 @@ export class Takeovers implements WorkKind {
         .sort((a, b) => Number(holders.includes(b)) - Number(holders.includes(a)))
         .slice(0, MAX_TARGETS)
         .map((nodeId) => ({ nodeId, needs }));
-    // Unlike in a move, this node is a candidate too.
-    const all = { ...this.#deps, nodes: { ...nodes, self: "" } };
-    const { fitting, obstacles } = filterNodes(all, subject, {}, checkpoint.versions);
+    const { fitting, obstacles } = filterNodes(this.#deps, subject, {}, checkpoint.versions, {
+      includesSelf: true,
+    });
     const needsRoom = checkpoint.versions !== undefined && isUnused !== true;
     const ordered = await orderNodes(this.#deps, subject, fitting);
     const attempts = [
@@ -190,7 +194,7 @@ export class Takeovers implements WorkKind {
     return new AppError("peer_unreachable", what, { meta: { nodes: [node_id], hint } });
   }
 
-  /** A volume also moves under the record of its sandbox, of which its own record says nothing. */
+  /** A volume may have moved with its sandbox, which the volume's own record does not show. */
   #findObstacle({ epoch, saved: { item } }: SavedRecord): AppError | undefined {
     if (isSandboxSummary(item)) return undefined;
     const { inventory, outages } = this.#deps;

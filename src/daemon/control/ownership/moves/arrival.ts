@@ -16,7 +16,7 @@ import { untilDone } from "./owner-records.ts";
 export class Arrival {
   /** Has the subject as the source has last described it. */
   row: MoveRow;
-  /** This node may have tried to commit the move. Nobody else does. */
+  /** Whether this node may have tried to commit the move. Only the target commits a move. */
   mayBeCommitted = false;
   readonly #deps: SideDeps;
   readonly #releases: (() => void)[] = [];

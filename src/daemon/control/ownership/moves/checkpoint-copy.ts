@@ -12,7 +12,10 @@ type Part = "files" | "volumes";
 export class CheckpointCopy {
   readonly #deps: MovesDeps;
   readonly #transfer: Transfer;
-  /** Beside the final places, to which the files are linked. The next start removes leftovers. */
+  /**
+   * The folders are beside the files' final places, so that the files can be linked there. The
+   * daemon's next start removes leftovers.
+   */
   readonly #dirs: Record<Part, string>;
   readonly #received: Record<Part, readonly ReceivedFile[]> = { files: [], volumes: [] };
   #count = 0;

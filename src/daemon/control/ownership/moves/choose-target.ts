@@ -51,7 +51,8 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
 }
 
 /**
- * Judges the nodes by their facts. The chosen node has the last word.
+ * Judges the nodes by their facts, which may be outdated: the chosen node can still refuse.
+ * @param options.includesSelf this node is a candidate too, as in a takeover
  * @throws AppError node_not_found
  */
 export function filterNodes(
@@ -59,17 +60,20 @@ export function filterNodes(
   subject: MoveSubject,
   order: MoveOrder,
   versions?: Checkpoint["versions"],
+  { includesSelf = false } = {},
 ): { readonly fitting: readonly NodeFact[]; readonly obstacles: readonly AppError[] } {
   const { nodes } = deps;
   const named = namedNode(order);
-  const others = nodes
+  const candidates = nodes
     .all()
-    .filter(({ node_id }) => node_id !== nodes.self && node_id === (named ?? node_id));
-  if (named !== undefined && others.length === 0) {
+    .filter(
+      ({ node_id }) => (includesSelf || node_id !== nodes.self) && node_id === (named ?? node_id),
+    );
+  if (named !== undefined && candidates.length === 0) {
     throw new AppError("node_not_found", `node ${JSON.stringify(named)} not found`);
   }
   const needs = { ...toNeeds(deps, subject, order), versions };
-  const judged = others.map((node) => ({ node, obstacle: findMoveObstacle(node, needs) }));
+  const judged = candidates.map((node) => ({ node, obstacle: findMoveObstacle(node, needs) }));
   return {
     fitting: judged.flatMap(({ node, obstacle }) => (obstacle === undefined ? [node] : [])),
     obstacles: judged.flatMap(({ obstacle }) => obstacle ?? []),

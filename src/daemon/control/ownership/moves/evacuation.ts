@@ -28,7 +28,7 @@ export interface EvacuationDeps extends NodeDeps<"clock"> {
 
 type Item = Evacuation["moving"][number];
 
-/** Moves at once. One sends while the other is hashed or switched. */
+/** Simultaneous moves. One move sends data while the other move hashes files or switches nodes. */
 const PARALLEL_MOVES = 2;
 const PENDING_POLL_MS = 250;
 /** Attempts for a sandbox or volume whose error may pass. */
@@ -84,7 +84,10 @@ export class Evacuator {
 
   #mayGoOn = (): boolean => this.#deps.isDrained() && !this.#deps.closing.aborted;
 
-  /** Volumes come when no sandbox takes them along: after all sandboxes have been tried. */
+  /**
+   * Volumes are listed only after all sandboxes have been tried, because sandboxes take their
+   * volumes along.
+   */
   #findItems(withAll = false): Item[] {
     const sandboxes = this.#deps.listSandboxes();
     const tried = new Set(this.#state?.failed.map(toKey));

@@ -30,7 +30,10 @@ import { toRemoteSource, withinPoll, POLL_MS } from "../../transfer/transfer-rpc
  * restarted too quickly to be reported as down, so the target asks after this time.
  */
 const SILENCE_MS = POLL_MS + 1_000;
-/** Unanswered questions after which a source is given up, although other nodes may reach it. */
+/**
+ * The target gives up after this many status requests without a response, even if other nodes reach
+ * the source.
+ */
 const MAX_UNANSWERED = 4;
 
 export interface IncomingDeps extends SideDeps {
@@ -52,7 +55,7 @@ export class IncomingMove {
   #current: { readonly round: number; readonly outcome: Promise<Outcome> } | undefined;
   #progress = 0;
   #memory: MemoryReservation | undefined;
-  /** What the earlier rounds have provided for. */
+  /** The image, versions and snapshot that the earlier rounds have prepared for. */
   #prepared = "";
   #isEnding = false;
   #silence: { cancel(): void } | undefined;
@@ -122,7 +125,7 @@ export class IncomingMove {
     this.#silence?.cancel();
     this.#abort.abort(new AppError("move_failed", "the move has ended"));
     this.#memory?.release();
-    // What is left here, the driver removes at the next start.
+    // If this cleanup fails, the driver removes the files at the next start.
     this.#onEnded(settle().then(() => this.#copy.remove().catch(() => undefined)));
   }
 
@@ -228,7 +231,8 @@ export class IncomingMove {
 }
 
 /**
- * The names were reserved, and the checkpoint's names become paths. @throws AppError wire_invalid
+ * A round must have exactly the reserved volumes, because their names become paths.
+ * @throws AppError wire_invalid
  */
 function assertSameVolumes(reserved: readonly string[], { subject, checkpoint }: Round): void {
   const lists = [

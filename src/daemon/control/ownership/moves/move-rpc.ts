@@ -24,7 +24,7 @@ export const subjectSchema = z.object({
   sandbox: z
     .object({
       info: sandboxSchema.extend({ sandbox_id: name }),
-      // The source has checked it, and nodes store it as it is.
+      // The source has validated the request, and the target stores it unchanged.
       spec: z.custom<SandboxRequest>((value) => typeof value === "object" && value !== null),
       tokens: z
         .object({ envd: text, traffic: text, holders: z.array(holderSchema).readonly().optional() })

@@ -176,7 +176,7 @@ export class Moves {
     const { record_id, label } = identify(subject);
     const held = { move_id: random.uuid(), record_id };
     if (owners.isBusy(record_id)) throw new AppError("move_in_progress", `${label} is being moved`);
-    // A repeated request finds its work done.
+    // The subject is on the named node already, as after a repeated request.
     if (namedNode(order) === nodes.self) {
       const figures = { sent_bytes: 0, final_bytes: 0, stopped_ms: 0, total_ms: 0 };
       return { subject, nodeId: nodes.self, from_node_id: nodes.self, ...figures };
@@ -265,7 +265,7 @@ export class Moves {
   }
 }
 
-/** Adds the caller, on whose role it depends which nodes may be named. */
+/** Adds the caller, whose role decides which nodes the request may name. */
 export const toOrder = (request: MoveRequest, { caller }: CallContext): MoveOrder => ({
   ...request,
   caller,

@@ -29,7 +29,9 @@ import { afterMove, identify } from "./move-subject.ts";
 import { pollUntilDone } from "../../transfer/transfer-rpc.ts";
 import { offerCheckpoint, type OfferedCheckpoint } from "./offer-checkpoint.ts";
 
-/** Rounds while the guest runs. Another one follows if a round has taken long to send. */
+/**
+ * The most rounds while the guest runs. A further round follows only if the last round took long.
+ */
 const MAX_PREVIEWS = 3;
 const SMALL_ROUND_BYTES = 8 * 1024 ** 2;
 /** Nodes that are tried for one request. */
@@ -38,7 +40,7 @@ const MAX_TARGETS = 5;
 const STALLED_MS = { preview: 300_000, final: 30_000 } as const;
 
 export interface MoveResult extends MoveReport {
-  /** As the target has it. */
+  /** The subject as it is on the target. */
   readonly subject: MoveSubject;
   readonly nodeId: string;
 }
@@ -89,7 +91,7 @@ export class OutgoingMove {
   async run(order: MoveOrder): Promise<MoveResult> {
     const { client } = this.#deps;
     const { label } = identify(this.#first);
-    // Before the guest is disturbed by a checkpoint.
+    // This check comes first, so that no checkpoint interrupts the guest if no node fits.
     const known = filterNodes(this.#deps, this.#first, order);
     if (known.fitting.length === 0) throw noTargetError(label, known.obstacles);
     try {
@@ -132,7 +134,8 @@ export class OutgoingMove {
         } catch (error) {
           closing.throwIfAborted();
           client.call(to, "cancel", { move_id: move.move_id }).catch(() => undefined);
-          // The files that were offered are the guest's again, so no node can fetch them.
+          // A guest that has resumed meanwhile changes the offered files, so no node can fetch
+          // them.
           if (!this.#isRunning(preview.subject) && this.#isRunning(this.#read())) {
             throw resumedError(label);
           }
@@ -213,7 +216,7 @@ export class OutgoingMove {
   async #switch(move: MoveTicket): Promise<MoveResult> {
     const { sandboxes, catalog, closing } = this.#deps;
     const { sandbox } = this.#first;
-    // Removing the preview is no work for the time in which the guest stands still.
+    // The preview is removed now, so that the suspended guest does not wait for that.
     await this.#release();
     // Requests are not held back while an earlier operation, such as a checkpoint, has the lock.
     await this.#locked(() => Promise.resolve());
@@ -248,7 +251,8 @@ export class OutgoingMove {
     const { sandboxes, clock, closing } = this.#deps;
     const { sandbox } = subject;
     departure.sentBefore = this.sentBytes;
-    // They leave under the sandbox's record, so no node may take them over under their own.
+    // The volumes move under the sandbox's record, so no node may take them over under their own
+    // records.
     for (const volume of sandbox === undefined ? [] : subject.volumes) {
       await this.#deps.volumes.copies.of(volume)?.beforeChange(volume);
     }
@@ -261,7 +265,7 @@ export class OutgoingMove {
     departure.mayBeCommitted = true;
     const { sandbox: info, running_ms } = await this.#send(move, offered, true);
     const { files, volumes } = offered.checkpoint;
-    // Only shortens a move back, so requests for the sandbox do not wait for it.
+    // Keeping the files only shortens a move back, so requests for the sandbox do not wait for it.
     this.#deps.collector.keep(move, [...files, ...volumes]).catch(() => undefined);
     const moved = afterMove(subject, move);
     const arrived = sandbox && info ? { ...moved, sandbox: { ...sandbox, info } } : moved;

@@ -47,7 +47,9 @@ export class OwnerRecords {
     this.#deps = deps;
   }
 
-  /** Keeps the record from being tidied, and other moves of its subject from beginning here. */
+  /**
+   * Prevents that the record is swept, and that another move of its subject begins on this node.
+   */
   hold({ move_id, record_id }: Pick<MoveTicket, "move_id" | "record_id">): void {
     this.#held.set(move_id, record_id);
   }
@@ -111,7 +113,8 @@ export class OwnerRecords {
     const { nodes } = this.#deps;
     if (record === undefined || this.isBusy(id)) return undefined;
     const { saved, saving, superseded } = record;
-    // The copy of a node that was absent at a takeover ends only later, by this record.
+    // If the subject was taken over in this node's absence, `StaleCopies` still needs the record to
+    // end the local copy.
     if (own.has(id) && superseded?.some(({ node_id }) => node_id === nodes.self)) return undefined;
     const stale = record.stale.filter((nodeId) => nodeId !== nodes.self && nodes.isMember(nodeId));
     const isOwner = record.node_id === nodes.self;
@@ -133,8 +136,10 @@ export class OwnerRecords {
   read = (id: string): Promise<OwnerRecord | undefined> => this.update(id, () => undefined);
 
   /**
-   * One compare-and-set. `change` returns null to delete the record, and undefined to leave it.
-   * @param everywhere also a record that stays overrules a commit that has found no quorum
+   * Makes one compare-and-set. `change` returns null to delete the record, and undefined to leave
+   * it.
+   * @param everywhere writes even an unchanged record, to overrule a commit that has found no
+   * quorum
    * @throws AppError no_quorum
    */
   update(

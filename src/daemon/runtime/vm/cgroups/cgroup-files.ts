@@ -24,7 +24,7 @@ export async function changeSettings(dir: string, name: string, pid: number): Pr
   }
 }
 
-/** A crash during a resize leaves two names. The guest then fits into the larger memory. */
+/** A crash during a resize leaves two names. The name with more memory is safe for either size. */
 export async function currentSettings(dir: string, name: string): Promise<Record<string, string>> {
   const resized = (await foldersIn(dir)).map((one) => toCgroupSettings(one) ?? {});
   const memory = (settings: Record<string, string>) => parseInt(settings["memory.max"] ?? "0");

@@ -34,7 +34,8 @@ export async function openCgroupTree(mode: CgroupMode): Promise<CgroupTree> {
   try {
     const path = /^0::(.*)$/m.exec(await readFile("/proc/self/cgroup", "utf8"))?.[1] ?? "/";
     const own = join(MOUNT, path);
-    // A supervisor that was moved with the last daemon starts the next one there.
+    // If the previous daemon has moved its supervisor into `daemon`, this daemon starts in that
+    // cgroup.
     const root = basename(own) === DAEMON ? dirname(own) : own;
     if (mode === "auto" && !(await isDelegated(root))) {
       return { problem: `${root} is not delegated to the daemon` };

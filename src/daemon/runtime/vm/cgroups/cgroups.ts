@@ -1,4 +1,4 @@
-/** The cgroups of VMs. The launcher creates each; this side names, restores and removes them. */
+/** Names, restores and removes the cgroups of VMs. The launcher creates them. */
 import { readFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Clock, HostIsolation, Log, Random } from "../../../../domain/index.ts";

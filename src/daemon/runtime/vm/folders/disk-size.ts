@@ -55,9 +55,9 @@ function tryReadDisk(location: DiskLocation): readonly DiskEntry[] {
 }
 
 /**
- * Links to the files of a template or snapshot take no space of their own. Forks divide the state
- * that they were started from. What a sandbox has written or saved counts in full, because those
- * who share it now may go at any time.
+ * Links to the files of a template or snapshot count nothing. Forks divide among them the state
+ * from which they started. What a sandbox has written or saved counts in full, because the
+ * snapshots and forks that share it may be deleted at any time.
  */
 export async function measureFolder(
   content: Pick<ContentStore, "countLeases">,

@@ -28,7 +28,7 @@ export async function recoverFolders(deps: VmDeps): Promise<void> {
     const dirs = toSwapFolders(sandboxesDir, name.slice(NEXT_PREFIX.length));
     await settleSwap(dirs, await findVms(dirs.next), clock);
   }
-  // A pause is complete as soon as its state is.
+  // A saved state means that the pause has succeeded, so only its cleanup is left.
   for (const name of await foldersIn(sandboxesDir)) {
     const dir = join(sandboxesDir, name);
     if (name.startsWith(".") || !(await isPaused(dir).catch(() => false))) continue;

@@ -84,7 +84,8 @@ export async function completeSnapshot(
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
-      // With two links, only the sandbox shares the base: it has booted by itself.
+      // Two leases are those of this snapshot and of its sandbox, which has booted by itself. The
+      // full memory then counts too.
       if (name !== MEMORY_FILES.base || content.countLeases(found) <= 2)
         bytes += found.blocks * 512;
     }

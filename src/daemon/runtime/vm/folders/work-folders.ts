@@ -8,8 +8,8 @@ import { workFolder } from "./snapshot-folders.ts";
 
 export interface UseOptions {
   /**
-   * The folders stay while this one is missing, because after a failed swap they may have its
-   * content.
+   * While this folder is missing, the temporary folders are kept: after a failed swap they may have
+   * its content.
    */
   readonly replaced?: string;
   /** The folders are the work's result. */

@@ -245,7 +245,7 @@ export class AgentConnections {
     signal?.addEventListener("abort", () => followers.delete(onPart), { once: true });
   }
 
-  /** Call this for a deleted sandbox: another one may get its id. */
+  /** Call this for a deleted sandbox, because a new sandbox may get its id. */
   dropFollowers(sandboxId: string): void {
     this.#followers.delete(sandboxId);
   }

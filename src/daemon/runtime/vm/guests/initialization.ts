@@ -12,7 +12,10 @@ import type { OwnVm } from "../hypervisor.ts";
  * restore.
  */
 const LEGACY_TIMEOUT_MS = 2_000;
-/** Only a warning waits for an agent since 1.2, which takes seconds among many new guests. */
+/**
+ * An agent since 1.2 may take seconds among many new guests. The restore does not wait for it, and
+ * this limit only causes a warning.
+ */
 const CONFIRM_TIMEOUT_MS = 20_000;
 
 /** Longest time between the close of a process's channels and its exit. */
@@ -42,7 +45,7 @@ export interface GuestOwner {
 
 /** What a guest that was paused keeps. */
 export interface Continuation {
-  /** The connection that it had, if that goes on. */
+  /** The guest's earlier connection, if that is to continue. */
   readonly parked?: AgentConnection | undefined;
   /** Leaves its host name, and files such as /etc/hosts, as they are. */
   readonly keepsNames?: boolean;

@@ -24,8 +24,8 @@ const CLOSE_MS = 60_000;
 const repairs = new Map<string, Promise<void>>();
 
 /**
- * Plays back the journals that sandboxes left open when they ended hard. A guest that may write
- * does this by itself; the others could not.
+ * Replays the journals that killed sandboxes have left in their volumes. A guest that mounts a
+ * volume for writing does this by itself, but a guest that only reads cannot.
  * @throws AppError restore_failed, or the signal's reason
  */
 export async function repairVolumes(
@@ -78,7 +78,8 @@ export async function detachVolumes(
 }
 
 /**
- * Guards volumes even if a caller has not checked before it copies or replaces the memory.
+ * Refuses to copy or replace the memory of a sandbox with volumes, even if the caller has not
+ * checked that.
  * @throws AppError sandbox_has_volumes
  */
 export function refuseVolumes({ sandboxId, volumes = [] }: DriverSandbox): void {

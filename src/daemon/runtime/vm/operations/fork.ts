@@ -27,7 +27,7 @@ export async function forkGuest(
   try {
     const taken = await snapshotSandbox(vms, { sandboxId, snapshotId: "fork", dir }, options);
     const { snapshotId: _own, ...rest } = taken;
-    // The copies run on what the sandbox itself runs on.
+    // The forks name the snapshot that the original sandbox runs on.
     const base = (await readVmRecord(vms.running.folder(sandboxId)))?.sandbox.snapshotId;
     const snapshot: DriverSnapshot = base === undefined ? rest : { ...rest, snapshotId: base };
     const queue = new PQueue({ concurrency: STARTS });

@@ -35,8 +35,8 @@ async function listFolder(
   const { content } = layeredDisks.deps;
   const listDisk = async () => listLayers(readDisk(isVm ? vmDisk(dir) : snapshotDisk(dir)));
   const memory = await readSavedMemory(dir, isVm ? backingFile : undefined).catch(() => undefined);
-  // The store's name stands for the base, because its name in the folder may soon mean another
-  // file.
+  // The full memory is listed by its path in the store, because another file may soon replace it in
+  // the folder.
   const findBase = async (): Promise<StoredFile[]> => {
     if (memory === undefined) return [];
     const { basePath: path } = memory;

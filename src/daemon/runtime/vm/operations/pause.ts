@@ -86,7 +86,8 @@ export async function pauseGuest(
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
     signal.throwIfAborted();
-    // Only a switch reports whether an overlay's tables are written. A raw file has no tables.
+    // The overlays are switched, because only a switch confirms that their tables are written. A
+    // raw file has no tables.
     volumes = listWrittenVolumes(vm.dir, record.sandbox).filter((one) =>
       readDisk(one).files.some(isOverlay),
     );

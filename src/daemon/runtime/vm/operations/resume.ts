@@ -56,7 +56,7 @@ export function resumeSandbox(
       parked,
       async prepare() {
         const { layeredDisks, format } = vms.deps.hypervisor;
-        // This check comes first, because it has a damaged layer repaired.
+        // This check comes first, because it starts the repair of a damaged layer.
         await checkSandboxDisk(layeredDisks, swap.dirs.own, record);
         await assertPausedState(format, swap.dirs.own);
       },

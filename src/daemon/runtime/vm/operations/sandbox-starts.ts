@@ -38,7 +38,9 @@ import { WarmPool } from "../starts/warm-pool.ts";
 
 /** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 const POOL_FOLDER = ".waiting";
-/** There too, because sandboxes link its files. */
+/**
+ * Also below the sandboxes' folder, because sandboxes have hard links to the base snapshots' files.
+ */
 const BASES_FOLDER = ".bases";
 
 export class SandboxStarts {

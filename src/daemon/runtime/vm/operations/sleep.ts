@@ -16,7 +16,7 @@ import type { Resume } from "./resume.ts";
 interface Sleeper {
   readonly ports: PortMap;
   readonly listeners: HeldPorts;
-  /** Aborts at the first use, which ends the saving if that is still under way. */
+  /** Aborts at the sandbox's first use, which cancels a save that is still under way. */
   readonly used: AbortController;
 }
 
@@ -85,7 +85,8 @@ export class SleepingSandboxes implements DriverSleep {
         });
       };
     };
-    // While the guest is suspended: after a crash the next daemon then gives the VM its ports back.
+    // The ports are taken only while the guest is suspended. After a crash, the next daemon finds
+    // it suspended, and gives the VM its ports back.
     const takePorts = async () => {
       for (const [guestPort, address] of Object.entries(ports)) {
         await vm.removePorts({ [guestPort]: address });
@@ -97,7 +98,10 @@ export class SleepingSandboxes implements DriverSleep {
     return pauseGuest(live, hold, { beforeCommit: takePorts });
   }
 
-  /** Not within `#save`, whose VM the listener would keep in memory during the whole sleep. */
+  /**
+   * This is separate from `#save`, because a listener created there would keep the ended VM's
+   * object in memory during the whole sleep.
+   */
   #hold(sandboxId: string, connection: AgentConnection, used: AbortController): Promise<boolean> {
     // Closing the connection fails the requests that wait for the guest.
     const fail = (error: Error) => connection.close(error);
@@ -134,7 +138,7 @@ export class SleepingSandboxes implements DriverSleep {
     await this.#vms.agents.close(sandboxId);
   }
 
-  /** Runs the resume of a paused sandbox. A sleeping one sleeps on if that fails. */
+  /** Resumes a paused or sleeping sandbox. If that fails, a sleeping sandbox stays asleep. */
   async resume<T>(sandboxId: string, resume: (wake?: Resume["wake"]) => Promise<T>): Promise<T> {
     const sleeper = this.#sleepers.get(sandboxId);
     if (sleeper === undefined) return resume();

@@ -144,7 +144,7 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
   }
 }
 
-/** A guest that cannot do this, or has ended, only gets no volumes. */
+/** If this fails, the snapshot is still usable, but its sandboxes cannot have volumes. */
 async function parkAll(
   { onStep }: TemplateBoot,
   vm: BootedVm,

@@ -179,7 +179,8 @@ export async function copyFiles(
   const work = workFolder(dir);
   await resetFolder(work);
   try {
-    // The copy's record would vouch for the sizes of damaged files.
+    // The files are checked first, because the new record would otherwise store the sizes of
+    // damaged files.
     const record = await readIntactSnapshot(format, snapshot.dir);
     for (const name of (await listStateFiles(format, snapshot.dir)).names) {
       signal?.throwIfAborted();

@@ -55,8 +55,8 @@ const MAX_SIZES: readonly GuestSize[] = [
 ];
 
 /**
- * Memory that a sandbox brings online costs it time, and 1.6 % of host memory that it shares with
- * no other. So sandboxes with a template's default size or more have a base with that much online.
+ * Bringing memory online takes time, and takes 1.6 % of its size from the host for each sandbox.
+ * Sandboxes of the default size or more therefore get a base snapshot with this much memory online.
  */
 const DEFAULT_BOOT_MIB = 2_048;
 
@@ -97,7 +97,7 @@ export const toBaseGuest = ({ bootMib }: Pick<SizeClass, "bootMib">): GuestSpec 
   args: [],
   env: [],
   workingDir: "/",
-  // As most templates have, so that their starts change no processor.
+  // Most templates have two processors, so their starts need not change the number.
   cpuMillis: 2_000,
   memoryMib: bootMib,
   exposedPorts: [],
@@ -305,7 +305,8 @@ export class BaseSnapshots {
       readIntactSnapshot(format, dir).then(() => format.assertHeaders(dir)),
     );
     if (problem === undefined) return found;
-    // A base holds nobody's data, and those who use it have links of their own.
+    // Replacing a base snapshot loses nothing: it has no user's data, and its users have their own
+    // links.
     if (await exists(dir)) log.warn("a base snapshot is damaged, and is made again", { problem });
     onStep("booting this node's base snapshot, which later images share");
     const rootfsPath = join(this.#deps.dir, PLACEHOLDER.name);

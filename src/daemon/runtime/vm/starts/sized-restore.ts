@@ -39,7 +39,7 @@ export async function restoreSized(sized: SizedRestore): Promise<DriverSandbox> 
   const max = maxSize(record.machine);
   const name = snapshot.snapshotId ?? templateId;
   let why = `sandboxes of ${name} can have at most ${formatGuestSize(max)}`;
-  // A guest may fail to give up memory, and another base has none to give up.
+  // The guest may fail to shrink. A smaller base snapshot need not shrink, and is tried then.
   const hasBetterBase =
     record.awaitsImage === true &&
     countBlocks(size.memoryMib) < countBlocks(onlineSize(record.machine).memoryMib);

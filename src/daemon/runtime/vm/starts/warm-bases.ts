@@ -36,7 +36,10 @@ export async function withScratchDisk(
   };
 }
 
-/** Makes a suspended VM of a base what a new VM for that configuration would be. */
+/**
+ * Gives a suspended warm VM the disk, ports and rules that a new VM with that configuration would
+ * have.
+ */
 export async function assignImage(
   { hypervisor }: RestoreDeps,
   warm: WarmVm,

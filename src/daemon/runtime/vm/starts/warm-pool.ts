@@ -22,7 +22,7 @@ import type { BackingSnapshot } from "../folders/vm-folder.ts";
  * fall behind a client that starts one sandbox after another.
  */
 const AFTER_START_MS = 40;
-/** A start on a node that was quiet before has the processors to itself for longer. */
+/** After a start on a quiet node, the pool waits longer before it starts a new VM. */
 const SINGLE_START = { quietMs: 2_000, afterMs: 600 } as const;
 /** A start waits this long for a VM that is not ready. Its guest may never get ready. */
 const MAX_WAIT_MS = 2_000;
@@ -188,7 +188,7 @@ export class WarmPool {
         this.#deps.log.warn("a VM could not be started for the pool", { err: error });
         const at = group.entries.findIndex((entry) => entry.ending === ending);
         if (at >= 0) group.entries.splice(at, 1);
-        // The others would most likely fail, too.
+        // The remaining VMs would most likely fail too.
         group.missing = 0;
         return undefined;
       })

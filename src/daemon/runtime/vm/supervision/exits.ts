@@ -22,8 +22,8 @@ const OUT_OF_MEMORY =
   /^kernel: (.*(?:Out of memory: Killed process|System is deadlocked on memory).*)$/gm;
 const SIGKILL = 9;
 /**
- * The command is number 1 of its processes, which takes no deadly signal from the others. It ends
- * by one of these when a process switches the sandbox off or restarts it (reboot(2)).
+ * The command is process 1 of its namespace, so no other process can kill it. It ends by one of
+ * these signals only when a process powers the sandbox off or restarts it (reboot(2)).
  */
 const REBOOT_SIGNALS: readonly number[] = [1, 2];
 /** Exit code of a shell whose program was killed. */
@@ -120,7 +120,8 @@ export class SandboxExits {
     const watched = this.#watched.get(sandboxId);
     const main = awaitMainExit(agent.connection);
     this.#listening.set(sandboxId, { agent, main });
-    // A connection that is opened while the VM shuts down replaces this one, and learns nothing.
+    // The result is stored, because a connection that replaces this one during the VM's shutdown
+    // does not get it.
     void main.then((end) => {
       if (watched !== undefined && end !== undefined) watched.main = end;
     });

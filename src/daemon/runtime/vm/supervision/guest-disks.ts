@@ -40,7 +40,10 @@ interface RunningDisk {
   readonly files: WrittenDiskSize;
   /** Absent until the VM's record is read. */
   volumes?: readonly WrittenDiskSize[];
-  /** The last measurement, which holds while the written bytes and the sharers stay. */
+  /**
+   * The last measurement. It is valid until the guest writes, or the number of sandboxes that share
+   * its files changes.
+   */
   size?: DiskSize & { readonly written: number; readonly sharers: number; readonly at: number };
 }
 

@@ -80,8 +80,8 @@ export class HealthChecks {
   readonly #checking = new Map<string, Promise<void>>();
   readonly #checkQueue = new PQueue({ concurrency: MAX_CHECKS });
   /**
-   * Sandboxes seen running since the last operation on them. If one of these is paused, that was
-   * done on purpose.
+   * The sandboxes that were seen running after their last operation. If such a guest is suspended,
+   * no interrupted operation is the cause.
    */
   readonly #settledIds = new Set<string>();
 

@@ -177,7 +177,7 @@ export class RunningSandboxes {
     }
     const { record, sandbox } = found;
     if (record === undefined) throw unavailable(sandboxId, sandbox.note);
-    // The hypervisor could not suspend the guest before its reads are answered.
+    // The hypervisor cannot suspend a guest while its reads from the disk server are pending.
     const waits = this.#hypervisor.diskNote?.(record.process.pid);
     if (waits !== undefined) throw unavailable(sandboxId, waits);
     const agent = this.#running.get(sandboxId)?.own?.process.agent;
