@@ -127,6 +127,7 @@ function sharing(template: TemplateInfo): Html {
 /** Id: `template-facts-TEMPLATE`. */
 export const templateFacts = (
   template: TemplateInfo,
+  job: JobInfo | undefined,
   leader: LeaderView | undefined,
   now: number,
 ): Html =>
@@ -186,7 +187,8 @@ export const templateFacts = (
       ],
       [
         "Last job",
-        template.job_id === ""
+        // The job of a shared template belongs to another project, and old jobs are deleted.
+        job === undefined
           ? undefined
           : html`<a href="/ui/jobs/${template.job_id}"
               ><code>${shortJob(template.job_id)}</code></a

@@ -209,7 +209,7 @@ function templateTopic(services: Services, id: string): Topic {
     templateHead(template, findTemplateJob(), now),
   );
   const factList = of("template-facts", (template, now) =>
-    templateFacts(template, findVisibleLeader(services, template), now),
+    templateFacts(template, findTemplateJob(), findVisibleLeader(services, template), now),
   );
   const swarm = of("swarm", (template) =>
     templateSwarm(template, findTemplateJob(), services.artifacts.swarms()),

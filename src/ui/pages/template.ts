@@ -69,7 +69,7 @@ export const templatePage = (model: TemplateModel): Html => {
     <section class="split">
       <div class="card">
         <h2>Facts</h2>
-        ${templateFacts(template, leader, now)}
+        ${templateFacts(template, job, leader, now)}
       </div>
       <div class="card">
         <h2>From the command line</h2>
