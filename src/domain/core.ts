@@ -43,7 +43,7 @@ export * from "./access/usage-csv.ts";
 export * from "./sandbox/node-contents-text.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./node/chunk-store-text.ts";
-export * from "./node/disk-holders.ts";
+export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";
 export * from "./node/storage-state.ts";
 export * from "./base/text.ts";

@@ -132,7 +132,7 @@ export * from "./node/guest-support.ts";
 export * from "./node/node-fact.ts";
 export * from "./node/node-labels.ts";
 export * from "./node/chunk-store-text.ts";
-export * from "./node/disk-holders.ts";
+export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";
 export * from "./node/storage-state.ts";
 export * from "./node/storage-status.ts";

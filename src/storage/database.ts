@@ -8,7 +8,7 @@ import { Level } from "level";
 import { AppError, isAppError, type Log } from "../domain/index.ts";
 import { makeFolders, syncFolder } from "./durable.ts";
 import { repairFiles } from "./integrity/repair.ts";
-import { findLockHolder } from "./lock.ts";
+import { findLockingProcess } from "./lock.ts";
 
 export type Operation =
   | { readonly type: "put"; readonly key: string; readonly value: string }
@@ -224,8 +224,8 @@ async function writeProbe(path: string): Promise<void> {
   }
 }
 
-const locked = (dir: string, holder: string, cause?: unknown): AppError =>
-  new AppError("catalog_locked", `the catalog ${dir} is held by ${holder}`, { cause });
+const locked = (dir: string, locker: string, cause?: unknown): AppError =>
+  new AppError("catalog_locked", `the catalog ${dir} is held by ${locker}`, { cause });
 
 const getErrorCode = (error: unknown): string =>
   error instanceof Error && "code" in error && typeof error.code === "string" ? error.code : "";
@@ -235,9 +235,9 @@ async function openError(dir: string, error: unknown): Promise<AppError> {
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
   const code = getErrorCode(cause);
   if (code === "LEVEL_LOCKED") {
-    const holder = await findLockHolder(dir);
-    if (holder === undefined) return locked(dir, "another process", cause);
-    const { pid, commandLine } = holder;
+    const locker = await findLockingProcess(dir);
+    if (locker === undefined) return locked(dir, "another process", cause);
+    const { pid, commandLine } = locker;
     return new AppError(
       "catalog_locked",
       `the catalog ${dir} is held by process ${pid}${commandLine && ` (${commandLine})`}`,

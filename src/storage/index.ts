@@ -19,5 +19,5 @@ export {
   type IdempotencyState,
   type IdempotencyStore,
 } from "./idempotency.ts";
-export { findLockHolder } from "./lock.ts";
+export { findLockingProcess } from "./lock.ts";
 export type { ReadAhead, SharedTable } from "./read-ahead.ts";

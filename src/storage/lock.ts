@@ -2,7 +2,7 @@
 import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 
-export interface LockHolder {
+export interface LockingProcess {
   readonly pid: number;
   /** Arguments joined by spaces; empty when the process cannot be inspected. */
   readonly commandLine: string;
@@ -12,7 +12,7 @@ export interface LockHolder {
 const LOCK_LINE = /POSIX\s+\S+\s+WRITE\s+(\d+)\s+[0-9a-f]+:[0-9a-f]+:(\d+)\s/;
 
 /** The process that has locked `dir`, or undefined when the kernel does not say. */
-export async function findLockHolder(dir: string): Promise<LockHolder | undefined> {
+export async function findLockingProcess(dir: string): Promise<LockingProcess | undefined> {
   try {
     const { ino } = await stat(join(dir, "LOCK"));
     const locks = await readFile("/proc/locks", "utf8");

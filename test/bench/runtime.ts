@@ -94,7 +94,7 @@ export async function benchRuntime(
         await fetchGuest(sandbox, "/note");
         responded.push(performance.now() - began);
         running.push(sandbox.timings["running_ms"] ?? Number.NaN);
-        await driver.stop(sandbox.sandboxId);
+        await driver.remove(sandbox.sandboxId);
       }
       say(`running ${running.join(" ")}; answered ${responded.map(Math.round).join(" ")}`);
       return [median(running), median(responded)] as const;

@@ -158,7 +158,7 @@ export class FakeDriver {
         this.sandboxes.set(sandboxId, started);
         return Promise.resolve(started);
       },
-      stop: async (sandboxId, { onLog } = {}) => {
+      remove: async (sandboxId, { onLog } = {}) => {
         this.sandboxes.delete(sandboxId);
         this.ended.delete(sandboxId);
         this.paused.delete(sandboxId);
@@ -388,7 +388,7 @@ export async function startNode(
   const replicas = new ReplicasWorker({
     snapshotLayers: { fetch: () => Promise.reject(new Error("this driver has no layers")) },
     queues: createQueues(clock),
-    bases: { find: async () => undefined },
+    sharedBoots: { find: async () => undefined },
     chunks: noChunkStore,
     onDemand: new OnDemandIndex(catalog),
     catalog,

@@ -4,7 +4,7 @@
  */
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from "prom-client";
 import {
-  DISK_HOLDERS,
+  DISK_CONSUMERS,
   SANDBOX_STATUSES,
   STORAGE_MODES,
   isActiveJob,
@@ -283,7 +283,8 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
     "storage_held_bytes",
     "Disk space of this host's `paused_sandboxes`, `stopped_sandboxes` and `volumes`",
     ["kind"],
-    (it) => DISK_HOLDERS.forEach((kind) => it.set({ kind }, storage().held_by?.[kind].bytes ?? 0)),
+    (it) =>
+      DISK_CONSUMERS.forEach((kind) => it.set({ kind }, storage().held_by?.[kind].bytes ?? 0)),
   );
   gauge("volumes", "Volumes on this host", [], (it) =>
     it.set(storage().held_by?.volumes.count ?? 0),

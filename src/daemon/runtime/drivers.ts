@@ -194,7 +194,7 @@ export function createForeignSandboxes(deps: {
       const isAlive = driver !== "qemu" || (await findVmProcesses(QEMU_PROCESSES, dir)).length > 0;
       return { driver, isAlive };
     },
-    async stop(sandboxId) {
+    async remove(sandboxId) {
       const dir = join(sandboxesDir, sandboxId);
       const driver = await findDriver(dir);
       if (driver === "qemu") await endVm(QEMU_PROCESSES, dir, clock);

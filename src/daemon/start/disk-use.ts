@@ -1,7 +1,7 @@
 /** The part of the composition root that counts what takes this node's disk, and for whom. */
 import { isSandboxSummary, sumByProject, type DiskUser } from "../../domain/index.ts";
 import { countUploadBytes } from "../control/builds/upload-claim.ts";
-import { createHolderMeter } from "../control/disk/holders.ts";
+import { createConsumerMeter } from "../control/disk/consumers.ts";
 import {
   buildHolding,
   cacheHolding,
@@ -86,7 +86,7 @@ function listOtherUsers(state: State, { replicas }: Runtime, builds: Builds): Di
 /** Tells the disk meter and the quotas what this node has. Call it when that is recovered. */
 export function startCounting(state: State, runtime: Runtime, builds: Builds): void {
   const holdings = createHoldings(state, runtime, builds);
-  state.holders.measure = createHolderMeter({
+  state.consumers.measure = createConsumerMeter({
     ...state,
     measureSandboxes: async () => (await holdings.measure())[0],
     listOthers: () => listOtherUsers(state, runtime, builds),

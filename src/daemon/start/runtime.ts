@@ -32,7 +32,7 @@ import type { Closers, HostState, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
-import { SharedBases } from "../control/replicas/shared-base.ts";
+import { SharedBoots } from "../control/replicas/shared-boot.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 import { createTransfers, type Transfers } from "./transfers.ts";
 
@@ -190,7 +190,7 @@ export async function createRuntime(
   const transfers = createTransfers(state, driverDeps, (id) => replicas.snapshot(id));
   const replicas: ReplicasWorker = new ReplicasWorker({
     ...forModule(state, "replicas"),
-    bases: new SharedBases({ ...state, driver, findReplica: (id) => replicas.made(id) }),
+    sharedBoots: new SharedBoots({ ...state, driver, findReplica: (id) => replicas.made(id) }),
     snapshotLayers: transfers.snapshotLayers,
     driver,
     nodeIp,

@@ -53,7 +53,7 @@ import { createFacts, createRecords, holdBackNewKinds } from "../control/records
 import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
-import type { HolderReport } from "../control/disk/holders.ts";
+import type { ConsumerReport } from "../control/disk/consumers.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
@@ -100,12 +100,12 @@ export interface DiskState {
   readonly mounts: Mounts;
   readonly reclaimable: ReclaimableSource;
   readonly buildCache: BuildCacheSize;
-  readonly holders: HolderSource;
+  readonly consumers: ConsumerSource;
 }
 
 /** Measures the sandboxes and volumes on the disk, once the node has found them. */
-export interface HolderSource {
-  measure?: () => Promise<HolderReport>;
+export interface ConsumerSource {
+  measure?: () => Promise<ConsumerReport>;
 }
 
 /** Reports the size of the cached results of build steps, once the cache exists. */
@@ -214,7 +214,7 @@ export interface HostDeps {
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
   readonly buildCache?: BuildCacheSize;
-  readonly holders?: HolderSource;
+  readonly consumers?: ConsumerSource;
   readonly compress?: ClusterOptions["compress"];
   readonly dataChannels?: ClusterOptions["dataChannels"];
 }
@@ -257,9 +257,9 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   mounts.add("artifacts/sha256");
   const buildCache: BuildCacheSize = { bytes: () => 0 };
   const ready = followReady(catalog, config.node_id);
-  const holders: HolderSource = {};
+  const consumers: ConsumerSource = {};
   const meter = createDiskMeter({
-    holders: async () => holders.measure?.(),
+    consumers: async () => consumers.measure?.(),
     chunkStore: () => state.chunkServices?.status(),
     dir: dirs.work,
     clock,
@@ -284,7 +284,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
     random,
     log: log.child({ module: "lanes" }),
   });
-  const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, holders };
+  const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, consumers };
   const chunkFiles = await openChunkFiles(deps, dirs.artifacts);
   const bucket =
     config.bucket_url === ""
@@ -420,7 +420,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     mounts,
     reclaimable,
     buildCache,
-    holders: host.holders ?? {},
+    consumers: host.consumers ?? {},
     paceUpload: (receiver, bytes) => cluster.swarm.paceUpload(receiver, bytes),
     cluster,
     membership,

@@ -16,7 +16,7 @@ export interface StoredFile {
 }
 
 export interface LeasedFile extends StoredFile {
-  /** Names the holder of the lease in messages. */
+  /** Names the user of the lease in messages. */
   readonly owner: string;
 }
 

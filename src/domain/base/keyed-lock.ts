@@ -3,7 +3,7 @@
 export interface LockOptions {
   /** Ends the wait for the lock. Once the operation runs, it aborts the operation's own signal. */
   readonly signal?: AbortSignal;
-  /** Name of the operation, which `holder` reports. */
+  /** Name of the operation, which `currentName` reports. */
   readonly operation?: string;
 }
 
@@ -29,7 +29,7 @@ export class KeyedLock {
   }
 
   /** Returns the name of the operation that holds the key, or undefined when the key is free. */
-  holder(key: string): string | undefined {
+  currentName(key: string): string | undefined {
     return this.#queues.get(key)?.[0]?.operation;
   }
 
@@ -72,13 +72,13 @@ export class KeyedLock {
     });
   }
 
-  /** Resolves when the key's current holder has ended. Never rejects. */
+  /** Resolves when the key's current operation has ended. Never rejects. */
   async released(key: string): Promise<void> {
-    const holder = this.#queues.get(key)?.[0];
-    if (holder !== undefined) await ended(holder);
+    const operation = this.#queues.get(key)?.[0];
+    if (operation !== undefined) await ended(operation);
   }
 
-  /** Aborts the signal of the key's holder and waits until it has ended. Waiters still run. */
+  /** Aborts the signal of the key's operation and waits until it has ended. Waiters still run. */
   async interrupt(key: string, reason: Error): Promise<void> {
     const done = this.released(key);
     this.#queues.get(key)?.[0]?.interruption.abort(reason);

@@ -112,8 +112,8 @@ function* stageProblems(stages: readonly BuildStage[], index: number): Generator
   if (stage === undefined) return;
   const pointer = `/stages/${index}`;
   const unknown = (name: string) => `names no earlier stage: ${JSON.stringify(name)}`;
-  const bases = [stage.image, stage.template, stage.stage].filter((one) => one !== undefined);
-  if (bases.length !== 1) {
+  const parents = [stage.image, stage.template, stage.stage].filter((one) => one !== undefined);
+  if (parents.length !== 1) {
     yield { pointer, detail: "must have exactly one of image, template and stage" };
   }
   if (stage.stage !== undefined && findStage(stages, stage.stage, index) === undefined) {
@@ -183,7 +183,7 @@ export function storedBuild(request: BuildTemplateRequest): StoredBuild {
 }
 
 /** The image or template from which the result begins. */
-export function findBuildBase({ stages }: Pick<BuildTemplateRequest, "stages">): string {
+export function findBuildParent({ stages }: Pick<BuildTemplateRequest, "stages">): string {
   for (let at = stages.length - 1; ;) {
     const { image, template, stage = "" } = stages[at] ?? {};
     const next = findStage(stages, stage, at);

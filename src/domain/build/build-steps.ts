@@ -126,7 +126,7 @@ export type BuildStage = z.infer<typeof stageSchema>;
 /** Changes to the last stage's image configuration, as an image from its Dockerfile would have. */
 const imageChangesSchema = z.strictObject({
   ...imageExtrasSchema.shape,
-  health_check: healthCheckSchema.nullish().describe("null removes that of the base"),
+  health_check: healthCheckSchema.nullish().describe("null removes that of the parent"),
   entrypoint: z.array(commandText).optional(),
   cmd: z.array(commandText).optional(),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),

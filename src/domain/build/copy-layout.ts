@@ -23,7 +23,7 @@ export class CopyLayout {
   /** Position of the data behind each name of the archive, so far. */
   readonly #dataIndexes = new Map<string, number>();
   /** The first new name of each file. */
-  readonly #holders = new Map<number, string>();
+  readonly #firstNames = new Map<number, string>();
 
   /**
    * Adds the next entry of the archive.
@@ -54,11 +54,11 @@ export class CopyLayout {
       if (placed.index > index) return void this.placements.delete(name);
       pass = 1;
     }
-    const holder = this.#holders.get(dataIndex);
-    if (kind === "hardlink" && holder !== undefined) {
-      return void this.hardLinks.push({ name, to: holder });
+    const firstName = this.#firstNames.get(dataIndex);
+    if (kind === "hardlink" && firstName !== undefined) {
+      return void this.hardLinks.push({ name, to: firstName });
     }
-    if (holder === undefined && kind !== "directory") this.#holders.set(dataIndex, name);
+    if (firstName === undefined && kind !== "directory") this.#firstNames.set(dataIndex, name);
     while (this.passes[pass]?.has(dataIndex) === true) pass++;
     while (this.passes.length <= pass) this.passes.push(new Map());
     this.passes[pass]?.set(dataIndex, name);

@@ -84,16 +84,16 @@ export const stepEnvironment = ({ env, args }: StepContext): string[] =>
  * is started beside their main process.
  */
 export function builtConfig(
-  base: ImageConfig,
+  parent: ImageConfig,
   context: StepContext,
   { image_changes: changes = {}, start }: Pick<BuildTemplateRequest, "image_changes" | "start">,
 ): ImageConfig {
   const { entrypoint, cmd, exposed_ports: ports = [], labels } = changes;
-  const { start: inherited, health_check, on_build: _triggered, ...rest } = base;
+  const { start: inherited, health_check, on_build: _triggered, ...rest } = parent;
   const extras = withoutUndefined({
     health_check:
       changes.health_check === undefined ? health_check : (changes.health_check ?? undefined),
-    volumes: changes.volumes && [...new Set([...(base.volumes ?? []), ...changes.volumes])],
+    volumes: changes.volumes && [...new Set([...(parent.volumes ?? []), ...changes.volumes])],
     stop_signal: changes.stop_signal,
     shell: changes.shell,
     on_build: changes.on_build,
@@ -101,8 +101,8 @@ export function builtConfig(
   const isChanged = entrypoint !== undefined || cmd !== undefined;
   // An image's arguments belong to its own entrypoint.
   const command = {
-    entrypoint: entrypoint ?? base.entrypoint,
-    cmd: cmd ?? (entrypoint === undefined ? base.cmd : []),
+    entrypoint: entrypoint ?? parent.entrypoint,
+    cmd: cmd ?? (entrypoint === undefined ? parent.cmd : []),
   };
   const kept = isChanged || inherited === undefined ? command : { start: inherited, ...command };
   return {
@@ -111,8 +111,8 @@ export function builtConfig(
     env: [...context.env].map(([name, value]) => `${name}=${value}`),
     user: context.user,
     working_dir: context.workingDir,
-    exposed_ports: [...new Set([...base.exposed_ports, ...ports.map((port) => `${port}/tcp`)])],
-    labels: { ...base.labels, ...labels },
+    exposed_ports: [...new Set([...parent.exposed_ports, ...ports.map((port) => `${port}/tcp`)])],
+    labels: { ...parent.labels, ...labels },
     ...(start === undefined ? kept : { entrypoint: [], cmd: [], start: { ...start } }),
   };
 }

@@ -37,6 +37,6 @@ export function reachTexts(addresses: readonly string[]): readonly string[] {
     `this node listens for members on TCP ${open.join(", ")}: the joining host must reach one of ` +
       "these, and every member must reach the port of the joining host (7331 by default)",
     `root filesystems travel faster if TCP ${swarm} (--swarm-port) is open between members too`,
-    "both ports respond to members and to holders of a token only; keep them closed to others",
+    "both ports respond to members and to bearers of a token only; keep them closed to others",
   ];
 }

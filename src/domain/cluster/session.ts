@@ -2,16 +2,16 @@
  * Rules for when a session is valid and when another node may end it. Each node only uses its own
  * monotonic clock; offsets of wall clocks don't matter.
  *
- * The holder trusts its session until it *sent* the last successful renewal + (1 − MARGIN) × term.
+ * The node trusts its session until it *sent* the last successful renewal + (1 − MARGIN) × term.
  * A challenger ends the session after seeing the same beat for a whole term. It cannot have seen a
  * beat before it was sent. With T for the term, and clocks that run at most 10 % too fast or too
- * slow:   the holder's trust ends at most   0.8 T / 0.9 = 0.889 T   of true time after the sending,
+ * slow:   the node's trust ends at most   0.8 T / 0.9 = 0.889 T   of true time after the sending,
  * the challenger's watch ends at least   T / 1.1 = 0.909 T   after it.
  */
 import type { LeaderRecord, SessionRecord } from "./cluster.ts";
 
 /**
- * Share of the term that a holder gives up. At least 1 − 0.9 / 1.1 = 0.182 is needed for safety.
+ * Share of the term that a node gives up. At least 1 − 0.9 / 1.1 = 0.182 is needed for safety.
  */
 export const SESSION_MARGIN = 0.2;
 

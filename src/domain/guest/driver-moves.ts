@@ -11,7 +11,7 @@ export interface SandboxFile {
   /** The file is named after its content. Its next version has another name, and this series. */
   readonly series?: string;
   /** Many sandboxes share the file, so the other host may have it already. */
-  readonly isBase?: boolean;
+  readonly isFullMemory?: boolean;
   /** Present for a sealed layer, which has its own hashes and need not be read to be offered. */
   readonly digest?: string;
 }
@@ -60,12 +60,12 @@ export interface DriverMoves {
    * @throws AppError sandbox_not_found, sandbox_unavailable
    */
   export(sandboxId: string, options?: ExportOptions): Promise<SandboxExport>;
-  /** Finds the base that sandboxes of a snapshot of this host have. */
-  findBase?(snapshot: {
+  /** Finds the full memory that sandboxes of a snapshot of this host have. */
+  findFullMemory?(snapshot: {
     readonly dir: string;
   }): Promise<{ readonly path: string; readonly digest: string }>;
-  /** Checks a base in advance, so that the `resume` of an imported sandbox need not. */
-  prepareBase?(path: string): Promise<void>;
+  /** Checks a full memory in advance, so that the `resume` of an imported sandbox need not. */
+  prepareFullMemory?(path: string): Promise<void>;
   /**
    * Makes another host's export a paused or stopped sandbox of this host. The files are linked, and
    * must not change afterwards. On failure nothing is left.

@@ -470,7 +470,7 @@ export interface RuntimeDriver {
     options?: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
   ): Promise<LogPart>;
   /**
-   * Calls the listener right after a sandbox's process has ended, with its pid, unless `stop` ended
+   * Calls the listener right after a sandbox's process has ended, with its pid, unless `remove` ended
    * it. Without this method, only `list` shows the end.
    */
   watchExits?(listener: (sandboxId: string, pid: number) => void): void;
@@ -492,7 +492,7 @@ export interface RuntimeDriver {
    * Ends the sandbox and removes its folder. Does nothing if it is gone.
    * @param options.onLog gets the log of the sandbox's command, if there is one, before that goes
    */
-  stop(sandboxId: string, options?: { onLog?: (log: LogPart) => Promise<void> }): Promise<void>;
+  remove(sandboxId: string, options?: { onLog?: (log: LogPart) => Promise<void> }): Promise<void>;
   /**
    * Lists the sandboxes with a living process, including those from before a daemon restart and
    * those that do not respond; `note` describes the problem. First repairs a sandbox whose snapshot
@@ -503,7 +503,7 @@ export interface RuntimeDriver {
   list(): Promise<readonly DriverSandbox[]>;
   /**
    * Lists the sandboxes that have no process and are not paused, also those with damaged files.
-   * Their folders stay until `stop`.
+   * Their folders stay until `remove`.
    */
   ended(): Promise<readonly DriverSandbox[]>;
   /**
@@ -566,5 +566,5 @@ export interface ForeignSandboxes {
    * Ends the sandbox and removes its folder.
    * @throws AppError driver_unavailable when only its own driver can do that
    */
-  stop(sandboxId: string): Promise<void>;
+  remove(sandboxId: string): Promise<void>;
 }

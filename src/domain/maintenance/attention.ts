@@ -5,7 +5,7 @@ import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { Attention } from "../records/responses.ts";
-import { describeHolders, holdersText } from "../node/disk-holders.ts";
+import { describeConsumers, consumersText } from "../node/disk-consumers.ts";
 import { largestObjectsText, largestProjectsText } from "../node/disk-users.ts";
 import { storageState } from "../node/storage-state.ts";
 
@@ -179,7 +179,7 @@ export function storageAdvice(storage: NodeFact["storage"]): string {
   }
   const used = total_bytes - free_bytes;
   const limit = "`templatecenter project update --max-disk` limits a project's";
-  const notable = describeHolders(held_by).filter(({ bytes }) => bytes > NOTABLE_SHARE * used);
+  const notable = describeConsumers(held_by).filter(({ bytes }) => bytes > NOTABLE_SHARE * used);
   const templates =
     "delete unused templates: `templatecenter gc --dry-run`, `templatecenter tpl delete`";
   const [largest] = storage.largest?.objects ?? [];
@@ -198,7 +198,7 @@ const NAMED_USERS = 3;
 
 /** Describes a disk's problem or how full it is, with what users keep on it. */
 export function storageDetail(storage: NodeFact["storage"]): string {
-  const held = holdersText(storage.held_by);
+  const held = consumersText(storage.held_by);
   const objects = largestObjectsText(storage.largest, NAMED_USERS);
   const projects = largestProjectsText(storage.largest, NAMED_USERS);
   return [

@@ -23,7 +23,7 @@ export interface StorageThresholds {
 
 export const STORAGE_THRESHOLDS: StorageThresholds = { warn: 70, reject: 85, deleteOnly: 95 };
 
-const holderSchema = z.object({
+const consumerSchema = z.object({
   count: z.number().int().nonnegative(),
   bytes: z.number().nonnegative(),
 });
@@ -74,9 +74,9 @@ export const storageSchema = z.object({
   chunk_store: chunkStoreSchema.optional().describe("absent while it is empty"),
   held_by: z
     .object({
-      paused_sandboxes: holderSchema,
-      stopped_sandboxes: holderSchema,
-      volumes: holderSchema,
+      paused_sandboxes: consumerSchema,
+      stopped_sandboxes: consumerSchema,
+      volumes: consumerSchema,
     })
     .optional()
     .describe("space that only users can free; absent on nodes of earlier releases"),

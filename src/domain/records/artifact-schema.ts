@@ -25,11 +25,11 @@ export const imageConfigSchema = z.looseObject({
   ...imageExtrasSchema.shape,
 });
 
-const sharedBaseSchema = z.object({
+const sharedBootSchema = z.object({
   template_id: shortTextSchema,
   generation: z.number().int().nonnegative(),
 });
-export type SharedBase = z.infer<typeof sharedBaseSchema>;
+export type SharedBoot = z.infer<typeof sharedBootSchema>;
 
 export const artifactRecordSchema = z.looseObject({
   artifact_id: shortTextSchema,
@@ -70,7 +70,7 @@ export const artifactRecordSchema = z.looseObject({
     .optional(),
   /** Since READY: the node that built the bytes. It holds them before others hear of that. */
   built_on: shortTextSchema.optional(),
-  base_of: sharedBaseSchema
+  base_of: sharedBootSchema
     .optional()
     .describe("a file of this template's booted guest, kept until its other nodes have fetched it"),
   provenance: provenanceSchema.optional().describe("absent if an earlier release made it"),

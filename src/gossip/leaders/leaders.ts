@@ -2,7 +2,7 @@
  * Decides which node leads a template. Rendezvous hashing orders the candidates: the members that
  * are up and not drained. The first one claims as soon as there is no valid leader, and each next
  * one a little later, so that a first candidate that only seems to be alive does not block the
- * others. Leadership moves only when its holder releases it or its session is over.
+ * others. Leadership moves only when its node releases it or its session is over.
  */
 import {
   AppError,

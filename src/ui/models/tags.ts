@@ -15,7 +15,7 @@ export function pointsAt(id: string, find: FindTemplate): string {
 }
 
 const ACTORS: readonly (readonly [RegExp, (name: string) => string])[] = [
-  [/^token:(.+)$/, (name) => `the holder of token ${name}`],
+  [/^token:(.+)$/, (name) => `the bearer of token ${name}`],
   [/^page:(.+)$/, (name) => `visitor ${name} of the page`],
   [/^job:(.+)$/, (name) => `job ${name.slice(0, 8)}`],
   [/^(socket)$/, () => "the command line on a node"],

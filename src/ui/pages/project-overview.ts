@@ -1,3 +1,4 @@
+/** A project's newest sandboxes, its limits, and this month's usage. */
 import { html } from "hono/html";
 import type { QuotaStatus, UsageReport } from "../../domain/index.ts";
 import { missingNodes } from "../fragments/bits.ts";
@@ -5,8 +6,6 @@ import { type SandboxRows, sandboxRows } from "../fragments/sandbox-list.ts";
 import type { Html } from "../frame/html.ts";
 import { block } from "./list.ts";
 import { limitsTable, usageTable } from "./usage.ts";
-
-/** A project's newest sandboxes, its limits, and this month's usage. */
 
 export function projectOverviewPage(
   project: string,

@@ -83,7 +83,9 @@ function actions({ box, nodes, mayChange }: SandboxModel): Html {
   return join([box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing, ...links]);
 }
 
-/** The style sheet shows the part that the address names, so a terminal outlasts a change of tabs. */
+/**
+ * The style sheet shows the part that the address names, so a terminal outlasts a change of tabs.
+ */
 function tabs({ box, nodes, denial }: SandboxModel): Html {
   const tab = (name: string, text: string, href = `#${name}`) =>
     findObstacle(name, box, nodes) === undefined ? html`<a href="${href}">${text}</a>` : nothing;

@@ -1,6 +1,6 @@
 /** Shows how full the disks are, and a dry run of garbage collection on all nodes. */
 import {
-  holdersText,
+  consumersText,
   largestObjectsText,
   type GcReport,
   type StorageList,
@@ -52,7 +52,7 @@ const disks = ({ items }: StorageList, now: number): Html =>
             ${Math.round(one.usage_pct)} %
           </td>
           <td>${formatSize(one.free_bytes)} of ${formatSize(one.total_bytes)}</td>
-          <td>${holdersText(one.held_by) || (one.held_by === undefined ? "unknown" : "none")}</td>
+          <td>${consumersText(one.held_by) || (one.held_by === undefined ? "unknown" : "none")}</td>
           <td>
             ${largestObjectsText(one.largest, 3) || (one.largest === undefined ? "unknown" : "none")}
           </td>

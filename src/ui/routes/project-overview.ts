@@ -1,10 +1,9 @@
+/** The first page of a visitor whose token belongs to a project. */
 import { nameOfTemplate } from "../live/regions.ts";
 import { projectOverviewPage } from "../pages/project-overview.ts";
 import { streamUrl } from "./addresses.ts";
 import type { Ui, UiContext } from "./context.ts";
 import { readVisit } from "./sandboxes.ts";
-
-/** The first page of a visitor whose token belongs to a project. */
 
 const MAX_SANDBOXES = 8;
 

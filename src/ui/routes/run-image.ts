@@ -1,3 +1,4 @@
+/** Starts a sandbox of an image, as `run -d` does. */
 import {
   AppError,
   type CallContext,
@@ -7,8 +8,6 @@ import {
   isPrompt,
 } from "../../domain/index.ts";
 import type { Ui } from "./context.ts";
-
-/** Starts a sandbox of an image, as `run -d` does. */
 
 /** Browsers and proxies give up on a request that takes much longer. */
 const CONVERSION = { waitMs: 45_000, pollMs: 250 } as const;

@@ -1,3 +1,4 @@
+/** Finds sandboxes by a part of their name, id, labels, template or image. */
 import {
   LIMITS,
   type SandboxInfo,
@@ -7,8 +8,6 @@ import {
 } from "../../domain/index.ts";
 import { findTemplate } from "../live/regions.ts";
 import { ROWS, type SandboxQuery } from "../models/sandboxes.ts";
-
-/** Finds sandboxes by a part of their name, id, labels, template or image. */
 
 /** Pages of the cluster's list that one request searches. The next request continues there. */
 const MAX_PAGES = 10;

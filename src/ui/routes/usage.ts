@@ -1,11 +1,10 @@
+/** Page about quotas and usage, and its download as CSV. */
 import { Hono } from "hono";
 import { USAGE_PERIODS, auditTime, usageCsv, withoutUndefined } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { usagePage } from "../pages/usage.ts";
 import { pagePath } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-
-/** Page about quotas and usage, and its download as CSV. */
 
 const DAY_MS = 86_400_000;
 

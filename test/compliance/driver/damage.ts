@@ -36,7 +36,7 @@ export function describeDamage(on: Subject, { running, paused, stopped, snapshot
   const sandboxId = "damaged";
   const dir = on.sandboxDir(sandboxId);
   const start = (id: string, from = on.template) => {
-    onTestFinished(() => on.driver.stop(id));
+    onTestFinished(() => on.driver.remove(id));
     return on.driver.restore({
       sandboxId: id,
       snapshot: from,
@@ -117,7 +117,7 @@ export function describeDamage(on: Subject, { running, paused, stopped, snapshot
     test(title("a snapshot"), async () => {
       await start("source");
       const taken = await take("source");
-      await on.driver.stop("source");
+      await on.driver.remove("source");
       await damageEach({ dir: taken.dir, needed: snapshot, use: () => start(sandboxId, taken) });
     });
   }
@@ -129,7 +129,7 @@ export function describeDamage(on: Subject, { running, paused, stopped, snapshot
     }
     await on.driver.close({ keepSandboxes: true });
     await on.openAgain();
-    await on.driver.stop(sandboxId);
+    await on.driver.remove(sandboxId);
     expect(fs.existsSync(dir)).toBe(false);
   });
 }

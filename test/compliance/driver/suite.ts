@@ -52,7 +52,7 @@ function operations(on: Subject) {
   afterEach(async () => {
     const { driver } = on;
     for (const id of ids([...(await driver.list()), ...(await driver.paused())])) {
-      await driver.stop(id);
+      await driver.remove(id);
     }
     for (const snapshot of snapshots.splice(0)) await driver.removeSnapshot(snapshot);
   });
@@ -110,7 +110,7 @@ function describeCore(on: Subject, traits: Traits): void {
     await expectNote(first, "first");
     expect(await on.driver.usage()).toMatchObject({ sandboxes: 2 });
     for (const id of ["first", "first", `../templates/${on.template.templateId}`]) {
-      await on.driver.stop(id);
+      await on.driver.remove(id);
     }
     expect(await on.driver.list()).toEqual([second]);
     expect(await on.driver.ended()).toEqual([]);
@@ -232,7 +232,7 @@ export function describeCapabilities(on: Subject, traits: Traits): void {
       await expectNote(await resume(), "before");
       expect(ids(await on.driver.list())).toEqual([sandboxId]);
       await pause();
-      await on.driver.stop(sandboxId);
+      await on.driver.remove(sandboxId);
       expect(await on.driver.paused()).toEqual([]);
       expect(existsSync(on.sandboxDir(sandboxId))).toBe(false);
     },

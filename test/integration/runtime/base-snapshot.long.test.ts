@@ -82,7 +82,7 @@ test("a command that ends at once leaves its exit code and log, unless the start
   expect(await on.driver.exitStatus!("short")).toEqual({ reason: "exited", exitCode: 7 });
   expect(Buffer.from((await on.driver.commandLog("short")).bytes).toString()).toContain("done\n");
   expect(await on.driver.exitStatus!("silent")).toEqual({ reason: "exited", exitCode: 1 });
-  for (const id of ["short", "silent"]) await on.driver.stop(id);
+  for (const id of ["short", "silent"]) await on.driver.remove(id);
 
   const missing = { ...plain, command: ["/nothing"], args: [] };
   await expect(on.restore("missing", snapshot, missing)).rejects.toMatchObject({
@@ -152,7 +152,7 @@ test("without cgroups, a guest that uses memory beyond its size is ended", async
     reason: "out_of_memory",
     detail: expect.stringContaining("its size allows") as string,
   });
-  await on.driver.stop("greedy");
+  await on.driver.remove("greedy");
 });
 
 test("a boot can be cancelled while its ready guest does not respond", async () => {

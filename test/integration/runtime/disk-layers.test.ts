@@ -41,7 +41,7 @@ test("a snapshot, a fork and a pause keep the file that the guest has written, u
     );
   }
   expect(await uncached("fork", "tail -n 1 /large")).toBe("y\n");
-  await on.driver.stop("fork");
+  await on.driver.remove("fork");
   await on.driver.removeSnapshot(snapshot);
 
   const { pid } = await on.driver.resume({ sandboxId: "one", guest });

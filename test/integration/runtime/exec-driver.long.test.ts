@@ -125,7 +125,7 @@ describe("running sandboxes are kept", () => {
     );
     const why = "it was started by the executable reference, and this one is other";
     expect(await other.list()).toEqual([{ ...one, note: why }]);
-    await expect(other.stop("sb-a")).rejects.toMatchObject({ code: "sandbox_unavailable" });
+    await expect(other.remove("sb-a")).rejects.toMatchObject({ code: "sandbox_unavailable" });
     expect(await other.reap()).toEqual([]);
     expect(await note(one, "mine")).toBe("mine");
     expect(await reference.list()).toEqual([one]);
@@ -165,7 +165,7 @@ printf %s "$request" | ${await referenceDriver(work)} list; exit`;
     expect(await reference.ended()).toEqual([one]);
     expect(await reference.reap()).toEqual([]);
     expect(readdirSync(sandboxesDir)).toEqual(["sb-a"]);
-    await reference.stop("sb-a");
+    await reference.remove("sb-a");
     await reference.removeSnapshot(template);
   });
 });
@@ -227,11 +227,11 @@ describe("with an executable that fails", () => {
     const template = await make(reference, "kept");
     const one = await restore(reference, "sb-a", template);
     const failing = await open(await withVerb("stop", REFUSES));
-    await expect(failing.stop("sb-a")).rejects.toMatchObject({ code: "driver_failed" });
+    await expect(failing.remove("sb-a")).rejects.toMatchObject({ code: "driver_failed" });
     opened.pop();
     expect(await reference.list()).toEqual([one]);
-    await reference.stop("sb-a");
-    await reference.stop("sb-a");
+    await reference.remove("sb-a");
+    await reference.remove("sb-a");
     await reference.removeSnapshot(template);
   });
 

@@ -57,7 +57,7 @@ const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial
 
 test.each(CASES)("a sandbox ends by %s", async (_what, act, end) => {
   await on.restore("one");
-  onTestFinished(() => on.driver.stop("one"));
+  onTestFinished(() => on.driver.remove("one"));
   expect(await endBy("one", act("one"))).toMatchObject(end);
 });
 
@@ -66,7 +66,7 @@ test("a sandbox can be stopped while somebody connects to it", async () => {
     const id = `hasty-${round}`;
     await on.restore(id);
     let isStopped = false;
-    const stopped = on.driver.stop(id).finally(() => (isStopped = true));
+    const stopped = on.driver.remove(id).finally(() => (isStopped = true));
     const attempts: Promise<unknown>[] = [];
     while (!isStopped) {
       attempts.push(on.driver.guest(id).catch(() => undefined));
@@ -86,7 +86,7 @@ test("the next driver finds out as well, and what ended without one is unknown",
     reason: "exited",
     exitCode: 3,
   });
-  await on.driver.stop("two");
+  await on.driver.remove("two");
   const { pid } = await on.restore("three");
   await on.driver.close({ keepSandboxes: true });
   process.kill(pid!, "SIGKILL");

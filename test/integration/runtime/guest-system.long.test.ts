@@ -109,7 +109,7 @@ describe("a command with a reader", () => {
     await on.driver.pause({ sandboxId: "one" });
     expect(await hasty).toMatchObject({ code: "sandbox_unavailable" });
     expect(await Promise.race([patient, Promise.resolve("waits")])).toBe("waits");
-    await on.driver.stop("one");
+    await on.driver.remove("one");
     expect(await patient).toMatchObject({ code: "sandbox_unavailable" });
   });
 });

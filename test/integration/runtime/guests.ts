@@ -138,7 +138,7 @@ export class Guests {
     (await findVms([this.dataDir])).map(({ id }) => id.pid);
 
   async clear(): Promise<void> {
-    for (const { sandboxId } of await this.driver.list()) await this.driver.stop(sandboxId);
+    for (const { sandboxId } of await this.driver.list()) await this.driver.remove(sandboxId);
     for (const snapshot of this.taken.values()) await this.driver.removeSnapshot(snapshot);
     this.taken.clear();
     await this.content.collect();

@@ -39,7 +39,7 @@ describe("a sandbox", () => {
     expect((await fetchState(sandbox)).note).toBe("as built");
 
     process.kill(sandbox.pid!, "SIGSTOP");
-    await next.stop("hung");
+    await next.remove("hung");
     expect(await processes()).toEqual([]);
     expect(existsSync(sandboxDir("hung"))).toBe(false);
     await next.close({ keepSandboxes: true });
@@ -68,7 +68,7 @@ describe("a sandbox", () => {
     await expectRefusals(next, "unread");
     expect(await next.reap()).toEqual([]);
     expect((await fetchState(sandbox)).note).toBe("as built");
-    await next.stop("unread");
+    await next.remove("unread");
     expect(await processes()).toEqual([]);
     await next.close({ keepSandboxes: true });
   });
@@ -93,8 +93,8 @@ describe("a sandbox", () => {
     expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["blank", "written"]);
     const started = await next.restart!({ sandboxId: "blank", guest: on.guest });
     expect((await fetchState(started)).note).toBe("as built");
-    await next.stop("blank");
-    await next.stop("written");
+    await next.remove("blank");
+    await next.remove("written");
     expect(readdirSync(join(dataDir, "sandboxes"))).toEqual([".bases"]);
     await next.close({ keepSandboxes: true });
   });

@@ -23,7 +23,7 @@ describe("a snapshot of a running sandbox", () => {
       ...["snapshot.json", "state"],
     ]);
 
-    await on.driver.stop("one");
+    await on.driver.remove("one");
     const disk = execFileSync("qemu-img", ["check", toQemuImage(listDiskFiles(snapshot.dir))]);
     expect(disk.toString()).toContain("No errors were found");
     expect(existsSync(templateDir("snap-1.new"))).toBe(false);
@@ -36,7 +36,7 @@ describe("a snapshot that is made self-contained", () => {
     const sandbox = await restore("alone");
     await fetchState(sandbox, "whole");
     const snapshot = await take("alone", "alone-1");
-    await on.driver.stop("alone");
+    await on.driver.remove("alone");
     const to = join(short, "flat.ext4");
     const { snapshot: flat, rootfs } = await on.driver.flattenSnapshot({ snapshot, to });
     expect(rootfs.manifest.sizeBytes).toBe(statSync(to).size);
@@ -63,7 +63,7 @@ describe("a snapshot that is made self-contained", () => {
     const young = await restore("young", made);
     expect(young).toMatchObject({ templateId: "tpl-2" });
     expect((await fetchState(young)).note).toBe("whole");
-    await on.driver.stop("young");
+    await on.driver.remove("young");
     await on.driver.removeSnapshot(made);
     execFileSync("e2fsck", ["-fn", to]);
     rmSync(to);

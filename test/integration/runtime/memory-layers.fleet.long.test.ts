@@ -42,7 +42,7 @@ test("a layer does not grow along 100 pauses and 20 forks of forks", SLOW, async
     expect(await shell(on, id, `echo ${round}`)).toBe(`${round}\n`);
     const parent = id;
     await fork(on, parent, (id = `generation-${round}`));
-    await on.driver.stop(parent);
+    await on.driver.remove(parent);
   }
   expect(await sumMemory(on, id)).toBe(sum);
   expect(Math.max(...sizes)).toBeLessThan(sizes[0]! + 8 * MIB);
@@ -70,7 +70,7 @@ test("a kill of the daemon within a pause, resume or fork loses no sandbox", SLO
 
       await on.openAgain();
       await on.driver.list();
-      await on.driver.stop("copy");
+      await on.driver.remove("copy");
       await on.driver.reap();
       await on.content.collect();
       if ((await on.driver.paused()).length > 0) await resume(on, "survivor");

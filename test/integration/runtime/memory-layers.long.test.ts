@@ -34,8 +34,8 @@ test("a pause writes what has changed, and forks of forks share it", async () =>
   await on.restore("one");
   const idle = await pause(on, "one");
   expect(idle.bytes).toBeLessThan(10 * MIB);
-  expect(idle.layer?.baseDigest).toBe(before[0]);
-  expect(fs.statSync(idle.basePath).ino).toBe(fs.statSync(templateFiles()[0]!).ino);
+  expect(idle.layer?.fullDigest).toBe(before[0]);
+  expect(fs.statSync(idle.fullPath).ino).toBe(fs.statSync(templateFiles()[0]!).ino);
 
   await resume(on, "one");
   const sum = await fillMemory(on, "one", 16);
@@ -61,7 +61,7 @@ test("a pause writes what has changed, and forks of forks share it", async () =>
   // The others may go, and leave the pack to this sandbox alone.
   expect((await on.driver.measure!("grandchild")).diskBytes).toBeGreaterThan(last.bytes);
   expect(await readDigests(templateFiles())).toEqual(before);
-  await on.driver.stop("grandchild");
+  await on.driver.remove("grandchild");
 });
 
 test("memory that the guest frees leaves its next layer, and changes no shared file", async () => {
@@ -71,7 +71,7 @@ test("memory that the guest frees leaves its next layer, and changes no shared f
   await resume(on, "frees");
   const dir = on.sandboxDir("frees");
   const memory = await readSavedMemory(dir, backingFile);
-  const shared = [memory.basePath, ...memory.packPaths];
+  const shared = [memory.fullPath, ...memory.packPaths];
   const before = await readDigests(shared);
   await freeMemory(on, "frees");
   const droppedInLayer = async () => {
@@ -90,9 +90,9 @@ test("memory that the guest frees leaves its next layer, and changes no shared f
 
 test("a damaged layer or another base is refused, and the sandbox stays paused", async () => {
   await fetchState(await on.restore("two"), "kept");
-  const { basePath, packPaths } = await pause(on, "two");
+  const { fullPath, packPaths } = await pause(on, "two");
   const index = join(on.sandboxDir("two"), "paused/memory.layer");
-  for (const path of [packPaths[0]!, index, basePath]) {
+  for (const path of [packPaths[0]!, index, fullPath]) {
     const changed = fs.readFileSync(path);
     changed[200] = (changed[200] ?? 0) ^ 1;
     fs.renameSync(path, join(on.short, "intact"));
@@ -144,7 +144,7 @@ test("a layer outlives its template, and is exported as one file that leaves not
   await fetchState(await on.restore("three", template), "alone");
   const snapshot = await on.take("three", "layered");
   expect(snapshot.bytes).toBeLessThan(template.bytes / 4);
-  await on.driver.stop("three");
+  await on.driver.remove("three");
   await on.driver.removeSnapshot(template);
   expect(fs.statSync(join(snapshot.dir, "memory.base")).nlink).toBe(1);
   expect(await on.driver.verifySnapshot(snapshot)).toBeUndefined();

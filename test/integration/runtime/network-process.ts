@@ -134,7 +134,7 @@ const calls: Calls = {
     ({ driver } = await openDriver(dataDir, { nodeNetwork }));
   },
   warm: (templateId, rules) => driver.warm(snapshots.get(templateId)!, guestOf(rules), 1),
-  stop: (sandboxId) => driver.stop(sandboxId),
+  stop: (sandboxId) => driver.remove(sandboxId),
   async end() {
     await driver.close({ keepSandboxes: false });
     void sleep(10).then(() => process.exit());

@@ -87,7 +87,7 @@ test("without a holder a guest waits with a note, can be deleted, and goes on la
   await expect.poll(() => on.driver.list(), POLL).toMatchObject([{ note }, { note }]);
   await expect(on.driver.pause({ sandboxId: "one" })).rejects.toThrow(note);
 
-  await on.driver.stop("two");
+  await on.driver.remove("two");
   expect(await on.processes()).toHaveLength(1);
   await expect.poll(() => lazy.disks.status().waitingGuests, POLL).toBe(1);
 
@@ -164,7 +164,7 @@ test("such a sandbox is paused, snapshotted, forked, committed, copied from and 
   expect(debugfs("/srv/own").toString()).toBe("mine\n");
   for (const { name, bytes } of FILES) expect(debugfs(`/data/${name}`).equals(bytes)).toBe(true);
 
-  for (const id of ["copy", "again"]) await driver.stop(id);
+  for (const id of ["copy", "again"]) await driver.remove(id);
   process.kill(resumed.pid!, "SIGKILL");
   await expect.poll(() => driver.ended(), POLL).toMatchObject([{ sandboxId: "one" }]);
   const parts: Uint8Array[] = [];

@@ -13,5 +13,5 @@ for (;;) {
   await driver.resume({ sandboxId, guest });
   process.stdout.write("fork\n");
   await driver.fork({ sandboxId, copies, guest });
-  await driver.stop("copy");
+  await driver.remove("copy");
 }

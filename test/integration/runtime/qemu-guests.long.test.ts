@@ -124,7 +124,7 @@ describe("a sandbox", () => {
 
   test("leaves no process or port after a stop", async () => {
     const sandbox = await restore("stopped");
-    await on.driver.stop("stopped");
+    await on.driver.remove("stopped");
     expect(await processes()).toEqual([]);
     await expect(fetchGuest(sandbox, "/", { timeoutMs: 0 })).rejects.toThrow("no answer");
   });

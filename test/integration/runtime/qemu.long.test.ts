@@ -40,7 +40,7 @@ describe("a template's boot", () => {
     );
     const sandbox = await restore("of-silent", silent, webGuest());
     expect((await fetchState(sandbox)).note).toBe("as built");
-    await on.driver.stop("of-silent");
+    await on.driver.remove("of-silent");
     await on.driver.removeSnapshot(silent);
     expect(existsSync(templateDir("silent"))).toBe(false);
     expect(await on.driver.verifySnapshot(silent)).toBeTypeOf("string");

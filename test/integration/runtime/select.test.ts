@@ -228,9 +228,9 @@ describe("the driver without VMs", () => {
     expect(await next.reap()).toEqual([]);
     // This driver must not remove sandboxes of QEMU.
     expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["half", "one", "vm"]);
-    await next.stop("half");
-    await next.stop("one");
-    await next.stop("one");
+    await next.remove("half");
+    await next.remove("one");
+    await next.remove("one");
     expect(await next.list()).toEqual([]);
   });
 });

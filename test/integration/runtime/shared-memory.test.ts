@@ -29,7 +29,7 @@ import { endProcess } from "../../../src/daemon/host/process-id.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-shared-"));
 const PROBE = join(root, "qemu/bin/probe");
-const [IN_BASE, IN_LAYER, WRITTEN] = [1, 2, 255];
+const [IN_FULL_MEMORY, IN_LAYER, WRITTEN] = [1, 2, 255];
 /** More than are mapped, so that the last ones are copied. */
 const RUNS = 4_200;
 const digests = new MemoryDigests(readManifest, realClock);
@@ -41,7 +41,7 @@ beforeAll(async () => {
   fs.mkdirSync(join(root, "qemu/bin"), { recursive: true });
   const source = join(import.meta.dirname, "../../fixtures/confinement/memory-probe.c");
   execFileSync("gcc", ["-D_FILE_OFFSET_BITS=64", "-o", PROBE, source]);
-  fs.writeFileSync(join(root, "memory"), Buffer.alloc(8 * PAGE_BYTES, IN_BASE));
+  fs.writeFileSync(join(root, "memory"), Buffer.alloc(8 * PAGE_BYTES, IN_FULL_MEMORY));
   fs.truncateSync(join(root, "memory"), 2 * RUNS * PAGE_BYTES);
   full = await readSavedMemory(root);
   const runs = Array.from({ length: RUNS }, (_, at) => ({ page: 2 * at + 1, count: 1 }));
@@ -63,12 +63,12 @@ function talkTo(channel: Duplex) {
   };
 }
 
-async function launch({ basePath, layer, packPaths }: SavedMemory, { hasPlan = true } = {}) {
+async function launch({ fullPath, layer, packPaths }: SavedMemory, { hasPlan = true } = {}) {
   const cwd = newFolder();
   await writePlan(cwd, layer?.runs ?? []);
   const files = layer !== undefined && hasPlan ? [VM_FILES.plan, ...packPaths] : [];
-  const access = { privateMemory: basePath, layer: files, scratch: VM_FILES.scratch };
-  const probe = await spawnVm({ command: [PROBE, [basePath]], cwd, access });
+  const access = { privateMemory: fullPath, layer: files, scratch: VM_FILES.scratch };
+  const probe = await spawnVm({ command: [PROBE, [fullPath]], cwd, access });
   onTestFinished(() => endProcess(probe.id, realClock));
   const send = talkTo(probe.qmp);
   await send("read 0");
@@ -76,13 +76,17 @@ async function launch({ basePath, layer, packPaths }: SavedMemory, { hasPlan = t
   return { cwd, pid: probe.id.pid, send };
 }
 
-const readDigests = ({ basePath, packPaths }: SavedMemory) =>
-  Promise.all([basePath, ...packPaths].map(async (path) => (await readManifest(path)).digest));
+const readDigests = ({ fullPath, packPaths }: SavedMemory) =>
+  Promise.all([fullPath, ...packPaths].map(async (path) => (await readManifest(path)).digest));
 
 test("a balloon gives private pages back, and the memory file keeps its digest", async () => {
   const before = await readDigests(full);
   const { send } = await launch(full);
-  expect(await send("write 2", "drop 2", "drop 3")).toEqual([WRITTEN, IN_BASE, IN_BASE]);
+  expect(await send("write 2", "drop 2", "drop 3")).toEqual([
+    WRITTEN,
+    IN_FULL_MEMORY,
+    IN_FULL_MEMORY,
+  ]);
   expect(await readDigests(full)).toEqual(before);
 });
 
@@ -91,7 +95,11 @@ test("a layer lies over its base, keeps its digest, and loses its dropped pages 
   const last = 2 * RUNS - 1;
   const { cwd, pid, send } = await launch(layered);
   await assertLayerMapped(pid, layered);
-  expect(await send("read 0", "read 1", `read ${last}`)).toEqual([IN_BASE, IN_LAYER, IN_LAYER]);
+  expect(await send("read 0", "read 1", `read ${last}`)).toEqual([
+    IN_FULL_MEMORY,
+    IN_LAYER,
+    IN_LAYER,
+  ]);
   expect(await send("write 1", "drop 1", "drop 3")).toEqual([WRITTEN, IN_LAYER, IN_LAYER]);
   await send("write 3", "write 4");
   expect(await readDigests(layered)).toEqual(before);
@@ -103,7 +111,7 @@ test("a layer lies over its base, keeps its digest, and loses its dropped pages 
   await Promise.all([memory.close(), pages.close()]);
   const next = await launch(await readSavedMemory(to));
   expect(await next.send(...[1, 3, 4, 5, last].map((page) => `read ${page}`))).toEqual([
-    ...[IN_BASE, WRITTEN, WRITTEN, IN_LAYER, IN_LAYER],
+    ...[IN_FULL_MEMORY, WRITTEN, WRITTEN, IN_LAYER, IN_LAYER],
   ]);
 });
 
@@ -116,11 +124,11 @@ test.each([
   ["open for writing", []],
   ["mapped as shared", ["shared"]],
 ])("a process without the library is refused, because it has the file %s", async (_, more) => {
-  const child = spawn(PROBE, [full.basePath, ...more], {
+  const child = spawn(PROBE, [full.fullPath, ...more], {
     stdio: ["ignore", "ignore", "ignore", "ignore", "pipe"],
   });
   onTestFinished(() => void child.kill());
   await talkTo(child.stdio[4] as Duplex)("read 0");
-  const checking = assertReadOnly(child.pid!, root, { privateMemory: full.basePath });
-  await expect(checking).rejects.toThrow(`QEMU could change ${full.basePath}`);
+  const checking = assertReadOnly(child.pid!, root, { privateMemory: full.fullPath });
+  await expect(checking).rejects.toThrow(`QEMU could change ${full.fullPath}`);
 });

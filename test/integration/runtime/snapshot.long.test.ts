@@ -42,7 +42,7 @@ describe("a snapshot of a running sandbox", () => {
       const again = await take("often", `again-${number}`);
       const other = await restore(`other-${number}`, again);
       expect((await fetchState(other)).note).toBe(`note-${number}`);
-      await on.driver.stop(`other-${number}`);
+      await on.driver.remove(`other-${number}`);
     }
     expect(await processes()).toHaveLength(1);
   });
@@ -53,17 +53,17 @@ describe("a snapshot of a running sandbox", () => {
     const snapshot = await take("first", "kept-1");
     const onIt = await restore("second", snapshot);
     const next = await take("second", "kept-2");
-    await on.driver.stop("first");
+    await on.driver.remove("first");
     await on.driver.removeSnapshot(snapshot);
     expect((await fetchState(onIt)).note).toBe("kept");
     // The files have no names any more, but the sandbox still has them open.
     const last = await take("second", "kept-3");
-    await on.driver.stop("second");
+    await on.driver.remove("second");
     for (const from of [next, last]) {
       expect(await on.driver.verifySnapshot(from)).toBeUndefined();
       const third = await restore("third", from);
       expect((await fetchState(third)).note).toBe("kept");
-      await on.driver.stop("third");
+      await on.driver.remove("third");
     }
   });
 
@@ -114,7 +114,7 @@ describe("a snapshot of a running sandbox", () => {
     const lacking = { ...input, files: files.slice(1) };
     await expect(other.importSnapshot(lacking)).rejects.toMatchObject({ code: "snapshot_failed" });
     const imported = await other.importSnapshot(input);
-    await on.driver.stop("here");
+    await on.driver.remove("here");
     await on.driver.removeSnapshot(snapshot);
     expect(await other.verifySnapshot(imported)).toBeUndefined();
     const dir = join(otherDir, "sandboxes/there");

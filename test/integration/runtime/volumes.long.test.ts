@@ -56,7 +56,7 @@ describe("a volume", () => {
     await sh("first", "echo inner > /data/inner/deep/note");
     await sh("first", "(while :; do echo x; done) > /data/open &");
     expect((await on.driver.list())[0]?.volumes).toEqual([inner, data]);
-    await on.driver.stop("first");
+    await on.driver.remove("first");
     for (const { path } of [data, inner]) expect(await isClean(path)).toBe(true);
 
     await start("second", data);
@@ -70,7 +70,7 @@ describe("a volume", () => {
     await sh("writer", "echo for all > /data/note");
     // The driver's own check, below that of the daemon.
     await expect(start("other", data)).rejects.toMatchObject({ code: "restore_failed" });
-    await on.driver.stop("writer");
+    await on.driver.remove("writer");
 
     const reading = { ...data, readOnly: true };
     await Promise.all([start("reader-1", reading), start("reader-2", reading)]);
@@ -91,7 +91,7 @@ describe("a volume", () => {
     await sh("victim", "echo synced > /data/note; busybox sync");
     process.kill(pid!, "SIGKILL");
     await expect.poll(() => on.driver.list()).toEqual([]);
-    await on.driver.stop("victim");
+    await on.driver.remove("victim");
     expect(await isClean(data.path)).toBe(false);
     const reading = { ...data, readOnly: true };
     await Promise.all([start("reader-1", reading), start("reader-2", reading)]);
@@ -116,14 +116,14 @@ describe("a volume", () => {
     await on.openAgain();
     expect(await on.driver.list()).toMatchObject([{ sandboxId: "sleeper", volumes: [data] }]);
     await sh("sleeper", "echo late > /data/note");
-    await on.driver.stop("sleeper");
+    await on.driver.remove("sleeper");
     expect(await isClean(data.path)).toBe(true);
     await start("next", data);
     expect(await sh("next", "cat /data/note /data/open")).toBe("late\ntwo\n");
     // Everything that a paused sandbox wrote is there, even if it is never resumed.
     await sh("next", "echo last > /data/note");
     await on.driver.pause({ sandboxId: "next" });
-    await on.driver.stop("next");
+    await on.driver.remove("next");
     await start("after", data);
     expect(await sh("after", "cat /data/note")).toBe("last\n");
   });
@@ -162,7 +162,7 @@ describe("a volume", () => {
       const dir = on.sandboxDir(sandboxId);
       await on.driver.restore({ sandboxId, snapshot: of, guest, dir, volumes });
       await sh(sandboxId, `echo ${sandboxId} >> /data/note`);
-      await on.driver.stop(sandboxId);
+      await on.driver.remove(sandboxId);
     }
     await start("last", ...volumes);
     expect(await sh("last", "cat /data/note")).toBe("from-own\nfrom-moved\n");
@@ -175,7 +175,7 @@ describe("a volume", () => {
     await expect(start("four", ...all)).rejects.toMatchObject({ code: "invalid_request" });
     await start("three", ...all.slice(0, 3));
     await sh("three", "for one in a b c; do echo $one > /$one/note; done");
-    await on.driver.stop("three");
+    await on.driver.remove("three");
     await start("three", ...all.slice(1, 3).reverse());
     expect(await sh("three", "cat /b/note /c/note")).toBe("b\nc\n");
   });

@@ -251,7 +251,7 @@ export function simDriver(machine: Machine, { hasVolumes = false } = {}): Runtim
           }),
         );
       }),
-    async stop(sandboxId) {
+    async remove(sandboxId) {
       await machine.host.clock().sleep(machine.host.world.chance.between(1, 20));
       vms.delete(sandboxId);
       machine.paused.delete(sandboxId);

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import {
   chunkStoreText,
   formatBytes,
-  holdersText,
+  consumersText,
   largestObjectsText,
   largestProjectsText,
 } from "../../../domain/core.ts";
@@ -47,7 +47,7 @@ function storageText({ items, error }: StorageList): string {
     chunk_store === undefined ? [] : [`${node_id} keeps ${chunkStoreText(chunk_store)}\n`],
   );
   const held = items.flatMap(({ node_id, held_by }) =>
-    holdersText(held_by) === "" ? [] : [`${node_id} keeps ${holdersText(held_by)}\n`],
+    consumersText(held_by) === "" ? [] : [`${node_id} keeps ${consumersText(held_by)}\n`],
   );
   const largest = items.flatMap(({ node_id, largest: users }) => {
     const [objects, projects] = [largestObjectsText(users), largestProjectsText(users)];

@@ -8,7 +8,7 @@ import { type BuildTemplateRequest, SCRATCH, parseArchitecture } from "../../../
 import { readTextFile } from "../../host/text-file.ts";
 import { changeArchive } from "../../images/archives.ts";
 import { normalizedReference, parseReference } from "../../images/source/reference.ts";
-import type { BaseImage } from "../dockerfile/scope.ts";
+import type { ParentImage } from "../dockerfile/scope.ts";
 import { type TranslateOptions, dependsOnPlatform, listImages } from "../dockerfile/translate.ts";
 import { fetchFirstArchitecture } from "../kit/node-architectures.ts";
 import { runTar } from "../sandboxes/sandbox-copy.ts";
@@ -38,17 +38,22 @@ const readPairs = (call: Exchange, name: string) =>
   );
 
 /** Finds or pulls the images that the Dockerfile names, with the client's logins. */
-async function findBases(engine: Engine, call: Exchange, text: string, options: TranslateOptions) {
+async function findParents(
+  engine: Engine,
+  call: Exchange,
+  text: string,
+  options: TranslateOptions,
+) {
   const logins = Object.entries(
     z.record(z.string(), loginSchema).parse(readJsonHeader(call, "x-registry-config")),
   );
-  const bases = new Map<string, BaseImage & { readonly template: string }>();
+  const parents = new Map<string, ParentImage & { readonly template: string }>();
   // An image's ENV or ONBUILD can name further stages, so each result may change the list.
   for (;;) {
-    const name = listImages(text, { ...options, bases }).find(
-      ({ image }) => image !== SCRATCH && !bases.has(image),
+    const name = listImages(text, { ...options, parents }).find(
+      ({ image }) => image !== SCRATCH && !parents.has(image),
     )?.image;
-    if (!name) return bases;
+    if (!name) return parents;
     let image = await findImage(engine.client, name);
     const isOther =
       findPlatform(call) !== undefined && image?.config.architecture !== options.architecture;
@@ -64,7 +69,7 @@ async function findBases(engine: Engine, call: Exchange, text: string, options: 
       image = await pullImage(engine, call, name, login);
     }
     const { env, shell = [], on_build = [] } = image.config;
-    bases.set(name, { env, shell, on_build, template: image.template_id });
+    parents.set(name, { env, shell, on_build, template: image.template_id });
   }
 }
 
@@ -102,7 +107,7 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
   const print = (line: string) => void (call.flag("q") || call.line({ stream: `${line}\n` }));
   call.begin();
 
-  const bases = await findBases(engine, call, text, options);
+  const parents = await findParents(engine, call, text, options);
   if (call.flag("shmsize"))
     print("note: shmsize has no effect: /dev/shm may take half of the VM's memory");
   const complete = ({ memory, image_changes, ...request }: BuildTemplateRequest) => ({
@@ -118,7 +123,7 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
   const templateId = await buildImage(engine, call, {
     text,
     options,
-    bases,
+    parents,
     context: { dir, dockerfile, file },
     names,
     complete,

@@ -8,7 +8,7 @@ import {
 import { cancelBuild, sendUploads } from "../dockerfile/build.ts";
 import { prepareBuild } from "../dockerfile/prepare.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
-import type { BaseImage } from "../dockerfile/scope.ts";
+import type { ParentImage } from "../dockerfile/scope.ts";
 import { type TranslateOptions, translateDockerfile } from "../dockerfile/translate.ts";
 import { followLog } from "../kit/job-lines.ts";
 import type { Engine } from "./engine.ts";
@@ -16,12 +16,12 @@ import { DockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { publishImage } from "./images.ts";
 
-export type Bases = ReadonlyMap<string, BaseImage & { readonly template: string }>;
+export type Parents = ReadonlyMap<string, ParentImage & { readonly template: string }>;
 
 interface ImageBuild {
   readonly text: string;
   readonly options: TranslateOptions;
-  readonly bases: Bases;
+  readonly parents: Parents;
   readonly context: Parameters<typeof prepareBuild>[1];
   readonly names: readonly string[];
   /** Adjusts what the Dockerfile says. */
@@ -50,7 +50,7 @@ export async function buildImage(
   {
     text,
     options,
-    bases,
+    parents,
     context,
     names,
     complete = (request) => request,
@@ -58,10 +58,10 @@ export async function buildImage(
   }: ImageBuild,
 ): Promise<string> {
   const { io, client, size } = engine;
-  const plan = translateDockerfile(text, { ...options, bases });
+  const plan = translateDockerfile(text, { ...options, parents });
   const stages = plan.stages.map((stage) => {
-    const base = bases.get(stage.image ?? "");
-    return base === undefined ? stage : { ...stage, image: undefined, template: base.template };
+    const parent = parents.get(stage.image ?? "");
+    return parent === undefined ? stage : { ...stage, image: undefined, template: parent.template };
   });
   const files = await prepareBuild({ ...plan, stages }, context);
   for (const note of [...plan.notes, ...files.notes]) print(`note: ${note}`);

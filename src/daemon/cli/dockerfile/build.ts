@@ -29,7 +29,7 @@ import {
   fetchArchitectures,
 } from "../kit/node-architectures.ts";
 import type { Upload } from "./archive.ts";
-import { inspectBaseImages, pinnedDigests, type BaseImageDeps } from "./base-images.ts";
+import { inspectParentImages, pinnedDigests, type ParentImageDeps } from "./parent-images.ts";
 import type { BuildPlan } from "./plan.ts";
 import { prepareBuild, type PreparedBuild } from "./prepare.ts";
 import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./display.ts";
@@ -79,7 +79,7 @@ export async function runBuild(
   flags: BuildFlags,
 ): Promise<void> {
   const { io } = context;
-  const inspect: BaseImageDeps["inspect"] = (body) =>
+  const inspect: ParentImageDeps["inspect"] = (body) =>
     context.withClient(command, async (client) => {
       const call = { method: "POST" as const, body, silenceMs: 0 };
       return (await client.json("/v1/images/inspect", call)) as ImageInspection;
@@ -131,14 +131,14 @@ interface ReadBuild {
   readonly architecture: string;
   readonly plan: BuildPlan;
   readonly files: PreparedBuild;
-  readonly bases: ReadonlyMap<string, ImageInspection>;
-  readonly login: BaseImageDeps["login"];
+  readonly parents: ReadonlyMap<string, ImageInspection>;
+  readonly login: ParentImageDeps["login"];
 }
 
 /** Names of the Dockerfile that docker and buildah look for, in this order. */
 const FILE_NAMES = ["Dockerfile", "dockerfile", "Containerfile"] as const;
 
-async function readLogin(io: CliIo, flags: BuildFlags): Promise<BaseImageDeps["login"]> {
+async function readLogin(io: CliIo, flags: BuildFlags): Promise<ParentImageDeps["login"]> {
   const registry_password = await registryPassword(io, flags);
   const { registryUsername: registry_username } = flags;
   return registry_username === undefined ? {} : { registry_username, registry_password };
@@ -206,7 +206,7 @@ async function readBuild(
     login,
     architecture,
   }: Awaited<ReturnType<typeof readDockerfile>> & { architecture: string },
-  inspect: BaseImageDeps["inspect"],
+  inspect: ParentImageDeps["inspect"],
 ): Promise<ReadBuild> {
   const options = {
     file,
@@ -214,14 +214,14 @@ async function readBuild(
     buildArgs: buildArguments(io, flags.buildArg),
     architecture,
   };
-  // A check also works without a daemon, or before the base image is pushed.
+  // A check also works without a daemon, or before the parent image is pushed.
   const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
   const onUnknown = flags.check === true ? warn : undefined;
-  const bases = await inspectBaseImages(text, options, { dir, login, inspect, onUnknown });
-  const plan = translateDockerfile(text, { ...options, bases });
+  const parents = await inspectParentImages(text, options, { dir, login, inspect, onUnknown });
+  const plan = translateDockerfile(text, { ...options, parents });
 
   const files = await prepareBuild(plan, { dir, dockerfile, file });
-  return { architecture, plan, files, bases, login };
+  return { architecture, plan, files, parents, login };
 }
 
 function printNotes(io: CliIo, { quiet }: BuildFlags, { plan, files }: ReadBuild): void {
@@ -260,7 +260,7 @@ const MAX_PORTS = 64;
 async function buildRequest(
   io: CliIo,
   flags: BuildFlags,
-  { plan, files, bases, login }: ReadBuild,
+  { plan, files, parents, login }: ReadBuild,
 ): Promise<BuildTemplateRequest> {
   const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
   const start = chooseStart(io, flags, plan);
@@ -276,7 +276,7 @@ async function buildRequest(
     labels: await readLabels(flags),
     stages: withSecrets(files.stages, flags.secret),
     image_digests: pinnedDigests(
-      bases,
+      parents,
       files.stages.map(({ image }) => image),
     ),
     image_changes: plan.image_changes,

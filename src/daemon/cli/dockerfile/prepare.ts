@@ -2,7 +2,7 @@
 import { errorText } from "../../../domain/core.ts";
 import type { BuildStage, BuildStep } from "../../../domain/index.ts";
 import type { Upload } from "./archive.ts";
-import { absoluteImage } from "./base-images.ts";
+import { absoluteImage } from "./parent-images.ts";
 import { ContextFiles } from "./context-files.ts";
 import { packCopy } from "./pack.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";

@@ -4,9 +4,9 @@ import type { BuildTemplateRequest, ImageInspection } from "../../../domain/inde
 import type { Findings } from "./plan.ts";
 import { withoutQuotes, type Escape } from "./words.ts";
 
-export type BaseImage = Pick<ImageInspection, "env" | "shell" | "on_build">;
+export type ParentImage = Pick<ImageInspection, "env" | "shell" | "on_build">;
 
-/** Settings of the image, which a stage inherits from its base stage. */
+/** Settings of the image, which a stage inherits from its parent stage. */
 export interface ImageSettings {
   entrypoint?: string[];
   cmd?: string[];
@@ -43,8 +43,8 @@ export class Scope {
     };
   }
 
-  /** Takes over the variables and the shell of the base image. */
-  inherit({ env, shell }: BaseImage): void {
+  /** Takes over the variables and the shell of the parent image. */
+  inherit({ env, shell }: ParentImage): void {
     for (const pair of env) {
       const [name = "", ...value] = pair.split("=");
       this.env.set(name, value.join("="));

@@ -11,7 +11,7 @@ import { findProbe } from "./image-settings.ts";
 import { readInstructions, type Instruction } from "./instructions.ts";
 import { removeCaches } from "./mounts.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
-import { Scope, type BaseImage, type ImageSettings } from "./scope.ts";
+import { Scope, type ParentImage, type ImageSettings } from "./scope.ts";
 import { INSTRUCTIONS, instructionText, readArguments, stageSteps } from "./stage.ts";
 import { isValidTrigger, readTriggers } from "./triggers.ts";
 import { splitWords, type Escape } from "./words.ts";
@@ -25,7 +25,7 @@ export interface TranslateOptions {
   /** The architecture as OCI names it: amd64, arm64. */
   readonly architecture: string;
   /** Configurations of the images that `listImages` names. A missing one counts as empty. */
-  readonly bases?: ReadonlyMap<string, BaseImage>;
+  readonly parents?: ReadonlyMap<string, ParentImage>;
   /** The result is an image, which keeps HEALTHCHECK, ONBUILD and the like for its users. */
   readonly isImage?: boolean;
 }
@@ -55,7 +55,7 @@ interface WrittenStage {
   /** In lower case; blank if the stage has no name. */
   readonly name: string;
   /** The stage, image or `scratch` that it begins with. */
-  readonly base: string;
+  readonly parent: string;
   readonly instructions: readonly Instruction[];
 }
 
@@ -75,13 +75,13 @@ export function translateDockerfile(text: string, options: TranslateOptions): Bu
 export function listImages(
   text: string,
   options: TranslateOptions,
-): { image: string; at: string; isBase: boolean }[] {
+): { image: string; at: string; isParent: boolean }[] {
   const findings = new Findings(options.file);
   const { escape, instructions } = readInstructions(text, findings.refuse);
   const { stages } = new Translator(findings, escape, options).translate(instructions);
   return stages.flatMap(({ image, at = "", isCopySource = false }) => {
-    const isBase = !isCopySource && image !== "scratch" && image !== "";
-    return image === undefined ? [] : [{ image, at, isBase }];
+    const isParent = !isCopySource && image !== "scratch" && image !== "";
+    return image === undefined ? [] : [{ image, at, isParent }];
   });
 }
 
@@ -188,8 +188,8 @@ class Translator {
         "FROM needs an image, and may name its stage: FROM IMAGE AS NAME",
       );
     }
-    const base = this.#globals.value(line, image);
-    if (base === "" && image !== "") {
+    const parent = this.#globals.value(line, image);
+    if (parent === "" && image !== "") {
       this.#findings.refuse(line, `FROM ${image} is blank: give its argument a value`);
     }
     const lower = name.toLowerCase();
@@ -200,7 +200,7 @@ class Translator {
       this.#findings.refuse(line, `an earlier stage has the name ${name}, too`);
     }
     parseFlags(from, FROM_FLAGS, this.#findings);
-    this.#written.push({ from, number: this.#written.length, name: lower, base, instructions });
+    this.#written.push({ from, number: this.#written.length, name: lower, parent, instructions });
   }
 
   #checkPlatform(from: Instruction): void {
@@ -230,8 +230,8 @@ class Translator {
 
   /** Reports whether the stage derives from `scratch`, and so inherits no command from an image. */
   #isEmpty(stage: WrittenStage): boolean {
-    const parent = this.#find(stage.base, stage.number);
-    return parent === undefined ? stage.base === "scratch" : this.#isEmpty(parent);
+    const parentStage = this.#find(stage.parent, stage.number);
+    return parentStage === undefined ? stage.parent === "scratch" : this.#isEmpty(parentStage);
   }
 
   /** Finds a stage by name or number, among those before `end`. */
@@ -246,14 +246,14 @@ class Translator {
     const known = this.#scopes.get(stage.number);
     if (known !== undefined) return known;
     this.#checkPlatform(stage.from);
-    const parent = this.#find(stage.base, stage.number);
-    const before = parent === undefined ? undefined : this.#make(parent);
+    const parentStage = this.#find(stage.parent, stage.number);
+    const before = parentStage === undefined ? undefined : this.#make(parentStage);
     const scope = new Scope(this.#findings, this.#escape, before?.scope);
-    const base = parent === undefined ? this.#options.bases?.get(stage.base) : undefined;
-    if (base !== undefined) scope.inherit(base);
+    const parent = parentStage === undefined ? this.#options.parents?.get(stage.parent) : undefined;
+    if (parent !== undefined) scope.inherit(parent);
     const triggers =
-      parent?.instructions.filter(({ isTrigger }) => isTrigger) ??
-      readTriggers(base?.on_build ?? [], stage.from.line, this.#findings);
+      parentStage?.instructions.filter(({ isTrigger }) => isTrigger) ??
+      readTriggers(parent?.on_build ?? [], stage.from.line, this.#findings);
     const own = stage.instructions.filter(({ isTrigger }) => !isTrigger);
     const made = stageSteps([...triggers, ...own], {
       scope,
@@ -277,7 +277,7 @@ class Translator {
     this.#made.set(name, {
       name,
       at,
-      ...(parent === undefined ? { image: stage.base } : { stage: stageName(parent) }),
+      ...(parentStage === undefined ? { image: stage.parent } : { stage: stageName(parentStage) }),
       steps: [...first, ...made.steps],
       labels: [...first.map(() => "ARG"), ...made.labels],
     });

@@ -1,4 +1,4 @@
-/** ONBUILD: instructions of a base that run at the start of a stage. */
+/** ONBUILD: instructions of a parent that run at the start of a stage. */
 import { readInstructions, type Instruction } from "./instructions.ts";
 import type { Findings } from "./plan.ts";
 import { INSTRUCTIONS } from "./stage.ts";
@@ -13,7 +13,7 @@ export function readTriggers(
   line: number,
   findings: Findings,
 ): Instruction[] {
-  const refuse = (text: string) => findings.refuse(line, `ONBUILD of the base image: ${text}`);
+  const refuse = (text: string) => findings.refuse(line, `ONBUILD of the parent image: ${text}`);
   return texts
     .flatMap((text) => readInstructions(text, (_line, problem) => refuse(problem)).instructions)
     .flatMap((instruction) => {

@@ -5,7 +5,7 @@ import { AppError, errorText } from "../../../domain/index.ts";
 import {
   FileContentStore,
   allowPreviousRelease,
-  findLockHolder,
+  findLockingProcess,
   listContentFolders,
 } from "../../../storage/index.ts";
 import { hashChunks, readManifest } from "../../host/bulk/file-manifest.ts";
@@ -26,9 +26,9 @@ async function findUnusedCatalog(dataDir: string): Promise<string> {
     const what = `${dataDir} is no data folder that this user can read; name it with --data-dir`;
     throw new AppError("invalid_request", what, { cause });
   });
-  const holder = await findLockHolder(catalog);
-  if (holder !== undefined) {
-    const what = `process ${holder.pid} uses ${dataDir}; stop the daemon first`;
+  const locker = await findLockingProcess(catalog);
+  if (locker !== undefined) {
+    const what = `process ${locker.pid} uses ${dataDir}; stop the daemon first`;
     throw new AppError("catalog_locked", what);
   }
   return catalog;

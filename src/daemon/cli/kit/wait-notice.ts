@@ -1,8 +1,7 @@
+/** Says what a command waits for. Only on a terminal, because scripts read standard error too. */
 import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { CLEAR_LINE } from "./job-watch.ts";
-
-/** Says what a command waits for. Only on a terminal, because scripts read standard error too. */
 
 const NOTICE_MS = 2_000;
 

@@ -219,7 +219,7 @@ function templateText(one: TemplateDetail): string {
     ["status", one.status],
     ["last_error", one.last_error],
     ["warning", one.warning],
-    ["on_demand", one.on_demand === true ? holdersText(one) : ""],
+    ["on_demand", one.on_demand === true ? consumersText(one) : ""],
     ["expire_after", one.expire_after_s === undefined ? "" : durationText(one.expire_after_s)],
     ["deleted_by_retention", one.retention?.due_at ?? ""],
     ["created_at", one.created_at],
@@ -248,7 +248,7 @@ function templateText(one: TemplateDetail): string {
   return `${head}\n${replicaTable(one.replicas)}${request}`;
 }
 
-const holdersText = ({ copies, desired_nodes }: TemplateInfo): string =>
+const consumersText = ({ copies, desired_nodes }: TemplateInfo): string =>
   `copies: ${copies}; holders: ${desired_nodes.join(", ") || "none yet"}`;
 
 const replicaTable = (items: readonly ReplicaStatus[]): string =>

@@ -66,8 +66,8 @@ export function createProjects({ catalog, records, clock }: ProjectDeps): Projec
         }
         // A retried proposal finds its own earlier write.
         if (isProposed && record.project?.created_at === project.created_at) return undefined;
-        const holder = record.project === undefined ? "a deleted project" : "a project";
-        throw new AppError("project_name_taken", `${name} is the name of ${holder}`);
+        const takenBy = record.project === undefined ? "a deleted project" : "a project";
+        throw new AppError("project_name_taken", `${name} is the name of ${takenBy}`);
       });
       return project;
     },

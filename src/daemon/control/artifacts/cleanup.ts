@@ -24,7 +24,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "../disk/pins.ts";
-import { listBaseUses } from "./awaited-bases.ts";
+import { listSharedBootUses } from "./awaited-boots.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
@@ -120,8 +120,12 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
         why: `${nodeId} reads it on demand`,
       }));
   const sight: Cleanup["sight"] = (artifact, found = []) => ({
-    references: [...found, ...listReaders(artifact.artifact_id), ...listBaseUses(deps, artifact)],
-    // Replicas have links to the files of a base, and any of them can publish these again.
+    references: [
+      ...found,
+      ...listReaders(artifact.artifact_id),
+      ...listSharedBootUses(deps, artifact),
+    ],
+    // Replicas have links to the files of a full memory, and any of them can publish these again.
     isUrgent: artifact.base_of !== undefined,
     isBuilding: artifact.builder !== undefined && deps.isBuilding(artifact.builder),
     holders: listHolders(artifact.artifact_id),
@@ -169,7 +173,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     const [reference] = [
       ...referencesTo(artifactId, referring()),
       ...listReaders(artifactId),
-      ...listBaseUses(deps, records.get("artifact", artifactId)),
+      ...listSharedBootUses(deps, records.get("artifact", artifactId)),
     ];
     if (reference === undefined) return whyKept(artifactId);
     return `${reference.kind} ${reference.id} refers to it`;

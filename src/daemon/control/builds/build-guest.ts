@@ -11,7 +11,7 @@ import type { StepCache, StepResult } from "./step-cache.ts";
 /** Reserves memory of this node for the guests in which steps run. */
 export interface GuestMemory {
   /** @throws AppError no_capacity */
-  reserveBuild(base: string, sizeBytes: number): Promise<GuestReservation>;
+  reserveBuild(origin: string, sizeBytes: number): Promise<GuestReservation>;
 }
 
 interface GuestReservation {
@@ -73,7 +73,7 @@ export class BuildGuest {
       return new BuildGuest(deps, id, await driver.guest(id), reservation);
     } catch (error) {
       buildDisks.remove(id);
-      await driver.stop(id).finally(() => reservation.release());
+      await driver.remove(id).finally(() => reservation.release());
       throw error;
     }
   }
@@ -112,6 +112,6 @@ export class BuildGuest {
   #stop(): Promise<void> {
     this.#deps.buildDisks.remove(this.#id);
     this.#deps.buildEgress.delete(this.#id);
-    return this.#deps.driver.stop(this.#id);
+    return this.#deps.driver.remove(this.#id);
   }
 }

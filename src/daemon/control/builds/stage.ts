@@ -41,7 +41,7 @@ export interface StageDeps extends GuestDeps, StepLog {
   readonly force: boolean;
 }
 
-export interface StageBase {
+export interface StageParent {
   readonly key: string;
   readonly image: ImageConfig;
   /** Returns a guest's snapshot that the caller has to release. */
@@ -50,7 +50,7 @@ export interface StageBase {
 
 export interface StageInput {
   readonly steps: readonly BuildStep[];
-  readonly base: StageBase;
+  readonly parent: StageParent;
   /** Finds the stage from which a step copies. */
   readonly getStage: (name: string) => Stage;
   /** Names the steps that have no source location. */
@@ -78,7 +78,7 @@ function describeStep(step: BuildStep): string {
 export class Stage {
   readonly #deps: StageDeps;
   readonly #input: StageInput;
-  /** Keys of the base and of each step. */
+  /** Keys of the parent and of each step. */
   readonly #keys: readonly string[];
   /** Contexts before each step, and after the last one. */
   readonly #contexts: readonly StepContext[];
@@ -87,13 +87,13 @@ export class Stage {
   constructor(deps: StageDeps, input: StageInput) {
     this.#deps = deps;
     this.#input = input;
-    const keys = [input.base.key];
-    const contexts = [initialStepContext(input.base.image)];
+    const keys = [input.parent.key];
+    const contexts = [initialStepContext(input.parent.image)];
     for (const step of input.steps) {
       const source = step.type === "copy" && step.stage !== undefined ? step.stage : undefined;
       const key = source === undefined ? undefined : input.getStage(source).key;
       keys.push(keyAfter(keys.at(-1) ?? "", step, key));
-      contexts.push(afterStep(contexts.at(-1) ?? initialStepContext(input.base.image), step));
+      contexts.push(afterStep(contexts.at(-1) ?? initialStepContext(input.parent.image), step));
     }
     this.#keys = keys;
     this.#contexts = contexts;
@@ -117,11 +117,11 @@ export class Stage {
   }
 
   get context(): StepContext {
-    return this.#contexts.at(-1) ?? initialStepContext(this.#input.base.image);
+    return this.#contexts.at(-1) ?? initialStepContext(this.#input.parent.image);
   }
 
-  get base(): StageBase {
-    return this.#input.base;
+  get parent(): StageParent {
+    return this.#input.parent;
   }
 
   get changesFiles(): boolean {
@@ -141,14 +141,14 @@ export class Stage {
 
   async #make(): Promise<StepResult> {
     const { cache, announce, force } = this.#deps;
-    const { steps, base, location } = this.#input;
+    const { steps, parent, location } = this.#input;
     const forced = force ? 0 : steps.findIndex((step) => step.force === true);
     const known = forced < 0 ? steps.length : forced;
     const again = this.#keys[known + 1];
     // Invalidate first: if that fails, no cache entry is pinned yet.
     if (again !== undefined) await cache.forget(again);
     const found = await cache.find(this.#keys.slice(0, known + 1));
-    const result = found ?? (await base.boot());
+    const result = found ?? (await parent.boot());
     const first = found === undefined ? 0 : this.#keys.indexOf(found.key);
     if (first > 0) {
       const text = `${location(first - 1)} and all before it are known from an earlier build`;

@@ -21,7 +21,7 @@ import {
   buildResources,
   builtConfig,
   errorText,
-  findBuildBase,
+  findBuildParent,
   findStage,
   getArchitecture,
   isAppError,
@@ -51,7 +51,7 @@ import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { BuildOwner } from "./build-disks.ts";
 import type { GuestMemory } from "./build-guest.ts";
-import { Stage, type StageBase, type StageDeps } from "./stage.ts";
+import { Stage, type StageParent, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
 export interface StepBuildDeps extends PublisherDeps, Pick<StageDeps, "egress" | "buildEgress"> {
@@ -98,20 +98,20 @@ export interface StepBuilds {
 }
 
 /** A root filesystem on this node, and what its sandboxes run. */
-interface Base {
+interface Parent {
   readonly file: StoredArtifact;
   readonly image: ImageConfig;
 }
 
 type Fetch = (artifact: ArtifactRecord, signal: AbortSignal) => Promise<unknown>;
 
-/** Length of the hash that distinguishes builds on the same base in lists. */
+/** Length of the hash that distinguishes builds on the same parent in lists. */
 const HASH_CHARACTERS = 8;
 
 /** Attempts at an image's root filesystem whose holders are lost one after another. */
 const FETCH_ATTEMPTS = 3;
 
-/** Names what a build is made from. Equal steps on an equal base have the same name. */
+/** Names what a build is made from. Equal steps on an equal parent have the same name. */
 export function describeSource(build: StoredBuild): string {
   const { stages, image_changes: changes } = build;
   const done = stages.map((stage) => ({
@@ -119,7 +119,7 @@ export function describeSource(build: StoredBuild): string {
     at: "",
     steps: stage.steps.map(({ at: _at, force: _force, partial: _partial, ...step }) => step),
   }));
-  return `${findBuildBase(build)} + steps ${sha256([done, changes]).slice(0, HASH_CHARACTERS)}`;
+  return `${findBuildParent(build)} + steps ${sha256([done, changes]).slice(0, HASH_CHARACTERS)}`;
 }
 
 class StepBuild {
@@ -132,7 +132,7 @@ class StepBuild {
   readonly #job: BuildOwner;
   readonly #stages = new Map<number, Stage>();
   /** Root filesystems of the stages that begin with an image or a template. */
-  readonly #bases = new Map<number, Base>();
+  readonly #parents = new Map<number, Parent>();
 
   constructor(
     deps: StepBuildDeps,
@@ -162,7 +162,7 @@ class StepBuild {
       for (const stage of this.#stages.values()) if (stage.isForced) await stage.make();
       const plain = this.#plain(this.#build.stages.length - 1);
       const made = plain === undefined ? await last.make() : undefined;
-      const config = builtConfig(last.base.image, last.context, this.#build);
+      const config = builtConfig(last.parent.image, last.context, this.#build);
       return await this.#publish(job, config, made ?? plain?.file);
     } finally {
       for (const stage of this.#stages.values()) await stage.release();
@@ -192,11 +192,11 @@ class StepBuild {
       flush: () => this.#hooks.flush(),
     };
     const from = findStage(stages, stage, index);
-    const base = from === undefined ? await this.#rootBase(index, at) : this.#stageBase(from);
+    const parent = from === undefined ? await this.#rootParent(index, at) : this.#stageParent(from);
     const name = stages.length > 1 ? `stage ${index}, ` : "";
     const location = (step: number) => steps[step]?.at ?? `${name}step ${step + 1}`;
     const getStage = (wanted: string) => this.#existing(findStage(stages, wanted, index));
-    return new Stage(deps, { steps, base, getStage, location });
+    return new Stage(deps, { steps, parent, getStage, location });
   }
 
   #existing(index = -1): Stage {
@@ -205,34 +205,34 @@ class StepBuild {
     return stage;
   }
 
-  #stageBase(index: number): StageBase {
+  #stageParent(index: number): StageParent {
     const stage = this.#existing(index);
     const boot = async () => {
       const made = await stage.make();
       this.#deps.cache.pin(made);
       return made;
     };
-    const image = builtConfig(stage.base.image, stage.context, {});
+    const image = builtConfig(stage.parent.image, stage.context, {});
     return { key: stage.key, image, boot };
   }
 
   /** The root filesystem of a stage without steps that change files. */
-  #plain(index: number): Base | undefined {
+  #plain(index: number): Parent | undefined {
     const { stages } = this.#build;
     if (this.#existing(index).changesFiles) return undefined;
     const from = findStage(stages, stages[index]?.stage ?? "", index);
-    return from === undefined ? this.#bases.get(index) : this.#plain(from);
+    return from === undefined ? this.#parents.get(index) : this.#plain(from);
   }
 
-  async #rootBase(index: number, at: string): Promise<StageBase> {
+  async #rootParent(index: number, at: string): Promise<StageParent> {
     const { driver, cache } = this.#deps;
     const { signal, say } = this.#hooks;
-    const base = await this.#find(index).catch((error: unknown) => {
+    const parent = await this.#find(index).catch((error: unknown) => {
       if (at === "" || !(error instanceof AppError)) throw error;
       throw new AppError(error.code, `${at}: ${error.message}`, { cause: error, meta: error.meta });
     });
-    this.#bases.set(index, base);
-    const { file, image } = base;
+    this.#parents.set(index, parent);
+    const { file, image } = parent;
     const { cpuMillis, memoryMib, isolated } = this.#guest;
     const machineConfig = [
       cpuMillis,
@@ -265,7 +265,7 @@ class StepBuild {
   }
 
   /** @throws AppError template_not_found, artifact_not_ready, and errors of images */
-  async #find(index: number): Promise<Base> {
+  async #find(index: number): Promise<Parent> {
     const { records } = this.#deps;
     const { image, template: id } = this.#build.stages[index] ?? {};
     if (id === undefined) return this.#fromImage(image ?? SCRATCH);
@@ -292,7 +292,7 @@ class StepBuild {
   }
 
   /** Makes the root filesystem anew once the only node that had it is known to be lost. */
-  async #fromImage(reference: string): Promise<Base> {
+  async #fromImage(reference: string): Promise<Parent> {
     const { image, isAvailable: isHeldElsewhere } = this.#hooks;
     const fetch: Fetch = (artifact, signal) =>
       fetchHeld({ ...this.#deps, isHeldElsewhere }, artifact, signal);
@@ -314,7 +314,7 @@ class StepBuild {
     const { store, records } = this.#deps;
     const { signal, enter } = this.#hooks;
     const { artifact_id: id } = artifact;
-    const known = [...new Set([...this.#bases.values()].map(({ file }) => file.artifactId))];
+    const known = [...new Set([...this.#parents.values()].map(({ file }) => file.artifactId))];
     // Nothing removes what an active job names.
     await enter("PULLING", { artifact_ids: [...known, id] });
     const held = store.find(id);

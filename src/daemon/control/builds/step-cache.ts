@@ -20,7 +20,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 export interface StepResult {
   /** Names the folder, and identifies exactly these files. */
   readonly id: string;
-  /** Identifies the base and all steps that led here. */
+  /** Identifies the parent and all steps that led here. */
   readonly key: string;
   /** Keys of the results on the way, including this result's key. */
   readonly path: readonly string[];
@@ -124,7 +124,7 @@ export class StepCache {
 
   /**
    * Finds the result of the most steps, and pins it until `release`.
-   * @param keys of the base and of each step, in their order
+   * @param keys of the parent and of each step, in their order
    */
   async find(keys: readonly string[]): Promise<StepResult | undefined> {
     await this.load();

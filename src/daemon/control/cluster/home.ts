@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { IdentityInput } from "../../../gossip/index.ts";
-import { findLockHolder } from "../../../storage/index.ts";
+import { findLockingProcess } from "../../../storage/index.ts";
 
 type Home = Pick<IdentityInput, "hostMark" | "machine" | "folder" | "findDaemon">;
 
@@ -20,11 +20,11 @@ export async function readHome(dataDir: string): Promise<Home> {
     machine: id === "" ? "" : sha256(id),
     folder,
     async findDaemon(other) {
-      const holder = await findLockHolder(join(other, "catalog"));
+      const locker = await findLockingProcess(join(other, "catalog"));
       // The same folder may be visible at both paths.
-      return holder === undefined || holder.pid === process.pid
+      return locker === undefined || locker.pid === process.pid
         ? undefined
-        : `process ${holder.pid}`;
+        : `process ${locker.pid}`;
     },
   };
 }

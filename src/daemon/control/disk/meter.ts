@@ -15,7 +15,7 @@ import {
   type NodeStorage,
   type StorageThresholds,
 } from "../../../domain/index.ts";
-import type { HolderReport } from "./holders.ts";
+import type { ConsumerReport } from "./consumers.ts";
 
 export interface DiskMeter {
   /** Measures now. The mode is `unknown` if the disk can't be examined. */
@@ -37,7 +37,7 @@ export interface MeterDeps {
     readonly buildCacheBytes?: number;
   };
   /** Resolves with undefined until the node has found its sandboxes. */
-  readonly holders?: () => Promise<HolderReport | undefined>;
+  readonly consumers?: () => Promise<ConsumerReport | undefined>;
   readonly chunkStore?: () => ChunkStoreStatus | undefined;
 }
 
@@ -60,7 +60,7 @@ async function tryWrite(path: string): Promise<{ code: string; text: string } | 
 }
 
 export function createDiskMeter(deps: MeterDeps): DiskMeter {
-  const { dir, clock, thresholds, counts, holders, chunkStore } = deps;
+  const { dir, clock, thresholds, counts, consumers, chunkStore } = deps;
   let last: NodeStorage | undefined;
   let trials = 0;
   return {
@@ -81,7 +81,7 @@ export function createDiskMeter(deps: MeterDeps): DiskMeter {
           ...(buildCacheBytes === undefined ? {} : { build_cache_bytes: buildCacheBytes }),
           ...(files === 0 ? {} : { inode_usage_pct: usagePercent(files - ffree, files) }),
         };
-        const held = await holders?.();
+        const held = await consumers?.();
         const chunk_store = chunkStore?.();
         const measured = {
           ...storageFrom(metrics, now, thresholds),

@@ -19,12 +19,12 @@ import type { Inventory } from "./inventory.ts";
 type Kind = "sandbox" | "volume";
 
 /** A node that has or is about to have an id or name. */
-export const holderSchema = z.object({
+export const claimantSchema = z.object({
   key: z.string(),
   node_id: z.string(),
   sandbox_id: z.string().optional(),
 });
-export type Holder = z.infer<typeof holderSchema>;
+export type Claimant = z.infer<typeof claimantSchema>;
 
 /** Time for which another node's claim is remembered, unless its object appears earlier. */
 const GRANTED_MS = 10_000;
@@ -32,7 +32,7 @@ const GRANTED_MS = 10_000;
 interface OwnClaim {
   isDecided: boolean;
   /** The claim to which this one has given way. */
-  lostTo?: Holder;
+  lostTo?: Claimant;
 }
 
 export interface ClaimDeps extends NodeDeps<"clock" | "members"> {
@@ -43,7 +43,7 @@ export interface Claim {
   readonly kind: Kind;
   readonly keys: readonly string[];
   /** Makes `respond` run on a member. Rejects if the member does not respond. */
-  readonly send: (nodeId: string) => Promise<readonly Holder[]>;
+  readonly send: (nodeId: string) => Promise<readonly Claimant[]>;
 }
 
 export class Claims {
@@ -65,15 +65,17 @@ export class Claims {
   async hold<T>({ kind, keys, send }: Claim, work: () => Promise<T>): Promise<T> {
     if (keys.length === 0) return work();
     const { self } = this.#deps.members;
-    const here = keys.flatMap((key) => this.#holders(kind, key)).find((it) => it.node_id === self);
+    const here = keys
+      .flatMap((key) => this.#claimants(kind, key))
+      .find((it) => it.node_id === self);
     if (here !== undefined) throw takenError(kind, here, "here");
     const claim: OwnClaim = { isDecided: false };
     for (const key of keys) this.#own.set(`${kind} ${key}`, claim);
     try {
       const { confirmed, reported, silent } = await this.#askAll(send);
-      const holder = confirmed[0] ?? claim.lostTo;
-      if (holder !== undefined) throw takenError(kind, holder, "up");
-      const known = [...reported, ...keys.flatMap((key) => this.#holders(kind, key))];
+      const claimant = confirmed[0] ?? claim.lostTo;
+      if (claimant !== undefined) throw takenError(kind, claimant, "up");
+      const known = [...reported, ...keys.flatMap((key) => this.#claimants(kind, key))];
       const absent = known.find(({ node_id }) => silent.has(node_id));
       if (absent !== undefined) throw takenError(kind, absent, "down");
       claim.isDecided = true;
@@ -83,26 +85,26 @@ export class Claims {
     }
   }
 
-  /** Handles another node's claim. Returns the holders that this node knows, itself included. */
-  respond(kind: Kind, keys: readonly string[], from: string): Holder[] {
+  /** Handles another node's claim. Returns the claimants that this node knows, itself included. */
+  respond(kind: Kind, keys: readonly string[], from: string): Claimant[] {
     const { self } = this.#deps.members;
-    const givesWay = ({ key, node_id }: Holder): boolean =>
+    const givesWay = ({ key, node_id }: Claimant): boolean =>
       node_id === self && from < self && this.#own.get(`${kind} ${key}`)?.isDecided === false;
-    const all = keys.flatMap((key) => this.#holders(kind, key));
-    const holders = all.filter((one) => one.node_id !== from && !givesWay(one));
-    if (holders.some(({ node_id }) => node_id === self)) return holders;
+    const all = keys.flatMap((key) => this.#claimants(kind, key));
+    const claimants = all.filter((one) => one.node_id !== from && !givesWay(one));
+    if (claimants.some(({ node_id }) => node_id === self)) return claimants;
     for (const key of keys) {
       const claim = this.#own.get(`${kind} ${key}`);
       if (claim !== undefined) claim.lostTo ??= { key, node_id: from };
       this.#grant(`${kind} ${key}`, from);
     }
-    return holders;
+    return claimants;
   }
 
-  /** `confirmed` are the holders that have said so themselves. */
+  /** `confirmed` are the claimants that have said so themselves. */
   async #askAll(send: Claim["send"]) {
-    const confirmed: Holder[] = [];
-    const reported: Holder[] = [];
+    const confirmed: Claimant[] = [];
+    const reported: Claimant[] = [];
     const silent = new Set<string>();
     const requests = this.#deps.members.others().map(async (nodeId) => {
       try {
@@ -116,20 +118,20 @@ export class Claims {
     return { confirmed, reported, silent };
   }
 
-  #holders(kind: Kind, key: string): Holder[] {
+  #claimants(kind: Kind, key: string): Claimant[] {
     const { inventory, members, clock } = this.#deps;
-    const holders: Holder[] =
+    const claimants: Claimant[] =
       kind === "sandbox"
         ? inventory
             .findSandboxes(key)
             .map(({ node_id, sandbox_id }) => ({ key, node_id, sandbox_id }))
         : inventory.findVolumes(key).map(({ node_id }) => ({ key, node_id }));
     const own = this.#own.get(`${kind} ${key}`);
-    if (own !== undefined) holders.push({ key, node_id: members.self });
+    if (own !== undefined) claimants.push({ key, node_id: members.self });
     for (const [node_id, atMs] of this.#granted.get(`${kind} ${key}`) ?? []) {
-      if (clock.monotonic() - atMs < GRANTED_MS) holders.push({ key, node_id });
+      if (clock.monotonic() - atMs < GRANTED_MS) claimants.push({ key, node_id });
     }
-    return holders;
+    return claimants;
   }
 
   #grant(key: string, nodeId: string): void {
@@ -155,8 +157,8 @@ export class Claims {
   }
 }
 
-function takenError(kind: Kind, holder: Holder, where: "here" | "up" | "down"): AppError {
-  const { key, node_id, sandbox_id = key } = holder;
+function takenError(kind: Kind, claimant: Claimant, where: "here" | "up" | "down"): AppError {
+  const { key, node_id, sandbox_id = key } = claimant;
   const place = where === "down" ? `node ${node_id}, which does not respond` : `node ${node_id}`;
   const hint = `choose another name; this one is free again when its ${kind} is deleted or ${node_id} is removed`;
   const meta = { node_id, ...(where === "down" ? { hint } : {}) };

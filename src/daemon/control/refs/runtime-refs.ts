@@ -1,6 +1,6 @@
 /**
  * Keeps this node's runtime refs. Acquiring one and checking that the snapshot is not being deleted
- * are one atomic step. A ref is released only by its holder, or by a runtime that has seen the
+ * are one atomic step. A ref is released only by its user, or by a runtime that has seen the
  * sandbox gone.
  */
 import {

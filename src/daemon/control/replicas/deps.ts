@@ -5,7 +5,7 @@ import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import type { SharedBases } from "./shared-base.ts";
+import type { SharedBoots } from "./shared-boot.ts";
 import { SnapshotLayers } from "./snapshot-layers.ts";
 
 export interface ReplicaDeps extends NodeDeps<
@@ -25,7 +25,7 @@ export interface ReplicaDeps extends NodeDeps<
   readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared" | "release">;
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
-  readonly bases: Pick<SharedBases, "find">;
+  readonly sharedBoots: Pick<SharedBoots, "find">;
   readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
   readonly driver: RuntimeDriver;
   readonly jobLog: JobLog;

@@ -29,7 +29,7 @@ import {
   toReplicaVersions,
   type ReplicaChange,
 } from "./publish-replica.ts";
-import type { SharedBases } from "./shared-base.ts";
+import type { SharedBoots } from "./shared-boot.ts";
 import type { SnapshotSidecars } from "./snapshot-sidecar.ts";
 import type { ReplicaDeps } from "./deps.ts";
 import type { ReplicaNeeds } from "./replica-needs.ts";
@@ -127,7 +127,7 @@ export class ReplicaMaker {
         );
       const options = { generation, dir, signal, onBoot: logBoot };
       const kept = await this.#again(templateId, generation);
-      const source = kept === undefined ? await this.#withSharedBase(template, options) : template;
+      const source = kept === undefined ? await this.#withSharedBoot(template, options) : template;
       const thawed = await deliverFrozen(this.#deps, source, options);
       await this.#publish(template, { status: "PENDING", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
@@ -164,13 +164,13 @@ export class ReplicaMaker {
   }
 
   /** Adds the files of another node's boot, unless a guest of this node can be copied. */
-  async #withSharedBase(
+  async #withSharedBoot(
     template: TemplateRecord,
-    options: Parameters<SharedBases["find"]>[1] & { readonly generation: number },
+    options: Parameters<SharedBoots["find"]>[1] & { readonly generation: number },
   ): Promise<TemplateRecord> {
-    const { bases, facts, jobLog } = this.#deps;
+    const { sharedBoots, facts, jobLog } = this.#deps;
     const known = await listKnownGuests(this.#deps, template, this.#made, options.generation);
-    const shared = known.length > 0 ? undefined : await bases.find(template, options);
+    const shared = known.length > 0 ? undefined : await sharedBoots.find(template, options);
     if (shared === undefined) return template;
     const what = `${facts.nodeId} fetches the booted guest from ${shared.holder}`;
     jobLog.append(template.job_id ?? template.template_id, "info", what);

@@ -27,8 +27,8 @@ export async function deleteLocally(
   const { foreignSandboxes, driver, ended } = context;
   const { id } = sandbox;
   await context.beforeProcessEnds(id);
-  if (sandbox.isForeign) await foreignSandboxes?.stop(id);
-  else await driver.stop(id, { onLog: (log) => ended.keepLog(id, log) });
+  if (sandbox.isForeign) await foreignSandboxes?.remove(id);
+  else await driver.remove(id, { onLog: (log) => ended.keepLog(id, log) });
   await sandbox.record({ type: "delete", end });
   await ended.trim();
 }
@@ -36,7 +36,7 @@ export async function deleteLocally(
 /** Removes a sandbox whose start has failed. After an error, the next refresh tries again. */
 export async function undoStart({ driver, log }: SandboxContext, sandbox: Sandbox): Promise<void> {
   try {
-    if (sandbox.state.kind === "starting") await driver.stop(sandbox.id);
+    if (sandbox.state.kind === "starting") await driver.remove(sandbox.id);
     await sandbox.record({ type: "delete" });
   } catch (err) {
     log.warn("a failed start could not be undone yet", { sandbox_id: sandbox.id, err });

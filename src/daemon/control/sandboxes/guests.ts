@@ -29,7 +29,7 @@ import {
 } from "../../../domain/index.ts";
 import type { AutoDelete } from "./auto-delete.ts";
 import type { Sandboxes } from "./sandboxes.ts";
-import type { HeldTokens, TokenHolder } from "./sandbox-tokens.ts";
+import type { HeldTokens, TokenRecipient } from "./sandbox-tokens.ts";
 import type { SignedFile } from "./signed-files.ts";
 
 /** The values that a command gets from its template and its sandbox, unless it has its own. */
@@ -78,7 +78,7 @@ export interface SandboxGuests {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
   defaults(sandboxId: string): CommandDefaults;
   /** Gives the caller its tokens. @throws AppError sandbox_not_found, catalog_degraded */
-  tokens(idOrName: string, holder: TokenHolder): Promise<SandboxTokens>;
+  tokens(idOrName: string, recipient: TokenRecipient): Promise<SandboxTokens>;
   /** All tokens that were given out. @throws AppError sandbox_not_found */
   heldTokens(sandboxId: string): readonly HeldTokens[];
   /** Returns the id of the sandbox with whose token the request was signed. */
@@ -207,7 +207,7 @@ export function createGuests({
       return driver.stoppedFiles(sandboxId);
     },
     defaults,
-    tokens: (idOrName, holder) => sandboxes.tokens(idOrName, holder),
+    tokens: (idOrName, recipient) => sandboxes.tokens(idOrName, recipient),
     heldTokens: (sandboxId) => sandboxes.heldTokens(sandboxId),
     findSigner: (signed) => sandboxes.findSigner(signed),
     async start(idOrName, request) {

@@ -2,7 +2,7 @@
 import {
   AppError,
   SANDBOX_STATES,
-  baseSnapshotId,
+  originSnapshotId,
   errorText,
   hasProcess,
   isAsleep,
@@ -42,7 +42,7 @@ const STALE_COPY_FIELDS = [
 ];
 
 const toRef = (info: SandboxInfo, binding_type: string) => ({
-  snapshot_id: baseSnapshotId(info),
+  snapshot_id: originSnapshotId(info),
   sandbox_id: info.sandbox_id,
   binding_type,
 });
@@ -162,7 +162,7 @@ export class SandboxHandOver {
   async protectCopy(recordId: string, info: SandboxInfo): Promise<void> {
     const { checkpointRefs } = this.#context.registry;
     const before = checkpointRefs.get(recordId);
-    if (before?.snapshot_id === baseSnapshotId(info)) return;
+    if (before?.snapshot_id === originSnapshotId(info)) return;
     this.noteCopy(recordId, info);
     try {
       await this.#context.refs.acquire(toRef(info, CHECKPOINT_COPY), "driver");

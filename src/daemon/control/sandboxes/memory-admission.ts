@@ -150,20 +150,20 @@ export class MemoryAdmission {
     throw new AppError("size_unavailable", what);
   }
 
-  expectedBytes(base: string): number {
-    return this.#learned.get(base) ?? LIMITS.sandboxMemoryBytes;
+  expectedBytes(origin: string): number {
+    return this.#learned.get(origin) ?? LIMITS.sandboxMemoryBytes;
   }
 
-  learn(base: string, bytes: number): void {
-    this.#learned.set(base, bytes);
+  learn(origin: string, bytes: number): void {
+    this.#learned.set(origin, bytes);
   }
 
   /**
-   * @param base the template or snapshot that the sandboxes run on
+   * @param origin the template or snapshot that the sandboxes run on
    * @throws AppError no_capacity
    */
-  async reserve(base: string, count = 1): Promise<MemoryReservation> {
-    const need = this.expectedBytes(base) * count;
+  async reserve(origin: string, count = 1): Promise<MemoryReservation> {
+    const need = this.expectedBytes(origin) * count;
     const what = count === 1 ? "another sandbox" : `${count} more sandboxes`;
     const one = { bytes: need };
     await this.#admit(need, what, () => this.#held.add(one));
@@ -172,12 +172,12 @@ export class MemoryAdmission {
   }
 
   /**
-   * @param base the state that the guest continues from
+   * @param origin the state that the guest continues from
    * @param sizeBytes the guest's whole memory
    * @throws AppError no_capacity
    */
-  async reserveBuild(base: string, sizeBytes: number): Promise<BuildReservation> {
-    const need = Math.min(sizeBytes, this.#learned.get(base) ?? LIMITS.buildMemoryBytes);
+  async reserveBuild(origin: string, sizeBytes: number): Promise<BuildReservation> {
+    const need = Math.min(sizeBytes, this.#learned.get(origin) ?? LIMITS.buildMemoryBytes);
     const build = new RunningBuild(need);
     await this.#admit(need, "the guest of a build", () => this.#builds.add(build));
     return {
@@ -185,7 +185,7 @@ export class MemoryAdmission {
       release: async () => {
         await build.sample();
         this.#builds.delete(build);
-        if (build.used > 0) this.learn(base, build.used);
+        if (build.used > 0) this.learn(origin, build.used);
       },
     };
   }
@@ -216,10 +216,10 @@ const LEARNING_MS = 10_000;
 
 /**
  * Measures a sandbox when it has settled, to size the reservations of later sandboxes.
- * @param bases the keys under which reservations look for the result
+ * @param origins the keys under which reservations look for the result
  */
 export function learnUse(
-  bases: readonly string[],
+  origins: readonly string[],
   sandboxId: string,
   deps: {
     readonly clock: Clock;
@@ -230,7 +230,8 @@ export function learnUse(
   deps.clock.after(LEARNING_MS, () => {
     const measured = deps.driver.measure?.(sandboxId) ?? Promise.reject(new Error());
     const learn = ({ ownMemoryBytes = 0 }: DriverUse) => {
-      if (ownMemoryBytes > 0) for (const base of bases) deps.memory.learn(base, ownMemoryBytes);
+      if (ownMemoryBytes > 0)
+        for (const origin of origins) deps.memory.learn(origin, ownMemoryBytes);
     };
     measured.then(learn).catch(() => undefined);
   });

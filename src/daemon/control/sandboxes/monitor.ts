@@ -157,7 +157,7 @@ async function recoverSandbox(
   sighting: Sighting | undefined,
 ): Promise<void> {
   const { registry, driver } = context;
-  if (isBuildGuest(id)) return driver.stop(id);
+  if (isBuildGuest(id)) return driver.remove(id);
   const sandbox = registry.get(id);
   if (sandbox === undefined) return sighting && adoptWithoutRow(context, sighting);
   if (sighting?.kind === "paused" && isAsleep(sandbox.info)) {

@@ -1,7 +1,7 @@
 /** The sandboxes of this node, by id and name, and the runtime refs that follow from them. */
 import {
   AppError,
-  baseSnapshotId,
+  originSnapshotId,
   findSandbox,
   isListed,
   sandboxKeys,
@@ -99,7 +99,7 @@ export class SandboxRegistry implements SandboxParent {
   /** Makes sure that every sandbox has its ref, and that this daemon has no other refs. */
   compareRefs(): Promise<void> {
     const own = this.infos().map((info) => ({
-      snapshot_id: baseSnapshotId(info),
+      snapshot_id: originSnapshotId(info),
       sandbox_id: info.sandbox_id,
     }));
     const targets = this.all().flatMap(({ targetRef }) => targetRef ?? []);

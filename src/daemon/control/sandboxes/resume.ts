@@ -8,7 +8,7 @@ import {
   assertCapability,
   assertNoDurableSharing,
   assertTimeoutAllowed,
-  baseSnapshotId,
+  originSnapshotId,
   findMainEnd,
   isAppError,
   refuseEvent,
@@ -56,7 +56,7 @@ export async function wakeSandbox(
   assertHostStays(context);
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
   // A sleeping sandbox has kept its share of its project's quota.
-  await withReservation(memory.reserve(baseSnapshotId(info)), async () => {
+  await withReservation(memory.reserve(originSnapshotId(info)), async () => {
     await durability.of(info)?.beforeRun(info);
     const found = await driver
       .resume({ sandboxId, guest }, { signal })

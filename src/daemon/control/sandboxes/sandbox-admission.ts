@@ -1,7 +1,7 @@
 /** Admits sandboxes to run or to pause: by their project's quota, and by this node's memory. */
 import {
   assertLifetimeLeft,
-  baseSnapshotId,
+  originSnapshotId,
   findRefusal,
   sumAmounts,
   type Quota,
@@ -24,8 +24,8 @@ const MIB = 1_048_576;
 const MIN_RESTART_EXCESS_BYTES = 1_024 * MIB;
 
 /** The key under which memory use is learned. It has the size, because larger guests use more. */
-export const sizedBase = (info: SandboxInfo): string =>
-  `${baseSnapshotId(info)} ${info.memory_mib ?? 0}`;
+export const sizedOrigin = (info: SandboxInfo): string =>
+  `${originSnapshotId(info)} ${info.memory_mib ?? 0}`;
 
 export class SandboxAdmission {
   readonly #deps: AdmissionDeps;
@@ -56,7 +56,7 @@ export class SandboxAdmission {
     const isExempt = info.shutdown_pause !== undefined;
     const claim = (isExempt ? undefined : await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
     const reservation = await memory
-      .reserve(sizedBase(info), all.length)
+      .reserve(sizedOrigin(info), all.length)
       .catch((error: unknown) => {
         claim.cancel();
         throw error;
@@ -89,7 +89,7 @@ export class SandboxAdmission {
     if (grown.includes("memory_mib")) {
       memory.assertHolds((resized.memory_mib ?? 0) * MIB);
       // The growth is refused if the node lacks the memory to start a sandbox of the new size.
-      (await memory.reserve(sizedBase(resized))).release();
+      (await memory.reserve(sizedOrigin(resized))).release();
     }
     return (await quotas?.claim(before.project, { holdings: [{ key, amounts }] })) ?? NO_CLAIM;
   }

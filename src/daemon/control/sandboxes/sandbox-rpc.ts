@@ -25,7 +25,7 @@ import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
-import { Claims, holderSchema, type Holder } from "../inventory/claims.ts";
+import { Claims, claimantSchema, type Claimant } from "../inventory/claims.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { findInCluster, type FoundSandbox, type SandboxLocation } from "./cluster-find.ts";
 import { listCluster, ownIdsInRange } from "./cluster-list.ts";
@@ -34,7 +34,7 @@ import type { SignedFile } from "./signed-files.ts";
 
 const word = z.string().max(1_024);
 /** The response to a claim. */
-const holders = z.array(holderSchema).optional();
+const holders = z.array(claimantSchema).optional();
 
 const MAX_HOPS = 3;
 
@@ -212,9 +212,9 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     const { items, next_token } = await call(nodeId, "list", request);
     return next_token === undefined ? { items } : { items, next_token };
   };
-  const claimSandboxOn = async (nodeId: string, keys: readonly string[]): Promise<Holder[]> =>
+  const claimSandboxOn = async (nodeId: string, keys: readonly string[]): Promise<Claimant[]> =>
     (await call(nodeId, "find", { sandbox: keys[0] ?? "", claim: keys })).holders ?? [];
-  const claimVolumeOn = async (nodeId: string, key: string): Promise<Holder[]> =>
+  const claimVolumeOn = async (nodeId: string, key: string): Promise<Claimant[]> =>
     (await call(nodeId, "volumes", { name: key, claim: true })).holders ?? [];
 
   return {

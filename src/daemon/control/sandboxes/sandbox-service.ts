@@ -108,7 +108,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         request.egress,
         context.caller,
       );
-      const base = withContainerFields(
+      const configured = withContainerFields(
         disk_sync === undefined ? template : { ...template, disk_sync },
         request,
       );
@@ -125,7 +125,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         durability: chooseDurability(request, defaults),
         effective: withStartNetwork(
           withLimits(
-            withSize(withEnvironment(withPorts(base, published), request.env), request),
+            withSize(withEnvironment(withPorts(configured, published), request.env), request),
             request.limits,
           ),
           network,

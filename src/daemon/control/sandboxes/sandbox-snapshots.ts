@@ -1,7 +1,7 @@
 /** Takes snapshots of a running sandbox, and rolls it back. The caller holds the sandbox's lock. */
 import {
   assertCapability,
-  baseSnapshotId,
+  originSnapshotId,
   timestampNow,
   toGuestSpec,
   type DriverSnapshot,
@@ -68,7 +68,11 @@ export async function rollBackSandbox(
     const fields = { rolled_back_at: timestampNow(clock) };
     const recorded = sandbox.record({ type: "run", found }, { type: "update", fields });
     // The ref is taken in the same turn, so that no refresh gives it another generation.
-    const ref = { snapshot_id: baseSnapshotId(sandbox.info), sandbox_id, sandbox_gen: generation };
+    const ref = {
+      snapshot_id: originSnapshotId(sandbox.info),
+      sandbox_id,
+      sandbox_gen: generation,
+    };
     await Promise.all([recorded, refs.acquire(ref, "driver")]);
     // The snapshot may be older than the HTTP rules.
     await installGuestTrust(context, sandbox_id, guest);

@@ -6,26 +6,26 @@ import { createHmac } from "node:crypto";
 import type { SandboxInfo, SandboxTokens, Random } from "../../../domain/index.ts";
 
 /** A caller that has obtained tokens of a sandbox. */
-export interface TokenHolder {
+export interface TokenRecipient {
   readonly actor: string;
   readonly token_id?: string | undefined;
 }
 
 export interface HeldTokens extends SandboxTokens {
-  readonly holder: TokenHolder;
+  readonly recipient: TokenRecipient;
 }
 
 /** The two secrets are the tokens of the caller that started the sandbox. */
 export interface StoredTokens extends SandboxTokens {
   /** All other recipients, oldest first. The field has the name under which it is stored. */
-  readonly holders?: readonly TokenHolder[];
+  readonly holders?: readonly TokenRecipient[];
 }
 
 /**
  * Checking a signed URL tries each recipient's token. Above the limit, the oldest recipient is
  * dropped.
  */
-const MAX_HOLDERS = 32;
+const MAX_RECIPIENTS = 32;
 
 const TOKEN_BYTES = 32;
 
@@ -34,33 +34,38 @@ export function createTokens(random: Random): SandboxTokens {
   return { envd: make(), traffic: make() };
 }
 
-const holderKey = ({ token_id, actor }: TokenHolder): string => token_id ?? actor;
+const recipientKey = ({ token_id, actor }: TokenRecipient): string => token_id ?? actor;
 
-const starter = ({ started_by = "anonymous", token_id }: SandboxInfo): TokenHolder => ({
+const starter = ({ started_by = "anonymous", token_id }: SandboxInfo): TokenRecipient => ({
   actor: started_by,
   token_id,
 });
 
-export function tokensOf(info: SandboxInfo, stored: StoredTokens, holder: TokenHolder): HeldTokens {
-  const key = holderKey(holder);
+export function tokensOf(
+  info: SandboxInfo,
+  stored: StoredTokens,
+  recipient: TokenRecipient,
+): HeldTokens {
+  const key = recipientKey(recipient);
   const derive = (secret: string): string =>
-    key === holderKey(starter(info))
+    key === recipientKey(starter(info))
       ? secret
       : createHmac("sha256", secret).update(key).digest("base64url");
-  return { envd: derive(stored.envd), traffic: derive(stored.traffic), holder };
+  return { envd: derive(stored.envd), traffic: derive(stored.traffic), recipient };
 }
 
 export const allTokens = (info: SandboxInfo, stored: StoredTokens): HeldTokens[] =>
-  [starter(info), ...(stored.holders ?? [])].map((holder) => tokensOf(info, stored, holder));
+  [starter(info), ...(stored.holders ?? [])].map((recipient) => tokensOf(info, stored, recipient));
 
-/** Returns `stored` itself if the caller is a holder already. */
-export function withHolder(
+/** Returns `stored` itself if the caller is a recipient already. */
+export function withRecipient(
   info: SandboxInfo,
   stored: StoredTokens,
-  { actor, token_id }: TokenHolder,
+  { actor, token_id }: TokenRecipient,
 ): StoredTokens {
   const { holders = [] } = stored;
   const added = token_id === undefined ? { actor } : { actor, token_id };
-  if ([starter(info), ...holders].some((one) => holderKey(one) === holderKey(added))) return stored;
-  return { ...stored, holders: [...holders, added].slice(-MAX_HOLDERS) };
+  if ([starter(info), ...holders].some((one) => recipientKey(one) === recipientKey(added)))
+    return stored;
+  return { ...stored, holders: [...holders, added].slice(-MAX_RECIPIENTS) };
 }

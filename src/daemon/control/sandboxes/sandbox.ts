@@ -8,7 +8,7 @@ import {
   AppError,
   KeyedLock,
   RELEASE_REASONS,
-  baseSnapshotId,
+  originSnapshotId,
   endText,
   isListed,
   projectField,
@@ -37,10 +37,10 @@ import {
   allTokens,
   createTokens,
   tokensOf,
-  withHolder,
+  withRecipient,
   type HeldTokens,
   type StoredTokens,
-  type TokenHolder,
+  type TokenRecipient,
 } from "./sandbox-tokens.ts";
 
 export interface SandboxDeps extends NodeDeps<"clock" | "random" | "log" | "catalog" | "hub"> {
@@ -161,7 +161,7 @@ export class Sandbox implements SandboxModel {
 
   /** The operation that holds the lock. */
   get operation(): Operation | undefined {
-    return this.#lock.holder("operation") as Operation | undefined;
+    return this.#lock.currentName("operation") as Operation | undefined;
   }
 
   /** Time until the idle timeout expires. Infinite if there is none, or it does not run now. */
@@ -302,20 +302,20 @@ export class Sandbox implements SandboxModel {
   }
 
   /** @throws AppError sandbox_not_found, sandbox_unavailable, catalog_degraded */
-  issueTokens(holder: TokenHolder): Promise<SandboxTokens> {
+  issueTokens(recipient: TokenRecipient): Promise<SandboxTokens> {
     return this.#lock.run("tokens", async () => {
       if (!isListed(this.state)) throw notFoundError(this.id);
       const before = this.#tokens;
-      const tokens = withHolder(this.info, before ?? createTokens(this.#deps.random), holder);
-      if (tokens === before) return tokensOf(this.info, tokens, holder);
-      // The other node has the row already, and would not know the new holder.
+      const tokens = withRecipient(this.info, before ?? createTokens(this.#deps.random), recipient);
+      if (tokens === before) return tokensOf(this.info, tokens, recipient);
+      // The other node has the row already, and would not know the new recipient.
       if (this.state.kind === "leaving") throw movingError(this.id);
       this.#tokens = tokens;
       await this.#write().catch((error: unknown) => {
         this.#tokens = before;
         throw error;
       });
-      return tokensOf(this.info, tokens, holder);
+      return tokensOf(this.info, tokens, recipient);
     });
   }
 
@@ -365,7 +365,7 @@ export class Sandbox implements SandboxModel {
       local.push(...ended.toWrites(this.id));
       await refs.releaseBySandbox(this.id, RELEASE_REASONS.destroyed, { local });
     } else if (isFirst) {
-      const ref = { snapshot_id: baseSnapshotId(info), sandbox_id: this.id };
+      const ref = { snapshot_id: originSnapshotId(info), sandbox_id: this.id };
       await refs.acquire(ref, "driver", { local });
     } else await catalog.merge([], { local });
   }

@@ -34,7 +34,7 @@ import { changeEgress, changeNetwork, watchFilters } from "./sandbox-network.ts"
 import { SandboxSleep } from "./sandbox-sleep.ts";
 import { rollBackSandbox, snapshotSandbox } from "./sandbox-snapshots.ts";
 import { measureSandbox } from "./sandbox-stats.ts";
-import type { TokenHolder } from "./sandbox-tokens.ts";
+import type { TokenRecipient } from "./sandbox-tokens.ts";
 import type { Operation, Sandbox } from "./sandbox.ts";
 import { isSignedWith, type SignedFile } from "./signed-files.ts";
 import { keepStandby } from "./standby.ts";
@@ -309,8 +309,8 @@ export class Sandboxes {
   running = (id: string) => this.#registry.require(id).requireRunning();
   measure = async (id: string) => measureSandbox(this.#context, this.#registry.require(id));
   heldTokens = (id: string) => this.#registry.require(id).heldTokens();
-  tokens = async (id: string, holder: TokenHolder) =>
-    this.#registry.require(id).issueTokens(holder);
+  tokens = async (id: string, recipient: TokenRecipient) =>
+    this.#registry.require(id).issueTokens(recipient);
 
   /** Returns the id of the usable sandbox with whose token the request was signed. */
   findSigner = (signed: SignedFile): string | undefined =>

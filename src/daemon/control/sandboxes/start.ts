@@ -18,7 +18,7 @@ import {
   assertNoProblems,
   assertSandboxSizes,
   assertTimeoutAllowed,
-  baseSnapshotId,
+  originSnapshotId,
   choosesSize,
   chosenMemoryBytes,
   errorText,
@@ -44,7 +44,7 @@ import type { SandboxContext } from "./context.ts";
 import { undoStart } from "./deletion.ts";
 import { learnUse, withReservation } from "./memory-admission.ts";
 import { bindChosenPorts } from "./published-ports.ts";
-import { sizedBase } from "./sandbox-admission.ts";
+import { sizedOrigin } from "./sandbox-admission.ts";
 import { networkFacts } from "./sandbox-network.ts";
 import { createTokens } from "./sandbox-tokens.ts";
 import type { Sandbox } from "./sandbox.ts";
@@ -149,7 +149,7 @@ function runStart(
       const info = await sandbox.commit({ type: "run", found });
       // The use is also learned without the size, because other nodes' schedulers name only the
       // template.
-      learnUse([baseSnapshotId(info), sizedBase(info)], sandbox.id, context);
+      learnUse([originSnapshotId(info), sizedOrigin(info)], sandbox.id, context);
       return context.durability.describe(info);
     } catch (error) {
       // A deletion that waits for the lock removes the sandbox, and records who has requested that.

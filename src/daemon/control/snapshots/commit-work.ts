@@ -87,15 +87,15 @@ export async function commitSandbox(
   await deps.space.assertWritable();
   const parentId = info.snapshot_id ?? info.template_id;
   const parent = records.get("template", parentId);
-  const base = records.get("artifact", parent?.artifact_id ?? "");
+  const parentArtifact = records.get("artifact", parent?.artifact_id ?? "");
   const template = {
     project: info.project,
     templateId: id,
     memoryMib: toGuestSpec(spec).memoryMib,
   };
-  await deps.templateQuota.assertFits({ ...template, dataBytes: base?.data_bytes ?? 0 });
+  await deps.templateQuota.assertFits({ ...template, dataBytes: parentArtifact?.data_bytes ?? 0 });
   const reservation = await deps.space.reserve(
-    (base?.data_bytes ?? 0) + snapshotBytes(toGuestSpec(spec)),
+    (parentArtifact?.data_bytes ?? 0) + snapshotBytes(toGuestSpec(spec)),
     "snapshot",
   );
   const dir = join(deps.workDir, `commit-${id}`);
@@ -114,7 +114,7 @@ export async function commitSandbox(
     );
     const warning = unsyncedWarning(frozen);
     if (warning !== "") steps.say(warning, "warn");
-    const made = await publish(deps, job, { frozen, parent, base, spec, warning }, steps);
+    const made = await publish(deps, job, { frozen, parent, parentArtifact, spec, warning }, steps);
     const memoryMib = toGuestSpec(made.request).memoryMib;
     await deps.templateQuota.within(
       { ...template, memoryMib, dataBytes: made.artifact.data_bytes },
@@ -139,7 +139,7 @@ const unsyncedWarning = ({ unsynced }: DriverSnapshot): string =>
 interface Origin {
   readonly frozen: DriverSnapshot;
   readonly parent: TemplateRecord | undefined;
-  readonly base: ArtifactRecord | undefined;
+  readonly parentArtifact: ArtifactRecord | undefined;
   readonly spec: SandboxRequest;
   /** Blank if there is none. */
   readonly warning: string;
@@ -154,7 +154,7 @@ interface Made {
 async function publish(
   deps: CommitWorkDeps,
   job: JobRecord,
-  { frozen, parent, base, spec, warning }: Origin,
+  { frozen, parent, parentArtifact, spec, warning }: Origin,
   steps: CommitSteps,
 ): Promise<Made> {
   const { resource_id: id } = job;
@@ -175,10 +175,10 @@ async function publish(
     template_spec_fingerprint: fingerprint,
     build_key: `${COMMITTED}${id}`,
     source_image_ref: parent?.image_info ?? "",
-    writable_layer_size: base?.writable_layer_size ?? "",
-    image_config: base?.image_config ?? NO_IMAGE,
-    cube_egress_ca_baked: base?.cube_egress_ca_baked ?? false,
-    cube_egress_ca_fingerprint: base?.cube_egress_ca_fingerprint ?? "",
+    writable_layer_size: parentArtifact?.writable_layer_size ?? "",
+    image_config: parentArtifact?.image_config ?? NO_IMAGE,
+    cube_egress_ca_baked: parentArtifact?.cube_egress_ca_baked ?? false,
+    cube_egress_ca_fingerprint: parentArtifact?.cube_egress_ca_fingerprint ?? "",
   };
   const to = await scratchFor(deps, artifactId);
   try {

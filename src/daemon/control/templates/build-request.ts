@@ -13,7 +13,7 @@ import {
   assertAllUpgraded,
   assertBuild,
   assertClusterCapability,
-  findBuildBase,
+  findBuildParent,
   imageExtrasSchema,
   isActiveJob,
   listAllStages,
@@ -179,7 +179,7 @@ export async function submitBuild(
     writable_layer_size: image.writable_layer_size,
     network_type: image.network_type ?? "tap",
   });
-  deps.jobLog.append(jobId, "info", `building on ${findBuildBase(build)}`);
+  deps.jobLog.append(jobId, "info", `building on ${findBuildParent(build)}`);
   await cancelOlder(deps, jobId, request.display_name);
   return jobId;
 }

@@ -216,8 +216,8 @@ async function takeName(records: Records, id: string, change: TagChange): Promis
     (template) => bearsName(template, name) && /READY$/.test(template.status),
   );
   const take = (current: TagRecord | undefined) => {
-    const holder = current?.template_id ?? bearer?.template_id ?? id;
-    if (holder !== id && records.get("template", holder) !== undefined) throw taken(holder);
+    const namedId = current?.template_id ?? bearer?.template_id ?? id;
+    if (namedId !== id && records.get("template", namedId) !== undefined) throw taken(namedId);
     return promoteTag(current, id, change);
   };
   await records.update("tag", name, take, FINAL);

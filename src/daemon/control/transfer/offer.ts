@@ -41,7 +41,7 @@ export class Offer implements ChunkSource {
 
   async #add(file: SandboxFile, signal: AbortSignal): Promise<TransferFile> {
     const { files, content } = this.#deps;
-    const { name, path, chunkBytes, series, isBase = false } = file;
+    const { name, path, chunkBytes, series, isFullMemory = false } = file;
     const { digest, manifest } = await files.manifest(file, { signal }).catch((cause: unknown) => {
       signal.throwIfAborted();
       throw new AppError("artifact_source_missing", `${name} cannot be read at ${path}`, { cause });
@@ -51,7 +51,13 @@ export class Offer implements ChunkSource {
       throw new AppError("artifact_corrupt", `the copy of ${name} at ${path} is damaged`);
     }
     this.#offered.set(digest, { path, manifest });
-    const described = { name, digest, size_bytes: manifest.sizeBytes, series, is_base: isBase };
+    const described = {
+      name,
+      digest,
+      size_bytes: manifest.sizeBytes,
+      series,
+      is_base: isFullMemory,
+    };
     if (isSharedContent(described)) await content.add({ path, digest, chunkBytes });
     return described;
   }

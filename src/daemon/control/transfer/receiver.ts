@@ -81,7 +81,7 @@ export class Receiver {
       const stored = await obtain(file);
       await content.add(stored);
       // Verifying the file now saves that time in the resume.
-      if (file.is_base === true) await driver.moves?.prepareBase?.(stored.path);
+      if (file.is_base === true) await driver.moves?.prepareFullMemory?.(stored.path);
       return stored;
     };
     return allEnded(
@@ -119,7 +119,7 @@ export class Receiver {
     const { path } = store.findDigest(digest) ?? {};
     if (path !== undefined) yield { path, digest };
     for (const replica of replicas) {
-      const found = await driver.moves?.findBase?.(replica).catch(() => undefined);
+      const found = await driver.moves?.findFullMemory?.(replica).catch(() => undefined);
       if (found?.digest === digest) yield found;
     }
   }

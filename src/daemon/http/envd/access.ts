@@ -4,7 +4,7 @@
 import type { IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import type { TokenHolder } from "../../control/sandboxes/sandbox-tokens.ts";
+import type { TokenRecipient } from "../../control/sandboxes/sandbox-tokens.ts";
 import { isSignedWith } from "../../control/sandboxes/signed-files.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import type { Revocations } from "../kit/revocations.ts";
@@ -25,11 +25,11 @@ export interface AccessDeps {
  * Returns the caller that obtained the request's token.
  * @throws AppError unauthorized, too_many_requests, sandbox_not_found
  */
-export function identifyHolder(
+export function identifyRecipient(
   { guests, clock, guesses, revocations }: AccessDeps,
   request: IncomingMessage,
   { sandboxId, from }: { readonly sandboxId: string; readonly from: string },
-): TokenHolder {
+): TokenRecipient {
   const token = single(request.headers[TOKEN_HEADER]);
   const signed = token === undefined ? parseSignedFile(request) : undefined;
   const secret = token ?? signed?.signature;
@@ -44,10 +44,10 @@ export function identifyHolder(
     const what = token === undefined ? "the signature" : "the token in X-Access-Token";
     throw new AppError("unauthorized", `${what} is not of this sandbox`);
   }
-  revocations.assertActive(held.holder);
+  revocations.assertActive(held.recipient);
   if (signed?.expires !== undefined && !(Number(signed.expires) * 1_000 > clock.now())) {
     // Clients compare these words.
     throw new AppError("unauthorized", "signature is already expired");
   }
-  return held.holder;
+  return held.recipient;
 }

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import { isAppError, type Random } from "../../../domain/index.ts";
-import type { TokenHolder } from "../../control/sandboxes/sandbox-tokens.ts";
+import type { TokenRecipient } from "../../control/sandboxes/sandbox-tokens.ts";
 import type { WriteAudit } from "../middleware/audit-writer.ts";
 import { toHttpStatus, toRpcError } from "./errors.ts";
 
@@ -24,7 +24,7 @@ export interface CallAuditDeps {
 }
 
 export class CallAudit {
-  holder: TokenHolder | undefined;
+  recipient: TokenRecipient | undefined;
   readonly #deps: CallAuditDeps;
   readonly #action: string;
   readonly #about: { readonly sandboxId: string; readonly from: string };
@@ -54,8 +54,8 @@ export class CallAudit {
     if (this.#isDone) return;
     this.#isDone = true;
     const code = error === undefined ? undefined : toRpcError(error).code;
-    const { actor = "anonymous", token_id } = this.holder ?? {};
-    const isRefused = this.holder === undefined;
+    const { actor = "anonymous", token_id } = this.recipient ?? {};
+    const isRefused = this.recipient === undefined;
     const row = {
       request_id: this.#deps.random.uuid(),
       actor,

@@ -14,7 +14,7 @@ import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { sendPreflight } from "../gateway/signed-request.ts";
 import type { Revocations } from "../kit/revocations.ts";
-import { identifyHolder } from "./access.ts";
+import { identifyRecipient } from "./access.ts";
 import { CallAudit, type CallAuditDeps } from "./call-audit.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { callKind, MessageStream, readFirst, readMessage, readTimeout } from "./connect.ts";
@@ -187,8 +187,8 @@ export function createEnvd(deps: EnvdDeps) {
       const call = { request, response, sandbox, url, audit, onResponse };
       try {
         if (url.pathname === "/health") return await serveHealth(deps, call);
-        audit.holder = identifyHolder(deps, request, about);
-        deps.revocations.watch(audit.holder, response);
+        audit.recipient = identifyRecipient(deps, request, about);
+        deps.revocations.watch(audit.recipient, response);
         deps.guests.noteUse(sandbox.sandbox_id, response);
         await route(deps, states, call);
         audit.record();

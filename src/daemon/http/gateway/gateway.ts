@@ -168,10 +168,10 @@ function createReach(deps: GatewayDeps) {
     const trafficToken = single(
       incoming.headers[TRAFFIC_HEADER] ?? incoming.headers[CUBE_TRAFFIC_HEADER],
     );
-    const holder = admitToPorts(deps, sandbox, { ...admitted, trafficToken });
+    const recipient = admitToPorts(deps, sandbox, { ...admitted, trafficToken });
     deps.guests?.noteUse(sandbox.sandbox_id, client);
     const connection = await securePort(await ports.connect(sandbox, port), sandbox, port);
-    if (holder !== undefined) deps.revocations.watch(holder, connection);
+    if (recipient !== undefined) deps.revocations.watch(recipient, connection);
     const headers = headersFor(incoming, target, { isNode: false, door: listener, admitted });
     return {
       connection,

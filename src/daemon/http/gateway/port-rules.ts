@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import type { TokenHolder } from "../../control/sandboxes/sandbox-tokens.ts";
+import type { TokenRecipient } from "../../control/sandboxes/sandbox-tokens.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { equalSecrets } from "../middleware/auth.ts";
@@ -41,7 +41,7 @@ export function admitToPorts(
   { guests, guesses, revocations }: PortRuleDeps,
   sandbox: SandboxInfo,
   { caller, from, trafficToken }: Admitted & { readonly trafficToken: string | undefined },
-): TokenHolder | undefined {
+): TokenRecipient | undefined {
   if (sandbox.public_ports === true) return undefined;
   if (reaches(caller.role, "use") && mayWorkIn(caller, sandbox)) return caller;
   if (trafficToken !== undefined && guests !== undefined) {
@@ -52,8 +52,8 @@ export function admitToPorts(
       guesses.wrong(from);
       throw new AppError("forbidden", "the token in E2B-Traffic-Access-Token is wrong");
     }
-    revocations.assertActive(held.holder);
-    return held.holder;
+    revocations.assertActive(held.recipient);
+    return held.recipient;
   }
   if (caller.actor === "anonymous") {
     const headers = "E2B-Traffic-Access-Token or X-Sandbox-Token";

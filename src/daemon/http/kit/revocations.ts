@@ -5,7 +5,7 @@ import type { AuthConfig } from "./ports.ts";
 /** A timer notices expiry as well as revocation, and runs only while something is open. */
 const CHECK_MS = 1_000;
 
-interface Holder {
+interface Recipient {
   readonly actor: string;
   readonly token_id?: string | undefined;
 }
@@ -16,10 +16,10 @@ interface Closable {
 }
 
 export interface Revocations {
-  /** @throws AppError unauthorized if the holder's access token was revoked or has expired */
-  assertActive(holder: Holder): void;
-  /** Destroys the connection when the holder's access token ends. */
-  watch(holder: Holder, connection: Closable): void;
+  /** @throws AppError unauthorized if the recipient's access token was revoked or has expired */
+  assertActive(recipient: Recipient): void;
+  /** Destroys the connection when the recipient's access token ends. */
+  watch(recipient: Recipient, connection: Closable): void;
 }
 
 export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {

@@ -125,7 +125,7 @@ async function tokensFor({ guests, auth }: RouteDeps, c: AppContext, sandbox: Sa
     const { envd, traffic } = await guests.tokens(sandbox.sandbox_id, c.get("caller"));
     return { envd_token: envd, traffic_token: traffic };
   } catch (error) {
-    // A full disk cannot store a new holder, but the operator must still see the sandbox.
+    // A full disk cannot store a new recipient, but the operator must still see the sandbox.
     if (isAppError(error, "catalog_degraded")) return {};
     throw error;
   }

@@ -341,9 +341,9 @@ export class ExecDriver implements RuntimeDriver {
     return { ...snapshotIds(input), driver: "exec", dir, versions, bytes, timings: {} };
   }
 
-  stop(sandboxId: string): Promise<void> {
+  remove(sandboxId: string): Promise<void> {
     this.#pids.forget(sandboxId);
-    return this.#sandboxes.stop(sandboxId);
+    return this.#sandboxes.remove(sandboxId);
   }
 
   async list(): Promise<readonly DriverSandbox[]> {
@@ -393,6 +393,6 @@ export class ExecDriver implements RuntimeDriver {
     await this.#work.close();
     await this.#sandboxes.settled();
     if (options.keepSandboxes) return;
-    for (const { id } of await this.#sandboxes.instances()) await this.stop(id);
+    for (const { id } of await this.#sandboxes.instances()) await this.remove(id);
   }
 }

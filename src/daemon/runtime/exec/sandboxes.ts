@@ -16,7 +16,7 @@ import {
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import {
-  beingStopped,
+  beingDeleted,
   createSandboxFolder,
   exists,
   findDriver,
@@ -444,11 +444,11 @@ export class ExecSandboxes {
   /**
    * @throws AppError driver_failed when the instance may still be running; its folder is then kept
    */
-  async stop(sandboxId: string): Promise<void> {
+  async remove(sandboxId: string): Promise<void> {
     const { sandboxesDir, executable } = this.#deps;
     const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
-    await this.#lock.interrupt(sandboxId, beingStopped(sandboxId));
+    await this.#lock.interrupt(sandboxId, beingDeleted(sandboxId));
     if (!(await exists(dir))) return;
     this.#assertOwn(sandboxId, await readSandbox(dir));
     const instance = toInstance(sandboxId, dir);

@@ -1,4 +1,4 @@
-/** Turns a base and a layer into one full file, for those who lack the base or know no layers. */
+/** Applies a layer to a copy of its full memory, for receivers that cannot use the layer. */
 import { open } from "node:fs/promises";
 import { writeExactly } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
@@ -19,7 +19,7 @@ export async function writeFullMemory(
 ): Promise<void> {
   // The full file will get a digest of its own, which would hide the damage.
   await digests.verify(memory);
-  await copySparse(memory.basePath, to, signal);
+  await copySparse(memory.fullPath, to, signal);
   const { layer } = memory;
   if (layer === undefined) return;
   const file = await open(to, "r+");

@@ -1,6 +1,6 @@
 /**
  * Writes memory layers. A layer never rests on another one: its index has all pages that differ
- * from the base. It links the packs of an earlier layer that are worth keeping, and writes one new
+ * from the full memory. It links the packs of an earlier layer that are worth keeping, and writes one new
  * pack.
  */
 import { open, rename, rm } from "node:fs/promises";
@@ -9,7 +9,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
 import { BATCH_PAGES, inBatches, withPages, type ReadPages } from "./page-reader.ts";
-import { IN_BASE, toLocation, toPageTable, toRuns, type PageTable } from "./page-table.ts";
+import { IN_FULL_MEMORY, toLocation, toPageTable, toRuns, type PageTable } from "./page-table.ts";
 import {
   LAYER_MODE,
   MAX_PACKS,
@@ -58,31 +58,32 @@ export interface LayerInput extends Target {
  */
 export async function writeLayer(input: LayerInput): Promise<MemoryLayer> {
   const { from, written, dropped = new Uint8Array() } = input;
-  const base = await input.digests.describeBase(from);
-  const unchanged = toPageTable(base.memoryPages, from.layer?.runs ?? []);
-  for (const { page, count } of written.runs) unchanged.fill(IN_BASE, page, page + count);
-  for (let page = 0; page < dropped.length; page++) if (dropped[page]) unchanged[page] = IN_BASE;
+  const full = await input.digests.describeFullMemory(from);
+  const unchanged = toPageTable(full.memoryPages, from.layer?.runs ?? []);
+  for (const { page, count } of written.runs) unchanged.fill(IN_FULL_MEMORY, page, page + count);
+  for (let page = 0; page < dropped.length; page++)
+    if (dropped[page]) unchanged[page] = IN_FULL_MEMORY;
   const kept = choosePacks(from.layer?.packs ?? [], unchanged);
-  return compose({ ...input, base, unchanged, reused: keepPacks(from, kept) });
+  return compose({ ...input, full, unchanged, reused: keepPacks(from, kept) });
 }
 
 /**
  * Writes the memory `from` again, as a layer that links the packs of `earlier` wherever they have
  * the same pages. A node that has `earlier` then lacks only the index and one pack.
- * @throws Error when the two have different bases
+ * @throws Error when the two have different full files
  */
 export async function writeLayerAfter(
   input: Target & { readonly from: SavedMemory; readonly earlier: SavedMemory },
 ): Promise<MemoryLayer> {
   const { from, earlier, digests } = input;
-  const base = await digests.describeBase(from);
-  if ((await digests.describeBase(earlier)).baseDigest !== base.baseDigest) {
+  const full = await digests.describeFullMemory(from);
+  if ((await digests.describeFullMemory(earlier)).fullDigest !== full.fullDigest) {
     throw new Error("the two layers have different bases");
   }
-  const unchanged = toPageTable(base.memoryPages, from.layer?.runs ?? []);
+  const unchanged = toPageTable(full.memoryPages, from.layer?.runs ?? []);
   const kept = [...earlier.packPaths.keys()].slice(0, MAX_PACKS - 1);
   const written = { runs: [], read: () => undefined };
-  return compose({ ...input, base, written, unchanged, reused: keepPacks(earlier, kept) });
+  return compose({ ...input, full, written, unchanged, reused: keepPacks(earlier, kept) });
 }
 
 /** Returns the positions of the packs to keep, the most used first. */
@@ -101,21 +102,21 @@ function choosePacks(packs: readonly Pack[], unchanged: PageTable): number[] {
 }
 
 /**
- * Returns the memory with only the packs at these positions, and the base in place of the others.
+ * Returns the memory with only the packs at these positions, and the full memory in place of the others.
  */
 function keepPacks(memory: SavedMemory, positions: readonly number[]): SavedMemory {
-  const { basePath, layer, packPaths } = memory;
+  const { fullPath, layer, packPaths } = memory;
   if (layer === undefined) return memory;
   const runs = layer.runs.flatMap(({ page, count, pack, packPage }) =>
     positions.includes(pack) ? { page, count, pack: positions.indexOf(pack), packPage } : [],
   );
   const packs = positions.flatMap((at) => layer.packs[at] ?? []);
   const paths = positions.flatMap((at) => packPaths[at] ?? []);
-  return { basePath, layer: { ...layer, packs, runs }, packPaths: paths };
+  return { fullPath, layer: { ...layer, packs, runs }, packPaths: paths };
 }
 
 interface Composition extends Target {
-  readonly base: Omit<MemoryLayer, "packs" | "runs">;
+  readonly full: Omit<MemoryLayer, "packs" | "runs">;
   readonly from: SavedMemory;
   readonly written: WrittenMemory;
   /** Where `from` has the pages that are not written. */
@@ -125,17 +126,17 @@ interface Composition extends Target {
 }
 
 async function compose(input: Composition): Promise<MemoryLayer> {
-  const { base, from, written, unchanged, reused, to, digests } = input;
+  const { full, from, written, unchanged, reused, to, digests } = input;
   const packs = [...(reused.layer?.packs ?? [])];
   const linked = toRuns(unchanged).map(({ page, count, pack, packPage }) => {
     const digest = from.layer?.packs[pack]?.digest;
     return { page, count, pack: packs.findIndex((one) => one.digest === digest), packPage };
   });
   const table = toPageTable(
-    base.memoryPages,
+    full.memoryPages,
     linked.filter(({ pack }) => pack >= 0),
   );
-  const beneath = toPageTable(base.memoryPages, reused.layer?.runs ?? []);
+  const beneath = toPageTable(full.memoryPages, reused.layer?.runs ?? []);
   const path = join(to, NEW_PACK);
   const pages = await withPages(from, unchanged, (readFrom) =>
     withPages(reused, beneath, (readBeneath) => {
@@ -160,10 +161,10 @@ async function compose(input: Composition): Promise<MemoryLayer> {
     await (source === undefined ? rename(path, target) : linkOrCopy(source, target));
   }
   await rm(path, { force: true });
-  await linkOrCopy(from.basePath, join(to, MEMORY_FILES.base));
+  await linkOrCopy(from.fullPath, join(to, MEMORY_FILES.linkedFull));
   const positions = names.map((name) => used.indexOf(names.indexOf(name)));
   const layer: MemoryLayer = {
-    ...base,
+    ...full,
     packs: used.flatMap((position) => packs[position] ?? []),
     runs: runs.map(({ page, count, pack, packPage }) => {
       return { page, count, pack: positions[pack] ?? 0, packPage };
@@ -198,7 +199,7 @@ async function writePack(
         for (let at = 0; at < count; at++) {
           const [start, end] = [at * PAGE_BYTES, (at + 1) * PAGE_BYTES];
           if (run.compare(other, start, end, start, end) === 0) {
-            table[page + at] = beneath.table[page + at] ?? IN_BASE;
+            table[page + at] = beneath.table[page + at] ?? IN_FULL_MEMORY;
             continue;
           }
           // Closes the gaps that equal pages have left.

@@ -38,7 +38,9 @@ export class MemoryDigests {
     this.#clock = clock;
   }
 
-  /** @throws Error when a file is missing or damaged, or the base is not that of the layer */
+  /**
+   * @throws Error when a file is missing or damaged, or the full memory is not that of the layer
+   */
   async verify(memory: SavedMemory): Promise<void> {
     const { layer, packPaths } = memory;
     if (layer === undefined) return;
@@ -49,34 +51,34 @@ export class MemoryDigests {
         (await readingFile(file.path, () => this.#digest(file, PACK_TRUSTED_MS))) === digest;
       if (!isIntact) throw new DamagedFile(file.path, "is damaged: it does not match its digest");
     });
-    await Promise.all([this.describeBase(memory), ...packs]);
+    await Promise.all([this.describeFullMemory(memory), ...packs]);
   }
 
   /**
-   * Returns what a layer over the memory's base must record. Reads the base only if its stamp is
+   * Returns what a new layer must record about the full memory. Reads that file only if its stamp is
    * neither the layer's nor known.
-   * @throws Error when the memory has a layer over another base
+   * @throws Error when the memory has a layer over another full memory
    */
-  async describeBase({
-    basePath,
+  async describeFullMemory({
+    fullPath,
     layer,
-  }: SavedMemory): Promise<Pick<MemoryLayer, "baseDigest" | "baseStamp" | "memoryPages">> {
-    const file = await readStamp(basePath);
-    if (file.stamp === layer?.baseStamp && !this.#known.has(file.stamp)) {
-      this.#remember(file.stamp, this.#clock.monotonic(), Promise.resolve(layer.baseDigest));
+  }: SavedMemory): Promise<Pick<MemoryLayer, "fullDigest" | "fullStamp" | "memoryPages">> {
+    const file = await readStamp(fullPath);
+    if (file.stamp === layer?.fullStamp && !this.#known.has(file.stamp)) {
+      this.#remember(file.stamp, this.#clock.monotonic(), Promise.resolve(layer.fullDigest));
     }
-    const baseDigest = await readingFile(basePath, () => this.#digest(file, Infinity));
+    const fullDigest = await readingFile(fullPath, () => this.#digest(file, Infinity));
     const memoryPages = file.bytes / PAGE_BYTES;
-    if (layer && (baseDigest !== layer.baseDigest || memoryPages !== layer.memoryPages)) {
+    if (layer && (fullDigest !== layer.fullDigest || memoryPages !== layer.memoryPages)) {
       throw new DamagedFile(
-        basePath,
-        `is damaged: it is ${baseDigest}, but its layer needs ${layer.baseDigest}`,
+        fullPath,
+        `is damaged: it is ${fullDigest}, but its layer needs ${layer.fullDigest}`,
       );
     }
-    return { baseDigest, baseStamp: file.stamp, memoryPages };
+    return { fullDigest, fullStamp: file.stamp, memoryPages };
   }
 
-  /** Returns the digest of a pack or base. */
+  /** Returns the digest of a pack or full memory. */
   async digestFile(path: string): Promise<string> {
     return this.#digest(await readStamp(path), Infinity);
   }

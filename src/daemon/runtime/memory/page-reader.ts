@@ -4,7 +4,7 @@
  */
 import { readSync } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
-import { countAdjacent, IN_BASE, packAt, packPageAt, type PageTable } from "./page-table.ts";
+import { countAdjacent, IN_FULL_MEMORY, packAt, packPageAt, type PageTable } from "./page-table.ts";
 import { PAGE_BYTES, type PageRun, type SavedMemory } from "./saved-memory.ts";
 
 /** Limits of what is read in one turn of the event loop. */
@@ -23,20 +23,20 @@ export function readExactly(fd: number, into: Buffer, position: number): void {
 
 /** Gives `work` a function that reads each page from its location in `table`. */
 export async function withPages<T>(
-  { basePath, packPaths }: SavedMemory,
+  { fullPath, packPaths }: SavedMemory,
   table: PageTable,
   work: (read: ReadPages) => Promise<T>,
 ): Promise<T> {
   const files: FileHandle[] = [];
   try {
-    for (const path of [basePath, ...packPaths]) files.push(await open(path, "r"));
+    for (const path of [fullPath, ...packPaths]) files.push(await open(path, "r"));
     return await work((first, into) => {
       for (let done = 0, total = into.length / PAGE_BYTES; done < total;) {
         const page = first + done;
-        const location = table[page] ?? IN_BASE;
+        const location = table[page] ?? IN_FULL_MEMORY;
         const count = countAdjacent(table, page, total - done);
         const part = into.subarray(done * PAGE_BYTES, (done + count) * PAGE_BYTES);
-        const from = location === IN_BASE ? page : packPageAt(location);
+        const from = location === IN_FULL_MEMORY ? page : packPageAt(location);
         readExactly(files[packAt(location) + 1]?.fd ?? -1, part, from * PAGE_BYTES);
         done += count;
       }

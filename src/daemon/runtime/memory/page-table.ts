@@ -1,14 +1,14 @@
 /** Says for each page of a guest's memory where it is stored. */
 import type { LayerRun } from "./saved-memory.ts";
 
-/** The location of every page that is in the base. */
-export const IN_BASE = 0;
+/** The location of every page that is in the full memory. */
+export const IN_FULL_MEMORY = 0;
 const PACK_PAGES = 2 ** 28;
 
 /** Pages that follow each other in a pack have locations that follow each other. */
 export const toLocation = (pack: number, packPage: number): number =>
   (pack + 1) * PACK_PAGES + packPage;
-/** -1 for the base. */
+/** -1 for the full memory. */
 export const packAt = (location: number): number => Math.floor(location / PACK_PAGES) - 1;
 export const packPageAt = (location: number): number => location % PACK_PAGES;
 
@@ -26,8 +26,8 @@ export function toPageTable(memoryPages: number, runs: readonly LayerRun[]): Pag
 
 /** Counts the pages from `page` on, up to `limit`, that one read of one file gives. */
 export function countAdjacent(table: PageTable, page: number, limit: number): number {
-  const first = table[page] ?? IN_BASE;
-  const step = first === IN_BASE ? 0 : 1;
+  const first = table[page] ?? IN_FULL_MEMORY;
+  const step = first === IN_FULL_MEMORY ? 0 : 1;
   let count = 1;
   while (count < limit && table[page + count] === first + count * step) count++;
   return count;
@@ -36,9 +36,9 @@ export function countAdjacent(table: PageTable, page: number, limit: number): nu
 export function toRuns(table: PageTable): LayerRun[] {
   const runs: LayerRun[] = [];
   for (let page = 0; page < table.length;) {
-    const location = table[page] ?? IN_BASE;
+    const location = table[page] ?? IN_FULL_MEMORY;
     const count = countAdjacent(table, page, table.length - page);
-    if (location !== IN_BASE) {
+    if (location !== IN_FULL_MEMORY) {
       runs.push({ page, count, pack: packAt(location), packPage: packPageAt(location) });
     }
     page += count;

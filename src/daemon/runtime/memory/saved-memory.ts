@@ -1,8 +1,8 @@
 /**
  * The files of a guest's saved memory. A guest that has booted leaves one full file. A guest that
- * was restored leaves a layer: a hard link to the full file that it descends from (the base), packs
- * with the pages that differ from the base, and an index of these pages. No file ever changes, so
- * layers share their base and their large packs by hard links.
+ * was restored leaves a layer: a hard link to the full file that it descends from, packs
+ * with the pages that differ from the full memory, and an index of these pages. No file ever changes, so
+ * layers share their full memory and their large packs by hard links.
  */
 import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -25,7 +25,7 @@ export const LAYER_MODE = 0o440;
 
 export const MEMORY_FILES = {
   full: "memory",
-  base: "memory.base",
+  linkedFull: "memory.base",
   index: "memory.layer",
 } as const;
 
@@ -34,7 +34,7 @@ const PACK_PREFIX = "memory.pack-";
 export const packName = (digest: string): string => PACK_PREFIX + digest.slice(-32);
 export const isPackName = (name: string): boolean => name.startsWith(PACK_PREFIX);
 
-/** A file of pages. Digests of packs and bases are those of their chunk manifests. */
+/** A file of pages. Digests of packs and full files are those of their chunk manifests. */
 export interface Pack {
   readonly digest: string;
   readonly pages: number;
@@ -53,9 +53,9 @@ export interface LayerRun extends PageRun {
 }
 
 export interface MemoryLayer {
-  readonly baseDigest: string;
-  /** See `MemoryDigests`. Only saves work: a base with another stamp is hashed. */
-  readonly baseStamp: string;
+  readonly fullDigest: string;
+  /** See `MemoryDigests`. Only saves work: a full memory with another stamp is hashed. */
+  readonly fullStamp: string;
   readonly memoryPages: number;
   readonly packs: readonly Pack[];
   /** Ordered by page, without overlaps. */
@@ -63,8 +63,8 @@ export interface MemoryLayer {
 }
 
 export interface SavedMemory {
-  readonly basePath: string;
-  /** Absent when the base is the whole memory. */
+  readonly fullPath: string;
+  /** Absent for a guest that has booted. */
   readonly layer?: MemoryLayer;
   /** In the order of `layer.packs`. */
   readonly packPaths: readonly string[];
@@ -88,8 +88,8 @@ const indexSchema = z.object({
 export function encodeLayer(layer: MemoryLayer): string {
   const json = JSON.stringify({
     format: 1,
-    base: layer.baseDigest,
-    base_stamp: layer.baseStamp,
+    base: layer.fullDigest,
+    base_stamp: layer.fullStamp,
     memory_pages: layer.memoryPages,
     packs: layer.packs.map(({ digest, pages }) => ({ digest, pages })),
     runs: layer.runs.flatMap(({ page, count, pack, packPage }) => [page, count, pack, packPage]),
@@ -115,7 +115,7 @@ export function decodeLayer(text: string, path: string = MEMORY_FILES.index): Me
     runs.push({ page, count, pack, packPage });
     end = page + count;
   }
-  return { baseDigest: index.base, baseStamp: index.base_stamp, memoryPages, packs, runs };
+  return { fullDigest: index.base, fullStamp: index.base_stamp, memoryPages, packs, runs };
 }
 
 export const writeIndex = (dir: string, layer: MemoryLayer): Promise<void> =>
@@ -133,31 +133,34 @@ export async function readSavedMemory(
   const path = (name: string) => join(dir, rename(name));
   const index = path(MEMORY_FILES.index);
   const text = await readFile(index, "utf8").catch((error: unknown) => {
-    const needsIndex = !existsSync(path(MEMORY_FILES.full)) && existsSync(path(MEMORY_FILES.base));
+    const needsIndex =
+      !existsSync(path(MEMORY_FILES.full)) && existsSync(path(MEMORY_FILES.linkedFull));
     if (isNoFile(error) && !needsIndex) return undefined;
     throw toDamagedFile(index, error);
   });
-  if (text === undefined) return { basePath: path(MEMORY_FILES.full), packPaths: [] };
+  if (text === undefined) return { fullPath: path(MEMORY_FILES.full), packPaths: [] };
   const layer = decodeLayer(text, index);
   const packPaths = layer.packs.map(({ digest }) => path(packName(digest)));
-  return { basePath: path(MEMORY_FILES.base), layer, packPaths };
+  return { fullPath: path(MEMORY_FILES.linkedFull), layer, packPaths };
 }
 
-/** Names of a layer's files without its base: all that a node with that base needs. */
+/**
+ * Names of a layer's files without its full memory: all that a node with that full memory needs.
+ */
 export const layerFiles = ({ packs }: MemoryLayer): string[] => [
   MEMORY_FILES.index,
   ...packs.map(({ digest }) => packName(digest)),
 ];
 
 export const memoryFiles = ({ layer }: SavedMemory): string[] =>
-  layer === undefined ? [MEMORY_FILES.full] : [MEMORY_FILES.base, ...layerFiles(layer)];
+  layer === undefined ? [MEMORY_FILES.full] : [MEMORY_FILES.linkedFull, ...layerFiles(layer)];
 
-/** Lists the files whose digests a layer records: its base, and then its packs. */
-export const listMemoryContent = ({ basePath, layer, packPaths }: SavedMemory): StoredFile[] =>
+/** Lists the files whose digests a layer records: its full memory, and then its packs. */
+export const listMemoryContent = ({ fullPath, layer, packPaths }: SavedMemory): StoredFile[] =>
   layer === undefined
     ? []
     : [
-        { path: basePath, digest: layer.baseDigest },
+        { path: fullPath, digest: layer.fullDigest },
         ...layer.packs.map(({ digest }, at) => ({ path: packPaths[at] ?? "", digest })),
       ];
 
@@ -166,6 +169,6 @@ export const describeStateFile = (dir: string, name: string, prefix = ""): Sandb
   name: prefix + name,
   path: join(dir, name),
   // A guest that has booted has left a full file, which no other node is known to have.
-  isBase: name === MEMORY_FILES.base,
+  isFullMemory: name === MEMORY_FILES.linkedFull,
   ...(isPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
 });

@@ -21,7 +21,7 @@ export const QEMU_FORMAT: VmFormat = {
   },
 
   async verifyImport(dir, { machine }) {
-    const memory = await stat((await readSavedMemory(dir)).basePath);
+    const memory = await stat((await readSavedMemory(dir)).fullPath);
     if (memory.size !== machine.memoryMib * 1_048_576) {
       throw new Error("the memory file does not have the described size");
     }

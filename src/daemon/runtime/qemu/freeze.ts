@@ -46,8 +46,8 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
   const { vmDir, to, digests, clock, signal } = frozen;
   const began = clock.monotonic();
   const from = await readSavedMemory(vmDir, backingFile);
-  // The first layer over a base needs its digest, which takes a while.
-  await digests.describeBase(from);
+  // The first layer over a full memory needs its digest, which takes a while.
+  await digests.describeFullMemory(from);
   // The new layer may link the packs, and could not be loaded with a damaged pack.
   await digests.verify(from);
   const switchDisks = await frozen.beforePause();

@@ -207,7 +207,7 @@ export class QemuHypervisor implements Hypervisor {
       limits: config.resources.limits,
       syncsDisk: config.resources.skipsDiskSync !== true,
       ...toVmNetwork(config.network, this.#nodeRules.text),
-      memory: { path: memory.basePath, share: false },
+      memory: { path: memory.fullPath, share: false },
       packs: memory.packPaths,
       disk,
       rootfs: await toRootfsFile(record.rootfsPath),

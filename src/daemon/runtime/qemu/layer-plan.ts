@@ -1,6 +1,6 @@
 /**
  * Tells the library that is preloaded into QEMU (native/host/open-shim/memory.c) how to put a
- * layer's pages over the base, and reads what that library notes for the next layer.
+ * layer's pages over the full memory, and reads what that library notes for the next layer.
  */
 import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -73,37 +73,37 @@ const isWritten = (entry: number): boolean =>
 
 /** @throws Error when the process does not map that memory as a whole */
 export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {
-  const [base, packs] = await Promise.all([
-    stat(memory.basePath, { bigint: true }),
+  const [full, packs] = await Promise.all([
+    stat(memory.fullPath, { bigint: true }),
     Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
   ]);
   const packInodes = packs.map(({ ino }) => ino);
   const mappings = readMaps(pid);
   try {
-    return locateMemory(mappings, base.ino, packInodes, Number(base.size));
+    return locateMemory(mappings, full.ino, packInodes, Number(full.size));
   } catch (cause) {
-    throw new DamagedFile(memory.basePath, "or one of its packs is not mapped as expected", cause);
+    throw new DamagedFile(memory.fullPath, "or one of its packs is not mapped as expected", cause);
   }
 }
 
 /** @throws Error unless private mappings of these inodes fill one range of `bytes` */
 export function locateMemory(
   all: readonly FileMapping[],
-  base: bigint,
+  full: bigint,
   packs: readonly bigint[],
   bytes: number,
 ): GuestMemory {
   const mappings = all.filter(
     ({ inode, path, isShared }) =>
       // A library on another filesystem may have the same inode.
-      !isShared && [base, ...packs].includes(inode) && basename(path).startsWith(MEMORY_FILES.full),
+      !isShared && [full, ...packs].includes(inode) && basename(path).startsWith(MEMORY_FILES.full),
   );
   const address = mappings[0]?.address ?? 0;
   let [mapped, layerBytes] = [0, 0];
   for (const one of mappings) {
-    if (one.address !== address + mapped || (one.inode === base && one.offset !== mapped)) break;
+    if (one.address !== address + mapped || (one.inode === full && one.offset !== mapped)) break;
     mapped += one.bytes;
-    if (one.inode !== base) layerBytes += one.bytes;
+    if (one.inode !== full) layerBytes += one.bytes;
   }
   if (mapped === 0 || mapped !== bytes)
     throw new Error("the guest's memory is not mapped as expected");

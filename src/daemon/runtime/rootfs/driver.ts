@@ -215,7 +215,7 @@ export function createRootfsDriver(options: {
         });
       return publish({ ...input, rootfsPath }, versions, copyState);
     },
-    async stop(sandboxId) {
+    async remove(sandboxId) {
       const dir = findSandboxFolder(sandboxesDir, sandboxId);
       if (dir === undefined) return;
       await lock.run(sandboxId, () => rm(dir, { recursive: true, force: true }));

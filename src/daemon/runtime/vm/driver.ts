@@ -84,7 +84,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       await vms.withLive(id, ({ vm, record }) => vm.setNetwork(guest, record.sandbox.ports));
     },
     bindPorts: (id, hostPorts) => vms.withLive(id, (live) => bindHostPorts(live, hostPorts)),
-    stop: vms.stop,
+    remove: vms.remove,
 
     guest: (id) => agents.guest(id),
     commandLog: (id, options) => agents.commandLog(id, options),

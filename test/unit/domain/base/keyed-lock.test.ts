@@ -21,14 +21,14 @@ describe("KeyedLock", () => {
     const second = begin(lock, "a", { operation: "resume" });
     const third = begin(lock, "a");
     expect(begin(lock, "b").seen.signal).toBeDefined();
-    expect([lock.holder("a"), second.seen.signal]).toEqual(["pause", undefined]);
+    expect([lock.currentName("a"), second.seen.signal]).toEqual(["pause", undefined]);
     first.finish();
     await first.done;
-    expect([lock.holder("a"), third.seen.signal]).toEqual(["resume", undefined]);
+    expect([lock.currentName("a"), third.seen.signal]).toEqual(["resume", undefined]);
     second.finish();
     third.finish();
     await third.done;
-    expect([lock.isBusy("a"), lock.holder("a"), lock.isBusy("b")]).toEqual([
+    expect([lock.isBusy("a"), lock.currentName("a"), lock.isBusy("b")]).toEqual([
       false,
       undefined,
       true,
@@ -60,10 +60,10 @@ describe("KeyedLock", () => {
     const last = begin(lock, "a", { operation: "resume" });
     abort.abort(new Error("gave up"));
     await expect(aborted.done).rejects.toThrow("gave up");
-    expect([lock.holder("a"), last.seen.signal]).toEqual(["pause", undefined]);
+    expect([lock.currentName("a"), last.seen.signal]).toEqual(["pause", undefined]);
     holder.finish();
     await holder.done;
-    expect([lock.holder("a"), aborted.seen.signal]).toEqual(["resume", undefined]);
+    expect([lock.currentName("a"), aborted.seen.signal]).toEqual(["resume", undefined]);
   });
 
   it("starts nothing under a signal that has aborted before", async () => {
@@ -93,7 +93,7 @@ describe("KeyedLock", () => {
     await lock.interrupt("a", reason);
     const holder = begin(lock, "a", { signal: new AbortController().signal });
     const next = begin(lock, "a", { operation: "next" });
-    const interrupted = lock.interrupt("a", reason).then(() => lock.holder("a"));
+    const interrupted = lock.interrupt("a", reason).then(() => lock.currentName("a"));
     expect(holder.seen.signal?.reason).toBe(reason);
     setImmediate(holder.finish);
     expect(await interrupted).toBe("next");

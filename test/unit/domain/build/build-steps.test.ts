@@ -4,7 +4,7 @@ import {
   absolutePath,
   afterStep,
   assertBuild,
-  findBuildBase,
+  findBuildParent,
   builtConfig,
   buildTemplateSchema,
   initialStepContext,
@@ -175,7 +175,7 @@ describe("stages", () => {
     );
     expect(() => assertBuild(all)).not.toThrow();
     expect(neededStages(all)).toEqual([0, 2, 3]);
-    expect(findBuildBase(all)).toBe("c");
+    expect(findBuildParent(all)).toBe("c");
   });
   test.each([
     [{ image: "a", template: "b", steps: [] }, /exactly one of image, template and stage/],

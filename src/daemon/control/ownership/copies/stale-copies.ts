@@ -123,7 +123,7 @@ export class StaleCopies implements WorkKind {
       else {
         for (const volume of taken) await this.#removeVolume(volume);
         // A folder without a row would come back as a sandbox that anybody can resume.
-        await driver.stop(id);
+        await driver.remove(id);
         log.info("an outdated copy of a sandbox was removed", { sandbox_id: id });
       }
       await sandboxes.handOver.release(id, verdict.owner);

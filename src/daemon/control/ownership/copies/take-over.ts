@@ -9,7 +9,7 @@ import {
   timestampNow,
   unsupportedError,
   hasProcess,
-  baseSnapshotId,
+  originSnapshotId,
   toSandboxModel,
   transition,
   withoutFields,
@@ -72,7 +72,7 @@ async function assertRoom(
 ): Promise<void> {
   if (subject.sandbox === undefined) return;
   try {
-    (await memory.reserve(baseSnapshotId(subject.sandbox.info))).release();
+    (await memory.reserve(originSnapshotId(subject.sandbox.info))).release();
   } catch (error) {
     if (!isAppError(error, "no_capacity")) throw error;
     throw new AppError("no_capacity", `node ${nodes.self} has no memory for it`);

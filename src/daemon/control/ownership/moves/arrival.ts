@@ -90,7 +90,7 @@ export class Arrival {
   async #discard(): Promise<void> {
     const { driver, volumes, catalog } = this.#deps;
     const { sandbox, volumes: arrived } = this.row.subject;
-    if (sandbox !== undefined) await driver.stop(sandbox.info.sandbox_id);
+    if (sandbox !== undefined) await driver.remove(sandbox.info.sandbox_id);
     for (const volume of arrived) await volumes.discard(volumeKey(volume));
     await deleteRow(catalog, this.row);
   }

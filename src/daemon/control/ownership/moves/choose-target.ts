@@ -80,7 +80,7 @@ export function filterNodes(
   };
 }
 
-/** Nodes with a replica come first, because they have the image, and mostly the base memory. */
+/** Nodes with a replica come first, because they have the image, and mostly the full memory. */
 export async function orderNodes(
   { catalog, fetchLoad }: Deps,
   subject: MoveSubject,

@@ -71,7 +71,7 @@ export class Departure {
       // The row goes first: a row without its folder would be reported as a sandbox that has ended.
       await sandboxes.handOver.release(id, move.to);
       this.#gate.open(move.to);
-      await driver.stop(id);
+      await driver.remove(id);
     }
     for (const key of subject.volumes.map(volumeKey)) {
       if (volumes.has(key)) await inventory.updateVolume(await volumes.remove(key), false);

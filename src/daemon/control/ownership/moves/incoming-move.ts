@@ -9,7 +9,7 @@ import {
   isAppError,
   misfit,
   hasProcess,
-  baseSnapshotId,
+  originSnapshotId,
   type Checkpoint,
   type DriverMoves,
   type SandboxInfo,
@@ -156,7 +156,7 @@ export class IncomingMove {
     const { sandboxes, records, fetchRootfs } = this.#deps;
     const { info } = subject.sandbox ?? {};
     const { artifact_id = "", versions } = checkpoint;
-    const needs = JSON.stringify([artifact_id, versions, info && baseSnapshotId(info)]);
+    const needs = JSON.stringify([artifact_id, versions, info && originSnapshotId(info)]);
     if (info !== undefined && hasProcess(info)) {
       this.#memory ??= await this.#reserveMemory(info, memory_bytes);
     }
@@ -185,9 +185,9 @@ export class IncomingMove {
 
   async #reserveMemory(info: SandboxInfo, bytes: number): Promise<MemoryReservation> {
     const { memory, nodes } = this.#deps;
-    const base = baseSnapshotId(info);
-    const count = Math.max(1, Math.ceil(bytes / memory.expectedBytes(base)));
-    return memory.reserve(base, count).catch((error: unknown) => {
+    const origin = originSnapshotId(info);
+    const count = Math.max(1, Math.ceil(bytes / memory.expectedBytes(origin)));
+    return memory.reserve(origin, count).catch((error: unknown) => {
       if (!isAppError(error, "no_capacity")) throw error;
       const what = `node ${nodes.self} has no memory for it`;
       throw new AppError("no_capacity", what, { meta: error.meta });

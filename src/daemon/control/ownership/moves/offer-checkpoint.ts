@@ -3,7 +3,7 @@ import {
   AppError,
   DamagedFile,
   allEnded,
-  baseSnapshotId,
+  originSnapshotId,
   explainFailure,
   imageFileName,
   type Checkpoint,
@@ -80,7 +80,7 @@ export async function offerCheckpoint(deps: Deps, captured: Captured): Promise<O
 }
 
 function findArtifact({ records }: Deps, info: SandboxInfo, digest: string): string {
-  const usual = records.get("template", baseSnapshotId(info))?.artifact_id ?? "";
+  const usual = records.get("template", originSnapshotId(info))?.artifact_id ?? "";
   if (records.get("artifact", usual)?.digest === digest) return usual;
   for (const artifact of records.list("artifact")) {
     if (artifact.digest === digest && artifact.status === "READY") return artifact.artifact_id;

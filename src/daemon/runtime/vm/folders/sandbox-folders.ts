@@ -49,9 +49,9 @@ export const alreadyExists = (sandboxId: string, cause?: unknown): AppError =>
 export const unavailable = (sandboxId: string, note = "its state is unknown", cause?: unknown) =>
   new AppError("sandbox_unavailable", `sandbox ${sandboxId} cannot be used: ${note}`, { cause });
 
-/** The reason with which `stop` interrupts an operation on the sandbox. */
-export const beingStopped = (sandboxId: string): AppError =>
-  new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`);
+/** The reason with which `remove` interrupts an operation on the sandbox. */
+export const beingDeleted = (sandboxId: string): AppError =>
+  new AppError("sandbox_not_found", `sandbox ${sandboxId} is being deleted`);
 
 /** @throws AppError sandbox_already_exists, restore_failed */
 export async function createSandboxFolder(sandboxId: string, dir: string): Promise<void> {

@@ -30,7 +30,7 @@ import type { Hypervisor, SnapshotRecord, VmFormat } from "../hypervisor.ts";
 const recordSchema = z.object({
   /** 3 with a layered disk. With a flat disk: 2 with a memory layer, 1 with one full file. */
   format: z.literal([1, 2, 3]),
-  /** Digest of the base below the memory layer. */
+  /** Digest of the full memory below the memory layer. */
   memory_base: z.string().exactOptional(),
   memory_mib: z.number(),
   cpus: z.number(),
@@ -64,7 +64,7 @@ export async function listStateFiles({ stateFiles }: VmFormat, dir: string) {
 
 /**
  * Flushes the files in `dir` to the disk, and writes the record that completes them.
- * @returns the disk space used, in bytes, not counting holes or a base that others have too
+ * @returns the disk space used, in bytes, not counting holes or a full memory that others have too
  */
 export async function completeSnapshot(
   { format, layeredDisks }: Owner,
@@ -86,12 +86,12 @@ export async function completeSnapshot(
       sizes[name] = found.size;
       // Two leases are those of this snapshot and of its sandbox, which has booted by itself. The
       // full memory then counts too.
-      if (name !== MEMORY_FILES.base || content.countLeases(found) <= 2)
+      if (name !== MEMORY_FILES.linkedFull || content.countLeases(found) <= 2)
         bytes += found.blocks * 512;
     }
     return {
       format: 3,
-      ...(layer && { memory_base: layer.baseDigest }),
+      ...(layer && { memory_base: layer.fullDigest }),
       memory_mib: machine.memoryMib,
       cpus: machine.cpus,
       cpu: machine.cpu,

@@ -42,7 +42,7 @@ interface Target {
 
 const isLeftAlone = (vms: Supervisor, id: string): boolean =>
   vms.work.isUsed(vms.running.folder(id)) ||
-  [...vms.stopping].some(({ sandboxId }) => sandboxId === id);
+  [...vms.removing].some(({ sandboxId }) => sandboxId === id);
 
 const busyError = (id: string): AppError => unavailable(id, "it is being started or deleted");
 

@@ -28,8 +28,8 @@ export async function forkGuest(
     const taken = await snapshotSandbox(vms, { sandboxId, snapshotId: "fork", dir }, options);
     const { snapshotId: _own, ...rest } = taken;
     // The forks name the snapshot that the original sandbox runs on.
-    const base = (await readVmRecord(vms.running.folder(sandboxId)))?.sandbox.snapshotId;
-    const snapshot: DriverSnapshot = base === undefined ? rest : { ...rest, snapshotId: base };
+    const origin = (await readVmRecord(vms.running.folder(sandboxId)))?.sandbox.snapshotId;
+    const snapshot: DriverSnapshot = origin === undefined ? rest : { ...rest, snapshotId: origin };
     const queue = new PQueue({ concurrency: STARTS });
     const start = (copy: (typeof copies)[number]) =>
       queue.add(async () => {

@@ -37,12 +37,12 @@ async function listFolder(
   const memory = await readSavedMemory(dir, isVm ? backingFile : undefined).catch(() => undefined);
   // The full memory is listed by its path in the store, because another file may soon replace it in
   // the folder.
-  const findBase = async (): Promise<StoredFile[]> => {
+  const findFullMemory = async (): Promise<StoredFile[]> => {
     if (memory === undefined) return [];
-    const { basePath: path } = memory;
+    const { fullPath: path } = memory;
     const identity = await stat(path);
     if (content.findByIdentity(identity) === undefined) {
-      const { baseDigest: digest } = await memoryDigests.describeBase(memory);
+      const { fullDigest: digest } = await memoryDigests.describeFullMemory(memory);
       if (content.find(digest) !== undefined) return [];
       await content.add({ path, digest });
       if (content.findByIdentity(identity) === undefined) await content.drop(digest);
@@ -50,7 +50,11 @@ async function listFolder(
     return [content.findByIdentity(identity) ?? []].flat();
   };
   const packs = memory === undefined ? [] : listMemoryContent(memory).slice(1);
-  return [...(await listDisk().catch(() => [])), ...packs, ...(await findBase().catch(() => []))];
+  return [
+    ...(await listDisk().catch(() => [])),
+    ...packs,
+    ...(await findFullMemory().catch(() => [])),
+  ];
 }
 
 async function* listLeases({ deps }: Supervisor): AsyncGenerator<LeasedFile> {

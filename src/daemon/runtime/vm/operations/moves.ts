@@ -121,17 +121,17 @@ export const createVmMoves = (vms: Supervisor): DriverMoves => ({
   preview: (id, options) => exportRunning(vms, id, "preview", options),
   checkpoint: (id, options) => exportRunning(vms, id, "checkpoint", options),
   rename: (id, to, volumes) =>
-    vms.stop(id, { onLog: () => renameFolder(vms.deps, id, to, volumes) }),
+    vms.remove(id, { onLog: () => renameFolder(vms.deps, id, to, volumes) }),
   export: (id, options = {}) =>
     vms.running.withFolderLock(id, vms.until(options.signal), (signal) =>
       exportResting(vms, id, { ...options, signal }),
     ),
-  async findBase({ dir }) {
+  async findFullMemory({ dir }) {
     const memory = await readSavedMemory(dir);
-    const { baseDigest } = await vms.deps.hypervisor.memoryDigests.describeBase(memory);
-    return { path: memory.basePath, digest: baseDigest };
+    const { fullDigest } = await vms.deps.hypervisor.memoryDigests.describeFullMemory(memory);
+    return { path: memory.fullPath, digest: fullDigest };
   },
-  prepareBase: async (path) => {
+  prepareFullMemory: async (path) => {
     await vms.deps.hypervisor.memoryDigests.digestFile(path);
   },
   import: (id, files) =>

@@ -112,7 +112,7 @@ export async function restartSandbox(
         isIdle ? toIdleGuest(guest) : guest,
       );
     } catch (error) {
-      // Unlike `stop`, this keeps the disk.
+      // Unlike `remove`, this keeps the disk.
       await vm.kill();
       throw error;
     }

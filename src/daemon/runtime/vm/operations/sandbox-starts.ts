@@ -183,7 +183,7 @@ export class SandboxStarts {
     return volumeDrives;
   }
 
-  /** Stops the sandbox on failure. */
+  /** Deletes the sandbox on failure. */
   async #complete(
     input: RestoreInput,
     started: Restored,
@@ -206,7 +206,7 @@ export class SandboxStarts {
         },
       });
     } catch (error) {
-      await this.#vms.stop(sandboxId);
+      await this.#vms.remove(sandboxId);
       throw error;
     }
   }

@@ -27,7 +27,7 @@ export class SleepingSandboxes implements DriverSleep {
 
   constructor(vms: Supervisor) {
     this.#vms = vms;
-    vms.onStop = (sandboxId) => this.forget(sandboxId);
+    vms.onRemove = (sandboxId) => this.forget(sandboxId);
   }
 
   onDemand(wake: (sandboxId: string) => Promise<void>): void {

@@ -16,7 +16,7 @@ import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { readCommandLog } from "../../agent/command-log.ts";
 import { writeKernelLog } from "../../agent/kernel-log.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
-import { beingStopped, findSandboxFolder } from "../folders/sandbox-folders.ts";
+import { beingDeleted, findSandboxFolder } from "../folders/sandbox-folders.ts";
 import { flush } from "../folders/snapshot-folders.ts";
 import { endVm, readVmRecord, toSwapFolders, type SwapFolders } from "../folders/vm-folder.ts";
 import { WorkFolders } from "../folders/work-folders.ts";
@@ -84,12 +84,12 @@ export class Supervisor {
   readonly work = new WorkFolders();
   readonly closing = new AbortController();
   /** Called for a sandbox that is being deleted, when its operations have ended. */
-  onStop: (sandboxId: string) => void = ignore;
+  onRemove: (sandboxId: string) => void = ignore;
   onDiskError: (sandboxId: string) => void = ignore;
   /** Gets the keys of `DriverLayers`. */
   onDiskChange: (key: string) => void = ignore;
   /** Sandboxes that are being deleted, which happens without their lock. */
-  readonly stopping = new Set<{ readonly sandboxId: string }>();
+  readonly removing = new Set<{ readonly sandboxId: string }>();
 
   constructor(deps: VmDriverDeps & VmDeps) {
     const { sandboxesDir, clock, random, log } = deps;
@@ -223,23 +223,23 @@ export class Supervisor {
     this.deps.hypervisor.layeredDisks.deps.content.noteRelease();
   }
 
-  stop: RuntimeDriver["stop"] = async (sandboxId, options) => {
+  remove: RuntimeDriver["remove"] = async (sandboxId, options) => {
     const entry = { sandboxId };
-    this.stopping.add(entry);
-    await this.#stop(sandboxId, options).finally(() => this.stopping.delete(entry));
+    this.removing.add(entry);
+    await this.#remove(sandboxId, options).finally(() => this.removing.delete(entry));
   };
 
-  #stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
+  #remove: RuntimeDriver["remove"] = async (sandboxId, { onLog } = {}) => {
     const { sandboxesDir, clock } = this.deps;
     const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
-    await this.running.interrupt(sandboxId, beingStopped(sandboxId));
+    await this.running.interrupt(sandboxId, beingDeleted(sandboxId));
     await this.readers.close(sandboxId);
     const running = this.running.get(sandboxId);
     await detachVolumes(dir, () => this.connect(sandboxId), this.deps);
     this.running.delete(sandboxId);
     this.exits.forget(sandboxId);
-    this.onStop(sandboxId);
+    this.onRemove(sandboxId);
     this.agents.dropFollowers(sandboxId);
     await this.agents.close(sandboxId);
     await running?.own?.kill();
@@ -258,7 +258,7 @@ export class Supervisor {
     for (const sandboxId of this.running.known()) {
       await this.running.interrupt(sandboxId, reason);
       if (keepSandboxes) this.running.get(sandboxId)?.own?.close();
-      else await this.stop(sandboxId);
+      else await this.remove(sandboxId);
       this.running.delete(sandboxId);
     }
   }

@@ -1,6 +1,6 @@
 /** Dockerfiles as people write them, and the steps that they become. */
 import { describe, expect, test } from "vitest";
-import type { BaseImage } from "../../../../../src/daemon/cli/dockerfile/scope.ts";
+import type { ParentImage } from "../../../../../src/daemon/cli/dockerfile/scope.ts";
 import {
   listImages,
   translateDockerfile,
@@ -13,13 +13,13 @@ const translate = (
     args = {},
     target,
     base = {},
-  }: { args?: Record<string, string>; target?: string; base?: Partial<BaseImage> } = {},
+  }: { args?: Record<string, string>; target?: string; base?: Partial<ParentImage> } = {},
 ) =>
   translateDockerfile(text, {
     file: "Dockerfile",
     architecture: "amd64",
     target,
-    bases: new Map([["base", { env: [], shell: [], on_build: [], ...base }]]),
+    parents: new Map([["base", { env: [], shell: [], on_build: [], ...base }]]),
     buildArgs: new Map(Object.entries(args)),
   });
 
@@ -322,8 +322,8 @@ FROM b
     const text = "FROM a AS unused\nFROM b\nCOPY --from=c ${DIR:?} /\nARG A=${DIR:?}\n";
     const options = { file: "Dockerfile", architecture: "amd64", buildArgs: new Map() };
     expect(listImages(text, options)).toEqual([
-      { image: "c", at: "Dockerfile:3", isBase: false },
-      { image: "b", at: "Dockerfile:2", isBase: true },
+      { image: "c", at: "Dockerfile:3", isParent: false },
+      { image: "b", at: "Dockerfile:2", isParent: true },
     ]);
   });
 });

@@ -35,7 +35,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     },
     guest: async () => ({}) as GuestAccess,
     measure: async () => ({ diskBytes: 0, ownMemoryBytes: host.used * MEBIBYTE }),
-    async stop(id) {
+    async remove(id) {
       host.running = host.running.filter((one) => one !== id);
       host.used = 0;
     },
@@ -100,7 +100,7 @@ test("a small guest needs no more than its size", async () => {
 
 test("a guest that does not start gives its memory back", async () => {
   const { host, memory, free } = nodeWith(1_000);
-  const failing = { restore: () => Promise.reject(new Error("no")), stop: async () => undefined };
+  const failing = { restore: () => Promise.reject(new Error("no")), remove: async () => undefined };
   const deps = {
     driver: { capabilities: toCapabilities(["buildSteps"]), ...failing },
     memory,

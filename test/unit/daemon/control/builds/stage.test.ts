@@ -23,7 +23,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
       capabilities: toCapabilities(["buildSteps"]),
       restore: onDisk("restore"),
       snapshotSandbox: onDisk("snapshot"),
-      stop: onDisk("stop"),
+      remove: onDisk("stop"),
       guest: async () => ({ folders: { make: onDisk("make") } }),
     },
     memory: { reserveBuild: async () => reservation },

@@ -270,7 +270,7 @@ describe("while the catalog cannot be written", () => {
 it("a sandbox that cannot be recovered keeps no other sandbox from being recovered", async () => {
   await run("whole");
   setup.fake.sandboxes.delete("sb-1");
-  await restart(() => ({ stop: () => Promise.reject(new Error("EIO: i/o error")) }));
+  await restart(() => ({ remove: () => Promise.reject(new Error("EIO: i/o error")) }));
   await sandboxes.refresh();
   expect([get("sb-1")?.status, get("whole")?.status]).toEqual(["STOPPED", "RUNNING"]);
 });

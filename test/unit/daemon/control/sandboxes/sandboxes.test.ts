@@ -212,7 +212,7 @@ describe("a sandbox that the daemon finds at its next start", () => {
     const stopped: string[] = [];
     const foreignSandboxes: ForeignSandboxes = {
       find: (id) => Promise.resolve(other.has(id) ? { driver: "qemu", isAlive: true } : undefined),
-      stop: async (id) => void stopped.push(id),
+      remove: async (id) => void stopped.push(id),
     };
     const again = await restart({ foreignSandboxes });
     const note = "the qemu driver started it, which this node does not use now";
@@ -238,7 +238,7 @@ describe("a sandbox that the daemon finds at its next start", () => {
     setup.fake.sandboxes.clear();
     const foreignSandboxes: ForeignSandboxes = {
       find: () => Promise.reject(new Error("EIO: i/o error")),
-      stop: () => Promise.reject(new Error("EIO: i/o error")),
+      remove: () => Promise.reject(new Error("EIO: i/o error")),
     };
     const again = await restart({ foreignSandboxes });
     expect(states(again)).toEqual([

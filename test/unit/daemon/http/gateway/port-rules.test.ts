@@ -13,9 +13,9 @@ const nobody = by({ actor: "anonymous", role: "read" });
 
 function rules() {
   let now = 0;
-  const holder = { actor: "token:a", token_id: "t1" };
+  const recipient = { actor: "token:a", token_id: "t1" };
   const deps = {
-    guests: { heldTokens: () => [{ envd: "e", traffic: "right", holder }] },
+    guests: { heldTokens: () => [{ envd: "e", traffic: "right", recipient }] },
     guesses: createGuessLimit({ monotonic: () => now }),
     revocations: createRevocations({ tokens: [] }, realClock),
   };

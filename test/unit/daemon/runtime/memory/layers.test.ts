@@ -130,9 +130,9 @@ describe("a memory layer", () => {
       .write(run(9, 2))
       .write(run(40, 1))
       .save();
-    expect(saved.layer).toMatchObject({ baseDigest: digest, runs: [run(9, 2), run(40, 1)] });
+    expect(saved.layer).toMatchObject({ fullDigest: digest, runs: [run(9, 2), run(40, 1)] });
     expect(packPages(saved)).toEqual([3]);
-    expect(fs.statSync(saved.basePath).ino).toBe(ino);
+    expect(fs.statSync(saved.fullPath).ino).toBe(ino);
     expect(await guest.isSavedIn(saved)).toBe(true);
   });
 
@@ -216,11 +216,11 @@ describe("saved memory is refused", () => {
     await guest.newDigests().verify(saved);
     expect(guest.hashed).toEqual([]);
     // As after a copy of the data folder.
-    fs.utimesSync(saved.basePath, 2, 2);
+    fs.utimesSync(saved.fullPath, 2, 2);
     await guest.digests.verify(saved);
     await guest.digests.verify(saved);
-    expect(guest.hashed).toEqual([saved.basePath]);
-    flipByte(saved.basePath);
+    expect(guest.hashed).toEqual([saved.fullPath]);
+    flipByte(saved.fullPath);
     await expect(guest.digests.verify(saved)).rejects.toThrow("but its layer needs");
     await expect(guest.save()).rejects.toThrow("but its layer needs");
   });

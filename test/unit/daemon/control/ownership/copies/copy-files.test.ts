@@ -44,7 +44,7 @@ async function setUp() {
   const source = new Offer(createTransferDeps("/nonexistent"));
   const pack = { ...own("pack"), series: "pack", chunkBytes: 4_096 };
   const offer = async () => ({
-    files: await source.add([own("state"), pack, { ...own("memory"), isBase: true }], signal),
+    files: await source.add([own("state"), pack, { ...own("memory"), isFullMemory: true }], signal),
     volumes: await source.add([own("data")], signal),
   });
   const checkpoint = await offer();

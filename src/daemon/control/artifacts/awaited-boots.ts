@@ -1,4 +1,4 @@
-/** Finds the use of an artifact that carries a template's base memory to other nodes. */
+/** Finds the use of an artifact that carries a template's full memory to other nodes. */
 import {
   attemptAt,
   wantedGeneration,
@@ -15,11 +15,11 @@ interface AwaitedDeps {
   readonly nodes: Pick<Nodes, "get">;
 }
 
-/** Phases of a replica that needs no base from another node, or no longer. */
+/** Phases of a replica that needs no full memory from another node, or no longer. */
 const SERVED: readonly string[] = ["SNAPSHOTTING", "READY", "FAILED"];
 
 /** The artifact is in use while a node that is up has still to make that replica. */
-export function listBaseUses(
+export function listSharedBootUses(
   { catalog, records, nodes }: AwaitedDeps,
   { base_of }: Pick<ArtifactRecord, "base_of"> = {},
 ): ArtifactReference[] {

@@ -3,10 +3,10 @@
  */
 import { formatBytes } from "../base/bytes.ts";
 
-export const DISK_HOLDERS = ["paused_sandboxes", "stopped_sandboxes", "volumes"] as const;
-export type DiskHolder = (typeof DISK_HOLDERS)[number];
-export type DiskHolders = Readonly<
-  Record<DiskHolder, { readonly count: number; readonly bytes: number }>
+export const DISK_CONSUMERS = ["paused_sandboxes", "stopped_sandboxes", "volumes"] as const;
+export type DiskConsumer = (typeof DISK_CONSUMERS)[number];
+export type DiskConsumers = Readonly<
+  Record<DiskConsumer, { readonly count: number; readonly bytes: number }>
 >;
 
 const TEXTS = {
@@ -16,16 +16,16 @@ const TEXTS = {
 } as const;
 
 /** Lists the kinds that exist, largest first. `text` is such as `1.2 GiB in 9 paused sandboxes`. */
-export const describeHolders = (holders: DiskHolders | undefined) =>
-  DISK_HOLDERS.flatMap((kind) => {
-    const { count = 0, bytes = 0 } = holders?.[kind] ?? {};
+export const describeConsumers = (consumers: DiskConsumers | undefined) =>
+  DISK_CONSUMERS.flatMap((kind) => {
+    const { count = 0, bytes = 0 } = consumers?.[kind] ?? {};
     const [one, many, command] = TEXTS[kind];
     const text = `${formatBytes(bytes)} in ${count} ${count === 1 ? one : many}`;
     return count === 0 ? [] : [{ bytes, text, plural: many, command }];
   }).sort((a, b) => b.bytes - a.bytes);
 
 /** Blank if there are none. */
-export const holdersText = (holders: DiskHolders | undefined): string =>
-  describeHolders(holders)
+export const consumersText = (consumers: DiskConsumers | undefined): string =>
+  describeConsumers(consumers)
     .map(({ text }) => text)
     .join(", ");

@@ -14,11 +14,11 @@ import {
 /** Every large write measures the disk, and must not examine every volume each time. */
 const FRESH_MS = 2_000;
 
-export type HolderReport = Pick<NodeStorage, "held_by" | "largest">;
+export type ConsumerReport = Pick<NodeStorage, "held_by" | "largest">;
 
 type Volume = VolumeSizes & { readonly name: string; readonly project?: string };
 
-export interface HolderDeps {
+export interface ConsumerDeps {
   /** A sleeping sandbox has the status PAUSED here. */
   readonly measureSandboxes: () => Promise<
     readonly (DiskUser & { readonly status: SandboxInfo["status"] })[]
@@ -34,14 +34,19 @@ const total = (users: readonly DiskUser[]) => ({
   bytes: users.reduce((sum, { bytes }) => sum + bytes, 0),
 });
 
-export function createHolderMeter({ measureSandboxes, volumes, listOthers, clock }: HolderDeps) {
+export function createConsumerMeter({
+  measureSandboxes,
+  volumes,
+  listOthers,
+  clock,
+}: ConsumerDeps) {
   const measureVolume = async (volume: Volume): Promise<DiskUser> => {
     const size_bytes = await volumes.usedBytes(volumeKey(volume));
     const bytes = countVolumeBytes({ size_bytes, snapshots: volume.snapshots });
     return { kind: "volume", id: volume.name, project: volume.project, bytes };
   };
   let last = { at: -Infinity, volumes: [] as readonly DiskUser[] };
-  return async (): Promise<HolderReport> => {
+  return async (): Promise<ConsumerReport> => {
     const listed = volumes.list();
     if (clock.monotonic() - last.at > FRESH_MS || last.volumes.length !== listed.length) {
       last = { at: clock.monotonic(), volumes: await Promise.all(listed.map(measureVolume)) };

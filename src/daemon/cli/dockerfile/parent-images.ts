@@ -4,7 +4,7 @@ import { AppError, errorText, isLoginFor, splitLocalImage } from "../../../domai
 import type { ImageInspection, InspectImageRequest } from "../../../domain/index.ts";
 import { listImages, type TranslateOptions } from "./translate.ts";
 
-export interface BaseImageDeps {
+export interface ParentImageDeps {
   /** The context. */
   readonly dir: string;
   readonly login: Omit<InspectImageRequest, "image">;
@@ -25,23 +25,23 @@ export function absoluteImage(dir: string, image: string): string {
  * Returns the configurations by the reference in the Dockerfile.
  * @throws AppError the daemon's error for an image, with the line of its FROM
  */
-export async function inspectBaseImages(
+export async function inspectParentImages(
   text: string,
   options: TranslateOptions,
-  { dir, login, inspect, onUnknown }: BaseImageDeps,
+  { dir, login, inspect, onUnknown }: ParentImageDeps,
 ): Promise<Map<string, ImageInspection>> {
-  const bases = new Map<string, ImageInspection>();
+  const parents = new Map<string, ImageInspection>();
   const tried = new Set<string>();
   // An image's ENV or ONBUILD can name further stages, so each result may change the list.
   for (;;) {
-    const images = listImages(text, { ...options, bases });
-    const next = images.find(({ image, isBase }) => isBase && !tried.has(image));
-    if (next === undefined) return bases;
+    const images = listImages(text, { ...options, parents });
+    const next = images.find(({ image, isParent }) => isParent && !tried.has(image));
+    if (next === undefined) return parents;
     const { image, at } = next;
     tried.add(image);
     const own = isLoginFor(images[0]?.image ?? "", image) ? login : {};
     try {
-      bases.set(image, await inspect({ image: absoluteImage(dir, image), ...own }));
+      parents.set(image, await inspect({ image: absoluteImage(dir, image), ...own }));
     } catch (cause) {
       if (!(cause instanceof AppError)) throw cause;
       if (onUnknown === undefined) {
@@ -54,10 +54,10 @@ export async function inspectBaseImages(
 
 /** Pins the images of registries, so that the job builds on what was inspected. */
 export function pinnedDigests(
-  bases: ReadonlyMap<string, ImageInspection>,
+  parents: ReadonlyMap<string, ImageInspection>,
   images: readonly (string | undefined)[],
 ): Record<string, string> | undefined {
-  const pinned = [...bases].flatMap(([image, { digest }]): [string, string][] =>
+  const pinned = [...parents].flatMap(([image, { digest }]): [string, string][] =>
     images.includes(image) && splitLocalImage(image) === undefined ? [[image, digest]] : [],
   );
   return pinned.length === 0 ? undefined : Object.fromEntries(pinned);

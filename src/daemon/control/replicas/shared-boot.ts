@@ -1,5 +1,5 @@
 /**
- * Gives the nodes with equal versions one base memory for a template. One of them boots the guest,
+ * Gives the nodes with equal versions one shared boot of a template. One of them boots the guest,
  * and publishes its snapshot as artifacts when another node asks; the others fetch these instead of
  * booting. A move between such nodes then sends only a memory layer.
  *
@@ -14,7 +14,7 @@ import {
   type NodeFact,
   type PublishedVersions,
   type RuntimeDriver,
-  type SharedBase,
+  type SharedBoot,
   type TemplateRecord,
   attemptAt,
   candidateOrder,
@@ -38,7 +38,7 @@ import { describeFrozen } from "./describe-frozen.ts";
 import { isPublished } from "./frozen-replicas.ts";
 import type { MadeReplica } from "./made-replicas.ts";
 
-export interface SharedBaseDeps
+export interface SharedBootDeps
   extends PublisherDeps, NodeDeps<"catalog" | "transport" | "members" | "nodes" | "isolateGuests"> {
   readonly driver: Pick<RuntimeDriver, "exportSnapshot">;
   readonly findReplica: (templateId: string) => MadeReplica | undefined;
@@ -77,7 +77,7 @@ interface Publication {
   frozen?: Frozen;
 }
 
-const baseProtocol = defineProtocol({
+const sharedBootProtocol = defineProtocol({
   id: "base",
   subject: "a request for a template's memory",
   methods: {
@@ -100,19 +100,19 @@ const fits = (guest: PublishedVersions, driver: string, host: NodeFact): boolean
   guest.kernel_version === host.kernel_version &&
   isSameMachine(guest.versions_extra, host.versions_extra);
 
-export class SharedBases {
-  readonly #deps: SharedBaseDeps;
-  readonly #client: RpcClient<typeof baseProtocol.methods>;
+export class SharedBoots {
+  readonly #deps: SharedBootDeps;
+  readonly #client: RpcClient<typeof sharedBootProtocol.methods>;
   /** By the folder of the replica. */
   readonly #publications = new Map<string, Publication>();
 
-  constructor(deps: SharedBaseDeps) {
+  constructor(deps: SharedBootDeps) {
     this.#deps = deps;
     const handlers = {
       share: async (request: ShareRequest) => ({ frozen: await this.#share(request) }),
     };
-    serveRpc(deps.transport, baseProtocol, handlers);
-    this.#client = createRpcClient(deps, baseProtocol, handlers);
+    serveRpc(deps.transport, sharedBootProtocol, handlers);
+    this.#client = createRpcClient(deps, sharedBootProtocol, handlers);
   }
 
   /**
@@ -215,9 +215,9 @@ export class SharedBases {
    * @throws AppError template_has_no_ready_replica, snapshot_incompatible, snapshot_failed,
    *   no_quorum
    */
-  async #share({ is_isolated, ...base }: ShareRequest): Promise<Frozen | undefined> {
+  async #share({ is_isolated, ...boot }: ShareRequest): Promise<Frozen | undefined> {
     const { nodes, findReplica, isolateGuests, clock } = this.#deps;
-    const { template_id, generation } = base;
+    const { template_id, generation } = boot;
     const replica = findReplica(template_id);
     if (replica?.generation !== generation || replica.snapshot.snapshotId !== undefined) {
       const what = `${nodes.self} has no replica of generation ${generation}`;
@@ -232,13 +232,13 @@ export class SharedBases {
   }
 
   /** Begins to publish the snapshot, unless that is under way or its artifacts still exist. */
-  #findPublication(snapshot: DriverSnapshot, base: SharedBase): Publication {
+  #findPublication(snapshot: DriverSnapshot, boot: SharedBoot): Publication {
     for (const [dir, { frozen }] of this.#publications) {
       if (frozen !== undefined && !isPublished(this.#deps, frozen)) this.#publications.delete(dir);
     }
     const known = this.#publications.get(snapshot.dir);
     if (known !== undefined) return known;
-    const publication: Publication = { work: this.#publish(snapshot, base) };
+    const publication: Publication = { work: this.#publish(snapshot, boot) };
     this.#publications.set(snapshot.dir, publication);
     publication.work.then(
       (frozen) => (publication.frozen = frozen),
@@ -247,7 +247,7 @@ export class SharedBases {
     return publication;
   }
 
-  async #publish(snapshot: DriverSnapshot, base_of: SharedBase): Promise<Frozen> {
+  async #publish(snapshot: DriverSnapshot, base_of: SharedBoot): Promise<Frozen> {
     const { driver, random } = this.#deps;
     const exported = await driver.exportSnapshot(snapshot, {});
     try {
