@@ -36,6 +36,10 @@ async function check() {
   done("docker has loaded the image");
   await compose("up", "-d", "first");
   await waitFor("the daemon", host.isReady);
+  assert.match(
+    await inFirst("templatecenter", "daemon", "status"),
+    /^status: running\nnode_id: first\n/,
+  );
   assert.equal((await fetch(`${host.URL}/v1/gc`, { method: "POST" })).status, 401);
   const image = [
     "--image=oci:/image:demo",
