@@ -17,7 +17,7 @@ import type { BucketStatus } from "../../src/domain/index.ts";
 import { makePair } from "../support/certificates.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 
-const PORT = 8333;
+export const PORT = 8333;
 const LOGIN = { accessKeyId: "tester", secretAccessKey: randomBytes(16).toString("hex") };
 
 async function startWeed(dir: string) {

@@ -268,7 +268,7 @@ with client.stream("POST", "/process.Process/Start", content=frame, headers={"co
 
 it("the README's lines work as they are", async () => {
   const readme = await readFile(join(import.meta.dirname, "../../README.md"), "utf8");
-  const [, part = ""] = /## With E2B's SDK[^]*?```sh\n([^]*?)```/.exec(readme) ?? [];
+  const [, part = ""] = /\[E2B's SDKs\][^]*?```sh\n([^]*?)```/.exec(readme) ?? [];
   const lines = part
     .replace("npm install e2b\n", "")
     .replaceAll("http://127.0.0.1:7330", nodes.address.url);

@@ -10,7 +10,9 @@ const daemonsIn = (file: string): string[] =>
   [...readFileSync(join(root, file), "utf8").matchAll(/```(?:sh|console)\n([\s\S]*?)```/g)]
     .flatMap(([, code = ""]) => code.replaceAll(/\\\n\s*/g, "").split("\n"))
     .map((line) => line.replace(/#.*/, ""))
-    .filter((line) => /^\$? *(templatecenter( --data-dir \S+)? daemon|npm start)\b/.test(line));
+    .filter((line) =>
+      /^\$? *(templatecenter( --data-dir \S+)? daemon(?! stop)|npm start)\b/.test(line),
+    );
 
 // The README's daemon has no cluster, and so does not listen for members.
 test("the daemons in the tutorial listen on loopback only", () => {

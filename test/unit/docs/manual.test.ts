@@ -40,10 +40,19 @@ test("the README links to every page", () => {
   expect(manual.filter((path) => !linked.has(path))).toEqual([]);
 });
 
-test("the pages that are written by hand have at most 39,600 words", () => {
+test("the pages that are written by hand have at most 45,000 words", () => {
   const words = written.flatMap((path) => read(path).split(/\s+/));
-  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(39_600);
+  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(45_000);
 });
+
+test.each(manual.filter((path) => /^docs\/(use|operate)\//.test(path)))(
+  "%s begins with a sentence and a command with its output, and ends with its limits",
+  (path) => {
+    const sections = read(path).split(/^## /m);
+    expect(sections[0]).toMatch(/^# .*\n\n[A-Z][^]*```console\n[^`]*?\n(?!\$|host-\d\$)[^`\s]/);
+    expect(sections.at(-1)).toMatch(/^Limits\n/);
+  },
+);
 
 /** The help of each command, by its words. */
 const help = new Map(

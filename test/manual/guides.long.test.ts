@@ -1,0 +1,12 @@
+import { expect, test } from "vitest";
+import { listPages, testPages } from "./pages.ts";
+
+const getHosts = testPages(3, listPages("docs/guides"));
+
+test("the agent's requests have reached the server with the first key, and then with the second", () => {
+  const requests = getHosts().web.seen.filter(({ url }) => url === "/v1/models");
+  expect(requests.map(({ headers }) => headers.authorization)).toEqual([
+    "Bearer sk-example-first",
+    "Bearer sk-example-second",
+  ]);
+});

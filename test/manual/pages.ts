@@ -1,0 +1,35 @@
+/** Declares a test for each page of a part of the manual, on hosts that these pages share. */
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type Hosts, ROOT, openHosts } from "./hosts.ts";
+import { runPage } from "./transcripts.ts";
+
+/** A node that a page has restarted may need a moment to find its quorum. */
+const CLEAN_UP = `templatecenter ps -aq | xargs -r templatecenter rm -f && until templatecenter token reset; do sleep 1; done`;
+
+export const listPages = (folder: string): string[] =>
+  readdirSync(join(ROOT, folder)).map((name) => `${folder}/${name}`);
+
+/** @param pages in their order; a page that is named twice runs once */
+export function testPages(hostCount: number, pages: string[]): () => Hosts {
+  let hosts: Hosts;
+  beforeAll(async () => {
+    hosts = await openHosts(hostCount);
+    for (let number = 1; number <= hostCount; number++)
+      expect(await hosts.run("systemctl start templatecenter", number)).toMatchObject({
+        exitCode: 0,
+      });
+  });
+  afterAll(() => hosts.close());
+  test.each([...new Set(pages)])(
+    "the commands of %s print what the page shows",
+    async (path) => {
+      await runPage(hosts, path);
+      const { exitCode, output } = await hosts.run(CLEAN_UP);
+      expect(exitCode, output).toBe(0);
+    },
+    600_000,
+  );
+  return () => hosts;
+}
