@@ -188,7 +188,7 @@ test("bundles and backups keep the architectures, and a deletion takes the varia
 
   await succeed(x86, "restore", backup, "--merge");
   expect(await awaitVariant(x86, "web")).toMatchObject({ template_id: id });
-  await succeed(x86, "import", bundle, "--new-id", "--name", "copy");
+  await succeed(x86, "import", bundle, "--new-id", "--wait", "--name", "copy");
   expect(await readTemplate(x86, "copy")).toMatchObject({
     architecture: "arm64",
     artifact_id,

@@ -94,7 +94,7 @@ export async function openHosts(
       TEMPLATECENTER_GUEST_DIR: guestDir,
       TEMPLATECENTER_STORAGE_THRESHOLDS: "100,100,100",
     };
-    const script = `cd; . ../variables; set -a -o pipefail; stty cols 120 rows 50
+    const script = `cd; . ../variables; set -a -o pipefail; stty cols 120
       TEMPLATECENTER_P2P_LISTEN=/ip4/10.0.0.${number}/tcp/7331
       ${command}
       code=$?; export -p >~/../variables; exit $code`;

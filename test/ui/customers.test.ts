@@ -84,7 +84,8 @@ test("usage has a period, and its CSV has that period's rows", async () => {
     return readFile(await file.path(), "utf8");
   };
   await waitFor("the usage", async () => (await download()).includes('"acme",'));
-  await fillForm(page, { From: "2020-01-01", To: "2020-01-31" });
+  await page.locator("#from").fill("2020-01-01");
+  await page.locator("#to").fill("2020-01-31");
   expect((await download()).trim().split("\n")).toHaveLength(1);
 });
 

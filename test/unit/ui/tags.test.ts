@@ -39,7 +39,7 @@ describe("the texts", () => {
   test("a refused move names who moved the tag, where to and when", () => {
     const find = () => aTemplate({ template_id: "tpl-2", display_name: "web" });
     expect(movedText("prod", tag([{ template_id: "tpl-2", actor: "token:ci" }]), find, now)).toBe(
-      "Refused: the holder of token ci moved it to web (tpl-2) 12 s ago. Nothing was changed.",
+      "Refused: the bearer of token ci moved it to web (tpl-2) 12 s ago. Nothing was changed.",
     );
     const back = tag([{ template_id: "tpl-2", actor: "page:abc", rollback: true }]);
     expect(movedText("prod", back, () => undefined, now)).toMatch(

@@ -291,7 +291,7 @@ ENV ROUTE=/up
       { at: "Dockerfile:2", words: ["/bin/bash", "-c", "own"] },
     ]);
     expect(problems("FROM base", { base: { on_build: ["FROM x"] } })).toEqual([
-      "Dockerfile:1: ONBUILD of the base image: FROM is not possible there",
+      "Dockerfile:1: ONBUILD of the parent image: FROM is not possible there",
     ]);
   });
 

@@ -13,7 +13,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
   const reservation = { started: () => undefined, release: () => undefined };
   const deps = {
     cache: {
-      find: () => pin({ key: "base", path: [] }),
+      find: () => pin({ key: "parent", path: [] }),
       keep: pin,
       forget: onDisk("forget"),
       release: (result: object) => held.delete(result),
@@ -37,8 +37,8 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
     signal: new AbortController().signal,
     announce: () => undefined,
   };
-  const base = { key: "base", image: { env: [], user: "", working_dir: "" } };
-  const input = { steps: [{ type: "workdir", path: "/app" }], base, location: () => "step 1" };
+  const parent = { key: "parent", image: { env: [], user: "", working_dir: "" } };
+  const input = { steps: [{ type: "workdir", path: "/app" }], parent, location: () => "step 1" };
   const stage = new Stage(deps as never, input as never);
   await expect(stage.make()).rejects.toThrow("EIO");
   await stage.release();
