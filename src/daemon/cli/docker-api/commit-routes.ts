@@ -86,14 +86,14 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
     .extend({ Image: z.string().optional() })
     .parse(await call.json());
   const container = await engine.containers.get(call.text("container"));
-  const { config: base } = await getImage(engine.client, container.sandbox.template_id);
+  const { config: parent } = await getImage(engine.client, container.sandbox.template_id);
   const { Config: own } = inspectContainer(container, engine.io.clock.now());
   const [user, folder] = [given.User || own.User, given.WorkingDir || own.WorkingDir];
   const lines = [
     "FROM container",
     ...(user ? [`USER ${quote(user)}`] : []),
     // This instruction boots a guest.
-    ...(folder && folder !== base.working_dir ? [`WORKDIR ${quote(folder)}`] : []),
+    ...(folder && folder !== parent.working_dir ? [`WORKDIR ${quote(folder)}`] : []),
     ...Object.entries(toEnvironment(given.Env)).map(
       ([name, value]) => `ENV ${name}=${quote(value)}`,
     ),
@@ -117,10 +117,13 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
     },
   });
   const build = (template: string) => {
-    const bases = new Map([
-      ["container", { template, env: container.stored.env, shell: base.shell ?? [], on_build: [] }],
+    const parents = new Map([
+      [
+        "container",
+        { template, env: container.stored.env, shell: parent.shell ?? [], on_build: [] },
+      ],
     ]);
-    return buildImage(engine, call, { ...toBuild(dir, lines), bases, names, complete });
+    return buildImage(engine, call, { ...toBuild(dir, lines), parents, names, complete });
   };
   const templateId = await withTemplate(engine, container, build).catch(async (error: unknown) => {
     // Its command may have ended meanwhile.
@@ -142,7 +145,7 @@ export async function importImage(engine: Engine, call: Exchange, dir: string): 
   call.begin();
   const build = toBuild(dir, ["FROM scratch", "ADD root.tar /", ...changes]);
   await call.line({
-    status: toImageId(await buildImage(engine, call, { ...build, bases: new Map(), names })),
+    status: toImageId(await buildImage(engine, call, { ...build, parents: new Map(), names })),
   });
 }
 
