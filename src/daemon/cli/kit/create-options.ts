@@ -80,7 +80,6 @@ function address(text: string, all: string[] | undefined): string[] {
 
 export const withOnDemand = (command: Command): Command =>
   command
-    .addOption(platformOption("of the template (default: those of the nodes)"))
     .option("--on-demand", "store the image on a few nodes; the others fetch what sandboxes read")
     .option(
       "--copies <n>",
@@ -91,6 +90,7 @@ export const withOnDemand = (command: Command): Command =>
 /** Adds the flags to a command. */
 export function addCreateFlags(command: Command): Command {
   return withOnDemand(withEnvFile(withLabelFile(command)))
+    .addOption(platformOption("of the template (default: those of the nodes)"))
     .requiredOption("--image <reference>", `as in docker pull, or ${LOCAL_IMAGE_FORMS}`)
     .option(
       "--writable-layer-size <size>",
