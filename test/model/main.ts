@@ -105,7 +105,9 @@ async function report(finding: Finding, failed: readonly RecordedStep[]): Promis
   writeFileSync(file, JSON.stringify(shortest));
   console.log("The shortest sequence that has failed:");
   for (const [index, { text }] of shortest.entries()) console.log(`${index + 1}. ${text}`);
-  console.log(`\nlogs: ${dir}\nrepeat it: npm run test:model -- --replay ${file}`);
+  console.log(
+    `\nlogs: ${dir}\nrepeat it: npm run test:model -- --platform ${options.architecture} --replay ${file}`,
+  );
 }
 
 const hasTime = startTimer(options.minutes);

@@ -30,7 +30,7 @@ export function planCopies(
   copies: number,
   isAwaited: (nodeId: string) => boolean,
 ): CopiesPlan {
-  const { template_id, desired_nodes } = assertDeliverable(sight.snapshot);
+  const { template_id, desired_nodes, request } = assertDeliverable(sight.snapshot);
   const findReplica = (id: string) => sight.replicas.find(({ node_id }) => node_id === id);
   const isWhole = (id: string): boolean => findReplica(id)?.status === "READY";
   const skipped = sight.nodes.flatMap((node) => {
@@ -46,7 +46,7 @@ export function planCopies(
   const isOpen = (id: string): boolean => !skipped.some(({ node_id }) => node_id === id);
   const findNode = (id: string) => sight.nodes.find(({ node_id }) => node_id === id);
   const chosen = chooseHolders(
-    { copies, desired_nodes },
+    { copies, desired_nodes, request },
     {
       nodes: sight.nodes.filter(({ node_id, healthy }) => !healthy || isOpen(node_id)),
       artifact: { build_key: template_id },

@@ -40,7 +40,7 @@ export const inScope = (
 
 /** What limits the nodes of a template. */
 export interface Scoped extends Pick<TemplateRecord, "distribution_scope"> {
-  readonly request?: Pick<SandboxRequest, "architecture">;
+  readonly request: Pick<SandboxRequest, "architecture">;
 }
 
 /** Reports whether the node is in the template's scope, and runs its architecture. */

@@ -50,7 +50,7 @@ interface RedoSelection {
  */
 export function targetsOfRedo(
   nodes: Nodes,
-  template: Pick<TemplateRecord, "desired_nodes" | "on_demand" | "copies"> & Scoped,
+  template: Pick<TemplateRecord, "desired_nodes" | "on_demand" | "copies"> & Partial<Scoped>,
   replicas: readonly ReplicaStatus[],
   { mode, scope, artifact }: RedoSelection,
 ): string[] {

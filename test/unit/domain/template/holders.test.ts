@@ -62,11 +62,13 @@ describe("the holders of a template with two copies", () => {
     ["lose it afterwards", [A, B, C], { facts: { [A]: DOWN }, whole: [A, B, C] }, [B, C]],
     ["lose the new node if the old one returns first", [A, B, C], {}, [A, B]],
   ])("%s", (_name, desired_nodes, cluster, wanted) => {
-    expect(chooseHolders({ copies: 2, desired_nodes }, see(cluster))).toEqual(wanted.toSorted());
+    expect(chooseHolders({ request: {}, copies: 2, desired_nodes }, see(cluster))).toEqual(
+      wanted.toSorted(),
+    );
   });
 
   it("keep a drained node that no node in the scope can replace", () => {
-    const template = { copies: 2, desired_nodes: [A, B], distribution_scope: [A, B] };
+    const template = { request: {}, copies: 2, desired_nodes: [A, B], distribution_scope: [A, B] };
     const sight = see({ facts: { [A]: { drained: true } } });
     expect(chooseHolders(template, sight)).toEqual([A, B].sort());
   });
