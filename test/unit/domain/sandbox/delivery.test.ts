@@ -7,6 +7,7 @@ import {
   deliverSnapshotSchema,
   deliveryError,
   deliveryProgress,
+  planCopies,
   planDelivery,
   snapshotOperation,
   snapshotStatus,
@@ -55,6 +56,13 @@ const rejection = (of: Partial<DeliverySight>, requested: readonly string[] = ["
     return error;
   }
 };
+
+it("the copies of an arm64 snapshot go to the nodes that run arm64", () => {
+  const arm = { architectures: ["arm64"] };
+  const snapshot = aSnapshot("snap-1", { request: { architecture: "arm64" } });
+  const nodes = [node("a"), node("b", arm), node("c", arm)];
+  expect(planCopies(sight({ snapshot, nodes }), 3, () => false).targets).toEqual(["c"]);
+});
 
 describe("receivers of a delivery, and the node that carries it out", () => {
   it("this node carries it out if it has the snapshot, otherwise another holder", () => {
