@@ -68,7 +68,9 @@ export const usageTable = ({ items, period }: UsageReport): Html =>
       (row) =>
         html`<tr>
           <th scope="row">${projectLink(row)}</th>
-          <td>${row.period_start.slice(0, period === "hour" ? 16 : 10).replace("T", " ")}</td>
+          <td class="num">
+            ${row.period_start.slice(0, period === "hour" ? 16 : 10).replace("T", " ")}
+          </td>
           <td>${hours(row.sandbox_seconds)}</td>
           <td>${hours(row.cpu_seconds)}</td>
           <td>${hours(row.memory_mib_seconds / 1_024)}</td>

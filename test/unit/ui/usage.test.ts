@@ -12,5 +12,5 @@ test("the usage page links each project to its limits and its days", async () =>
   expect(page).toMatch(
     /Running sandboxes<\/th> <td>5<\/td> <td[^>]*> ?<meter[^>]*value="40"[^>]*><\/meter ?>2/,
   );
-  expect(page).toMatch(/2026-01-02<\/td> <td>0.03</);
+  expect(page).toMatch(/2026-01-02 ?<\/td> <td>0.03</);
 });
