@@ -1,4 +1,5 @@
-// Unpacks packages of the host's distribution for any architecture, without changing the host's apt.
+// Unpacks packages of the host's distribution for any architecture, without changing the host's
+// apt.
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { homedir } from "node:os";

@@ -1,7 +1,8 @@
 /**
- * Runs the `console` blocks of a page, after writing its blocks with `file=PATH` to those files. Each
- * command must succeed unless the page shows an error, and must print each line that the page shows.
- * With `UPDATE_MANUAL=1`, commands whose output is missing or `error: …` get their real output.
+ * Runs the `console` blocks of a page, after writing its blocks with `file=PATH` to those files.
+ * Each command must succeed unless the page shows an error, and must print each line that the page
+ * shows. With `UPDATE_MANUAL=1`, commands whose output is missing or `error: …` get their real
+ * output.
  */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -18,8 +18,8 @@ export const toGuestDir = (guestDir: string, architecture: string): string =>
   architecture === HOST_ARCHITECTURE ? guestDir : `${guestDir}-${architecture}`;
 
 /**
- * Lists the architectures of a node's templates. Earlier releases ran the other drivers on any host,
- * and their templates count as amd64, so those drivers keep taking them.
+ * Lists the architectures of a node's templates. Earlier releases ran the other drivers on any
+ * host, and their templates count as amd64, so those drivers keep taking them.
  */
 export function listOwnArchitectures(
   configured: readonly string[],

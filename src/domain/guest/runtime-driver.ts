@@ -470,8 +470,8 @@ export interface RuntimeDriver {
     options?: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
   ): Promise<LogPart>;
   /**
-   * Calls the listener right after a sandbox's process has ended, with its pid, unless `remove` ended
-   * it. Without this method, only `list` shows the end.
+   * Calls the listener right after a sandbox's process has ended, with its pid, unless `remove`
+   * ended it. Without this method, only `list` shows the end.
    */
   watchExits?(listener: (sandboxId: string, pid: number) => void): void;
   /** Measures what this host spends on a sandbox. */

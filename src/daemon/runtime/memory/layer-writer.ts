@@ -1,7 +1,7 @@
 /**
  * Writes memory layers. A layer never rests on another one: its index has all pages that differ
- * from the full memory. It links the packs of an earlier layer that are worth keeping, and writes one new
- * pack.
+ * from the full memory. It links the packs of an earlier layer that are worth keeping, and writes
+ * one new pack.
  */
 import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -102,7 +102,8 @@ function choosePacks(packs: readonly Pack[], unchanged: PageTable): number[] {
 }
 
 /**
- * Returns the memory with only the packs at these positions, and the full memory in place of the others.
+ * Returns the memory with only the packs at these positions, and the full memory in place of the
+ * others.
  */
 function keepPacks(memory: SavedMemory, positions: readonly number[]): SavedMemory {
   const { fullPath, layer, packPaths } = memory;

@@ -55,8 +55,8 @@ export class MemoryDigests {
   }
 
   /**
-   * Returns what a new layer must record about the full memory. Reads that file only if its stamp is
-   * neither the layer's nor known.
+   * Returns what a new layer must record about the full memory. Reads that file only if its stamp
+   * is neither the layer's nor known.
    * @throws Error when the memory has a layer over another full memory
    */
   async describeFullMemory({

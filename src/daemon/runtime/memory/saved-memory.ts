@@ -1,8 +1,8 @@
 /**
  * The files of a guest's saved memory. A guest that has booted leaves one full file. A guest that
  * was restored leaves a layer: a hard link to the full file that it descends from, packs
- * with the pages that differ from the full memory, and an index of these pages. No file ever changes, so
- * layers share their full memory and their large packs by hard links.
+ * with the pages that differ from the full memory, and an index of these pages. No file ever
+ * changes, so layers share their full memory and their large packs by hard links.
  */
 import { hash } from "node:crypto";
 import { existsSync } from "node:fs";

@@ -1,8 +1,9 @@
 /**
  * Repeats a boot in which the guest's kernel has measured its timer wrongly. An emulated amd64
- * kernel measures for 100 ms. If a busy host suspends QEMU in that time, the guest's sleeps take too
- * long, or the kernel turns its only timer off and the first sleep never ends. Every sandbox from a
- * snapshot of that guest would inherit the fault, and no kernel parameter sets the frequency.
+ * kernel measures for 100 ms. If a busy host suspends QEMU in that time, the guest's sleeps take
+ * too long, or the kernel turns its only timer off and the first sleep never ends. Every sandbox
+ * from a snapshot of that guest would inherit the fault, and no kernel parameter sets the
+ * frequency.
  */
 import { TIMER_MARK } from "../guest/guest-init.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";

@@ -17,8 +17,8 @@ export const VIRT: MachineType = {
   kernelParameters: () => [
     // Each would take 64 MiB, for devices that this machine lacks.
     ...["cma=0", "swiotlb=noforce"],
-    // Otherwise each page needs an entry in the kernel's tables, also while it is offline. The value
-    // has the second name since Linux 6.18.
+    // Otherwise each page needs an entry in the kernel's tables, also while it is offline. The
+    // value has the second name since Linux 6.18.
     ...["rodata=on", "rodata=noalias"],
   ],
   // The emulated `max` signs each return address, which makes it several times slower. Performance

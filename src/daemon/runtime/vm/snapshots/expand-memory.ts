@@ -18,8 +18,8 @@ const isLayerFile = (name: string): boolean =>
   name === MEMORY_FILES.linkedFull || name === MEMORY_FILES.index || isPackName(name);
 
 /**
- * Replaces the full memory and layer of the snapshot in `dir` by one file. The snapshot is usable at every
- * step, and another call completes an interrupted one.
+ * Replaces the full memory and layer of the snapshot in `dir` by one file. The snapshot is usable
+ * at every step, and another call completes an interrupted one.
  * @returns whether it had a layer
  * @throws Error when the layer is damaged or the disk is full, or the signal's reason
  */
