@@ -125,13 +125,14 @@ it("reads names in paths as the client writes them", async () => {
 
 it("responds to every operation as the document says", async () => {
   for (const call of apiCalls(`oci:${join(dir, "image")}:demo`)) {
-    if (call.url === "/v1/cluster/connect") await joined();
-    const requested = filled(call);
+    // A node restarts after its join, and its new port reaches the other node a moment later.
+    const isConnect = call.url === "/v1/cluster/connect";
     const daemon = call.of === "b" ? b : a;
     // An artifact is only seen to be unused some time after its template was deleted.
-    const isEventual = call.url.endsWith("/undelete");
+    const isEventual = isConnect || call.url.endsWith("/undelete");
     const response = await waitFor(`${call.method} ${call.url}`, async () => {
-      const found = await send(daemon, requested);
+      if (isConnect) await joined();
+      const found = await send(daemon, filled(call));
       return isEventual && found.status !== call.status ? undefined : found;
     });
     const about = [call.method, call.url, response.status === call.status ? "" : response.text];

@@ -122,7 +122,7 @@ test("--mount and --network none take effect, and options that cannot are refuse
     ["run --network host web", "the host's network"],
     ["run --network none --allow-out example.org web", "leave out --allow-out"],
     ["run --name _x web", "begin with a letter or digit"],
-    ["build --platform linux/arm64", "only linux/amd64"],
+    ["build --platform linux/s390x", "linux/amd64 or linux/arm64"],
     ["kill -s NONE box", "such as HUP"],
     ["image inspect box", "there is no image or template"],
     ["port-forward box 70000", "65535"],

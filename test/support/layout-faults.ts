@@ -13,7 +13,7 @@ const FIND = String.raw`(() => {
   while (walker.nextNode()) {
     const node = walker.currentNode;
     const parent = node.parentElement;
-    if (!parent.checkVisibility() || parent.closest(".vh, .skip, thead, pre, .log, textarea, select, noscript")) continue;
+    if (!parent.checkVisibility({ visibilityProperty: true }) || parent.closest(".vh, .skip, thead, pre, .log, textarea, select, noscript")) continue;
     for (const { 0: word, index } of node.data.matchAll(/\S+/g)) {
       range.setStart(node, index);
       range.setEnd(node, index + word.length);

@@ -40,6 +40,8 @@ beforeAll(async () => {
   shell = await openCliShell();
   const extend = (program: Command, io: CliIo): void => {
     const remote = new Set(program.commands.map((command) => command.name()));
+    // It would serve the standard input of the test's own process.
+    remote.delete("mcp");
     addLocal(program, io);
     const own = listLeaves(program, "templatecenter");
     const cube = listLeaves(createCubeProgram(io, "1.2.3"), "cubemastercli");

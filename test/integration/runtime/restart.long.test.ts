@@ -1,5 +1,4 @@
 /** Real guests that have ended, whose disks are read and booted again. */
-import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
@@ -22,10 +21,8 @@ async function lose({ sandboxId, pid }: DriverSandbox): Promise<void> {
   await expect.poll(() => on.driver.ended()).toMatchObject([{ sandboxId }]);
 }
 
-const diskSum = (sandboxId: string) =>
-  createHash("sha256")
-    .update(readFileSync(listDiskFiles(on.sandboxDir(sandboxId))[0]!.path))
-    .digest("hex");
+const readOverlay = (sandboxId: string) =>
+  readFileSync(listDiskFiles(on.sandboxDir(sandboxId))[0]!.path);
 const folders = () =>
   readdirSync(join(on.dataDir, "sandboxes")).filter((name) => name !== ".bases");
 
@@ -40,7 +37,7 @@ test("a resumed sandbox keeps its work through reads, a failed start, a start an
   await on.driver.pause({ sandboxId });
   const before = await on.driver.resume({ sandboxId, guest });
   await lose(before);
-  const sum = diskSum(sandboxId);
+  const overlay = readOverlay(sandboxId);
 
   const files = on.driver.stoppedFiles!(sandboxId);
   expect((await buffer(await files.read("/srv/note"))).toString()).toBe("mine\n");
@@ -54,7 +51,8 @@ test("a resumed sandbox keeps its work through reads, a failed start, a start an
     message: expect.stringContaining("is still stopped") as unknown,
     meta: { hint: expect.stringContaining("--idle") as unknown },
   });
-  expect(diskSum(sandboxId)).toBe(sum);
+  // If the guest has written since its resume, the start has appended hashes to the overlay.
+  expect(readOverlay(sandboxId).subarray(0, overlay.length).equals(overlay)).toBe(true);
 
   const after = await on.driver.restart!({ sandboxId, guest });
   expect(after.ports).toEqual(before.ports);
