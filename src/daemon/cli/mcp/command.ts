@@ -1,11 +1,7 @@
 /** `mcp`. The SDK is loaded only when the server runs. */
 import type { Command } from "commander";
 import type { CliContext } from "../kit/context.ts";
-
-export interface McpFlags {
-  readonly image: string;
-  readonly keep?: boolean;
-}
+import type { McpFlags } from "./session.ts";
 
 export function registerMcp(program: Command, context: CliContext): void {
   program

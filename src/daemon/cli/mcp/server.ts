@@ -3,8 +3,7 @@ import { McpServer } from "@modelcontextprotocol/server";
 import { serveStdio } from "@modelcontextprotocol/server/stdio";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
-import type { McpFlags } from "./command.ts";
-import { McpSession } from "./session.ts";
+import { type McpFlags, McpSession } from "./session.ts";
 import { registerTools } from "./tools.ts";
 
 export async function serveMcp(

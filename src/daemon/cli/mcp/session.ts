@@ -17,12 +17,16 @@ import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 import { requestSandbox, toRequest } from "../sandboxes/run-command.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
-import type { McpFlags } from "./command.ts";
 
 /** Tools reach only sandboxes with this label, so an agent cannot harm the token's other work. */
 const LABEL = "templatecenter.mcp";
 /** The server renews this timeout, so its sandboxes also end after it was killed. */
 const TIMEOUT = { seconds: 600, renewedMs: 60_000 } as const;
+
+export interface McpFlags {
+  readonly image: string;
+  readonly keep?: boolean;
+}
 
 interface WantedSandbox {
   readonly image?: string | undefined;
