@@ -1,30 +1,14 @@
 /** The compiled C programs in the repository belong to their sources, and are hardened. */
-import { execFileSync } from "node:child_process";
-import { appendFileSync, cpSync, mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { appendFileSync, cpSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { isDeepStrictEqual } from "node:util";
 import { afterAll, describe, expect, test } from "vitest";
 import * as native from "../../../scripts/lib/native.mjs";
-import { longTest } from "../../support/long.ts";
+import { expectHardened, manifest } from "./binaries.ts";
 
 const { BINARIES, computeDigests } = native;
-const manifest = JSON.parse(readFileSync(native.MANIFEST, "utf8")) as {
-  toolchain: unknown;
-  digests: Record<string, unknown>;
-};
 const dir = mkdtempSync(join(tmpdir(), "tc-binaries-"));
 afterAll(() => rmSync(dir, { recursive: true }));
-
-function expectHardened(path: string): void {
-  const args = ["--wide", "--segments", "--dynamic", "--string-dump=.GCC.command.line", path];
-  const elf = execFileSync("readelf", args, { env: { ...process.env, LC_ALL: "C" } }).toString();
-  expect(elf).toContain("Elf file type is DYN");
-  expect(elf).not.toMatch(/INTERP|NEEDED|TEXTREL/);
-  expect(elf).toMatch(/GNU_STACK.* RW /);
-  // A search for canaries in the code would also find those of musl's own functions.
-  expect(elf).toContain("-fstack-protector-strong");
-}
 
 describe.each(Object.entries(native.SHIPPED))("%s", (name, binary) => {
   test("was compiled from the present sources and flags", () => {
@@ -33,15 +17,6 @@ describe.each(Object.entries(native.SHIPPED))("%s", (name, binary) => {
 
   test("is position-independent, needs no library, and protects its stack", () => {
     expectHardened(binary.path);
-  });
-
-  longTest("compiles here, and to the same bytes with the recorded toolchain", () => {
-    const path = join(dir, name);
-    native.compile(binary, path);
-    expectHardened(path);
-    if (isDeepStrictEqual(native.describeToolchain(), manifest.toolchain)) {
-      expect(computeDigests({ ...binary, path })).toEqual(manifest.digests[name]);
-    }
   });
 });
 

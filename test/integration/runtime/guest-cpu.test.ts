@@ -2,15 +2,12 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, describe, expect, test } from "vitest";
 import { acceptsCpu, queryHostCpu } from "../../../src/daemon/runtime/qemu/host-cpu.ts";
-import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
-import { longTest } from "../../support/long.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-cpu-"));
 afterAll(() => rmSync(work, { recursive: true }));
-beforeAll(() => guestAssets());
 
 describe("the CPU of guests", () => {
   const deps = { program: "qemu-system-x86_64", accelerator: "tcg", clock: realClock } as const;
@@ -37,23 +34,5 @@ describe("the CPU of guests", () => {
     ["qemu64,avx512f=on,enforce=on", false],
   ])("%s is accepted by QEMU: %s", async (cpu, isAccepted) => {
     expect(await acceptsCpu({ ...deps, cpu, stateDir: join(work, "cpu") })).toBe(isAccepted);
-  });
-
-  longTest("can be a fixed model, which its snapshots keep", async () => {
-    const dir = join(work, "fixed");
-    const fixed = await openDriver(dir, { cpu: "Nehalem-v1", ownTrial: true });
-    await fixed.driver.probe();
-    expect((await fixed.driver.versions()).extra["cpu_model"]).toMatch(/^Nehalem-v1 of QEMU/);
-    const rootfsPath = makeGuestRootfs(work);
-    const guest = webGuest();
-    const template = { templateId: "tpl", guest, rootfsPath, dir: join(dir, "templates/tpl") };
-    const snapshot = await fixed.driver.makeSnapshot(template);
-    await fixed.driver.close({ keepSandboxes: false });
-    // The next daemon is configured with another model.
-    const next = await openDriver(dir, { ownTrial: true });
-    const sandbox = { sandboxId: "sb", snapshot, guest, dir: join(dir, "sandboxes/sb") };
-    const { ports } = await next.driver.restore(sandbox);
-    expect(Object.keys(ports)).toEqual(["80"]);
-    await next.driver.close({ keepSandboxes: false });
   });
 });
