@@ -6,6 +6,7 @@ import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
+import { PROBE_SIGNAL } from "../lib/probe-signal.mjs";
 import { RELEASES, buildReleased } from "../lib/released.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { freePorts } from "./ports.mjs";
@@ -43,7 +44,7 @@ async function start(name) {
 /** Returns the daemon's clocks, and its longest stall since the last call. */
 async function probe({ pid }) {
   const path = join(process.env.STALL_PROBE_DIR, `${pid}.json`);
-  process.kill(pid, "SIGUSR2");
+  process.kill(pid, PROBE_SIGNAL);
   // Signal 0 throws when the daemon has ended.
   while (!existsSync(path) && process.kill(pid, 0)) await sleep(1);
   const found = JSON.parse(readFileSync(path, "utf8"));

@@ -1,7 +1,8 @@
 // Loaded into a daemon with `--import`: finds the longest time for which its event loop stood
-// still. On SIGUSR2 it writes that to `PID.json` in the folder STALL_PROBE_DIR, and starts anew.
+// still. On PROBE_SIGNAL it writes that to `PID.json` in STALL_PROBE_DIR, and starts anew.
 import { openSync, readSync, renameSync, writeFileSync } from "node:fs";
 import { isMainThread } from "node:worker_threads";
+import { PROBE_SIGNAL } from "../lib/probe-signal.mjs";
 
 const TICK_MS = 4;
 
@@ -26,7 +27,7 @@ function watch() {
     last = now;
   };
   setInterval(tick, TICK_MS).unref();
-  process.on("SIGUSR2", () => {
+  process.on(PROBE_SIGNAL, () => {
     tick();
     const path = `${process.env.STALL_PROBE_DIR}/${process.pid}.json`;
     writeFileSync(`${path}.new`, JSON.stringify({ stall: longest, now: last }));

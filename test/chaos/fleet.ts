@@ -4,6 +4,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { PROBE_SIGNAL } from "../../scripts/lib/probe-signal.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { TestCluster } from "../support/cluster.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
@@ -19,8 +20,8 @@ const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args)).stdout;
 
 /**
- * Writes a program that runs the daemon, and reports its memory after a full collection on SIGUSR2:
- * without the collection, garbage would hide a leak.
+ * Writes a program that runs the daemon, and reports its memory after a full collection on
+ * PROBE_SIGNAL: without the collection, garbage would hide a leak.
  * @returns its path
  */
 export async function weighedExecutable(dir: string): Promise<string> {
@@ -29,7 +30,7 @@ export async function weighedExecutable(dir: string): Promise<string> {
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 delete process.env.LD_PRELOAD;
-process.on("SIGUSR2", () => {
+process.on("${PROBE_SIGNAL}", () => {
   setFlagsFromString("--expose-gc");
   runInNewContext("gc(); gc()");
   const path = ${JSON.stringify(dir)} + "/memory-" + process.pid;
@@ -45,7 +46,7 @@ await import(${JSON.stringify(await buildExecutable())});
 export async function weigh(daemon: TestDaemon, dir: string): Promise<NodeJS.MemoryUsage> {
   const path = join(dir, `memory-${daemon.pid}`);
   await rm(path, { force: true });
-  daemon.signal("SIGUSR2");
+  daemon.signal(PROBE_SIGNAL);
   return waitFor("the daemon's memory", async () => {
     const text = await readFile(path, "utf8").catch(() => "");
     return text.endsWith("}") && (JSON.parse(text) as NodeJS.MemoryUsage);

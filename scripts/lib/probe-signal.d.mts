@@ -1,0 +1,1 @@
+export const PROBE_SIGNAL: NodeJS.Signals;
