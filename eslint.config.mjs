@@ -17,6 +17,47 @@ const cloningImports = [
   { name: "@hono/zod-openapi", importNames: ["createRoute"] },
 ].map((path) => ({ ...path, message: NO_CLONES }));
 
+const mistakes = [
+  {
+    selector: "ObjectExpression > SpreadElement > ObjectExpression",
+    message: "write the properties out: a spread literal escapes the excess property check",
+  },
+  {
+    // Zod's schemas have a method of the same name.
+    selector:
+      "CallExpression[arguments.length=0][callee.property.name='clone'][callee.object.name!='schema']",
+    message: NO_CLONES,
+  },
+  {
+    selector:
+      "CallExpression[callee.property.name='any'] CallExpression[callee.object.name='AbortSignal'][callee.property.name='timeout']",
+    message: "use withTimeLimit: Node.js 20 collects this signal, which then never aborts",
+  },
+];
+
+const sourceSyntax = [
+  ...mistakes,
+  { selector: "ExportDefaultDeclaration", message: "use a named export" },
+  { selector: "TSEnumDeclaration", message: "use a union of strings" },
+];
+
+const sandboxRowWrites = [
+  "Property[key.name='table'][value.value='sandbox']",
+  "MemberExpression[object.callee.property.name='table'][object.arguments.0.value='sandbox'][property.name=/^(put|delete)$/]",
+  "CallExpression[callee.name='toSandboxWrites']",
+].map((selector) => ({
+  selector,
+  message: "only control/sandboxes/sandbox.ts writes a sandbox's row",
+}));
+
+/** Refuses files by their path. */
+const refuseFiles = (message, files, ignores = []) => ({
+  files,
+  ignores,
+  rules: { "no-restricted-syntax": ["error", { selector: "Program", message }] },
+});
+
+// No rule limits the width of lines: layout is left to Prettier.
 export default tseslint.config(
   {
     ignores: ["dist", "node_modules", "coverage", "src/ui/assets"],
@@ -32,35 +73,8 @@ export default tseslint.config(
       // A port hands out an opaque node; its adapter knows its own class again.
       "@typescript-eslint/no-unsafe-class-instance-assignment": "off",
       "@typescript-eslint/no-unused-vars": ["error", { ignoreRestSiblings: true }],
-      "no-restricted-syntax": [
-        "error",
-        {
-          selector: "ObjectExpression > SpreadElement > ObjectExpression",
-          message: "write the properties out: a spread literal escapes the excess property check",
-        },
-        {
-          // Zod's schemas have a method of the same name.
-          selector:
-            "CallExpression[arguments.length=0][callee.property.name='clone'][callee.object.name!='schema']",
-          message: NO_CLONES,
-        },
-        {
-          selector:
-            "CallExpression[callee.property.name='any'] CallExpression[callee.object.name='AbortSignal'][callee.property.name='timeout']",
-          message: "use withTimeLimit: Node.js 20 collects this signal, which then never aborts",
-        },
-      ],
+      "no-restricted-syntax": ["error", ...mistakes],
       "no-restricted-imports": ["error", { paths: cloningImports }],
-      "max-len": [
-        "error",
-        {
-          code: 100,
-          ignoreUrls: true,
-          ignoreStrings: true,
-          ignoreTemplateLiterals: true,
-          ignoreRegExpLiterals: true,
-        },
-      ],
     },
   },
   // Scripts run as they are, before anything is compiled.
@@ -73,6 +87,27 @@ export default tseslint.config(
       "no-console": "error",
     },
   },
+  {
+    files: ["src/**"],
+    rules: {
+      "no-restricted-syntax": ["error", ...sourceSyntax],
+      "no-warning-comments": ["error", { location: "anywhere" }],
+    },
+  },
+  {
+    files: ["src/daemon/**"],
+    ignores: ["src/daemon/control/sandboxes/{sandbox,sandbox-row}.ts"],
+    rules: { "no-restricted-syntax": ["error", ...sourceSyntax, ...sandboxRowWrites] },
+  },
+  refuseFiles("name the file after its job, in lower case with dashes", [
+    "src/**/*[^a-z0-9-]*.ts",
+    "src/**/{util,utils,helper,helpers,common,manager,misc}.ts",
+  ]),
+  refuseFiles(
+    "move the file into a folder that names its job",
+    ["src/{domain,daemon}/*.ts", "src/daemon/{cli,http,runtime}/*.ts"],
+    ["src/domain/{core,index}.ts", "src/daemon/{main,cli/run,runtime/drivers}.ts"],
+  ),
   {
     files: ["test/**"],
     rules: {

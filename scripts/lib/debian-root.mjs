@@ -2,6 +2,7 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { listProjectFiles } from "./project-files.mjs";
 
 const MIRROR = "http://deb.debian.org/debian";
 const CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt";
@@ -54,7 +55,7 @@ export function openRoot(dir, suite) {
       const folder = join(dir, to);
       rmSync(folder, { recursive: true, force: true });
       mkdirSync(folder, { recursive: true });
-      const list = execFileSync("git", ["ls-files", "-coz", "--exclude-standard"], { cwd: from });
+      const list = listProjectFiles(from).join("\0");
       const options = { cwd: from, input: list, maxBuffer: 2 ** 30 };
       const files = execFileSync("tar", ["-c", "--null", "-T", "-"], options);
       execFileSync("tar", ["-x", "-C", folder], { input: files });

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { listProjectFiles } from "../../scripts/lib/project-files.mjs";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
@@ -32,9 +33,7 @@ beforeAll(async () => {
   await guestAssets();
   await assembleDemoImage(join(dir, "image"));
   mkdirSync(repository);
-  const list = execFileSync("git", ["ls-files", "-coz", "--exclude-standard"], { cwd: source });
-  const existing = list.toString().split("\0");
-  const input = existing.filter((path) => existsSync(join(source, path))).join("\0");
+  const input = listProjectFiles(source).join("\0");
   const pack = ["-c", "--null", "-T", "-"];
   const files = execFileSync("tar", pack, { cwd: source, input, maxBuffer: 2 ** 30 });
   execFileSync("tar", ["-x", "-C", repository], { input: files });

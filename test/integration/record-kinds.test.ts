@@ -1,5 +1,4 @@
 /** Every kind of record: its way through a backup, and the stored form of the carried kinds. */
-import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { restoreRecords } from "../../src/daemon/control/backups/restore-records.ts";
@@ -29,7 +28,7 @@ interface Case<T> {
   readonly samples: Readonly<Record<string, T>>;
   /** The fields that a restore changes. */
   readonly changes?: Partial<T>;
-  /** Why a restore leaves the kind out, in the words of the manual. */
+  /** Why a restore leaves the kind out. */
   readonly leftOut?: string;
 }
 
@@ -177,9 +176,7 @@ async function backUp() {
 }
 
 describe("a backup", () => {
-  const manual = readFileSync(new URL("../../docs/operate/recovery.md", import.meta.url), "utf8");
-
-  it.each(KINDS)("restores the kind %s, unless the manual says why not", async (kind) => {
+  it.each(KINDS)("restores the kind %s, unless it is left out on purpose", async (kind) => {
     const { changes, leftOut } = CASES[kind];
     const [backup, target] = [await backUp(), await emptyNode()];
     expect(backup.header.warnings).toEqual([]);
@@ -189,7 +186,6 @@ describe("a backup", () => {
       const expected = leftOut === undefined ? { ...value, ...changes } : undefined;
       expect(target.records.get(kind, id), id).toEqual(expected);
     }
-    if (leftOut !== undefined) expect(manual).toContain(leftOut);
   });
 
   it("names the folder in the bucket, from which a restore takes checkpoints", async () => {

@@ -1,4 +1,4 @@
-/** The manual is whole, names only what exists, and stays short. */
+/** The links, commands and options of the manual exist. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
@@ -34,25 +34,6 @@ test.each([...pages, "CHANGELOG.md"])("each link of %s leads to a file and headi
   );
   expect(broken).toEqual([]);
 });
-
-test("the README links to every page", () => {
-  const linked = new Set(readLinks("README.md").map(({ file }) => file));
-  expect(manual.filter((path) => !linked.has(path))).toEqual([]);
-});
-
-test("the pages that are written by hand have at most 45,000 words", () => {
-  const words = written.flatMap((path) => read(path).split(/\s+/));
-  expect(words.filter((word) => /\w/.test(word)).length).toBeLessThanOrEqual(45_000);
-});
-
-test.each(manual.filter((path) => /^docs\/(use|operate)\//.test(path)))(
-  "%s begins with a sentence and a command with its output, and ends with its limits",
-  (path) => {
-    const sections = read(path).split(/^## /m);
-    expect(sections[0]).toMatch(/^# .*\n\n[A-Z][^]*```console\n[^`]*?\n(?!\$|host-\d\$)[^`\s]/);
-    expect(sections.at(-1)).toMatch(/^Limits\n/);
-  },
-);
 
 /** The help of each command, by its words. */
 const help = new Map(

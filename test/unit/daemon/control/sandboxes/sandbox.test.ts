@@ -1,6 +1,5 @@
 /** Operations on one sandbox that meet each other, or a catalog that cannot be written. */
-import { readFile, readdir, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { rm } from "node:fs/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import {
@@ -302,20 +301,4 @@ it("a deadline may be months away, and does not move when the host's clock is se
   }
   await expect.poll(() => get("new")).toBeUndefined();
   expect(Math.max(...after.mock.calls.map(([ms]) => ms))).toBeLessThan(2 ** 31);
-});
-
-it("one place in the daemon writes a sandbox's row", async () => {
-  const root = join(import.meta.dirname, "../../../../../src/daemon");
-  const writes =
-    /table: "sandbox"|table\("sandbox"\)\s*\.(put|delete)|(?<!function )toSandboxWrites\(/g;
-  const found: string[] = [];
-  for (const file of await readdir(root, { recursive: true })) {
-    const text = file.endsWith(".ts") ? await readFile(join(root, file), "utf8") : "";
-    found.push(...[...text.matchAll(writes)].map(() => file));
-  }
-  // The first file only encodes the row for the second.
-  expect(found.sort()).toEqual([
-    "control/sandboxes/sandbox-row.ts",
-    "control/sandboxes/sandbox.ts",
-  ]);
 });

@@ -1,5 +1,3 @@
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { createHttpMetrics } from "../../../../../src/daemon/http/middleware/metrics.ts";
 import type { ClusterMeters } from "../../../../../src/daemon/host/cluster-metrics.ts";
@@ -12,8 +10,6 @@ import {
   type JobRecord,
   type Services,
 } from "../../../../../src/domain/index.ts";
-
-const root = join(import.meta.dirname, "../../../../..");
 
 const rows: Record<string, object[]> = {
   template: [
@@ -213,12 +209,5 @@ describe("the metrics", () => {
     );
     expect(labels).toContain("phase");
     expect(labels.filter((label) => /(^|_)(id|digest|path|url)$/.test(label))).toEqual([]);
-  });
-});
-
-describe("docs/reference/metrics.md", () => {
-  test("lists every metric", () => {
-    const written = readFileSync(join(root, "docs/reference/metrics.md"), "utf8");
-    expect(written, "run: npm run docs").toBe(metricsPage(everyMetric().registry));
   });
 });

@@ -1,0 +1,1 @@
+export function listProjectFiles(root: string): string[];
