@@ -1,33 +1,29 @@
-/**
- * Shell scripts written for CubeSandbox, with the program called by a link named `cubemastercli`,
- * and requests of its clients, against a real daemon.
- */
+/** Shell scripts for CubeSandbox, which call the program by a link named `cubemastercli`. */
 import { execFile } from "node:child_process";
-import { chmod, mkdir, mkdtemp, rm, symlink } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { chmod, mkdir, symlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { beforeAll, expect, it } from "vitest";
 import { buildExecutable } from "../support/build.ts";
-import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
-import { longTest } from "../support/long.ts";
+import { daemon, dir, useDemoImageNode } from "./setup/demo-image-node.ts";
 
 const run = promisify(execFile);
-let dir = "";
-let daemon: TestDaemon;
 let env: NodeJS.ProcessEnv;
 
+/** Runs a script with `$M` for the old command. */
+async function script(text: string): Promise<string> {
+  const { stdout } = await run("/bin/sh", ["-euc", text], { env });
+  return stdout.trim();
+}
+
+useDemoImageNode();
+
 beforeAll(async () => {
-  dir = await mkdtemp(join(tmpdir(), "tc-scripts-"));
-  await assembleDemoImage(join(dir, "image"));
   await mkdir(join(dir, "bin"));
   const main = await buildExecutable();
   // As in the package.
   await chmod(main, 0o755);
   await symlink(main, join(dir, "bin/cubemastercli"));
-  daemon = await TestDaemon.make("rootfs", ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  await daemon.start();
   const path = [join(dir, "bin"), dirname(process.execPath), "/usr/bin", "/bin"].join(":");
   const { hostname, port } = new URL(daemon.url);
   env = {
@@ -37,16 +33,6 @@ beforeAll(async () => {
     DIR: dir,
   };
 });
-afterAll(async () => {
-  await daemon.remove();
-  await rm(dir, { recursive: true, force: true });
-});
-
-/** Runs a script with `$M` for the old command. */
-async function script(text: string): Promise<string> {
-  const { stdout } = await run("/bin/sh", ["-euc", text], { env });
-  return stdout.trim();
-}
 
 it("a script makes a template, reads ids from the lines, and finds it in the list", async () => {
   const said = await script(`
@@ -70,35 +56,4 @@ it("a failed build ends a script with 1, and says why", async () => {
   const line = "$M tpl create-from-image --image oci:$DIR/none --writable-layer-size 1G";
   expect(await script(`${line} 2> $DIR/err || echo "code $?"`)).toContain("code 1");
   expect(await script("tail -1 $DIR/err")).toMatch(/^cubemastercli run fail: .*none/);
-});
-
-longTest("a client creates a template from an image, and polls it until it is ready", async () => {
-  const request = async (method: string, path: string, body?: Row) => {
-    const response = await daemon.fetch(daemon.url, `/e2b${path}`, {
-      method,
-      headers: { "content-type": "application/json" },
-      ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-    });
-    const text = await response.text();
-    return [response.status, text === "" ? {} : (JSON.parse(text) as Row)] as const;
-  };
-  const image = `oci:${dir}/image`;
-  const [status, job] = await request("POST", "/templates", { image, writableLayerSize: "1Gi" });
-  expect([status, job]).toMatchObject([202, { status: "PENDING" }]);
-  const template = `/templates/${String(job["templateID"])}`;
-  const build = `${template}/builds/${String(job["jobID"])}`;
-  await waitFor("the template", async () => {
-    const [, now] = await request("GET", `${build}/status`);
-    expect(now["status"]).not.toBe("error");
-    return now["status"] === "ready";
-  });
-  expect(await request("GET", template)).toMatchObject([
-    200,
-    { status: "READY", replicas: [{ status: "READY" }], createRequest: { containers: [{}] } },
-  ]);
-  const [, log] = await request("GET", `${build}/logs`);
-  expect(log["lines"]).toEqual(["[ready] progress=100%"]);
-  expect((log["logs"] as Row[]).length).toBeGreaterThan(3);
-  expect(await request("POST", build)).toMatchObject([202, { templateID: job["templateID"] }]);
-  await waitFor("its deletion", async () => (await request("DELETE", template))[0] === 204);
 });

@@ -1,20 +1,8 @@
 /** The unmodified E2B SDK works in sandboxes: commands, terminals, files and ports. */
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { installSdk } from "../support/e2b-sdk.ts";
-import { sdkNode, type SdkNode, type SdkSandbox } from "../support/e2b-node.ts";
-import { longTest } from "../support/long.ts";
+import { describe, expect, it } from "vitest";
+import { node, one, request, useSdkSandbox } from "./setup/sdk-sandbox.ts";
 
-let node: SdkNode;
-let one: SdkSandbox;
-
-beforeAll(async () => {
-  await installSdk();
-  node = await sdkNode();
-  one = await node.run({ sandbox_id: "one", env: { OWN: "of one" } });
-});
-afterAll(() => node.remove());
-
-const request = (body: string) => node.runSdk(one, body);
+useSdkSandbox();
 
 it("the SDK sees whether a sandbox is running", async () => {
   expect(await request("return sandbox.isRunning()")).toBe(true);
@@ -97,39 +85,6 @@ describe("commands.run", () => {
         [-1, "signal: killed"],
       ],
     });
-  });
-
-  longTest("ends a command whose time is over", async () => {
-    const found = await request(`
-      const { commands } = sandbox;
-      const late = await commands.run("sleep 1000", { timeoutMs: 2000 }).catch((error) => error);
-      for (let left = 100; left > 0 && (await commands.list()).length > 0; left--)
-        await new Promise((resolve) => setTimeout(resolve, 100));
-      return [late.name, (await commands.list()).length];`);
-    expect(found).toEqual(["TimeoutError", 0]);
-  });
-
-  longTest("runs fifty at once, beside one whose output is read slowly", async () => {
-    const found = await request(`
-      const { commands } = sandbox;
-      let release;
-      const gate = new Promise((resolve) => (release = resolve));
-      const script = "while head -c 1000000 /dev/zero; do echo >> /tmp/passed; done";
-      await sandbox.files.write("/tmp/passed", "");
-      const slow = await commands.run(script, { background: true, onStdout: () => gate });
-      const all = Array.from({ length: 50 }, (_, n) => commands.run("echo " + n));
-      const texts = (await Promise.all(all)).map(({ stdout }) => stdout.trim());
-      const passed = async () => Number((await commands.run("busybox wc -l < /tmp/passed")).stdout);
-      const changes = async (from) => {
-        for (let left = 20; left > 0; left--) if ((await passed()) !== from) return true;
-        return false;
-      };
-      let now = await passed();
-      while (await changes(now)) now = await passed();
-      release();
-      const goesOn = await changes(now);
-      return [texts.every((text, n) => text === String(n)), now < 100, goesOn, await slow.kill()];`);
-    expect(found).toEqual([true, true, true, true]);
   });
 });
 
@@ -332,7 +287,7 @@ describe("files", () => {
     expect(found).toEqual(names.toSorted());
   });
 
-  longTest("gives the absolute path at which a link ends", async () => {
+  it("gives the absolute path at which a link ends", async () => {
     const found = await request(`
       await sandbox.commands.run(
         "mkdir -p /tmp/l/a/b; cd /tmp/l; : > a/real; for p in 'a/b dir' '../real a/b/up' " +
@@ -347,7 +302,7 @@ describe("files", () => {
     });
   });
 
-  longTest("composes a file from parts, which stay if one is missing", async () => {
+  it("composes a file from parts, which stay if one is missing", async () => {
     const found = await request(`
       await sandbox.files.write([{ path: "/tmp/p/1", data: "one " }, { path: "/tmp/p/2", data: "two" }]);
       const compose = async (source_paths) => {
@@ -361,15 +316,5 @@ describe("files", () => {
         await sandbox.files.read("/tmp/p/whole"),
       ];`);
     expect(found).toEqual([[404, ["1", "2"]], [200, ["whole"]], "one two"]);
-  });
-
-  longTest("tells when the disk is full", async () => {
-    const found = await request(`
-      const { files, commands } = sandbox;
-      await commands.run("busybox dd if=/dev/zero of=/fill bs=1M; true");
-      const full = await files.write("/more", new Blob([new Uint8Array(4_000_000)])).catch((e) => e);
-      await commands.run("busybox rm /fill /more");
-      return [full.name, (await files.write("/more", "fits")).path];`);
-    expect(found).toEqual(["NotEnoughSpaceError", "/more"]);
   });
 });

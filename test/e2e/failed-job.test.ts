@@ -1,52 +1,34 @@
-import { randomBytes } from "node:crypto";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleOciLayout, makeTar } from "../../scripts/lib/oci-layout.mjs";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
-import { startLayoutRegistry, type LayoutRegistry } from "../support/layout-registry.ts";
 import { leftovers } from "../support/leftovers.ts";
-import { startDockerRegistry, type DockerRegistry } from "../support/registry.ts";
-import { longTest } from "../support/long.ts";
+import {
+  demo,
+  dir,
+  locked,
+  request,
+  slow,
+  useFailingRegistries,
+} from "./setup/failing-registries.ts";
 
-let dir: string;
-let slow: LayoutRegistry;
-let locked: DockerRegistry;
 let daemon: TestDaemon;
-
-const request = (reference: string, more = {}) => ({
-  source_image_ref: reference,
-  writable_layer_size: "64Mi",
-  ...more,
-});
-const demo = () => `${slow.host}/demo:demo`;
-
-beforeAll(async () => {
-  dir = await mkdtemp(join(tmpdir(), "tc-failed-"));
-  const file = { path: "data", type: "file" as const, content: randomBytes(600_000) };
-  await assembleOciLayout(join(dir, "good"), { layers: [{ entries: [file] }], tag: "demo" });
-  const broken = { path: "usr/b", type: "link" as const, target: "nowhere" };
-  const tar = await makeTar([broken]);
-  await assembleOciLayout(join(dir, "broken"), { layers: [{ tar }], tag: "demo" });
-  slow = await startLayoutRegistry(join(dir, "good"));
-  locked = await startDockerRegistry({ username: "user", password: "right" });
-  await locked.push(`oci:${join(dir, "good")}:demo`, "demo:demo");
-  daemon = await TestDaemon.make("rootfs");
-  await daemon.start();
-});
-
-afterAll(async () => {
-  await daemon.remove();
-  await locked.stop();
-  await slow.stop();
-  await rm(dir, { recursive: true, force: true });
-});
 
 async function nothingIsLeft(): Promise<void> {
   expect(await daemon.names("artifacts/sha256")).toEqual([]);
   expect(await leftovers(daemon)).toEqual([]);
 }
+
+useFailingRegistries();
+
+beforeAll(async () => {
+  const broken = { path: "usr/b", type: "link" as const, target: "nowhere" };
+  const tar = await makeTar([broken]);
+  await assembleOciLayout(join(dir, "broken"), { layers: [{ tar }], tag: "demo" });
+  daemon = await TestDaemon.make("rootfs");
+  await daemon.start();
+});
+afterAll(() => daemon.remove());
 
 describe("a job that must fail", () => {
   it("ends with job_cancelled when cancelled during the pull, and leaves nothing", async () => {
@@ -113,33 +95,6 @@ describe("a job that must fail", () => {
     await nothingIsLeft();
   });
 
-  longTest("succeeds by a redo once the saved login is right, without a restart", async () => {
-    const saved = join(dir, "logins.json");
-    const env = { REGISTRY_AUTH_FILE: saved };
-    const own = await TestDaemon.make("rootfs", [], { env });
-    const save = (password: string) => {
-      const auth = Buffer.from(`user:${password}`).toString("base64");
-      return writeFile(saved, JSON.stringify({ auths: { [locked.host]: { auth } } }));
-    };
-    try {
-      await save("wrong");
-      await own.start();
-      const login = { registry_username: "other", registry_password: "wrong" };
-      const first = await own.submit(request(`${locked.host}/demo:demo`, login));
-      const { template_id, error_message } = await own.ended(first.job_id);
-      expect(error_message).toContain("refused the login of other given for this pull");
-      const redo = async () => {
-        const { body } = await own.request("POST", `/v1/templates/${template_id}/redo`, {});
-        return own.ended(String(body["job_id"]));
-      };
-      expect((await redo()).error_message).toContain(`refused the login of user from ${saved}`);
-      await save("right");
-      expect(await redo()).toMatchObject({ status: "READY", template_id });
-    } finally {
-      await own.remove();
-    }
-  });
-
   it("shares one build with concurrent jobs of the same spec", async () => {
     const before = slow.blobRequests;
     slow.delayMs = 300;
@@ -155,20 +110,5 @@ describe("a job that must fail", () => {
     expect(slow.blobRequests - before).toBeLessThanOrEqual(5);
     for (const job of ended) await daemon.request("DELETE", `/v1/templates/${job.template_id}`);
     await nothingIsLeft();
-  });
-
-  longTest("ends with job_deadline_exceeded when it takes too long", async () => {
-    const hasty = await TestDaemon.make("rootfs", ["--job-deadline", "1s"]);
-    try {
-      await hasty.start();
-      slow.bytesPerSecond = 20_000;
-      const job = await hasty.ended((await hasty.submit(request(demo()))).job_id);
-      expect(job).toMatchObject({ status: "FAILED", error_code: "job_deadline_exceeded" });
-      expect(await hasty.names("artifacts/sha256")).toEqual([]);
-      expect(await leftovers(hasty)).toEqual([]);
-    } finally {
-      slow.bytesPerSecond = Infinity;
-      await hasty.remove();
-    }
   });
 });

@@ -1,25 +1,13 @@
 import { execFile } from "node:child_process";
 import { createReadStream } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { describe, expect, it } from "vitest";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
-import {
-  TestDaemon,
-  frames,
-  processesBelow,
-  waitFor,
-  type Job,
-  type Row,
-} from "../support/daemon.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { frames, processesBelow, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { leftovers } from "../support/leftovers.ts";
-import { longTest } from "../support/long.ts";
-import { startDockerRegistry, type DockerRegistry } from "../support/registry.ts";
+import { daemon, request, useRegistryNode } from "./setup/registry-node.ts";
 
 const PHASES = [
   "PULLING",
@@ -33,36 +21,7 @@ const PHASES = [
   "READY",
 ];
 
-let dir: string;
-let registry: DockerRegistry;
-let daemon: TestDaemon;
 let first: Job;
-
-const request = (more: Row = {}): Row => ({
-  source_image_ref: `${registry.host}/demo:one`,
-  writable_layer_size: "64Mi",
-  exposed_ports: [8080],
-  container_overrides: {
-    resources: { cpu: "1000m", mem: "128Mi" },
-    probe: { port: 8080, path: "/health" },
-  },
-  ...more,
-});
-
-beforeAll(async () => {
-  dir = await mkdtemp(join(tmpdir(), "tc-main-"));
-  const { reference } = await assembleDemoImage(join(dir, "image"));
-  registry = await startDockerRegistry();
-  await registry.push(reference, "demo:one");
-  daemon = await guestDaemon();
-  await daemon.start();
-});
-
-afterAll(async () => {
-  await daemon.remove();
-  await registry.stop();
-  await rm(dir, { recursive: true, force: true });
-});
 
 async function startSandbox(templateId: string): Promise<Row> {
   const { status, body } = await daemon.request("POST", "/v1/sandboxes", {
@@ -71,6 +30,8 @@ async function startSandbox(templateId: string): Promise<Row> {
   expect({ status, body }).toMatchObject({ status: 201, body: { status: "RUNNING" } });
   return body;
 }
+
+useRegistryNode();
 
 describe("an image from a registry", () => {
   it("becomes a READY template through all phases in order, with live progress", async () => {
@@ -172,58 +133,6 @@ describe("an image from a registry", () => {
     expect(await fetchSandbox(again ?? {}, "/health")).toBe("ok\n");
     expect(await daemon.get("/v1/templates/one")).toMatchObject({ status: "READY" });
     await daemon.request("DELETE", `/v1/sandboxes/${String(again?.["sandbox_id"])}`);
-    expect(await leftovers(daemon)).toEqual([]);
-  });
-
-  longTest("builds nothing again for the same spec, or one with other ports", async () => {
-    const made = async (more?: Row) => daemon.ended((await daemon.submit(request(more))).job_id);
-    const [same, shared] = await Promise.all([made(), made({ exposed_ports: [8080, 9090] })]);
-    expect(same).toMatchObject({ status: "READY", artifact_id: first.artifact_id });
-    expect(shared.status).toBe("READY");
-    expect(shared.artifact_id).not.toBe(first.artifact_id);
-    for (const { job_id } of [same, shared]) {
-      const phases = (await daemon.job(job_id))["phases"] as Row[];
-      expect(phases.map((phase) => phase["phase"])).not.toContain("BUILDING_EXT4");
-    }
-    expect(await daemon.names("artifacts/sha256")).toHaveLength(1);
-    // The bytes stay until the last template that uses them is deleted.
-    for (const [job, left] of [
-      [same, 1],
-      [first, 1],
-      [shared, 0],
-    ] as const) {
-      const { status } = await daemon.request("DELETE", `/v1/templates/${job.template_id}`);
-      expect(status).toBe(200);
-      expect(await daemon.names("artifacts/sha256")).toHaveLength(left);
-      expect((await daemon.request("GET", `/v1/jobs/${job.job_id}`)).status).toBe(404);
-      expect((await daemon.request("GET", `/v1/templates/${job.template_id}`)).status).toBe(404);
-    }
-    expect(await daemon.items("/v1/artifacts")).toEqual([]);
-    await waitFor("replicas to go", async () => (await daemon.names("templates")).length === 0);
-    expect(await leftovers(daemon)).toEqual([]);
-  });
-
-  longTest("fails with the guest's console output if its probe is never answered", async () => {
-    const overrides = {
-      resources: { cpu: "1000m", mem: "128Mi" },
-      probe: {
-        port: 8080,
-        path: "/nothing",
-        timeout_ms: 500,
-        period_ms: 200,
-        failure_threshold: 5,
-      },
-    };
-    const submitted = await daemon.submit(request({ container_overrides: overrides }));
-    const job = await daemon.ended(submitted.job_id);
-    expect(job).toMatchObject({ status: "FAILED", phase: "SNAPSHOTTING" });
-    expect(job.error_message).toMatch(/did not respond to GET :8080\/nothing/);
-    const [replica] = await daemon.items(`/v1/templates/${job.template_id}/replicas`);
-    const phase = { status: "FAILED", phase: "FAILED", last_error_phase: "SNAPSHOTTING" };
-    expect(replica).toMatchObject(phase);
-    const log = await daemon.log(job.job_id);
-    expect(log.some((line) => line.startsWith("console: "))).toBe(true);
-    expect(await daemon.names("artifacts/sha256")).toEqual([]);
     expect(await leftovers(daemon)).toEqual([]);
   });
 });

@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
-import { longTest } from "../support/long.ts";
 
 const MIB = 1024 ** 2;
 let a: TestDaemon;
@@ -103,7 +102,7 @@ it("moves a running sandbox with all that it has, and sends its base only once",
   await a.request("DELETE", "/v1/sandboxes/box");
 });
 
-longTest("moves paused and stopped sandboxes, which go on from there", async () => {
+it("moves paused and stopped sandboxes, which go on from there", async () => {
   const mark = "echo kept > /kept; sync; sleep 9999 >/dev/null 2>&1 &";
   for (const name of ["paused", "stopped"]) {
     await post(a, "/v1/sandboxes", { template_id: "web", name });

@@ -1,7 +1,7 @@
 /** Network rules through the API, with a real guest and a server on this host's loopback. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer, get } from "node:http";
+import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { waitFor, type TestDaemon, type Row } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
-import { longTest } from "../support/long.ts";
+import { expectBurstAnswered, hostPort } from "./setup/host-port.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-network-"));
 const server = createServer((_, response) => response.end("reached"));
@@ -99,12 +99,8 @@ it("what a sandbox would get is shown without starting one", async () => {
   expect(few).toMatchObject({ deny_out: ["0.0.0.0/0"] });
 });
 
-const hostPort = async (id: string): Promise<number> =>
-  ((await daemon.get(`/v1/sandboxes/${id}`))["ports"] as Record<string, { port: number }>)["8080"]!
-    .port;
-
 it("a guest does not reach another sandbox's host port, and its log says why", async () => {
-  const port = await hostPort("one");
+  const port = await hostPort(daemon, "one");
   expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(200);
   expect([await reaches("two"), await reaches("two", port)]).toEqual([true, false]);
   await waitFor("the refusal in the log", async () => {
@@ -113,21 +109,9 @@ it("a guest does not reach another sandbox's host port, and its log says why", a
   });
 });
 
-async function expectBurstAnswered(count: number): Promise<void> {
-  const port = await hostPort("two");
-  const request = () =>
-    new Promise((resolve) => {
-      get({ host: "127.0.0.1", port, path: "/health", agent: false }, (response) =>
-        resolve(response.resume().statusCode),
-      ).on("error", (error) => resolve(error.message));
-    });
-  const statuses = await Promise.all(Array.from({ length: count }, request));
-  expect(statuses.filter((status) => status !== 200)).toEqual([]);
-}
-
 // The guest's server has a backlog of 9.
-it("60 connections at once to an exposed port are all answered", () => expectBurstAnswered(60));
-longTest("500 connections at once are all answered", () => expectBurstAnswered(500));
+it("60 connections at once to an exposed port are all answered", () =>
+  expectBurstAnswered(daemon, "two", 60));
 
 it("the role use narrows its template's rules and never lifts them", async () => {
   const send = async (headers: Row, method: string, path: string, body: Row = {}) => {

@@ -8,7 +8,6 @@ import { TestDaemon, runCli, type Row } from "../support/daemon.ts";
 import { buildExecutable } from "../support/build.ts";
 import { assembleOciLayout, sha256Digest } from "../support/oci-image.ts";
 import { startDockerRegistry, type DockerRegistry } from "../support/registry.ts";
-import { longTest } from "../support/long.ts";
 
 const key = makeKeys();
 let dir: string;
@@ -144,23 +143,17 @@ it("shows where an artifact comes from, and what is in it", async () => {
   expect(await page.text()).toContain("signed by 12D3KooW");
 });
 
-longTest(
-  "an unusable policy stops `image build` and `config check`, and is never left out",
-  async () => {
-    const main = await buildExecutable();
-    await writeFile(config, 'image_keys = ["*=/nowhere/cosign.pub"]\n');
-    const check = await runCli(main, ["config", "check", "--config", config]);
-    expect([check.code, check.stderr]).toEqual([
-      78,
-      expect.stringContaining("/nowhere/cosign.pub"),
-    ]);
-    process.env["TEMPLATECENTER_IMAGE_REGISTRIES"] = "Not/A Pattern";
-    try {
-      const output = join(dir, "never.ext4");
-      const built = await runCli(main, ["image", "build", `oci:${dir}/layout:demo`, "-o", output]);
-      expect([built.code, built.stderr]).toEqual([78, expect.stringContaining("is no pattern")]);
-    } finally {
-      delete process.env["TEMPLATECENTER_IMAGE_REGISTRIES"];
-    }
-  },
-);
+it("an unusable policy stops `image build` and `config check`, and is never left out", async () => {
+  const main = await buildExecutable();
+  await writeFile(config, 'image_keys = ["*=/nowhere/cosign.pub"]\n');
+  const check = await runCli(main, ["config", "check", "--config", config]);
+  expect([check.code, check.stderr]).toEqual([78, expect.stringContaining("/nowhere/cosign.pub")]);
+  process.env["TEMPLATECENTER_IMAGE_REGISTRIES"] = "Not/A Pattern";
+  try {
+    const output = join(dir, "never.ext4");
+    const built = await runCli(main, ["image", "build", `oci:${dir}/layout:demo`, "-o", output]);
+    expect([built.code, built.stderr]).toEqual([78, expect.stringContaining("is no pattern")]);
+  } finally {
+    delete process.env["TEMPLATECENTER_IMAGE_REGISTRIES"];
+  }
+});

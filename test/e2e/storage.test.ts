@@ -1,10 +1,9 @@
 /** The daemon on a disk that fills up. */
-import { mkdir, open, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { MIB, StorageNode } from "./storage-node.ts";
-import { longTest } from "../support/long.ts";
 
 let node: StorageNode;
 let daemon: TestDaemon;
@@ -68,32 +67,4 @@ it("unreferenced artifacts make space for a build; a build without space is refu
   expect(await daemon.names("artifacts/sha256")).toEqual(there);
   expect(await daemon.names("work/artifacts")).toEqual([]);
   await rm(node.filler);
-});
-
-longTest("a disk without free bytes is reported, and recovers without a restart", async () => {
-  const file = await open(node.filler, "w");
-  const fill = async (bytes: number) => {
-    for (;;) await file.write(Buffer.alloc(bytes, 1));
-  };
-  for (const bytes of [MIB, 4 * 1024]) {
-    await expect(fill(bytes)).rejects.toMatchObject({ code: "ENOSPC" });
-  }
-  await file.close();
-  const full = { mode: "delete_only", free_bytes: 0, write_error: "ENOSPC", healthy: false };
-  expect((await daemon.items("/v1/storage"))[0]).toMatchObject(full);
-  expect((await daemon.get("/v1/nodes/self"))["storage"]).toMatchObject({ mode: "delete_only" });
-  const ready = await daemon.request("GET", "/readyz");
-  expect(ready).toMatchObject({ status: 503, body: { status: "unavailable" } });
-  expect(await node.metrics()).toMatch(/^templatecenter_storage_write_failing 1$/m);
-  const { code, stdout } = await daemon.cli(["doctor"]);
-  expect([code, stdout]).toEqual([1, expect.stringMatching(/^fail +disk +delete_only: .*ENOSPC/m)]);
-  const response = await daemon.request("POST", "/v1/templates/from-image", node.request("first"));
-  // The catalog may have had space for this row, but not for the end of the job.
-  if (response.status !== 202) expect(response.body).toMatchObject({ code: "catalog_degraded" });
-  await rm(node.filler);
-  await waitFor("it to write again", async () => {
-    const { ok } = await daemon.fetch(daemon.url, "/readyz");
-    return ok && (await node.storage())["mode"] === "healthy";
-  });
-  if (response.status === 202) await daemon.ended(String(response.body["job_id"]));
 });

@@ -1,72 +1,27 @@
 /** Webhooks of one real daemon, as an operator and a receiver see them. */
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
-import type { WebhookInfo } from "../../src/domain/index.ts";
-import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
-import { referenceDriver } from "../support/exec-driver.ts";
-import { longTest } from "../support/long.ts";
+import { describe, expect, it } from "vitest";
+import { createSecret, verify } from "../support/webhook-receiver.ts";
 import {
-  createSecret,
-  startReceiver,
-  tinyTemplate,
-  verify,
-  type Receiver,
-} from "../support/webhook-receiver.ts";
+  all,
+  another,
+  base,
+  build,
+  daemon,
+  dir,
+  info,
+  must,
+  PATH,
+  readText,
+  secret,
+  useWebhookNode,
+} from "./setup/webhook-node.ts";
 
-const P2P = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
-const PATH = "/in/private-path?key=private-query";
-let dir: string;
-let daemon: TestDaemon;
-let all: Receiver;
-let secret: string;
-let request: Row;
-/** A template that is older than every webhook. */
-let base: string;
-
-const build = async (more: Row = {}) =>
-  (await daemon.ended((await daemon.submit({ ...request, ...more })).job_id)).template_id;
-const info = async (name: string) => (await daemon.get(`/v1/webhooks/${name}`)) as WebhookInfo;
-const readText = async (path: string) => (await daemon.fetch(daemon.url, path)).text();
-
-async function must(method: string, path: string, body?: Row): Promise<Row> {
-  const response = await daemon.request(method, path, body);
-  expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
-  return response.body;
-}
 const run = (sandbox_id: string) =>
   must("POST", "/v1/sandboxes", { template_id: base, sandbox_id, env: { A: "private-value" } });
 
-/** Creates a webhook with a receiver of its own, for one test. */
-async function another(name: string, settings: Row = {}): Promise<Receiver> {
-  const receiver = await startReceiver();
-  await must("POST", "/v1/webhooks", { name, url: receiver.url + PATH, ...settings });
-  onTestFinished(async () => {
-    receiver.close();
-    await must("DELETE", `/v1/webhooks/${name}`);
-  });
-  return receiver;
-}
-
-beforeAll(async () => {
-  dir = await mkdtemp(join(tmpdir(), "tc-hooks-"));
-  const envs = [{ key: "B", value: "private-value" }];
-  request = { ...(await tinyTemplate(dir)), container_overrides: { envs } };
-  all = await startReceiver();
-  const flags = [...P2P, "--exec-driver", await referenceDriver(dir), "--log-level", "debug"];
-  daemon = await TestDaemon.make("exec", flags);
-  await daemon.start();
-  base = await build();
-  const made = await daemon.cli(["webhook", "create", "all", all.url + PATH]);
-  expect(made.stderr).toContain(`all sends all events to ${all.url}\n`);
-  secret = made.stdout.trim();
-});
-afterAll(async () => {
-  await daemon.remove();
-  all.close();
-  await rm(dir, { recursive: true, force: true });
-});
+useWebhookNode();
 
 describe("a webhook", () => {
   it("receives the lifecycle events of a template that match its filters", async () => {
@@ -147,22 +102,6 @@ describe("a webhook", () => {
     expect(bodies(200)).toEqual(expect.arrayContaining(bodies(503)));
   });
 
-  longTest("drops an event after its attempts, and says so", async () => {
-    const broken = await another("broken", { attempts: 2 });
-    broken.respond = () => 500;
-    await must("PUT", `/v1/templates/${base}/labels`, { labels: { lost: "yes" } });
-    await waitFor("the drop", async () => (await info("broken")).dropped === 1);
-    const { stdout } = await daemon.cli(["webhook", "info", "broken"]);
-    expect(stdout).toMatch(/template.updated .* 2 +DROPPED +the receiver responded with 500/);
-    expect(await readText("/metrics")).toContain(
-      'dropped_total{webhook="broken",reason="attempts"} 1',
-    );
-    expect(await daemon.cli(["webhook", "test", "broken"])).toMatchObject({
-      code: 1,
-      stderr: "error: the test event was not delivered: the receiver responded with 500\n",
-    });
-  });
-
   it("signs with both secrets after a new one was set", async () => {
     await writeFile(join(dir, "secret"), `\ufeff${createSecret(1)}\r\n`);
     await daemon.cli(["webhook", "update", "all", "--secret-file", join(dir, "secret")]);
@@ -203,26 +142,6 @@ describe("a webhook", () => {
       expect(verify(secret, sent)).toEqual(sent.event);
       expect(sent.body).not.toMatch(/private-|token/);
     }
-  });
-
-  longTest("comes back from a backup, with its secret", async () => {
-    const file = join(dir, "backup.tar");
-    await expect.poll(() => info("all")).toMatchObject({ pending: 0 });
-    expect(await daemon.cli(["backup", file])).toMatchObject({ code: 0 });
-    const fresh = await TestDaemon.make("rootfs", P2P);
-    onTestFinished(() => fresh.remove());
-    await fresh.start();
-    all.requests.length = 0;
-    const { stderr } = await fresh.cli(["restore", file]);
-    expect(stderr).toContain(
-      `the webhook all is restored: this cluster sends events to ${all.url}`,
-    );
-    expect(await all.until(base, "template.build_succeeded")).toEqual([
-      "template.updated",
-      "template.ready",
-      "template.build_succeeded",
-    ]);
-    for (const sent of all.requests) expect(verify(secret, sent)).toEqual(sent.event);
   });
 
   it("is for admins only", async () => {
