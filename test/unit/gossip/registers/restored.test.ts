@@ -3,7 +3,6 @@ import { afterEach, expect, test } from "vitest";
 import { CLUSTER, majoritySize, type Entry } from "../../../../src/domain/index.ts";
 import { MemberNet, type Member } from "../../../support/members.ts";
 import { templateValue } from "../../../support/storage.ts";
-import { longTest } from "../../../support/long.ts";
 
 let net: MemberNet;
 afterEach(() => net.stop());
@@ -175,23 +174,20 @@ test("a restart, a power cut or lost memory is not taken for an older copy", asy
   await works();
 });
 
-longTest(
-  "voters that were all restored from different copies vote again, and report it",
-  async () => {
-    const members = await voters(3);
-    const copies = [];
-    for (const [index, member] of members.entries()) {
-      copies.push(await member.database.copy());
-      await write(at(members, 0), "kept", `${index}`);
-      await net.line.run(70_000);
-    }
-    for (const member of [...members]) await net.halt(member);
-    for (const index of [0, 1, 2])
-      members[index] = await net.again(at(members, index), copies[index]);
-    await net.until("all to vote", () => !members.some(isWarned));
-    await write(at(members, 1), "kept", "9");
-    expect(await read(at(members, 2), "kept")).toBe("9");
-    const lines = members.flatMap(({ log }) => log.lines);
-    expect(lines.filter(({ message }) => message.includes("are lost"))).not.toEqual([]);
-  },
-);
+test("voters that were all restored from different copies vote again, and report it", async () => {
+  const members = await voters(3);
+  const copies = [];
+  for (const [index, member] of members.entries()) {
+    copies.push(await member.database.copy());
+    await write(at(members, 0), "kept", `${index}`);
+    await net.line.run(70_000);
+  }
+  for (const member of [...members]) await net.halt(member);
+  for (const index of [0, 1, 2])
+    members[index] = await net.again(at(members, index), copies[index]);
+  await net.until("all to vote", () => !members.some(isWarned));
+  await write(at(members, 1), "kept", "9");
+  expect(await read(at(members, 2), "kept")).toBe("9");
+  const lines = members.flatMap(({ log }) => log.lines);
+  expect(lines.filter(({ message }) => message.includes("are lost"))).not.toEqual([]);
+});

@@ -7,7 +7,6 @@ import {
   tombstone,
   type Replica,
 } from "../../../support/replicas.ts";
-import { longTest } from "../../../support/long.ts";
 
 /** The hour of this test: tombstones are kept for one. */
 const HOUR = 600_000;
@@ -48,7 +47,7 @@ describe("a tombstone", () => {
     }
   });
 
-  longTest("is kept for a member that is away, so that it brings nothing back", async () => {
+  test("is kept for a member that is away, so that it brings nothing back", async () => {
     const { net, a, b, c } = await deleted("c");
     await net.line.run(3 * HOUR);
     for (const node of [a, b]) expect(await tombstones(node)).toHaveLength(2);
@@ -65,7 +64,7 @@ describe("a tombstone", () => {
     }
   });
 
-  longTest("is not kept for a member that was removed", async () => {
+  test("is not kept for a member that was removed", async () => {
     const { net, a, b } = await deleted("c");
     await net.line.run(2 * HOUR);
     expect(await tombstones(a)).toHaveLength(2);
@@ -74,7 +73,7 @@ describe("a tombstone", () => {
     for (const node of [a, b]) expect(await tombstones(node)).toEqual([]);
   });
 
-  longTest("is kept when a new member joins while the others are being queried", async () => {
+  test("is kept when a new member joins while the others are being queried", async () => {
     const { net, a, b } = await deleted();
     const handlers = net.hosts.get("pb")!.handlers;
     const response = handlers.get("feed")!;
@@ -89,7 +88,7 @@ describe("a tombstone", () => {
     expect(listIds(b, "template")).toEqual([]);
   });
 
-  longTest("does not get younger by a restart", async () => {
+  test("does not get younger by a restart", async () => {
     const { net, a } = await deleted();
     await net.line.run(0.7 * HOUR);
     await a.stop();
@@ -110,7 +109,7 @@ describe("a tombstone", () => {
   });
 });
 
-longTest("a new entry with the same name as a tombstone is kept", async () => {
+test("a new entry with the same name as a tombstone is kept", async () => {
   const { net, a, b, c } = await deleted();
   await net.line.run(HOUR / 2);
   await a.write({ ...RECORD, version: 3 });

@@ -1,110 +1,10 @@
 /** Tests the counting of usage over a real catalog, with a clock that the test moves. */
 import { expect, test, vi } from "vitest";
-import { readBackup, readUsage } from "../../../../../src/daemon/control/backups/read.ts";
-import { captureRecords, writeBackup } from "../../../../../src/daemon/control/backups/write.ts";
-import { createEventHub } from "../../../../../src/daemon/control/records/events.ts";
-import { Ledger } from "../../../../../src/daemon/control/usage/ledger.ts";
-import { UsageMeter } from "../../../../../src/daemon/control/usage/usage-meter.ts";
-import {
-  createUsageReports,
-  type UsageReportDeps,
-} from "../../../../../src/daemon/control/usage/usage-reports.ts";
-import {
-  HOUR_MS,
-  LIMITS,
-  addCounters,
-  hourStart,
-  type SandboxInfo,
-  type UsageRequest,
-} from "../../../../../src/domain/index.ts";
-import { openCatalog } from "../../../../../src/storage/index.ts";
-import { HEADER } from "../../../../support/backup.ts";
-import { realRandom as random } from "../../../../support/http-app.ts";
-import { longTest } from "../../../../support/long.ts";
-import { manualClock, memoryDatabase, recordedLog } from "../../../../support/storage.ts";
+import { readUsage } from "../../../../../src/daemon/control/backups/read.ts";
+import { HOUR_MS, LIMITS } from "../../../../../src/domain/index.ts";
+import { BEGIN, backUp, makeHost, type Handler, type Host } from "./usage-host.ts";
 
-const BEGIN = Date.parse("2026-01-31T23:30:00Z");
 const MIB = 1024 ** 2;
-type Handler = (peer: string, body: Uint8Array) => Promise<Uint8Array>;
-
-async function makeHost(self = "a", members = new Map<string, Handler>()) {
-  const clock = manualClock(BEGIN);
-  const host = {
-    elapsed: 0,
-    disk: {} as Record<string, number>,
-    sent: 0,
-    sandboxes: [] as SandboxInfo[],
-  };
-  clock.monotonic = () => host.elapsed;
-  const log = recordedLog();
-  const database = memoryDatabase();
-  const catalog = await openCatalog({
-    dir: "unused",
-    log,
-    clock,
-    openDatabase: async () => database,
-  });
-  /** Starts a daemon. One that was started before counts as killed. */
-  const boot = async () => {
-    const hub = createEventHub(clock, random);
-    const ledger = new Ledger(catalog, clock);
-    const meter = new UsageMeter({
-      catalog,
-      ledger,
-      hub,
-      clock,
-      random,
-      log,
-      driver: {
-        takeTraffic: async () => ({ network: { sentBytes: host.sent, receivedBytes: 0 } }),
-      },
-      listSandboxes: () => host.sandboxes,
-      measureDisk: async () => ({ own: host.disk, shared: {} }),
-      isAlone: () => true,
-    });
-    await meter.start();
-    const reports = createUsageReports({
-      catalog,
-      ledger,
-      meter,
-      clock,
-      random,
-      isUp: () => true,
-      members: {
-        self,
-        others: () => [...members.keys()].filter((one) => one !== self),
-        findPeer: String,
-      },
-      transport: {
-        handle: (_protocol: string, handler: Handler) => members.set(self, handler),
-        request: (to: string, _protocol: string, body: Uint8Array) => members.get(to)!(self, body),
-      },
-    } as unknown as UsageReportDeps);
-    const set = (status: SandboxInfo["status"], project = "acme", more = {}) => {
-      const created_at = new Date(clock.now()).toISOString();
-      const info = {
-        sandbox_id: project,
-        project,
-        status,
-        created_at,
-        pid: 7,
-        cpu_count: 2,
-        memory_mib: 100,
-        ...more,
-      };
-      host.sandboxes = [info as SandboxInfo];
-      hub.publish("sandbox", project, status === "DELETED" ? { deleted: true } : info);
-    };
-    const items = async (request: UsageRequest = {}) =>
-      (await reports.report({ since: "2026-01-01", ...request })).items;
-    return { meter, ledger, reports, set, items };
-  };
-  const pass = (seconds: number) => {
-    host.elapsed += seconds * 1_000;
-    clock.time += seconds * 1_000;
-  };
-  return { host, clock, catalog, boot, pass, ...(await boot()) };
-}
 
 test("the time before a resize counts with the earlier size", async () => {
   const { set, pass, items } = await makeHost();
@@ -210,18 +110,6 @@ test("rows are deleted when they are too old", async () => {
   expect(await items()).toMatchObject([{ sandbox_seconds: 1_800 }]);
 });
 
-type Host = Awaited<ReturnType<typeof makeHost>>;
-
-const backUp = ({ reports }: Host) =>
-  readBackup(
-    writeBackup({
-      header: { ...HEADER, files: "none" },
-      records: captureRecords({ list: () => [] }),
-      readUsage: (warnings) => reports.history(warnings),
-      open: () => Promise.reject(new Error("the backup has no files")),
-    }),
-  );
-
 async function use(host: Host, seconds: number): Promise<void> {
   host.set("RUNNING");
   host.pass(seconds);
@@ -274,25 +162,4 @@ test("a backup names a member that does not respond, and has the copy of its usa
     expect.stringContaining("the usage of b is missing, or only known from a copy"),
   ];
   expect(await backUp(a)).toMatchObject({ usage: { rows: 1 }, header: { warnings } });
-});
-
-longTest("a backup has more rows than one report may have, and members copy them all", async () => {
-  const [from, to] = [new Map<string, Handler>(), new Map<string, Handler>()];
-  const [a, b] = [await makeHost("a", from), await makeHost("b", from)];
-  const count = LIMITS.usageRows + 1;
-  await b.ledger.keepCopies(
-    Array.from({ length: count }, (_, at) => ({
-      hour: hourStart(BEGIN - (at % 500) * HOUR_MS),
-      ledger: "lost",
-      project: `p${Math.floor(at / 500)}`,
-      counters: addCounters({ sandbox_seconds: 1 }, undefined),
-    })),
-  );
-  const backup = await backUp(a);
-  expect(backup).toMatchObject({ usage: { rows: count }, header: { warnings: [] } });
-  const [c, d] = [await makeHost("c", to), await makeHost("d", to)];
-  await c.reports.restore(readUsage(backup));
-  await d.reports.copy();
-  to.delete("c");
-  expect((await d.items()).reduce((sum, row) => sum + row.sandbox_seconds, 0)).toBe(count);
 });

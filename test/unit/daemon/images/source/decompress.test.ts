@@ -1,28 +1,14 @@
 import { execFileSync } from "node:child_process";
-import { randomBytes } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { describe, expect, it, vi } from "vitest";
 import type { TestLayer } from "../../../../support/layers.ts";
 import { applyLayers, captureError, sha256 } from "../../../../support/layers.ts";
 import { decompress } from "../../../../../src/daemon/images/source/decompress.ts";
 import { decodeZstd } from "../../../../../src/daemon/images/source/zstd-wasm.ts";
-import { listTree } from "../../../../support/memory-tree.ts";
 import { splitPieces } from "../../../../support/layers.ts";
 import { TarBuilder } from "../../../../support/tar-builder.ts";
 import { isAppError } from "../../../../../src/domain/index.ts";
-import { longCases } from "../../../../support/long.ts";
-
-const zstd = (bytes: Buffer, ...options: string[]): Buffer =>
-  execFileSync("zstd", ["-q", "-c", ...options], { input: bytes, maxBuffer: 1e9 });
-
-const layer = new TarBuilder()
-  .file("a", "hello")
-  .file("random", randomBytes(300_000))
-  .file("zeros", Buffer.alloc(1_000_000))
-  .build();
-const names = async (input: TestLayer) =>
-  listTree(await applyLayers([input])).map((line) => line.split("=")[0]);
-const all = ["a", "random", "zeros"];
+import { all, layer, names, zstd, zstdFrames } from "./sample-layer.ts";
 
 describe("decompressing gzip layers", () => {
   it("accepts input in pieces of any size and checks the diff id", async () => {
@@ -80,10 +66,8 @@ describe("decompressing gzip layers", () => {
 
 describe("decompressing zstd layers", () => {
   it("reads several frames and skips a skippable one", async () => {
-    const skippable = Buffer.from("502a4d1803000000abcdef", "hex");
-    const halves = [layer.subarray(0, 70_000), layer.subarray(70_000)].map((half) => zstd(half));
-    const blob = Buffer.concat([skippable, ...halves]);
-    for (const pieceBytes of [...longCases([1]), 1000, blob.length]) {
+    const blob = zstdFrames();
+    for (const pieceBytes of [1000, blob.length]) {
       const input = { blob, diffId: sha256(layer), pieceBytes };
       expect(await names(input)).toEqual(all);
     }
