@@ -19,7 +19,6 @@ import {
 } from "../../src/domain/index.ts";
 import { HEADER, createBackup, splitPieces, emptyNode } from "../support/backup.ts";
 import { createBundle, sparseFile, aManifest, type TestFile } from "../support/bundle.ts";
-import { longTest } from "../support/long.ts";
 import { templateEntry, templateValue } from "../support/storage.ts";
 import { parseLine } from "../../src/daemon/control/backups/record-lines.ts";
 import { member } from "../../src/daemon/control/bundles/write.ts";
@@ -46,16 +45,6 @@ it("stores a shared root filesystem once, and its records for tar and zcat", asy
   expect(input.length).toBeLessThan(1.1 * (await createBundle(file)).length);
   const text = gunzipSync(execFileSync("tar", ["-xOf", "-", "records.jsonl.gz"], { input }));
   expect(text.toString()).toContain('{"kind":"template","id":"tpl-2"');
-});
-
-longTest("refuses a file that is cut or changed anywhere, or goes on", async () => {
-  const good = await createBackup(file, { header });
-  const bad: Buffer[] = [Buffer.concat([good, Buffer.alloc(1)])];
-  for (let at = 0; at < good.length; at += 7) {
-    bad.push(good.subarray(0, at), Buffer.from(good).fill(good[at]! ^ 1, at, at + 1));
-  }
-  for (const bytes of bad)
-    await expect(read(bytes)).rejects.toMatchObject({ code: "backup_invalid" });
 });
 
 it("says what to do with a bundle, and with a newer format", async () => {

@@ -1,49 +1,14 @@
 /** Responses of S3 providers that SeaweedFS, the server of `test:bucket`, never gives. */
 import { hash, randomBytes } from "node:crypto";
-import { once } from "node:events";
-import { createServer, type RequestListener } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { RequestListener } from "node:http";
 import { buffer } from "node:stream/consumers";
-import { setTimeout as sleep } from "node:timers/promises";
-import { expect, it, onTestFinished } from "vitest";
-import { createBucketClient } from "../../src/daemon/start/bucket-client.ts";
-import { longTest } from "../support/long.ts";
-import { fakeClock, recordingLog, steadyRandom } from "../support/source-ports.ts";
+import { expect, it } from "vitest";
+import { accept, openStore } from "./bucket-server.ts";
 
-const accept: RequestListener = (_request, response) => response.end();
 const refuse =
   (status: number, code: string): RequestListener =>
   (_request, response) =>
     response.writeHead(status).end(`<Error><Code>${code}</Code></Error>`);
-
-/** Opens a bucket that has responded once. `server.respond` then decides about each request. */
-async function openStore() {
-  const server = { respond: accept };
-  const listener = createServer((request, response) => server.respond(request, response));
-  await once(listener.listen(0, "127.0.0.1"), "listening");
-  const closing = new AbortController();
-  onTestFinished(() => {
-    closing.abort();
-    listener.close().closeAllConnections();
-  });
-  const clock = fakeClock();
-  const store = await createBucketClient({
-    config: {
-      bucket_url: `http://127.0.0.1:${(listener.address() as AddressInfo).port}/fleet`,
-      bucket_prefix: "test",
-      bucket_region: "us-east-1",
-      bucket_credentials_file: "",
-      registry_ca_file: "",
-    },
-    environment: { AWS_ACCESS_KEY_ID: "tester", AWS_SECRET_ACCESS_KEY: "secret" },
-    signal: closing.signal,
-    clock,
-    random: steadyRandom,
-    log: recordingLog(),
-  })();
-  await store.remove("first");
-  return { server, store, clock };
-}
 
 it.each<[string, RequestListener]>([
   ["throttling", refuse(503, "SlowDown")],
@@ -93,21 +58,4 @@ it.each([0, 100, 3_000_000])("uploads %i bytes with their length and checksum", 
     "content-length": `${size}`,
     "content-md5": checksum,
   });
-});
-
-longTest("continues an upload that takes longer than the limit on silence", async () => {
-  const { server, store } = await openStore();
-  // Several times what the buffers of both sockets can hold.
-  const bytes = Buffer.alloc(64 * 1024 ** 2);
-  const bytesPerMs = bytes.length / 25_000;
-  let received = 0;
-  const readSlowly = async (body: AsyncIterable<Buffer>) => {
-    for await (const piece of body) {
-      received += piece.length;
-      await sleep(piece.length / bytesPerMs);
-    }
-  };
-  server.respond = (request, response) => void readSlowly(request).finally(() => response.end());
-  await store.put("pack", bytes);
-  expect(received).toBe(bytes.length);
 });

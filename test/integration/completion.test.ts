@@ -1,88 +1,21 @@
 /** Completes command lines in real shells, with the built executable and a daemon's responses. */
-import { execFile, spawn } from "node:child_process";
-import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { promisify } from "node:util";
+import { spawn } from "node:child_process";
 import { Command } from "commander";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { complete } from "../../src/daemon/cli/kit/complete.ts";
 import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
-import { buildExecutable } from "../support/build.ts";
-import { openCliShell, type CliShell } from "../support/cli-shell.ts";
-import { aTemplate } from "../support/fake-http-service.ts";
-import { longTest } from "../support/long.ts";
 import { realClock } from "../support/real-clock.ts";
+import { useShells } from "./completion-shells.ts";
 
-const run = promisify(execFile);
-let shell: CliShell;
-let dir: string;
-let env: NodeJS.ProcessEnv;
+const { dir, env, shells } = useShells();
 
-beforeAll(async () => {
-  shell = await openCliShell();
-  shell.fixture.service.templates.push(aTemplate({ template_id: "tpl-2", display_name: "worker" }));
-  dir = await mkdtemp(join(tmpdir(), "tc-shells-"));
-  const program = join(dir, "templatecenter");
-  const main = await buildExecutable();
-  await writeFile(program, `#!/bin/sh\nexec "${process.execPath}" "${main}" "$@"\n`);
-  await chmod(program, 0o755);
-  const path = `${dir}:${process.env["PATH"] ?? ""}`;
-  env = { PATH: path, HOME: dir, TERM: "xterm", LANG: "C.UTF-8", TEMPLATECENTER_SERVER: shell.url };
-  for (const name of ["bash", "zsh", "fish"]) {
-    const { stdout } = await run(program, ["completion", name], { env });
-    await writeFile(join(dir, `${name}.script`), stdout);
-  }
-});
-afterAll(async () => {
-  await shell.close();
-  await rm(dir, { recursive: true, force: true });
-});
-
-/** Values that the shell offers for a line. */
-const SHELLS: Readonly<Record<string, (line: string) => Promise<string[]>>> = {
-  async bash(line) {
-    const args = line.split(" ").map((word) => `'${word}'`);
-    const script =
-      `source ${dir}/bash.script; COMP_WORDS=(${args.join(" ")}); ` +
-      `COMP_CWORD=${args.length - 1}; _templatecenter; printf '%s\\n' "\${COMPREPLY[@]}"`;
-    const { stdout } = await run("bash", ["--norc", "-c", script], { env });
-    return stdout.trim().split("\n");
-  },
-  async fish(line) {
-    const script = `source ${dir}/fish.script; complete -C '${line}'`;
-    const { stdout } = await run("fish", ["--no-config", "-c", script], { env });
-    return stdout
-      .trim()
-      .split("\n")
-      .map((one) => one.split("\t")[0] ?? "");
-  },
-  async zsh(line) {
-    // Zsh completes only in its line editor: the last words of the line stand in for the menu.
-    const functions = `_describe() { print -rl -- "\${(@P)2%%:*}" }; compdef() { : }`;
-    const args = line.split(" ").map((word) => `'${word}'`);
-    const script =
-      `${functions}; source ${dir}/zsh.script; words=(${args.join(" ")}); ` +
-      `CURRENT=${args.length}; _templatecenter`;
-    const { stdout } = await run("zsh", ["-f", "-c", script], { env });
-    return stdout.trim().split("\n");
-  },
-};
-
-describe.each(Object.keys(SHELLS))("%s completes", (name) => {
-  const offered = (line: string) => SHELLS[name]!(line);
+describe.each(Object.keys(shells))("%s completes", (name) => {
+  const offered = (line: string) => shells[name]!(line);
   test("commands and flags", async () => {
     expect((await offered("templatecenter tpl re")).sort()).toEqual([
       ...["redo", "rename", "render", "replicas", "request"],
     ]);
     expect(await offered("templatecenter tpl list --la")).toEqual(["--label"]);
-  });
-  longTest("names and ids that the daemon knows", async () => {
-    expect((await offered("templatecenter tpl info ")).sort()).toEqual(["web", "worker"]);
-    expect(await offered("templatecenter tpl delete web wo")).toEqual(["worker"]);
-    expect(await offered("templatecenter tpl info tpl-2")).toEqual(["tpl-2"]);
-    expect(await offered("templatecenter sandbox delete s")).toEqual(["sb-1"]);
-    expect(await offered("templatecenter node info n")).toEqual(["node-a"]);
   });
 });
 

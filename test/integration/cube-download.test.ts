@@ -17,7 +17,7 @@ import {
   type CubeArtifact,
   type CubeService,
 } from "../support/cube-service.ts";
-import { longTest } from "../support/long.ts";
+import { fakeClock } from "../support/source-ports.ts";
 
 const MIB = 1024 ** 2;
 const { signal } = new AbortController();
@@ -46,12 +46,12 @@ afterAll(async () => {
   await rm(dir, { recursive: true });
 });
 
-const download = (change: object = {}) =>
+const download = (change: object = {}, clock = realClock) =>
   downloadRootfs(
     openCubeService(service.url, signal),
     { ...rootfs, sizeBytes: rootfs.bytes.length, ...change },
     path,
-    { clock: realClock, signal, say: () => undefined },
+    { clock, signal, say: () => undefined },
   );
 const sizeBytes = async () => (await stat(path)).size;
 
@@ -94,9 +94,10 @@ test("a file of another size is refused, and removed", async () => {
   await expect(sizeBytes()).rejects.toThrow("ENOENT");
 });
 
-longTest("a connection that breaks again and again leaves what has come", async () => {
+test("a connection that breaks again and again leaves what has come", async () => {
   service.breaks.push(MIB, MIB, MIB, MIB, MIB, MIB);
-  await expect(download()).rejects.toThrow(/broke off at byte 1048576 of 16777216/);
+  // This clock skips the pauses between the attempts.
+  await expect(download({}, fakeClock())).rejects.toThrow(/broke off at byte 1048576 of 16777216/);
   service.breaks.length = 0;
   expect(await sizeBytes()).toBe(MIB);
 });

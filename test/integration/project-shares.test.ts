@@ -10,7 +10,6 @@ import { CLUSTER, LIMITS, type SandboxInfo } from "../../src/domain/index.ts";
 import { createIdempotencyStore } from "../../src/storage/index.ts";
 import { aJob, createFakeService } from "../support/fake-http-service.ts";
 import { realRandom as random } from "../support/http-app.ts";
-import { longTest } from "../support/long.ts";
 import { memoryRecords } from "../support/records.ts";
 import { openMemoryCatalog } from "../support/snapshot-node.ts";
 import { manualClock, recordedLog } from "../support/storage.ts";
@@ -96,7 +95,7 @@ it("resumes a project's event stream, unless an event that it sees is gone", () 
   expect(resume("globex")).toBeUndefined();
 });
 
-longTest("keeps the stored events of sandboxes", async () => {
+it("keeps the stored events of sandboxes", async () => {
   const node = await openNode();
   const history = new SandboxHistory(node, []);
   const start = (subject: string, project: string) => {

@@ -1,20 +1,10 @@
 /** Checks the shipped files with systemd's own tools. service.long.test.ts starts the unit. */
-import { createHash } from "node:crypto";
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { encodeJoinToken } from "../../src/gossip/members/join-token.ts";
-import { TestDaemon } from "../support/daemon.ts";
-import { longCases } from "../support/long.ts";
-
-const shipped = join(import.meta.dirname, "../../systemd");
-const unit = join(shipped, "templatecenter.service");
-/** Lines of the unit without comments and sections. */
-const settings = readFileSync(unit, "utf8")
-  .split("\n")
-  .filter((line) => /^\w+=/.test(line));
+import { expectFailedJoin, settings, shipped, unit } from "./shipped-unit.ts";
 
 describe("templatecenter.service", () => {
   test("passes systemd-analyze verify without a warning", () => {
@@ -60,45 +50,8 @@ describe("templatecenter.service", () => {
 });
 
 describe("a daemon with a join token in its configuration", () => {
-  const sha256Hex = (text: string) => createHash("sha256").update(text).digest("hex");
-  const tokenUntil = (expires_at: string) =>
-    encodeJoinToken(
-      {
-        cluster_id: "c1",
-        psk: "a".repeat(43),
-        token_id: "t1",
-        secret: "s".repeat(32),
-        // No node listens at this address.
-        addresses: [
-          "/ip4/127.0.0.1/tcp/1/p2p/12D3KooWLZ5dYqsLCVSRLTcNzCDVkgRGxbxsuXXjRmZPnZ5QCPkS",
-        ],
-        expires_at,
-      },
-      sha256Hex,
-    );
-
-  test.each([
-    { token: "tcj1.bad.token", what: "is mistyped", isTriedAgain: false },
-    ...longCases([
-      { token: tokenUntil("2020-01-01T00:00:00Z"), what: "has expired", isTriedAgain: false },
-      { token: tokenUntil("2999-01-01T00:00:00Z"), what: "meets nobody yet", isTriedAgain: true },
-    ]),
-  ])("is restarted only if that can help: one that $what", async (given) => {
-    const line = settings.find((one) => one.startsWith("RestartPreventExitStatus=")) ?? "";
-    const flags = ["--join", given.token, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
-    const daemon = await TestDaemon.make("rootfs", flags);
-    try {
-      await daemon.start().catch(() => undefined);
-      const code = String(await daemon.exited);
-      expect(line.split(/[= ]/).includes(code), `${code}: ${daemon.output}`).toBe(
-        !given.isTriedAgain,
-      );
-      await daemon.says(
-        given.isTriedAgain ? "could not connect to any of the addresses" : "join token",
-      );
-    } finally {
-      await daemon.remove();
-    }
+  test("is restarted only if that can help: one that is mistyped", async () => {
+    await expectFailedJoin({ token: "tcj1.bad.token", isTriedAgain: false });
   });
 });
 

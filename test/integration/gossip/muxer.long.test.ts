@@ -36,3 +36,18 @@ test("a small request and its response are one message each, and open no window"
     expect(sum).toBeLessThan(least + count * 15);
   }
 });
+
+test("fifty responses of one mebibyte arrive completely", async () => {
+  const [one, two] = await world.cluster(2);
+  if (one === undefined || two === undefined) throw new Error("two were asked for");
+  two.handle("swarm", (_from, body) => Promise.resolve(new Uint8Array(1 << 20).fill(body[0] ?? 0)));
+  const responses = await Promise.all(
+    Array.from({ length: 50 }, (_, at) =>
+      one.request(two.peerId, "swarm", new Uint8Array([at]), { timeoutMs: 25_000 }),
+    ),
+  );
+  responses.forEach((response, at) => {
+    expect(response.length).toBe(1 << 20);
+    expect(response.every((byte) => byte === at)).toBe(true);
+  });
+});

@@ -1,7 +1,6 @@
 import { afterEach, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
 import type { Transport } from "../../../src/gossip/ports/ports.ts";
-import { longTest } from "../../support/long.ts";
 import { PeerWorld, addressBook, bytes, makeMembers, text, until } from "../../support/p2p.ts";
 
 const world = new PeerWorld();
@@ -114,20 +113,6 @@ test("many concurrent requests in both directions each get their own response", 
   const [there, back] = await Promise.all([request(one, two), request(two, one)]);
   expect(there).toEqual(requested);
   expect(back).toEqual(requested);
-});
-
-longTest("fifty responses of one mebibyte arrive completely", async () => {
-  const [one, two] = await pair();
-  two.handle("swarm", (_from, body) => Promise.resolve(new Uint8Array(1 << 20).fill(body[0] ?? 0)));
-  const responses = await Promise.all(
-    Array.from({ length: 50 }, (_, at) =>
-      one.request(two.peerId, "swarm", new Uint8Array([at]), { timeoutMs: 25_000 }),
-    ),
-  );
-  responses.forEach((response, at) => {
-    expect(response.length).toBe(1 << 20);
-    expect(response.every((byte) => byte === at)).toBe(true);
-  });
 });
 
 test("a request to the node itself does not use the network", async () => {
