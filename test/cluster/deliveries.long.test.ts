@@ -1,4 +1,4 @@
-/** Deliveries of snapshots while nodes are killed. */
+/** Deliveries of snapshots that are refused, or during which nodes are killed. */
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
@@ -118,4 +118,30 @@ it("makes no copy from a damaged file that the node still holds", async () => {
   await writeFile(join(node.dataDir, "artifacts/sha256", hex!, "rootfs.ext4"), "!", { flag: "r+" });
   await node.start();
   await expect.poll(state).toBe(whole);
+});
+
+it("is refused with the reason, and reaches all nodes from the command line", async () => {
+  await cluster.inSync();
+  const id = await own.freeze("sb-1");
+  const refused = async (of: string, nodes: unknown) =>
+    (await own.deliver(2, of, { nodes, request_id: "refused" })).body;
+  expect(await refused("snap-none", ["node-2"])).toMatchObject({ code: "snapshot_not_found" });
+  expect(await refused(id, ["node-2", "node-9"])).toMatchObject({
+    code: "node_not_found",
+    detail: expect.stringContaining("node-9") as string,
+  });
+  expect(await refused(id, [])).toMatchObject({ code: "invalid_request" });
+  const cli = await cluster.node(0).cli(["snapshot", "deliver", id, "--node", "node-9"]);
+  expect(cli).toMatchObject({ code: 3, stderr: expect.stringContaining("node-9") as string });
+  expect((await cluster.node(0).cli(["snapshot", "deliver", id])).code).toBe(2);
+  const all = await cluster.node(0).cli(["snapshot", "deliver", id, "--all"]);
+  expect(all).toMatchObject({ code: 0, stderr: "" });
+  expect(all.stdout).toMatch(/status: READY\n.*\nnodes: node-0, node-1, node-2\n/);
+  await cluster.inSync();
+  expect(await cluster.node(2).items(`/v1/snapshots/${id}/nodes`)).toEqual([
+    "node-0",
+    "node-1",
+    "node-2",
+  ]);
+  expect((await cluster.node(2).request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
 });

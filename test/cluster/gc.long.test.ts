@@ -1,7 +1,7 @@
 /** Garbage collection in a cluster of three daemons, one of which is down for a while. */
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
-import { waitFor, type Row } from "../support/daemon.ts";
+import { waitFor, type Job, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 const ALL = [0, 1, 2];
@@ -14,6 +14,40 @@ beforeAll(async () => {
   await own.makeImage("other");
 });
 afterAll(() => own.remove());
+
+describe("garbage collection", () => {
+  beforeAll(() => own.makeImage("shared"));
+
+  const build = async (): Promise<Job> => {
+    const job = await own.build(0, "shared");
+    await own.waitForArtifacts(ALL, 1);
+    return job;
+  };
+  const remove = async (job: Job) => {
+    const response = await cluster.node(1).request("DELETE", `/v1/templates/${job.template_id}`);
+    expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
+  };
+
+  it("keeps a shared artifact until the last template is deleted, then removes its files and its record", async () => {
+    const [first, second] = [await build(), await build()];
+    expect(second.artifact_id).toBe(first.artifact_id);
+    await cluster.inSync();
+    await remove(first);
+    await waitFor("the first to go", async () => {
+      const { status } = await cluster
+        .node(2)
+        .request("GET", `/v1/templates/${first.template_id}/replicas`);
+      return status === 404;
+    });
+    expect(await own.artifactStatus(0, second)).toBe("READY");
+    for (const index of ALL) {
+      expect(await cluster.node(index).names("artifacts/sha256")).toHaveLength(1);
+    }
+    await remove(second);
+    await own.waitForArtifacts(ALL, 0);
+    await own.forgets(second);
+  });
+});
 
 it("a node that was down removes its copy when it returns, and the record stays until then", async () => {
   const job = await own.build(0, "other");

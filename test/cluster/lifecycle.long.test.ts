@@ -21,6 +21,23 @@ afterAll(() => five.remove());
 const nodeIndex = (nodeId: string): number => Number(nodeId.replace("node-", ""));
 
 describe("a cluster of five", () => {
+  it("builds only once what is requested at two nodes at the same time", async () => {
+    await five.makeImage("twice", 4_000_000);
+    const [one, two] = await Promise.all([
+      cluster.node(1).submit(five.request("twice")),
+      cluster.node(4).submit(five.request("twice")),
+    ]);
+    const ended = await Promise.all([
+      cluster.node(0).ended(one.job_id),
+      cluster.node(0).ended(two.job_id),
+    ]);
+    expect(ended.map((job) => job.status)).toEqual(["READY", "READY"]);
+    expect(ended[0]?.artifact_id).toBe(ended[1]?.artifact_id);
+    const logs = await Promise.all(ended.map((job) => cluster.node(2).log(job.job_id)));
+    const built = logs.flat().filter((line) => / built: /.test(line));
+    expect(built).toHaveLength(1);
+  });
+
   it("cancels a job on request to any node", async () => {
     await five.makeImage("cancelled", 60_000_000);
     const job = await cluster.node(0).submit(five.request("cancelled"));

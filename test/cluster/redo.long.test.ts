@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
@@ -20,6 +20,59 @@ beforeAll(async () => {
   await own.removeImage("small");
 });
 afterAll(() => own.remove());
+
+describe("redo", () => {
+  const folders = (index: number) => cluster.node(index).names("templates");
+
+  // The replicas begin with different generations.
+  beforeAll(async () => {
+    await cluster.inSync();
+    await own.redone(1, template, { distribution_scope: ["node-2"] });
+    await cluster.inSync();
+  });
+
+  it("with ALL, keeps the old snapshot for running sandboxes until they end", async () => {
+    expect((await own.start(0, template, "sb-old")).body).toMatchObject({ generation: 1 });
+    expect(await own.redone(0, template, { memory_only: true })).toMatchObject({
+      status: "READY",
+      redo_mode: "ALL",
+      ready_node_count: 3,
+    });
+    await cluster.inSync();
+    expect(await own.generations(template)).toEqual([3, 3, 3]);
+    expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
+    // This also holds after a restart.
+    await cluster.node(0).kill();
+    await cluster.node(0).start();
+    await cluster.inSync();
+    expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
+    expect((await own.start(0, template, "sb-new")).body).toMatchObject({ generation: 3 });
+    for (const id of ["sb-old", "sb-new"]) await own.stop(0, id);
+    await waitFor("the old one to go", async () => (await folders(0)).length === 1);
+    expect(await folders(0)).toEqual([`${template}.g3`]);
+  });
+
+  it("refuses invalid or pointless requests before it changes anything", async () => {
+    const before = await own.generations(template);
+    expect((await own.redo(0, template, { failed_only: true })).body).toMatchObject({
+      code: "no_failed_template_replicas",
+    });
+    const unknown = await own.redo(0, template, { distribution_scope: ["zz", "node-1", "aa"] });
+    expect(unknown.body).toMatchObject({
+      code: "invalid_request",
+      detail: "target nodes are not healthy or not found: aa,zz",
+    });
+    expect((await own.redo(0, template, { redo_mode: "NODES" })).status).toBe(400);
+    const none = await cluster.node(0).request("POST", "/v1/templates/tpl-none/redo", {});
+    expect(none.body).toMatchObject({ code: "template_not_found" });
+    expect(await own.generations(template)).toEqual(before);
+    const { code, stdout } = await cluster
+      .node(0)
+      .cli(["tpl", "redo", template, "--node", "node-1", "--wait", "--json"]);
+    expect(code, stdout).toBe(0);
+    expect(JSON.parse(stdout)).toMatchObject({ status: "READY", redo_mode: "NODES" });
+  });
+});
 
 it("a failed redo leaves the old replicas in service, and succeeds after the repair", async () => {
   await cluster.inSync();

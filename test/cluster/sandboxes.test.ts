@@ -3,7 +3,6 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
 import { waitFor, type ApiResponse, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
-import { longTest } from "../support/long.ts";
 
 let own: TemplateCluster;
 let cluster: TestCluster;
@@ -221,27 +220,6 @@ describe("a delivery of a snapshot", () => {
       const held = [0, 1, 2].map((index) => cluster.node(index).names("artifacts/sha256"));
       return (await Promise.all(held)).every(({ length }) => length === 1);
     });
-  });
-
-  longTest("is refused with the reason, and reaches all nodes from the command line", async () => {
-    const id = await own.freeze("sb-2");
-    const refused = async (of: string, nodes: unknown) =>
-      (await own.deliver(2, of, { nodes, request_id: "refused" })).body;
-    expect(await refused("snap-none", ["node-2"])).toMatchObject({ code: "snapshot_not_found" });
-    expect(await refused(id, ["node-2", "node-9"])).toMatchObject({
-      code: "node_not_found",
-      detail: expect.stringContaining("node-9") as string,
-    });
-    expect(await refused(id, [])).toMatchObject({ code: "invalid_request" });
-    const cli = await cluster.node(0).cli(["snapshot", "deliver", id, "--node", "node-9"]);
-    expect(cli).toMatchObject({ code: 3, stderr: expect.stringContaining("node-9") as string });
-    expect((await cluster.node(0).cli(["snapshot", "deliver", id])).code).toBe(2);
-    const all = await cluster.node(0).cli(["snapshot", "deliver", id, "--all"]);
-    expect(all).toMatchObject({ code: 0, stderr: "" });
-    expect(all.stdout).toMatch(/status: READY\n.*\nnodes: node-0, node-1, node-2\n/);
-    await cluster.inSync();
-    expect(await listNodes(2, id)).toEqual(["node-0", "node-1", "node-2"]);
-    expect((await cluster.node(2).request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
   });
 });
 
@@ -473,15 +451,11 @@ describe("a move", () => {
 
 describe("a durable sandbox of a template that is limited to its node", () => {
   const cli = (line: string) => own.node(0).cli(line.split(" "));
-  async function start(name: string) {
-    const { template_id } = await own.build(0, "small", { distribution_scope: ["node-1"] });
-    await cluster.inSync();
-    const { stdout } = await cli(`sandbox run ${template_id} --name ${name} --durable`);
-    return { template_id, stdout };
-  }
 
   it("has a warning, until a redo adds a node that can then take it", async () => {
-    const { template_id, stdout } = await start("limited");
+    const { template_id } = await own.build(0, "small", { distribution_scope: ["node-1"] });
+    await cluster.inSync();
+    const { stdout } = await cli(`sandbox run ${template_id} --name limited --durable`);
     const warning = "cannot continue on another node: its template is limited to node-1";
     expect(stdout).toMatch(new RegExp(`warning: .*${warning}.*tpl redo ${template_id} --node`));
     expect((await cli("sandbox info limited")).stdout).toContain(warning);
@@ -490,15 +464,5 @@ describe("a durable sandbox of a template that is limited to its node", () => {
     await cluster.inSync();
     expect(await own.node(0).get("/v1/sandboxes/limited")).not.toHaveProperty("warning");
     expect((await cli("sandbox move limited")).stdout).toContain("from node-1 to node-0");
-  });
-
-  longTest("is not listed as one that continues elsewhere when its node is lost", async () => {
-    await start("stranded");
-    expect(await cli("sandbox pause stranded")).toMatchObject({ code: 0 });
-    await cluster.inSync();
-    await own.node(1).kill();
-    const listed = await own.node(0).items("/v1/sandboxes?cluster=true");
-    const note = listed.find(({ name }) => name === "stranded")?.["note"];
-    expect(note).toContain("it was PAUSED; it cannot continue on another node: its template");
   });
 });

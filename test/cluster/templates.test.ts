@@ -1,11 +1,9 @@
-/** Templates in a cluster of three daemons: shared artifacts, redo, tags and retention. */
+/** Templates in a cluster of three daemons: redo, tags and retention. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
-import { waitFor, type Job, type Row } from "../support/daemon.ts";
+import type { Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
-import { longSuite, longTest } from "../support/long.ts";
 
-const ALL = [0, 1, 2];
 let own: TemplateCluster;
 let cluster: TestCluster;
 
@@ -16,40 +14,6 @@ beforeAll(async () => {
 afterAll(() => own.remove());
 
 const folders = (index: number) => cluster.node(index).names("templates");
-
-longSuite("garbage collection", () => {
-  beforeAll(() => own.makeImage("shared"));
-
-  const build = async (): Promise<Job> => {
-    const job = await own.build(0, "shared");
-    await own.waitForArtifacts(ALL, 1);
-    return job;
-  };
-  const remove = async (job: Job) => {
-    const response = await cluster.node(1).request("DELETE", `/v1/templates/${job.template_id}`);
-    expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
-  };
-
-  it("keeps a shared artifact until the last template is deleted, then removes its files and its record", async () => {
-    const [first, second] = [await build(), await build()];
-    expect(second.artifact_id).toBe(first.artifact_id);
-    await cluster.inSync();
-    await remove(first);
-    await waitFor("the first to go", async () => {
-      const { status } = await cluster
-        .node(2)
-        .request("GET", `/v1/templates/${first.template_id}/replicas`);
-      return status === 404;
-    });
-    expect(await own.artifactStatus(0, second)).toBe("READY");
-    for (const index of ALL) {
-      expect(await cluster.node(index).names("artifacts/sha256")).toHaveLength(1);
-    }
-    await remove(second);
-    await own.waitForArtifacts(ALL, 0);
-    await own.forgets(second);
-  });
-});
 
 describe("redo", () => {
   let template: string;
@@ -81,48 +45,6 @@ describe("redo", () => {
     expect(await own.generations(template)).toEqual([1, 1, 2]);
     expect(await folders(2)).toEqual([`${template}.g2`]);
     expect(await folders(1)).toEqual([`${template}.g1`]);
-  });
-
-  longTest("with ALL, keeps the old snapshot for running sandboxes until they end", async () => {
-    expect((await own.start(0, template, "sb-old")).body).toMatchObject({ generation: 1 });
-    expect(await own.redone(0, template, { memory_only: true })).toMatchObject({
-      status: "READY",
-      redo_mode: "ALL",
-      ready_node_count: 3,
-    });
-    await cluster.inSync();
-    expect(await own.generations(template)).toEqual([3, 3, 3]);
-    expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
-    // This also holds after a restart.
-    await cluster.node(0).kill();
-    await cluster.node(0).start();
-    await cluster.inSync();
-    expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
-    expect((await own.start(0, template, "sb-new")).body).toMatchObject({ generation: 3 });
-    for (const id of ["sb-old", "sb-new"]) await own.stop(0, id);
-    await waitFor("the old one to go", async () => (await folders(0)).length === 1);
-    expect(await folders(0)).toEqual([`${template}.g3`]);
-  });
-
-  longTest("refuses invalid or pointless requests before it changes anything", async () => {
-    const before = await own.generations(template);
-    expect((await own.redo(0, template, { failed_only: true })).body).toMatchObject({
-      code: "no_failed_template_replicas",
-    });
-    const unknown = await own.redo(0, template, { distribution_scope: ["zz", "node-1", "aa"] });
-    expect(unknown.body).toMatchObject({
-      code: "invalid_request",
-      detail: "target nodes are not healthy or not found: aa,zz",
-    });
-    expect((await own.redo(0, template, { redo_mode: "NODES" })).status).toBe(400);
-    const none = await cluster.node(0).request("POST", "/v1/templates/tpl-none/redo", {});
-    expect(none.body).toMatchObject({ code: "template_not_found" });
-    expect(await own.generations(template)).toEqual(before);
-    const { code, stdout } = await cluster
-      .node(0)
-      .cli(["tpl", "redo", template, "--node", "node-1", "--wait", "--json"]);
-    expect(code, stdout).toBe(0);
-    expect(JSON.parse(stdout)).toMatchObject({ status: "READY", redo_mode: "NODES" });
   });
 });
 
@@ -220,36 +142,33 @@ describe("tags", () => {
     }
   });
 
-  longTest(
-    "a prepared request becomes a template on all nodes, once, and a different one is refused",
-    async () => {
-      const request = await cluster.node(0).get("/v1/templates/prod/request");
-      const { annotations } = request as { annotations: Row };
-      const key = "cube.master.appsnapshot.template.id";
-      const body = {
-        ...request,
-        display_name: "prepared",
-        annotations: { ...annotations, [key]: " tpl-prepared " },
-      };
-      const both = await Promise.all(
-        [1, 2].map((index) => cluster.node(index).request("POST", "/v1/templates", body)),
-      );
-      expect(both.map(({ status }) => status).sort()).toEqual([201, 409]);
-      expect(both.find(({ status }) => status === 409)?.body).toMatchObject({
-        code: "template_already_exists",
-      });
-      expect(both.find(({ status }) => status === 201)?.body).toMatchObject({
-        template_id: "tpl-prepared",
-        display_name: "prepared",
-        status: "READY",
-        replicas: [{ status: "READY" }, { status: "READY" }, { status: "READY" }],
-      });
-      await cluster.inSync();
-      expect(await resolved(0, "prepared")).toBe("tpl-prepared");
-      const scope = { ...body, distribution_scope: ["zz"] };
-      const nowhere = { ...scope, annotations: { ...annotations, [key]: "" }, template_id: "" };
-      const refused = await cluster.node(0).request("POST", "/v1/templates", nowhere);
-      expect(refused.body["detail"]).toBe("target nodes are not healthy or not found: zz");
-    },
-  );
+  it("a prepared request becomes a template on all nodes, once, and a different one is refused", async () => {
+    const request = await cluster.node(0).get("/v1/templates/prod/request");
+    const { annotations } = request as { annotations: Row };
+    const key = "cube.master.appsnapshot.template.id";
+    const body = {
+      ...request,
+      display_name: "prepared",
+      annotations: { ...annotations, [key]: " tpl-prepared " },
+    };
+    const both = await Promise.all(
+      [1, 2].map((index) => cluster.node(index).request("POST", "/v1/templates", body)),
+    );
+    expect(both.map(({ status }) => status).sort()).toEqual([201, 409]);
+    expect(both.find(({ status }) => status === 409)?.body).toMatchObject({
+      code: "template_already_exists",
+    });
+    expect(both.find(({ status }) => status === 201)?.body).toMatchObject({
+      template_id: "tpl-prepared",
+      display_name: "prepared",
+      status: "READY",
+      replicas: [{ status: "READY" }, { status: "READY" }, { status: "READY" }],
+    });
+    await cluster.inSync();
+    expect(await resolved(0, "prepared")).toBe("tpl-prepared");
+    const scope = { ...body, distribution_scope: ["zz"] };
+    const nowhere = { ...scope, annotations: { ...annotations, [key]: "" }, template_id: "" };
+    const refused = await cluster.node(0).request("POST", "/v1/templates", nowhere);
+    expect(refused.body["detail"]).toBe("target nodes are not healthy or not found: zz");
+  });
 });

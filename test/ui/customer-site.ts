@@ -1,0 +1,79 @@
+/** A browser, and a daemon with real guests and the project `acme`. */
+import { type Browser, type Page, chromium } from "playwright-core";
+import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { CHROMIUM } from "../support/chromium.ts";
+import type { TestDaemon } from "../support/daemon.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
+import { fillForm, pressButton } from "../support/page-forms.ts";
+import { sharedFolder } from "../support/shared.ts";
+
+/** Starts both before the tests of a file. The project may use the images in `site.layout`. */
+export function useCustomerSite() {
+  let browser: Browser;
+  const site = {} as { daemon: TestDaemon; layout: string };
+
+  beforeAll(async () => {
+    site.daemon = (await startWebDaemon()).daemon;
+    site.layout = await sharedFolder("demo-image", async (dir) => {
+      await assembleDemoImage(dir);
+    });
+    await site.daemon.request("POST", "/v1/projects", {
+      name: "acme",
+      max_sandboxes: 5,
+      image_paths: [site.layout],
+    });
+    browser = await chromium.launch(CHROMIUM);
+  });
+  afterAll(() => Promise.all([browser.close(), site.daemon.remove()]));
+
+  async function createToken(role: string): Promise<string> {
+    const { stdout } = await site.daemon.cli([
+      "token",
+      "create",
+      "--project=acme",
+      `--role=${role}`,
+      "--json",
+    ]);
+    return (JSON.parse(stdout) as { token: string }).token;
+  }
+
+  async function signIn(role: string): Promise<Page> {
+    const token = await createToken(role);
+    const page = await browser.newPage({ baseURL: site.daemon.url });
+    onTestFinished(() => page.close());
+    await page.goto("/ui/sign-in");
+    await page.locator("[type=password]").fill(token);
+    await pressButton(page, "Sign in");
+    await page.getByRole("heading", { name: "Project acme" }).waitFor();
+    return page;
+  }
+
+  return { site, createToken, signIn };
+}
+
+export async function startByForm(page: Page, source: string, name: string): Promise<void> {
+  await page.goto("/ui/run");
+  await fillForm(page, { "Image or template": source, Name: name });
+  await page.getByRole("button", { name: "Run sandbox" }).click({ timeout: 240_000 });
+}
+
+/** Follows every visible link, beginning at the overview. */
+export async function expectNoRefusedLink(page: Page): Promise<void> {
+  const paths = new Map([["/ui/", ""]]);
+  const refused: string[] = [];
+  for (const [path, from] of paths) {
+    const status = (await page.request.get(path)).status();
+    if (status >= 400) refused.push(`${path} on ${from}`);
+    if (status >= 400 || /\/(files|log|export\/file)$/.test(path)) continue;
+    await page.goto(path);
+    if ((await page.locator("form .acts .err").count()) > 0)
+      refused.push(`the form ${path} on ${from}`);
+    const links = await page.evaluate<string[]>(
+      `[...document.querySelectorAll('a[href^="/ui/"]')].filter((a) => a.checkVisibility()).map((a) => a.pathname + a.search)`,
+    );
+    for (const link of links) if (!paths.has(link)) paths.set(link, path);
+  }
+  expect(paths.size).toBeGreaterThan(15);
+  expect(refused).toEqual([]);
+}
