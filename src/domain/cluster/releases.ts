@@ -7,7 +7,7 @@ export const WIRE = { min: 1, max: 1 } as const;
 /** Level of the records that this release reads. */
 export const RECORD_LEVEL = 4;
 /** Level of the previous release, which stays when a new kind of record raises RECORD_LEVEL. */
-const PREVIOUS_LEVEL = 3;
+const PREVIOUS_LEVEL = 4;
 
 /** What this release can do, and 0.2.0 cannot. Each node publishes the list in its fact. */
 export const FEATURES = ["idle_timeouts", "cube_api", "disk_layers", "containers"] as const;
@@ -46,5 +46,5 @@ export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefin
 
 /** @param subject such as `node a` */
 export const tooOldText = (subject: string): string =>
-  `${subject} runs 0.1.0, which cannot be in one cluster with 0.3.0: ` +
-  "upgrade every node to 0.2.0 first, or stop all nodes and upgrade them together";
+  `${subject} runs 0.2.0 or earlier, which cannot be in one cluster with 0.4.0: ` +
+  "upgrade every node to 0.3.0 first, or stop all nodes and upgrade them together";

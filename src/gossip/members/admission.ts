@@ -197,8 +197,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
    */
   const knock = async (token: JoinToken, options: RequestOptions): Promise<PeerId> => {
     try {
-      // A member of 0.1.0 would admit this node. Only its protocols show its release beforehand.
-      return await transport.dial(token.addresses, { ...options, needs: "contents" });
+      // A member before 0.3.0 would admit this node. Only its protocols show its release.
+      return await transport.dial(token.addresses, { ...options, needs: "layers" });
     } catch (error) {
       if (isAppError(error, "upgrade_incomplete")) {
         throw new AppError(error.code, tooOldText("the member that made the join token"));

@@ -60,7 +60,7 @@ export interface Hello {
   onHeard: (peer: PeerId, problem: AppError | undefined) => void;
 }
 
-/** The error for a node of 0.1.0, which shows its operator only the messages of a few codes. */
+/** The error for a node that is too old. 0.1.0 shows the messages of only a few codes. */
 export const tooOldRefusal = (nodeId: string): AppError =>
   new AppError("cluster_mismatch", tooOldText(`node ${nodeId}`));
 
@@ -103,7 +103,7 @@ export function createHello(deps: HelloDeps): Hello {
   };
 
   /**
-   * The hellos of 0.1.0 and 0.2.0 are alike, so the member's fact decides. A fact from before the
+   * The hellos of all releases are alike, so the member's fact decides. A fact from before the
    * daemon's start does not count, because the member may have been upgraded since.
    */
   const runsTooOld = (nodeId: string, { now, uptime_ms }: HelloResponse): boolean => {
