@@ -17,10 +17,6 @@ export const hasFeature = (
   feature: (typeof FEATURES)[number],
 ): boolean => features.includes(feature);
 
-/** Any member may have to take a copy over, so disks travel flat while a member runs 0.2.0. */
-export const needsFlatDisks = (nodes: readonly Parameters<typeof hasFeature>[0][]): boolean =>
-  !nodes.every((node) => hasFeature(node, "disk_layers"));
-
 /** Follows the id of a node without the feature `idle_timeouts`. */
 export const NO_IDLE_TIMEOUTS = "runs 0.2.0, which has no idle timeouts";
 

@@ -17,8 +17,6 @@ export interface SandboxFile {
 }
 
 export interface ExportOptions {
-  /** Each disk becomes one file, for nodes of 0.2.0, which know no layers. */
-  readonly isFlat?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -1,7 +1,13 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { NO_CONTAINERS, NO_IDLE_TIMEOUTS, hasFeature } from "../cluster/releases.ts";
+import {
+  NO_CONTAINERS,
+  NO_IDLE_TIMEOUTS,
+  hasFeature,
+  isTooOld,
+  tooOldText,
+} from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
@@ -69,6 +75,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
     return obstacle("template_has_no_ready_replica", "is not among the nodes of its template");
   }
   if (!node.healthy) return obstacle("peer_unreachable", "is down");
+  // Such a member is not disconnected, and would delete disks that it cannot read.
+  if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
   return node.drained ? obstacle("no_capacity", "is drained") : undefined;
 }
 

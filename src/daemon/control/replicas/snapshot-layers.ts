@@ -3,7 +3,6 @@ import { join } from "node:path";
 import {
   candidateOrder,
   frozenArtifactId,
-  needsFlatDisks,
   type CheckpointFiles,
   type DriverSnapshot,
   type RuntimeDriver,
@@ -35,7 +34,7 @@ export class SnapshotLayers {
 
   /**
    * Puts the snapshot's files into the content store, from which other members can fetch them.
-   * @returns undefined if the driver or a member knows no layers
+   * @returns undefined if the driver knows no layers
    * @throws AppError snapshot_not_found, and as `Offer.add`
    */
   async offer(
@@ -43,8 +42,8 @@ export class SnapshotLayers {
     made: DriverSnapshot,
     signal: AbortSignal,
   ) {
-    const { driver, nodes, content } = this.#deps;
-    if (driver.layers === undefined || needsFlatDisks(nodes.all())) return undefined;
+    const { driver, content } = this.#deps;
+    if (driver.layers === undefined) return undefined;
     const { description, files } = await driver.layers.exportSnapshot(made);
     const offer = new Offer(this.#deps);
     const layers = await offer.add(files, signal);

@@ -1,12 +1,6 @@
 /** Serves the content store to other members, and finds the places that have a file. */
 import { z } from "zod";
-import {
-  AppError,
-  CHUNK_SIZE_BYTES,
-  digestSchema,
-  hasFeature,
-  isAppError,
-} from "../../../domain/index.ts";
+import { AppError, CHUNK_SIZE_BYTES, digestSchema, isAppError } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
@@ -79,10 +73,8 @@ export class ContentSources {
     work: (source: ContentSource) => Promise<T>,
   ): Promise<T> {
     const { nodes, compress, openBucketSource } = this.#deps;
-    const able = nodeIds
-      .flatMap((id) => nodes.get(id) ?? [])
-      .filter((node) => node.healthy && hasFeature(node, "disk_layers"));
-    const sources = able.map(({ node_id: id }): ContentSource => ({
+    const healthy = nodeIds.flatMap((id) => nodes.get(id) ?? []).filter((node) => node.healthy);
+    const sources = healthy.map(({ node_id: id }): ContentSource => ({
       id,
       findSize: async (digest) =>
         (await this.#client.call(id, "open", { digest }, { signal })).size_bytes,

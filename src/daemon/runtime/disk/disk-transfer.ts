@@ -1,6 +1,6 @@
 /**
  * The forms in which a disk leaves this node: its layers, numbered from the top, or one flat file
- * for bundles, backups and earlier releases.
+ * for bundles, backups and `guest flatten-disks`.
  */
 import { rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";

@@ -17,7 +17,7 @@ import {
   readDisk,
   type DiskLocation,
 } from "./disk-folder.ts";
-import { describeLayers, flattenInPlace, parseLayers } from "./disk-transfer.ts";
+import { describeLayers, parseLayers } from "./disk-transfer.ts";
 import { FileReader } from "./file-reader.ts";
 import { LayeredDisks, toSealedPart } from "./layered-disks.ts";
 import { readSuperblock } from "./superblock.ts";
@@ -37,11 +37,7 @@ export const volumeDisk = (path: string): DiskLocation => ({
 export const scratchImage = (disks: LayeredDisks, path: string): string =>
   `${path}.${disks.newId()}`;
 
-async function exportImage(
-  disks: LayeredDisks,
-  path: string,
-  { isFlat = false, signal }: ExportOptions,
-) {
+async function exportImage(disks: LayeredDisks, path: string, { signal }: ExportOptions) {
   const [source, scratch] = [volumeDisk(path), scratchImage(disks, path)];
   const copy = volumeDisk(scratch);
   const release = () => disks.remove(copy);
@@ -52,9 +48,7 @@ async function exportImage(
     const sealed = await disks.read(source, (disk) =>
       createDiskFolder(copy.dir, toSealedPart(disk)),
     );
-    if (!isFlat) return { files: describeLayers(sealed), release };
-    await flattenInPlace(disks, copy, { signal });
-    return raw;
+    return { files: describeLayers(sealed), release };
   } catch (error) {
     await release();
     throw error;

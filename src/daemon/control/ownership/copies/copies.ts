@@ -10,7 +10,6 @@ import {
   errorText,
   isNodeHolder,
   needsCheckpoint,
-  needsFlatDisks,
   timestampNow,
   withoutHolder,
   type OwnerClaim,
@@ -22,7 +21,6 @@ import { identify, type Identity } from "../moves/move-subject.ts";
 import { offerCheckpoint, type Captured } from "../moves/offer-checkpoint.ts";
 import type { CopyDeps } from "./deps.ts";
 import {
-  LAYERED,
   digestRows,
   toMark,
   type CheckpointHolder,
@@ -67,13 +65,10 @@ export class Copies {
   /** Returns the files of a checkpoint that is being saved. */
   findSource = (checkpointId: string): ChunkSource | undefined => this.#sources.get(checkpointId);
 
-  /**
-   * Reports whether the latest checkpoint has the subject's rows as they are now, and is in a form
-   * that every member can take over.
-   */
+  /** Reports whether the latest checkpoint has the subject's rows as they are now. */
   hasRows(subject: MoveSubject): boolean {
-    const [saved, rows] = [this.find(identify(subject).record_id)?.rows, digestRows(subject)];
-    return saved === rows || (saved === rows + LAYERED && !needsFlatDisks(this.#deps.nodes.all()));
+    // 0.3.0 appends "+layers" to the digest.
+    return this.find(identify(subject).record_id)?.rows?.split("+")[0] === digestRows(subject);
   }
 
   /** Reports whether the checkpoint lacks lasting holders that a new save would give it. */

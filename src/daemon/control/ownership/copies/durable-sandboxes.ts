@@ -7,7 +7,6 @@ import {
   assertCapability,
   errorText,
   isAppError,
-  needsFlatDisks,
   timestampNow,
   toGuestSpec,
   unsupportedError,
@@ -166,27 +165,24 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
 
   /** The caller holds the sandbox's lock until this has resolved. */
   async #begin(id: string, signal: AbortSignal): Promise<{ readonly saved: Promise<unknown> }> {
-    const { driver, sandboxes, nodes, clock } = this.#deps;
+    const { driver, sandboxes, clock } = this.#deps;
     const subject = readSubject(this.#deps, id);
     const { sandbox } = subject;
     if (sandbox === undefined) throw new AppError("internal", `sandbox ${id} has no row`);
     const isRunning = hasProcess(sandbox.info);
-    const isFlat = needsFlatDisks(nodes.all());
     const { bytes, newBytes } = isRunning
       ? await estimateSave(driver, id, toGuestSpec(sandbox.spec))
       : toSaveSize(await sandboxes.measureDisk(sandbox.info));
     const claim = await this.#claim(sandbox.info, bytes);
     const takenAt = timestampNow(clock);
-    const savedBytes = isFlat ? bytes : newBytes;
-    const exported = await this.#export(id, isRunning ? savedBytes : undefined, {
-      isFlat,
-      signal,
-    }).catch((error: unknown) => {
-      claim.cancel();
-      throw error;
-    });
+    const exported = await this.#export(id, isRunning ? newBytes : undefined, { signal }).catch(
+      (error: unknown) => {
+        claim.cancel();
+        throw error;
+      },
+    );
     const diskBytes = isRunning ? undefined : bytes;
-    const order = { subject, exported, isFlat, takenAt, diskBytes, signal, copies: COPIES };
+    const order = { subject, exported, takenAt, diskBytes, signal, copies: COPIES };
     const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
     // After the save, the quota counts the checkpoint by its owner record instead of the claim.
     const saved = saving.finally(() => claim.done()).finally(() => exported.release());

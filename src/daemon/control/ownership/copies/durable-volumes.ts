@@ -8,7 +8,6 @@ import {
   assertCapability,
   errorText,
   isSandboxSummary,
-  needsFlatDisks,
   qualifiedName,
   timestampNow,
   toUnreachableVolume,
@@ -182,11 +181,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     if (volume !== before) throw new AppError("volume_busy", `volume ${key} has just changed`);
     const isCurrent = !isWritten && staysCurrent(this.#findSandboxes(key), key);
     const order = { subject: toSubject(volume), copies: countOthers(volume), isCurrent };
-    const saved = this.#copies.save({
-      ...order,
-      ...frozen,
-      isFlat: needsFlatDisks(this.#deps.nodes.all()),
-    });
+    const saved = this.#copies.save({ ...order, ...frozen });
     // This prevents an unhandled rejection: the caller awaits the save only after it has left the
     // lock.
     saved.catch(() => undefined);

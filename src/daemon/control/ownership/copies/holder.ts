@@ -50,9 +50,6 @@ export interface CheckpointHolder {
 export const digestRows = (subject: MoveSubject): string =>
   hash("sha256", JSON.stringify(sortKeys(subject)), "base64url").slice(0, 16);
 
-/** Follows the digest of the rows in the mark of a checkpoint that 0.2.0 cannot read. */
-export const LAYERED = "+layers";
-
 /** Describes the checkpoint for its owner record. */
 export function toMark(
   { checkpoint_id, epoch, taken_at, subject, checkpoint }: SavedCheckpoint,
@@ -64,13 +61,10 @@ export function toMark(
     ? summarizeSandbox(sandbox.info)
     : volumes[0] && summarizeVolume(volumes[0], "");
   if (item === undefined) throw new AppError("wire_invalid", "a checkpoint has no subject");
-  const isLayered = [...checkpoint.files, ...checkpoint.volumes].some(
-    ({ series }) => series === "layer",
-  );
   const contents = {
     item,
     volumes: volumes.map(volumeKey),
-    rows: digestRows(subject) + (isLayered ? LAYERED : ""),
+    rows: digestRows(subject),
   };
   const own = checkpoint.files.filter(({ is_base }) => is_base !== true);
   const size = sandbox && { size_bytes: own.reduce((sum, { size_bytes }) => sum + size_bytes, 0) };

@@ -25,8 +25,6 @@ export interface Captured {
   readonly exported?: SandboxExport | undefined;
   /** By the path of an image that a guest writes to: its copy. Default: those of `exported`. */
   readonly images?: ReadonlyMap<string, string> | undefined;
-  /** As in `ExportOptions`. */
-  readonly isFlat: boolean;
   readonly signal: AbortSignal;
 }
 

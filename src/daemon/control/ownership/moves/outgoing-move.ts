@@ -7,7 +7,6 @@ import {
   AppError,
   errorText,
   isAppError,
-  needsFlatDisks,
   noTargetError,
   sandboxKeys,
   toErrorCode,
@@ -57,7 +56,6 @@ export class OutgoingMove {
   #round = 0;
   #exported: SandboxExport | undefined;
   #offered: OfferedCheckpoint | undefined;
-  readonly #isFlat: boolean;
 
   /** @param read describes the subject as it is now, or throws if it cannot move */
   constructor(deps: SideDeps, read: () => MoveSubject) {
@@ -65,7 +63,6 @@ export class OutgoingMove {
     this.#read = read;
     this.#first = read();
     this.#began = deps.clock.monotonic();
-    this.#isFlat = needsFlatDisks(deps.nodes.all());
   }
 
   /** @param key a sandbox's id, or the path of a volume's image */
@@ -185,17 +182,12 @@ export class OutgoingMove {
     if (sandbox === undefined) return;
     const { sandbox_id: id } = sandbox.info;
     const { moves } = driver;
-    const options = { isFlat: this.#isFlat, signal };
+    const options = { signal };
     this.#exported = await (isRunning ? moves?.preview(id, options) : moves?.export(id, options));
   }
 
   async #describe(subject: MoveSubject): Promise<Checkpoint> {
-    const captured = {
-      subject,
-      exported: this.#exported,
-      isFlat: this.#isFlat,
-      signal: this.#deps.closing,
-    };
+    const captured = { subject, exported: this.#exported, signal: this.#deps.closing };
     this.#offered = await offerCheckpoint(this.#deps, captured);
     return this.#offered.checkpoint;
   }

@@ -13,14 +13,14 @@ import {
 } from "../../../../domain/index.ts";
 import { linkOrCopy } from "../../../host/effects/file-copy.ts";
 import { createDiskFolder, readDisk } from "../../disk/disk-folder.ts";
-import { describeLayers, flattenInPlace } from "../../disk/disk-transfer.ts";
-import { LayeredDisks, toSealedPart } from "../../disk/layered-disks.ts";
+import { describeLayers } from "../../disk/disk-transfer.ts";
+import { toSealedPart } from "../../disk/layered-disks.ts";
 import { scratchImage, volumeDisk } from "../../disk/volume-images.ts";
 import { describeStateFile, readSavedMemory } from "../../memory/saved-memory.ts";
 import { findRootfsDigest } from "../folders/data-paths.ts";
 import { namesIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
-import { assertPausedState, flattenSnapshotFolder } from "../folders/snapshot-record.ts";
+import { assertPausedState } from "../folders/snapshot-record.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
 import {
   DISK_FOLDER,
@@ -57,12 +57,7 @@ async function copyRecordAndLog(from: string, to: string): Promise<SandboxFile[]
 }
 
 /** Lists the files of a saved state under the names that they have in a paused sandbox's folder. */
-async function listState(
-  disks: LayeredDisks,
-  dir: string,
-  { isFlat, signal }: ExportOptions,
-): Promise<SandboxFile[]> {
-  if (isFlat === true) await flattenSnapshotFolder(disks, dir, signal);
+async function listState(dir: string): Promise<SandboxFile[]> {
   const names = (await readdir(dir)).filter((name) => name !== DISK_FOLDER);
   const prefix = `${PAUSED}/`;
   return [
@@ -135,7 +130,7 @@ export const exportRunning = (
       return live.record.origin;
     };
     const origin = await vms.withLive(id, save, options);
-    const files = await listState(hypervisor.layeredDisks, dir, options);
+    const files = await listState(dir);
     if (purpose === "checkpoint")
       files.push(...(await copyRecordAndLog(vms.running.folder(id), dir)));
     return { files, versions: origin.versions, rootfsDigest: findRootfsDigest(origin.rootfsPath) };
@@ -182,7 +177,7 @@ export const exportResting = (
       own,
       (name) => [VM_RECORD, PAUSED_DISK].includes(name) || isCommandLog(name),
     );
-    files.push(...(await (hasMemory ? listState : listStoppedDisk)(disks, dir, options)));
+    files.push(...(hasMemory ? await listState(dir) : listStoppedDisk(dir)));
     return {
       files,
       ...(hasMemory && { versions: origin.versions }),
@@ -190,12 +185,7 @@ export const exportResting = (
     };
   });
 
-async function listStoppedDisk(
-  disks: LayeredDisks,
-  dir: string,
-  options: ExportOptions,
-): Promise<SandboxFile[]> {
-  if (options.isFlat === true) await flattenInPlace(disks, vmDisk(dir), options);
+function listStoppedDisk(dir: string): SandboxFile[] {
   const disk = readDisk(vmDisk(dir));
   return disk.isFlat === true
     ? disk.files.map(({ name, path }) => ({ name, path }))
