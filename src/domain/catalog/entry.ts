@@ -87,7 +87,8 @@ const RECORD_SCHEMAS = {
 
 /**
  * The record level from which nodes know each kind. A new kind raises RECORD_LEVEL and gets that
- * level here, which holds its records back until all members are upgraded.
+ * level here, which holds its records back until all members are upgraded. Kinds that the previous
+ * release knows have level 1, so that the outdated fact of a stopped node holds nothing back.
  */
 export const KIND_LEVELS: Readonly<Record<RecordKind, number>> = {
   template: 1,
@@ -98,9 +99,9 @@ export const KIND_LEVELS: Readonly<Record<RecordKind, number>> = {
   leader: 1,
   resnapshot: 1,
   tag: 1,
-  network: 4,
-  secret: 4,
-  authority: 4,
+  network: 1,
+  secret: 1,
+  authority: 1,
 };
 
 const FACT_SCHEMAS = {

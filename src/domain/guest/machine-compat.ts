@@ -13,7 +13,7 @@ const toVendor = (identity: string): string => identity.split("/")[0] ?? "";
 /**
  * Explains why one of the driver's versions, in which guest and host differ, keeps the guest from
  * running. Undefined if it does not.
- * @param support absent for other drivers and for nodes of 0.2.0, which demand equal versions
+ * @param support absent for other drivers, which demand equal versions
  * @returns the words that complete "it needs …"
  */
 export function findMachineNeed(

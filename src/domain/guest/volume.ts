@@ -25,7 +25,7 @@ export const volumeNameSchema = z
     "must be at most 96 letters, digits, _, . and -, and begin with a letter or digit",
   );
 
-/** For snapshots, and for volumes that nodes of 0.2.0 must be able to read. */
+/** The stricter form of names, as volumes' snapshots have them. */
 export const plainNameSchema = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes");

@@ -1,13 +1,7 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import {
-  NO_CONTAINERS,
-  NO_IDLE_TIMEOUTS,
-  hasFeature,
-  isTooOld,
-  tooOldText,
-} from "../cluster/releases.ts";
+import { isTooOld, tooOldText } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
@@ -23,8 +17,6 @@ export interface MoveNeeds {
   /** Absent for a volume alone. */
   readonly architecture?: string | undefined;
   readonly hasVolumes: boolean;
-  readonly hasIdleTimeout?: boolean;
-  readonly isContainer?: boolean;
   readonly hasRestartPolicy?: boolean;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
@@ -54,12 +46,6 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   ] as const) {
     if (!name || capabilities[name]) continue;
     return obstacle("driver_unsupported", `has a driver that cannot ${capabilityAction(name)}`);
-  }
-  if (needs.hasIdleTimeout === true && !hasFeature(node, "idle_timeouts")) {
-    return obstacle("driver_unsupported", NO_IDLE_TIMEOUTS);
-  }
-  if (needs.isContainer === true && !hasFeature(node, "containers")) {
-    return obstacle("driver_unsupported", NO_CONTAINERS);
   }
   const { driver = node.driver, versions, labels, scope } = needs;
   if (driver !== node.driver) {

@@ -7,7 +7,6 @@ import { z } from "zod";
 import { describeUnrun } from "../base/architectures.ts";
 import type { Random } from "../base/effects.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { NO_CONTAINERS, NO_IDLE_TIMEOUTS } from "../cluster/releases.ts";
 import {
   capabilityAction,
   type DriverCapabilities,
@@ -24,9 +23,6 @@ export interface Candidate {
   readonly isDrained: boolean;
   readonly labels: Labels;
   readonly capabilities: DriverCapabilities;
-  /** It runs 0.2.0. */
-  readonly lacksIdleTimeouts?: boolean;
-  readonly lacksContainers?: boolean;
   /** The sandbox's architecture, if the node does not run it. */
   readonly lacksArchitecture?: string | undefined;
   /** The node prefers another architecture than the sandbox's. */
@@ -47,9 +43,6 @@ export interface PlacementNeeds {
   readonly nodeId?: string | undefined;
   /** The only nodes that may start the sandbox. */
   readonly among?: readonly string[] | undefined;
-  /** `preferred`: the sandbox has no idle timeout yet, but its client may set one. */
-  readonly idleTimeouts?: "required" | "preferred" | undefined;
-  readonly isContainer?: boolean;
 }
 
 interface Filter {
@@ -90,16 +83,6 @@ const FILTERS: readonly Filter[] = [
       `has a driver that cannot ${capabilityAction(missingCapability(node, needs) ?? "runsGuests")}`,
   },
   {
-    passes: (node, needs) => needs.idleTimeouts !== "required" || node.lacksIdleTimeouts !== true,
-    code: "driver_unsupported",
-    reason: () => NO_IDLE_TIMEOUTS,
-  },
-  {
-    passes: (node, needs) => needs.isContainer !== true || node.lacksContainers !== true,
-    code: "driver_unsupported",
-    reason: () => NO_CONTAINERS,
-  },
-  {
     passes: ({ replica }) => replica !== "none",
     code: "template_has_no_ready_replica",
     reason: () => "has no ready replica",
@@ -121,10 +104,8 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
   isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
 
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
-function tier(node: Candidate, needs: PlacementNeeds): number {
-  const { isTroubled, isCold, capabilities, lacksIdleTimeouts } = node;
-  if (node.isEmulated === true) return 3;
-  if (needs.idleTimeouts !== undefined && lacksIdleTimeouts === true) return 2;
+function tier({ isEmulated, isTroubled, isCold, capabilities }: Candidate): number {
+  if (isEmulated === true) return 2;
   const mustDownload = isCold && !capabilities.onDemand;
   return isTroubled || mustDownload ? 1 : 0;
 }
@@ -169,8 +150,8 @@ export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleI
     const node = describe(left[at] ?? "");
     left[at] = left.at(-1) ?? "";
     left.pop();
-    if (node === undefined || tier(node, needs) > bestTier || !fitsNode(node, needs)) continue;
-    if (tier(node, needs) < bestTier) [sample, cold, bestTier] = [[], [], tier(node, needs)];
+    if (node === undefined || tier(node) > bestTier || !fitsNode(node, needs)) continue;
+    if (tier(node) < bestTier) [sample, cold, bestTier] = [[], [], tier(node)];
     const drawn = node.isCold ? cold : sample;
     if (drawn.length < count) drawn.push(node);
   }

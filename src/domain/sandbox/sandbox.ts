@@ -170,7 +170,6 @@ export const sandboxSchema = z.looseObject({
   trace_id: traceIdSchema.optional(),
   timeout_s: sandboxTimeoutS.optional(),
   end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
-  // Not a mode of `timeout_s`, by which a node of 0.2.0 would end a sandbox that is in use.
   idle_timeout_s: sandboxTimeoutS.optional(),
   idle_end_at: z
     .string()

@@ -11,7 +11,7 @@ export interface NetworkService {
   list(): NetworkRecord[];
   /** @throws AppError network_not_found */
   get(name: string): Promise<NetworkRecord>;
-  /** @throws AppError network_already_exists, quota_exceeded, upgrade_incomplete, no_quorum */
+  /** @throws AppError network_already_exists, quota_exceeded, no_quorum */
   create(request: CreateNetworkRequest, context: CallContext): Promise<NetworkRecord>;
   /** @throws AppError network_not_found, network_in_use */
   delete(name: string, context: CallContext): Promise<void>;

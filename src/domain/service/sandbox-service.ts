@@ -29,8 +29,6 @@ export interface StartOptions {
   readonly among?: readonly string[] | undefined;
   /** Tried first, if it fits. */
   readonly preferredNode?: string | undefined;
-  /** The client may set an idle timeout later, so nodes of 0.2.0 are the last choice. */
-  readonly prefersIdleTimeouts?: boolean;
   /** The result has the sandbox's tokens, which only its node knows. */
   readonly withTokens?: boolean;
   /** The sandbox's node calls its listeners of `onMonitoredStart`. */

@@ -35,7 +35,7 @@ const MAKING: ReadonlySet<ReplicaStatus["phase"]> = new Set([
   "SNAPSHOTTING",
 ]);
 
-/** Release 0.2.0 and CubeSandbox's clients know no PENDING, and tell progress by the phase. */
+/** Stored facts and CubeSandbox's clients know no PENDING, and tell progress by the phase. */
 export const toLegacyStatus = (status: ReplicaStatus["status"]) =>
   status === "READY" ? status : "FAILED";
 

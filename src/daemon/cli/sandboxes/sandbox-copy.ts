@@ -91,7 +91,6 @@ const put = (
   });
 
 async function sendFile(
-  io: CliIo,
   client: Client,
   { local, found }: { readonly local: string; readonly found: Stats },
   to: SandboxPath,
@@ -99,19 +98,7 @@ async function sendFile(
   // The mode of a pipe, such as /dev/stdin, says nothing about its content.
   if (!found.isFile()) return put(client, to, createReadStream(local));
   const mode = (found.mode & 0o7777).toString(8).padStart(4, "0");
-  try {
-    return await put(client, to, createReadStream(local), { mode });
-  } catch (error) {
-    if (!isUnknownField(error, "/mode")) throw error;
-    io.err("warning: the sandbox's node runs an earlier release, which does not keep the mode\n");
-    return put(client, to, createReadStream(local));
-  }
-}
-
-function isUnknownField(error: unknown, pointer: string): boolean {
-  if (!isAppError(error, "invalid_request")) return false;
-  const { errors = [] } = error.meta as { errors?: readonly { pointer: string }[] };
-  return errors.some((one) => one.pointer === pointer);
+  return put(client, to, createReadStream(local), { mode });
 }
 
 /** Sets the mode before the content arrives, which may be a secret. Devices keep their modes. */
@@ -143,7 +130,7 @@ async function send(io: CliIo, client: Client, source: string, to: SandboxPath):
   const isInto = (await fetchFileInfo(client, to))?.type === "folder" || to.path.endsWith("/");
   if (!found.isDirectory()) {
     const path = isInto ? posix.join(to.path, basename(local)) : to.path;
-    await sendFile(io, client, { local, found }, { ...to, path });
+    await sendFile(client, { local, found }, { ...to, path });
     return;
   }
   const args = isInto ? ["-C", dirname(local), "--", basename(local)] : ["-C", local, "."];

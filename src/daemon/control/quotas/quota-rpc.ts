@@ -10,11 +10,10 @@ const reportSchema = z.object({
   used: amountsSchema,
   sandbox_bytes: bytes,
   volume_bytes: bytes,
-  /** Absent in reports of 0.2.0, like the next three fields. */
-  checkpoint_bytes: bytes.optional(),
-  upload_bytes: bytes.optional(),
-  build_bytes: bytes.optional(),
-  cache_bytes: bytes.optional(),
+  checkpoint_bytes: bytes,
+  upload_bytes: bytes,
+  build_bytes: bytes,
+  cache_bytes: bytes,
   /** Claims that are not decided yet. */
   waiting: z.array(z.object({ ticket: z.number(), amounts: amountsSchema })),
   /** Granted claims for templates and snapshots, whose records may not have spread yet. */

@@ -146,9 +146,9 @@ export class Quotas {
       snapshots: ofKind("snapshot"),
       volumes: sum(reports.map(({ volume_bytes }) => volume_bytes)),
       templates: ofKind("template"),
-      checkpoints: sum(reports.map(({ checkpoint_bytes = 0 }) => checkpoint_bytes)),
-      uploads: sum(reports.map(({ upload_bytes = 0 }) => upload_bytes)),
-      builds: sum(reports.map(({ build_bytes = 0, cache_bytes = 0 }) => build_bytes + cache_bytes)),
+      checkpoints: sum(reports.map(({ checkpoint_bytes }) => checkpoint_bytes)),
+      uploads: sum(reports.map(({ upload_bytes }) => upload_bytes)),
+      builds: sum(reports.map(({ build_bytes, cache_bytes }) => build_bytes + cache_bytes)),
     };
     return {
       project,
@@ -178,7 +178,7 @@ export class Quotas {
       ...(await this.#measure(project, 0)).byNode.values(),
       this.#ownReport(project),
     ];
-    const cached = reports.reduce((sum, { cache_bytes = 0 }) => sum + cache_bytes, 0);
+    const cached = reports.reduce((sum, { cache_bytes }) => sum + cache_bytes, 0);
     return limit - this.#total(project, reports).disk_bytes + cached;
   }
 
@@ -211,7 +211,7 @@ export class Quotas {
     let freed = 0;
     for (const [nodeId, report] of [...others.byNode, [self, this.#ownReport(project)] as const]) {
       const bytes = wanted - limit - freed;
-      if (bytes <= 0 || (report.cache_bytes ?? 0) === 0) continue;
+      if (bytes <= 0 || report.cache_bytes === 0) continue;
       const dropping = this.#client.call(nodeId, "dropCache", { project, bytes });
       freed += (await dropping.catch(() => undefined))?.freed_bytes ?? 0;
     }

@@ -23,7 +23,6 @@ import {
   isAppError,
   labelProblems,
   leastLoaded,
-  needsContainers,
   placementError,
   readPlatform,
   sampleNodes,
@@ -115,11 +114,6 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
   ];
 }
 
-function idleTimeoutNeed(request: RunSandboxRequest, options: StartOptions) {
-  if (request.idle_timeout_s !== undefined) return "required";
-  return options.prefersIdleTimeouts === true ? "preferred" : undefined;
-}
-
 export class Scheduler {
   readonly #deps: SchedulerDeps;
 
@@ -154,11 +148,9 @@ export class Scheduler {
     return {
       // The sandbox keeps the labels for its moves.
       request: {
-        // A node of 0.2.0 refuses these fields even with their defaults.
-        ...withoutFields(request, "boot", "restart", "platform"),
+        // The default restart policy is not stored.
+        ...withoutFields(request, "restart", "platform"),
         ...(platform !== undefined && { platform }),
-        ...(request.boot === true && { boot: true }),
-        ...(request.on_timeout === "delete" && { on_timeout: undefined }),
         ...(hasRestartPolicy(request) && { restart: request.restart }),
         template_id,
         ...(Object.keys(node_labels).length > 0 && { node_labels }),
@@ -168,8 +160,6 @@ export class Scheduler {
         labels: node_labels,
         nodeId,
         among,
-        idleTimeouts: idleTimeoutNeed(request, options),
-        isContainer: needsContainers(request) || request.egress !== undefined,
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
     };

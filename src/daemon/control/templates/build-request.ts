@@ -10,11 +10,9 @@ import {
   type RegistryCredentials,
   type ReservedBuild,
   type TemplateService,
-  assertAllUpgraded,
   assertBuild,
   assertClusterCapability,
   findBuildParent,
-  imageExtrasSchema,
   isActiveJob,
   listAllStages,
   mapStages,
@@ -148,17 +146,9 @@ export async function submitBuild(
   }
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
-  const { as_image, image_changes = {} } = request;
-  if (
-    as_image !== undefined ||
-    Object.keys(image_changes).some((key) => key in imageExtrasSchema.shape)
-  )
-    assertAllUpgraded(deps.nodes.all(), "builds of images");
-  if (request.stages.some(({ steps }) => steps.some((step) => "secrets" in step)))
-    assertAllUpgraded(deps.nodes.all(), "builds with secrets");
   const wanted = toImageRequest(request, describeSource(build));
   const image = normalizeFromImage(
-    as_image === true ? toBuiltImage(wanted, deps.nodes.all()) : wanted,
+    request.as_image === true ? toBuiltImage(wanted, deps.nodes.all()) : wanted,
   );
   const platform = checkPlatform(deps.nodes.all(), request);
   const { project } = job ?? context.caller ?? {};

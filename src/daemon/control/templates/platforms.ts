@@ -10,9 +10,7 @@ import {
   SCRATCH,
   type StoredBuild,
   type TemplateRecord,
-  assertAllUpgraded,
   getArchitecture,
-  hasFeature,
   isAppError,
   listArchitectures,
   listDecidingNodes,
@@ -28,7 +26,7 @@ export const toPlatform = (architecture: string): Platform => ({ os: "linux", ar
 
 /**
  * Returns the job's field for the platform of its request.
- * @throws AppError as `targetNodes`; driver_unsupported
+ * @throws AppError as `targetNodes`
  */
 export function checkPlatform(
   nodes: readonly NodeFact[],
@@ -36,18 +34,13 @@ export function checkPlatform(
 ): Pick<JobRecord, "platform"> {
   const platform = readPlatform(request);
   targetNodes(nodes, request.distribution_scope ?? [], platform);
-  if (platform === undefined) return {};
-  if (platform !== DEFAULT_ARCHITECTURE || request.variants)
-    assertAllUpgraded(nodes, "other architectures");
-  return { platform };
+  return platform === undefined ? {} : { platform };
 }
 
 /** Lists the architectures that a new template may get, the best first. */
 export function listCandidates(nodes: readonly NodeFact[], scope?: readonly string[]): string[] {
   const deciding = listDecidingNodes(nodes, scope);
-  // A node of 0.2.0 would take every template for its own architecture.
-  if (nodes.length === 0 || !nodes.every((node) => hasFeature(node, "containers")))
-    return [DEFAULT_ARCHITECTURE];
+  if (nodes.length === 0) return [DEFAULT_ARCHITECTURE];
   return listArchitectures(deciding.length > 0 ? deciding : nodes);
 }
 

@@ -38,8 +38,6 @@ const CHUNKS_PER_TURN = 16_384;
 
 export interface WantedFile extends TransferFile {
   readonly path: string;
-  /** A guest of 0.2.0 is writing to the source's file, so chunks may differ from the manifest. */
-  readonly isChanging?: boolean;
 }
 
 interface SimilarFile {
@@ -115,8 +113,7 @@ export class FileFetcher {
       for (const from of similar) await this.#copyChunks(output, from, lacking);
       await this.#fetchChunks(output, [...lacking]);
     }).finally(() => reservation?.release());
-    if (wanted.isChanging !== true)
-      await files.noteIntact(wanted.path, { digest: wanted.digest, manifest });
+    await files.noteIntact(wanted.path, { digest: wanted.digest, manifest });
     return manifest;
   }
 
@@ -180,10 +177,7 @@ export class FileFetcher {
           Math.max(this.#requestBytes, 4 * bytes.length),
         );
       } else if (tookMs > REQUEST_MS.slow) this.#requestBytes = bytes.length / 2;
-      const [wrong] =
-        wanted.isChanging === true
-          ? []
-          : await findMismatches(files.hashChunks, manifest, batch, bytes);
+      const [wrong] = await findMismatches(files.hashChunks, manifest, batch, bytes);
       if (wrong !== undefined)
         throw new AppError(
           "chunk_mismatch",

@@ -75,7 +75,7 @@ export class Receiver {
       const { chunkSizeBytes } = await fetcher.fetch(file, (await Promise.all(reads)).flat());
       if (damaged.some((one) => one.path === content.find(digest)?.path))
         await content.drop(digest);
-      return { path, digest: file.isChanging === true ? "" : digest, chunkBytes: chunkSizeBytes };
+      return { path, digest, chunkBytes: chunkSizeBytes };
     };
     const store = async (file: WantedFile): Promise<StoredFile> => {
       const stored = await obtain(file);

@@ -11,7 +11,6 @@ import {
   type VolumeMount,
   type VolumeService,
   ambiguousError,
-  assertAllUpgraded,
   assertCapability,
   chooseVolumeBytes,
   errorText,
@@ -19,7 +18,6 @@ import {
   formatBytes,
   ownReference,
   parseReference,
-  plainNameSchema,
   qualifiedName,
   toUnreachableVolume,
   volumeKey,
@@ -28,7 +26,6 @@ import {
 import { withSpace } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
-import type { Nodes } from "../records/nodes.ts";
 import { createVolumeChanges, type VolumeChangesDeps } from "./volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
@@ -36,7 +33,6 @@ import { assertUnused, volumeUsers } from "./volume-use.ts";
 export interface VolumeServiceDeps extends VolumeChangesDeps {
   readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes">;
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
-  readonly nodes: Pick<Nodes, "all">;
   /** Other members. */
   readonly others: () => readonly string[];
   /**
@@ -164,11 +160,6 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       }
     },
     async create({ name, from, copies, labels, ...request }, { actor, caller }) {
-      if (!plainNameSchema.safeParse(name).success)
-        assertAllUpgraded(
-          deps.nodes.all(),
-          "names of volumes with other characters than a-z, 0-9 and -",
-        );
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
       const source = from === undefined ? undefined : findSource(caller?.project, from);

@@ -45,7 +45,6 @@ const create: E2bRoute = {
       body,
       wanted: toRunRequest(body, template_id),
       among: findScopeNodes(body, deps.services.nodes.list()),
-      prefersIdleTimeouts: true,
       base: CUBE_API_BASE,
     });
   },

@@ -43,7 +43,7 @@ function assertOffered({ services }: E2bDeps, { on_timeout, network }: RunSandbo
   throw new AppError("driver_unsupported", what);
 }
 
-interface StartInput extends Pick<StartOptions, "among" | "prefersIdleTimeouts"> {
+interface StartInput extends Pick<StartOptions, "among"> {
   readonly wanted: RunSandboxRequest;
   /** Path of the API in the response's `Location`. */
   readonly base?: string;

@@ -11,7 +11,7 @@ import { diskSizeMb } from "./templates.ts";
 export const ENVD_VERSION = "0.6.4";
 
 /** Clients need an end time also for a sandbox without a timeout. */
-export const NO_END = "2999-01-01T00:00:00.000Z";
+const NO_END = "2999-01-01T00:00:00.000Z";
 
 /** @param template undefined if it was deleted with force */
 function aliasField(services: Services, template: TemplateInfo | undefined) {

@@ -73,14 +73,8 @@ function findNewNode(
   return isHere ? undefined : nodeId;
 }
 
-/** Serves a request whose route the node does not have. Returns undefined if the node has it. */
-export type ServeOnOldNode = (c: AppContext, nodeId: string) => Promise<Response> | undefined;
-
 export const relayToNode =
-  (
-    deps: Pick<AppDeps, "relay" | "services" | "auth">,
-    serveOnOldNode?: ServeOnOldNode,
-  ): AppMiddleware =>
+  (deps: Pick<AppDeps, "relay" | "services" | "auth">): AppMiddleware =>
   async (c, next) => {
     const { relay, services } = deps;
     const { incoming, outgoing } = c.env ?? {};
@@ -98,8 +92,6 @@ export const relayToNode =
     if (node === undefined) return next();
     leave?.();
     c.set("passedOn", true);
-    const translated = serveOnOldNode?.(c, node);
-    if (translated !== undefined) return translated;
     const clientGone = new AbortController();
     outgoing.once("close", () => clientGone.abort());
     const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);

@@ -8,7 +8,6 @@ import { problem } from "../kit/response.ts";
 import { noteUnserved, registerCube } from "../cube/cube.ts";
 import { isForCube, cubeErrorResponse as refuseCube } from "../cube/envelope.ts";
 import { cubeApiErrorResponse, isForCubeApi, registerCubeApi } from "../cube-api/cube-api.ts";
-import { createServeOnOldNode } from "../cube-api/old-nodes.ts";
 import { accessLog, logFailure } from "../middleware/access-log.ts";
 import { createGetPath, isForE2b, unknownRouteResponse, registerE2b } from "../e2b/e2b.ts";
 import { e2bErrorResponse } from "../e2b/error-response.ts";
@@ -98,7 +97,7 @@ export function createApp(given: AppDeps): HttpApp {
     sameOrigin,
     authenticate(identify, deps.tokenCipher),
     endWithToken(createRevocations(deps.auth, clock)),
-    relayToNode(deps, createServeOnOldNode(deps)),
+    relayToNode(deps),
     noteSubject(deps),
     checkOwnership(deps),
     noteSandboxUse(deps),

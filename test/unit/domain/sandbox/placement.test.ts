@@ -1,10 +1,9 @@
-/** Which nodes may get a sandbox that is limited to some nodes, or has an idle timeout. */
+/** Which nodes may get a sandbox. */
 import { expect, it } from "vitest";
 import {
   DRIVER_CAPABILITIES,
-  FEATURES,
+  RECORD_LEVEL,
   findMoveObstacle,
-  placementError,
   sampleNodes,
   toCapabilities,
   type Candidate,
@@ -13,13 +12,12 @@ import {
 import { aNode } from "../../../support/fake-http-service.ts";
 import { realRandom } from "../../../support/http-app.ts";
 
-const NODES = ["a", "b", "old"].map((nodeId): Candidate => ({
+const NODES = ["a", "b", "c"].map((nodeId): Candidate => ({
   nodeId,
   isHealthy: true,
   isDrained: false,
   labels: {},
   capabilities: toCapabilities(DRIVER_CAPABILITIES),
-  lacksIdleTimeouts: nodeId === "old",
   replica: "ready",
   isCold: false,
   isTroubled: false,
@@ -38,23 +36,14 @@ const sample = (more: Partial<PlacementNeeds>) =>
     .sort();
 
 it("draws only among the allowed nodes", () => {
-  expect(sample({})).toEqual(["a", "b", "old"]);
-  expect(sample({ among: ["b", "old"] })).toEqual(["b", "old"]);
+  expect(sample({})).toEqual(["a", "b", "c"]);
+  expect(sample({ among: ["b", "c"] })).toEqual(["b", "c"]);
 });
 
-it("takes a node of 0.2.0 last for a sandbox that may get an idle timeout", () => {
-  expect(sample({ idleTimeouts: "preferred" })).toEqual(["a", "b"]);
-  expect(sample({ idleTimeouts: "preferred", among: ["old"] })).toEqual(["old"]);
-});
-
-it("neither starts nor moves a sandbox with an idle timeout on a node of 0.2.0", () => {
-  const needs = toNeeds({ idleTimeouts: "required", among: ["old"] });
-  expect(sample(needs)).toEqual([]);
-  expect(placementError("web", NODES, needs, new Map()).message).toBe(
-    "cannot start a sandbox of web: node old runs 0.2.0, which has no idle timeouts",
-  );
-  const move = { hasVolumes: false, hasIdleTimeout: true, labels: {}, scope: [] };
-  const old = { ...aNode(), driver_capabilities: ["move"] };
-  expect(findMoveObstacle(old, move)?.message).toContain("has no idle timeouts");
-  expect(findMoveObstacle({ ...old, features: [...FEATURES] }, move)).toBeUndefined();
+it("moves nothing to a member that is too old, and does not judge a stopped member's release", () => {
+  const move = { hasVolumes: false, labels: {}, scope: [] };
+  const old = aNode({ driver_capabilities: ["move"], record_level: 3 });
+  expect(findMoveObstacle(old, move)?.message).toContain("runs 0.2.0 or earlier");
+  expect(findMoveObstacle({ ...old, healthy: false }, move)?.code).toBe("peer_unreachable");
+  expect(findMoveObstacle({ ...old, record_level: RECORD_LEVEL }, move)).toBeUndefined();
 });

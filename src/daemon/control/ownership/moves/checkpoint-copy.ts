@@ -1,6 +1,6 @@
 /** The files that a move has brought so far. Each round fetches only what has changed. */
 import { join } from "node:path";
-import { allEnded, isSharedContent, type MoveTicket } from "../../../../domain/index.ts";
+import { allEnded, type MoveTicket } from "../../../../domain/index.ts";
 import type { ReceivedFile } from "../../transfer/receiver.ts";
 import type { Transfer } from "../../transfer/transfer-rpc.ts";
 import type { MovesDeps } from "./deps.ts";
@@ -43,7 +43,6 @@ export class CheckpointCopy {
       const wanted = checkpoint[part].map((file) => ({
         ...file,
         path: join(this.#dirs[part], String(this.#count++)),
-        isChanging: part === "volumes" && !is_final && !isSharedContent(file),
       }));
       this.#received[part] = await receiver.receive(wanted, {
         ...this.#transfer,

@@ -42,8 +42,6 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     driver: sandbox && deps.driver.name,
     architecture: info && getArchitecture(info),
     hasVolumes: volumes.length > 0,
-    isContainer: info?.has_config,
-    hasIdleTimeout: info?.idle_timeout_s !== undefined,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: templateScope(template),

@@ -25,7 +25,7 @@ test("steps that a minority had accepted are accepted again, and other steps are
   const deps = {
     records: { ...once, update },
     templateQuota: noTemplateQuota,
-    nodes: { self: "node-a", all: () => [aNode({ driver: "qemu", record_level: 3 })] },
+    nodes: { self: "node-a", all: () => [aNode({ driver: "qemu" })] },
     builds: { reconcile: () => undefined },
     jobLog: { append: () => undefined },
     clock: { now: () => now++ },

@@ -25,10 +25,9 @@ interface Options {
   readonly earlier?: ReceivedFile;
   /** What the file becomes after it has been hashed. */
   readonly changed?: string;
-  readonly isChanging?: boolean;
 }
 
-async function send(text: string, { earlier, changed = text, isChanging = false }: Options = {}) {
+async function send(text: string, { earlier, changed = text }: Options = {}) {
   const path = join(dir, "source");
   await writeFile(path, toPages(text));
   const deps = createTransferDeps(dir);
@@ -43,7 +42,7 @@ async function send(text: string, { earlier, changed = text, isChanging = false 
       return offer.chunks(digest, indexes);
     },
   };
-  const wanted = { ...offered!, path: join(dir, String(count++)), isChanging };
+  const wanted = { ...offered!, path: join(dir, String(count++)) };
   const options = { source, signal, onProgress: () => undefined, earlier: [earlier ?? []].flat() };
   const file = (await new Receiver(deps).receive([wanted], options))[0]!;
   expect((await readFile(file.path)).equals(toPages(changed))).toBe(true);
@@ -63,11 +62,6 @@ it.each([
 
 it("refuses a chunk that differs from the manifest", async () => {
   await expect(send("ab", { changed: "ax" })).rejects.toMatchObject({ code: "chunk_mismatch" });
-});
-
-it("repairs a chunk that a running guest has changed and then changed back", async () => {
-  const { file: earlier } = await send("ab", { changed: "ax", isChanging: true });
-  expect((await send("ab", { earlier })).fetched).toEqual([1]);
 });
 
 it("fetches only the damaged chunk of an earlier file", async () => {

@@ -77,7 +77,7 @@ it.each([
   expect(() => host().assertFits(ofBoot)).toThrow(reason);
 });
 
-it("refuses another release of QEMU only after a failed trial, or on a node of 0.2.0", () => {
+it("refuses another release of QEMU only after a failed trial, or on a node without trials", () => {
   const [{ ofBoot }, newer] = [host(), host([], {}, "10.0.2")];
   expect(judge(ofBoot, toNode(newer, "a", ["7.2"]))).toContain("QEMU 10.0.2 cannot load");
   expect(judge(ofBoot, { ...toNode(newer), guest_support: undefined })).toContain("7.2.22 instead");
