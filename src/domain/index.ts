@@ -50,7 +50,6 @@ export * from "./base/timestamp.ts";
 export * from "./base/tracing.ts";
 export * from "./build/build-request.ts";
 export * from "./build/build-steps.ts";
-export * from "./build/long-texts.ts";
 export * from "./build/copy-layout.ts";
 export * from "./build/copy-plan.ts";
 export * from "./build/copy-sources.ts";

@@ -13,7 +13,7 @@ export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";
 export { FileContentStore, listContentFolders } from "./content-store.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
 export { MIGRATIONS_DONE } from "./load.ts";
-export { PREEXISTING_FILES, allowPreviousRelease } from "./schema.ts";
+export { PREEXISTING_FILES, withLockedCatalog } from "./schema.ts";
 export {
   createIdempotencyStore,
   type IdempotencyState,

@@ -65,7 +65,7 @@ interface WithArchitecture {
 export const getArchitecture = (value: WithArchitecture | undefined): string =>
   value?.architecture || DEFAULT_ARCHITECTURE;
 
-/** Leaves the default out, so that amd64's records stay as 0.2.0 reads them. */
+/** Leaves the default out, so that amd64's records equal those of earlier releases. */
 export const architectureField = (
   value: WithArchitecture | undefined,
 ): { architecture?: string } =>

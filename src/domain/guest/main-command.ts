@@ -11,9 +11,9 @@ import {
   startProcessSchema,
 } from "./process-requests.ts";
 
-/** What release 0.2.0 can read. */
+/** What release 0.3.0 accepts in `command`. */
 const shortCommandSchema = z.array(z.string().max(65_536)).min(1).max(10_000);
-/** That release reports this text as a program that was not found. */
+/** Stands in `command` when `long` has the command. */
 const PLACEHOLDER = ["/the main command is too long for release 0.2.0"];
 
 export const graceSchema = z.number().int().min(0).max(3_600);

@@ -108,7 +108,7 @@ test("a merge shows the topmost layer of each cluster, and forks share its resul
   await merge(at("fork"));
   expect(statSync(files(at("fork"))[0]!.path).ino).toBe(statSync(files()[0]!.path).ino);
 
-  // The way back to 0.2.0, and the upgrade from there.
+  // A flat disk, as 0.2.0 and `guest flatten-disks` leave it.
   await flattenInPlace(disks, at("fork"));
   expect(run("compare", "-F", "raw", toQemuImage(files()), join(dir, "fork"))).toContain(
     "identical",

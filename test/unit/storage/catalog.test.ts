@@ -43,7 +43,7 @@ describe("catalog", () => {
   });
 
   it.each([1, "1 with access tokens, paused sandboxes: install the newer release again"])(
-    "gives a catalog with the schema %s one that 0.2.0 accepts and 0.1.0 refuses",
+    "gives a catalog with the schema %s one that only releases before 0.3.0 refuse",
     async (schema) => {
       const database = memoryDatabase();
       await database.batch(
@@ -52,9 +52,8 @@ describe("catalog", () => {
       );
       const catalog = await openOver(database);
       expect(await database.get("00!schema")).toBe(
-        '1:"1 with disk layers: install the newer release again, and see its guest flatten-disks"',
+        '1:"1 with disk layers: install the newer release again"',
       );
-      expect(await database.get("00!obstacle/release")).toBe('1:"projects"');
       await catalog.close();
     },
   );

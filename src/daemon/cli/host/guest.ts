@@ -94,7 +94,7 @@ export function registerGuest(program: Command, io: CliIo): void {
     .action(convertData("expandAll"));
   guest
     .command("flatten-disks")
-    .description("turn disk layers into one file for each disk, before going back to 0.2.0")
+    .description("turn disk layers into one file for each disk, while the daemon is stopped")
     .addHelpText(
       "after",
       "\nPause or stop the sandboxes, and stop the daemon first. Prints each disk that it has" +

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { AppError, errorText } from "../../../domain/index.ts";
 import {
   FileContentStore,
-  allowPreviousRelease,
+  withLockedCatalog,
   findLockingProcess,
   listContentFolders,
 } from "../../../storage/index.ts";
@@ -68,7 +68,7 @@ export async function flattenAll(dataDir: string, io: CliIo): Promise<void> {
     });
   }
   try {
-    await allowPreviousRelease(catalog, async () => {
+    await withLockedCatalog(catalog, async () => {
       // The store's links would keep the space of all layers. The owners have links of their own.
       for (const dir of listContentFolders(dataDir))
         await rm(dir, { recursive: true, force: true });

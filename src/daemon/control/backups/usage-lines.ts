@@ -1,7 +1,6 @@
 /**
- * Usage as lines of a backup. Release 0.2.0 refuses members and kinds that it does not know, but it
- * skips owner records and unknown fields. So a line of usage is an empty owner record with one more
- * field, and that release restores the rest of the backup.
+ * Usage as lines of a backup. Such a line is an empty owner record with one more field, which is
+ * the form that 0.3.0 writes and reads.
  */
 import { z } from "zod";
 import { OWNER_PREFIX, USAGE_COUNTERS, hourStart, toCarrier } from "../../../domain/index.ts";

@@ -20,7 +20,6 @@ import {
   newJobId,
   newTemplateId,
   normalizeFromImage,
-  packLongTexts,
   parseReservedBuild,
   projectField,
   requiredCapability,
@@ -161,7 +160,7 @@ export async function submitBuild(
     deps.builds.keepCredentials(jobId, { username, password });
   }
   await fill(deps, jobId, {
-    build: packLongTexts(build),
+    build,
     ...platform,
     request: image,
     source_image_ref: image.source_image_ref,

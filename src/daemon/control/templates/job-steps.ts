@@ -16,7 +16,6 @@ import {
   architectureField,
   imageInfo,
   isLoginFor,
-  packLongTexts,
   parseStoredBuild,
   splitLocalImage,
   unsupportedError,
@@ -169,7 +168,7 @@ export async function makeFromSteps(
       const injection = await deps.planInjection(request);
       const spec = artifacts.resolveSpec(found, request, injection, job);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
-      await enter("PULLING", { ...named, build: packLongTexts({ ...build, image_digests }) });
+      await enter("PULLING", { ...named, build: { ...build, image_digests } });
       progress.layers(found);
       const hooks = {
         signal,

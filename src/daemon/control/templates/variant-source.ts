@@ -9,7 +9,6 @@ import {
   type StoredBuild,
   type TemplateRecord,
   getArchitecture,
-  packLongTexts,
   parseStoredBuild,
   toGuestSpec,
   toVariantRequest,
@@ -117,7 +116,7 @@ export async function addVariantSource(
     return {
       ...job,
       operation: "BUILD",
-      build: packLongTexts(await checkSteps(deps, template, job, access)),
+      build: await checkSteps(deps, template, job, access),
     };
   }
   const { own } = await readBoth(

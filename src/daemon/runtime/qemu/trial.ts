@@ -44,8 +44,6 @@ const outcomeSchema = z.object({
   detail: z.string(),
   /** KVM could be opened but booted no guest, which may have been the fault of a busy host. */
   kvm_failed: z.boolean().optional(),
-  /** For a return to 0.2.0. */
-  guest_cpu: z.string().optional(),
   /** Absent if an earlier release has made the trial. */
   cpu: hostCpuSchema.optional(),
 });
@@ -107,7 +105,6 @@ export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): P
       key,
       ...outcome,
       cpu,
-      ...(accelerator === "kvm" && { guest_cpu: cpu.digest }),
     };
     await replaceFile(path, `${JSON.stringify(stored)}\n`, { mode: 0o640, flush: "none" });
   }

@@ -1,15 +1,14 @@
-/** Long commands are stored in a form that release 0.2.0 can read, and come back whole. */
+/** Long commands are stored in a form that release 0.3.0 can read, and come back whole. */
 import { expect, test } from "vitest";
 import {
   fromMainCommand,
-  packLongTexts,
   parseStoredBuild,
   sandboxRequestSchema,
   toMainCommand,
   type BuildTemplateRequest,
 } from "../../../../src/domain/index.ts";
 
-/** The longest text that 0.2.0 accepts in these fields. */
+/** The longest text that 0.3.0 stores in these fields. */
 const OLD_LIMIT = 65_536;
 const LONG = "x".repeat(OLD_LIMIT + 1);
 
@@ -29,21 +28,18 @@ test("a main command that is too large for a record is refused", () => {
   expect(() => toMainCommand({ command })).toThrow("may have 1048576 bytes");
 });
 
-test("only a build with long texts is packed, and keeps the digests that it gets later", () => {
-  const short: BuildTemplateRequest = {
-    stages: [{ image: "app", steps: [{ type: "run", words: ["sh", "-c", LONG.slice(1)] }] }],
-  };
-  expect(packLongTexts(short)).toEqual(short);
+test("a build with long texts is read as it is stored now, and as 0.3.0 has packed it", () => {
+  const stages = [{ image: "scratch", steps: [] }];
   const image_digests = { app: `sha256:${"0".repeat(64)}` };
   const builds: BuildTemplateRequest[] = [
     { stages: [{ image: "app", steps: [{ type: "run", words: ["sh"], input: LONG }] }] },
     { stages: [{ image: "app", steps: [{ type: "env", values: [["A", LONG]] }] }] },
-    { ...short, start: { command: LONG } },
+    { stages, start: { command: LONG } },
   ];
   for (const build of builds) {
-    const first = parseStoredBuild({ build: packLongTexts(build) })!;
-    const stored = packLongTexts({ ...first, image_digests });
-    expect(JSON.stringify({ ...stored, image_digests: {} }).length).toBeLessThan(OLD_LIMIT);
+    expect(parseStoredBuild({ build })).toEqual(build);
+    const packed = { "steps with long texts": JSON.stringify(build) };
+    const stored = { stages, image_digests: { ...image_digests, ...packed } };
     expect(parseStoredBuild({ build: stored })).toEqual({ ...build, image_digests });
   }
 });

@@ -25,6 +25,6 @@ export const LEGACY_MARKS: readonly (readonly [name: string, driver: RuntimeDriv
 /** Marks a VM that was started from the sandbox's own state, or from that of a forked sandbox. */
 export const OWN_ORIGIN = "own-origin";
 
-/** Without this mark, a downgrade to 0.2.0 deletes a stopped sandbox whose overlay is empty. */
+/** With this mark, the state from which the VM started counts toward the sandbox's size. */
 export const markOwnOrigin = (vmDir: string): Promise<void> =>
   writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o640 });

@@ -175,7 +175,7 @@ function listExpected(
   ];
 }
 
-/** Gives a snapshot or a paused state the form that 0.2.0 reads. May be repeated. */
+/** Gives a snapshot or a paused state a disk of one file. May be repeated. */
 export function flattenSnapshotFolder(
   disks: LayeredDisks,
   dir: string,

@@ -1,14 +1,12 @@
-/** Turns the layered disks of a data folder into the flat files that 0.2.0 reads. */
+/** Turns the layered disks of a data folder into one file for each disk. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { LAYERS_SUFFIX } from "../../../../domain/index.ts";
-import { keepOwner } from "../../../host/effects/file-copy.ts";
 import { isAlive } from "../../../host/process-id.ts";
 import { DISK_INDEX, OVERLAYS, type DiskLocation } from "../../disk/disk-folder.ts";
 import { flattenInPlace } from "../../disk/disk-transfer.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
-import { OWN_ORIGIN, markOwnOrigin } from "../folders/earlier-releases.ts";
 import { foldersIn } from "../folders/sandbox-folders.ts";
 import { isWorkFolder } from "../folders/snapshot-folders.ts";
 import { flattenSnapshotFolder } from "../folders/snapshot-record.ts";
@@ -54,11 +52,7 @@ async function* listDisks(disks: LayeredDisks, dataDir: string, signal: AbortSig
     yield* (await list(parent)).map(ofSnapshot);
   for (const dir of await list("sandboxes")) {
     if (await hasSavedMemory(dir)) yield ofSnapshot(join(dir, PAUSED));
-    else if (existsSync(join(dir, VM_RECORD))) {
-      await markOwnOrigin(dir);
-      await keepOwner(dir, join(dir, OWN_ORIGIN));
-      yield ofDisk(vmDisk(dir));
-    }
+    else if (existsSync(join(dir, VM_RECORD))) yield ofDisk(vmDisk(dir));
   }
   for (const dir of [...(await list("volumes")), ...(await list("volume-snapshots"))]) {
     if (dir.endsWith(`.ext4${LAYERS_SUFFIX}`))
