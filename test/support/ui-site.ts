@@ -23,6 +23,7 @@ import {
   compatAttention,
   isActiveJob,
   DRIVER_CAPABILITIES,
+  RECORD_LEVEL,
   formatCapabilities,
   toCapabilities,
 } from "../../src/domain/index.ts";
@@ -95,6 +96,7 @@ export const uiNode = (over: Partial<NodeFact> = {}): NodeFact =>
   aNode({
     driver: "qemu",
     driver_capabilities: formatCapabilities(toCapabilities(DRIVER_CAPABILITIES)),
+    record_level: RECORD_LEVEL,
     driver_detail: "QEMU 7.2.19, microvm, TCG",
     guest_image_version: "12.9-20260101",
     agent_version: "0.1.0",

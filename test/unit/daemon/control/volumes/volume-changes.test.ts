@@ -52,7 +52,6 @@ async function start(images: Partial<VolumeImages> = {}) {
   });
   await volumes.load();
   const service = createVolumeService({
-    nodes: { all: () => [] },
     nodeId: "a",
     volumes,
     inventory: { updateVolume: async () => undefined, volumes: () => [], findVolumes: () => [] },

@@ -59,7 +59,6 @@ const serve = async ({
   ask: fetchVolumes,
 }: Other = {}) =>
   createVolumeService({
-    nodes: { all: () => [] },
     nodeId: "a",
     volumes: await open(),
     inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
