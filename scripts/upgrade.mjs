@@ -1,6 +1,6 @@
 // Runs the tests that mix a released commit with the present program. They are separate from the
 // other tests because they need the project's history.
-// npm run test:upgrade -- [--from RELEASE] [--short] [FILE…]
+// npm run test:upgrade -- [--from RELEASE] [FILE…]
 import { spawnSync } from "node:child_process";
 import { parseArgs } from "node:util";
 import { RELEASES, buildReleased } from "./lib/released.mjs";
@@ -10,19 +10,17 @@ async function prepare() {
     allowPositionals: true,
     options: {
       from: { type: "string", multiple: true, default: [...RELEASES] },
-      short: { type: "boolean", default: false },
     },
   });
   for (const release of values.from) await buildReleased(release);
   return { ...values, files: positionals };
 }
 
-const { from, short, files } = await prepare().catch((error) => {
+const { from, files } = await prepare().catch((error) => {
   console.error(`error: ${error.message}`);
   process.exit(1);
 });
 const args = ["vitest", "run", "--config", "test/upgrade/vitest.config.ts"];
 const projects = from.map((release) => `--project=${release}`);
-const env = { ...process.env, UPGRADE_SHORT: short ? "1" : "" };
-const result = spawnSync("npx", [...args, ...projects, ...files], { stdio: "inherit", env });
+const result = spawnSync("npx", [...args, ...projects, ...files], { stdio: "inherit" });
 process.exitCode = result.status ?? 1;

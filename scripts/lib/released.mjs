@@ -12,6 +12,7 @@ const COMMITS = new Map([
   ["b0686d1", "b0686d1e81d5a45931545e6ac016f0e3d5a19164"],
   ["f9e846cc", "f9e846ccb594818ec6743fdb50f3949c28bef470"],
   ["799d1cc9", "799d1cc9e62b65f9bfa3939970edc7890248da2f"],
+  ["19376bf9", "19376bf9b8a289d6eae6c08043d8c23d8bcfe8fd"],
 ]);
 
 /** The releases, oldest first. */

@@ -15,7 +15,7 @@ export const readReleased = (release: Release, name: string): unknown =>
 /** Unpacks an archive below `dir`; holes in its files stay holes. */
 export async function unpackReleased(
   release: Release,
-  name: "alone" | "three" | "files",
+  name: "alone" | "three" | "files" | "records",
   dir: string,
 ): Promise<void> {
   const extract = (archive: string, zstdFlags: string) =>
@@ -35,7 +35,10 @@ export async function unpackReleased(
  * Returns the last lists of the released API, keyed by the last part of their path. Deleted
  * sandboxes and revoked tokens are left out, because a daemon forgets them after some days.
  */
-export function releasedLists(release: Release, name: "alone" | "three"): Record<string, Row[]> {
+export function releasedLists(
+  release: Release,
+  name: "alone" | "three" | "records",
+): Record<string, Row[]> {
   const lists = Object.entries(readReleased(release, name) as Record<string, Row[]>);
   const isPermanent = (row: Row) => row["status"] !== "DELETED" && row["state"] !== "revoked";
   return Object.fromEntries(

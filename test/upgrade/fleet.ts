@@ -16,7 +16,6 @@ declare module "vitest" {
   interface ProvidedContext {
     /** The release that the nodes start with. */
     release: Release;
-    isShort: boolean;
   }
 }
 
@@ -45,17 +44,12 @@ async function releasedGuestDir(): Promise<string> {
   return dir;
 }
 
-/** The step before going back. */
-export const flattenDisks = async (node: TestDaemon) =>
-  runCli(await buildExecutable(), ["--data-dir", node.dataDir, "guest", "flatten-disks"]);
-
 export class Fleet {
   readonly nodes: TestDaemon[] = [];
   readonly dir: string;
   /** An administrator's token, once the cluster requires tokens. */
   token: string | undefined;
   readonly #execDriver: string;
-  readonly #upgraded = new Set<TestDaemon>();
 
   private constructor(dir: string, execDriver: string) {
     this.#execDriver = execDriver;
@@ -68,11 +62,11 @@ export class Fleet {
   }
 
   /** Starts a node that is not yet a member. */
-  async start(driver: Driver, version: Version): Promise<TestDaemon> {
+  async start(driver: Driver, version: Version, moreFlags: string[] = []): Promise<TestDaemon> {
     const name = `n${this.nodes.length}`;
     // Nodes that all stop at once find each other again only at their former ports.
     const address = `/ip4/127.0.0.1/tcp/${await freePort()}`;
-    const flags = ["--node-id", name, "--p2p-listen", address, "--swarm-port", "0"];
+    const flags = ["--node-id", name, "--p2p-listen", address, "--swarm-port", "0", ...moreFlags];
     if (driver === "exec") flags.push("--exec-driver", this.#execDriver);
     else flags.push("--guest-dir", join(this.dir, `${name}-guest`));
     const node = await TestDaemon.make(driver, flags, { main: join(this.dir, `${name}.js`) });
@@ -101,16 +95,18 @@ export class Fleet {
     return [first, ...others];
   }
 
+  /** Returns the path of the link to the `main.js` that the node runs. */
+  mainPath(node: TestDaemon): string {
+    return join(this.dir, `n${this.nodes.indexOf(node)}.js`);
+  }
+
   /** Stops the node if it runs, and starts the version on its data. */
   async restart(node: TestDaemon, version: Version): Promise<void> {
     const main = await (version === "released"
       ? buildReleased(inject("release"))
       : buildExecutable());
     expect((await node.stop()).code).not.toBe("timeout");
-    if (version === "released" && this.#upgraded.delete(node)) {
-      expect(await flattenDisks(node)).toMatchObject({ code: 0 });
-    } else if (version === "present") this.#upgraded.add(node);
-    const link = join(this.dir, `n${this.nodes.indexOf(node)}.js`);
+    const link = this.mainPath(node);
     await rm(link, { force: true });
     await symlink(main, link);
     await node.start();

@@ -1,8 +1,13 @@
 import { defineConfig } from "vitest/config";
-import { RELEASES } from "../../scripts/lib/released.mjs";
+import { RELEASES, type Release } from "../../scripts/lib/released.mjs";
 
-/** The short form has fewer restarts, and no QEMU guests. */
-const isShort = process.env["UPGRADE_SHORT"] === "1";
+/** Lists the folders whose tests apply to the release. */
+const listFolders = (release: Release): string[] => [
+  // Mixed clusters and downgrades are supported only with the previous release.
+  release === RELEASES.at(-1) ? "previous" : "older",
+  `only-${release}`,
+  ...RELEASES.slice(0, RELEASES.indexOf(release) + 1).map((first) => `since-${first}`),
+];
 
 export default defineConfig({
   test: {
@@ -12,16 +17,12 @@ export default defineConfig({
     testTimeout: 1_800_000,
     hookTimeout: 900_000,
     expect: { poll: { timeout: 120_000, interval: 250 } },
-    // Mixed clusters and downgrades are supported only with the previous release.
     projects: RELEASES.map((release) => ({
       extends: true,
       test: {
         name: release,
-        include: [
-          `test/upgrade/${release === RELEASES.at(-1) ? "previous" : "older"}/*.upgrade.ts`,
-        ],
-        exclude: isShort ? ["**/*guests.upgrade.ts"] : [],
-        provide: { release, isShort },
+        include: listFolders(release).map((folder) => `test/upgrade/${folder}/*.upgrade.ts`),
+        provide: { release },
       },
     })),
   },

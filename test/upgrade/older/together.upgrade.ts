@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { Fleet, finished, must } from "../fleet.ts";
 
-const ADVICE = "upgrade every node to 0.2.0 first, or stop all nodes and upgrade them together";
+const ADVICE = "upgrade every node to 0.3.0 first, or stop all nodes and upgrade them together";
 
 let fleet: Fleet;
 beforeEach(async () => {
@@ -30,6 +30,21 @@ it("keeps records, jobs and sandboxes when all nodes stop and upgrade together",
     expect(await node.items("/v1/cluster/refused")).toEqual([]);
     expect(node.output).not.toContain(ADVICE);
   }
+  expect(fleet.complaints()).toEqual([]);
+});
+
+it("holds no feature back for a member that stays down during the upgrade", async () => {
+  const [first, second, late] = await fleet.addVoters();
+  await Promise.all(fleet.nodes.map((node) => node.stop()));
+  await Promise.all([first, second].map((node) => fleet.restart(node, "present")));
+  await expect
+    .poll(() => must(first, "POST", "/v1/networks", { name: "shop" }))
+    .toHaveProperty("name", "shop");
+
+  await fleet.restart(late, "present");
+  await fleet.agree();
+  expect(await late.items("/v1/networks")).toMatchObject([{ name: "shop" }]);
+  for (const node of fleet.nodes) expect(node.output).not.toContain(ADVICE);
   expect(fleet.complaints()).toEqual([]);
 });
 

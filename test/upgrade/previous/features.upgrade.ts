@@ -11,14 +11,14 @@ async function succeeds(node: TestDaemon, ...args: string[]): Promise<string> {
   return result.stdout;
 }
 
-/** Uses CubeAPI at an upgraded node, for a template that only a node of 0.2.0 has. */
+/** Uses CubeAPI and its idle timeouts, for a template that only the other version has. */
 async function useCubeApi(entry: TestDaemon, templateID: string): Promise<void> {
-  const refused = { status: 501, body: { message: expect.stringContaining("runs 0.2.0") } };
-  const timed = await entry.request("POST", "/cubeapi/sandboxes", { templateID, timeout: 60 });
-  expect(timed).toMatchObject({ ...refused, status: 409 });
-  const { sandboxID } = await must(entry, "POST", "/cubeapi/sandboxes", { templateID });
+  const { sandboxID } = await must(entry, "POST", "/cubeapi/sandboxes", {
+    templateID,
+    timeout: 600,
+  });
   const path = `/cubeapi/sandboxes/${String(sandboxID)}`;
-  expect(await entry.request("POST", `${path}/timeout`, { timeout: 60 })).toMatchObject(refused);
+  await must(entry, "POST", `${path}/timeout`, { timeout: 900 });
   await must(entry, "POST", `${path}/timeout`, { timeout: -1 });
   expect(await must(entry, "POST", `${path}/connect`, {})).toHaveProperty("envdAccessToken");
   expect((await entry.request("POST", `${path}/resume`, {})).status).toBe(409);
@@ -34,7 +34,11 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
   await must(old, "POST", "/v1/webhooks", { name: "ci", url: receiver.url });
   await fleet.restart(upgraded, "present");
   await fleet.agree();
-  const { version } = await old.get("/v1/nodes/n0");
+  const { version, features } = await old.get("/v1/nodes/n0");
+  expect(await old.get("/v1/nodes/n1")).toHaveProperty(
+    "features",
+    expect.arrayContaining(features as string[]),
+  );
   expect(await old.get("/v1/nodes/n1")).not.toMatchObject({ version });
 
   const directions = [
@@ -92,8 +96,13 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
       const placed = await must(entry, "POST", "/v1/sandboxes", { template_id, name: "far" });
       expect(placed).toMatchObject({ node_id, name: "far" });
       await must(entry, "DELETE", "/v1/sandboxes/far");
-      await useCubeApi(entry, template_id);
     }
+    await useCubeApi(entry, template_id);
+    await must(entry, "POST", "/v1/networks", { name: node_id });
+    await must(entry, "POST", "/v1/secrets", { name: node_id, value: "a test value" });
+    await fleet.agree();
+    for (const list of ["networks", "secrets"])
+      await must(owner, "DELETE", `/v1/${list}/${node_id}`);
     await must(entry, "DELETE", `/e2b/sandboxes/${String(started["sandboxID"])}`);
   }
 

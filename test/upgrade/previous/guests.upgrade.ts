@@ -4,7 +4,7 @@ import { expect, it, onTestFinished } from "vitest";
 import type { Row, TestDaemon } from "../../support/daemon.ts";
 import { listDiskFiles } from "../../support/disks.ts";
 import { runShell } from "../../support/guest-shell.ts";
-import { Fleet, finished, must, flattenDisks } from "../fleet.ts";
+import { Fleet, finished, must } from "../fleet.ts";
 
 const shell = async (node: TestDaemon, id: string, script: string): Promise<string> =>
   (await runShell(node, id, script)).trim();
@@ -53,11 +53,15 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   await must(old, "POST", "/v1/sandboxes/at-old/move", { node: "n0" });
 
   // A build from steps at the old node, whose replica the upgraded node makes.
-  const steps = [{ type: "run", words: ["sh", "-c", "echo built > /www/step.txt"] }];
+  const script = `echo built > /www/step.txt # ${"long ".repeat(14_000)}`;
+  const steps = [{ type: "run", words: ["sh", "-c", script] }];
   const build = { stages: [{ template: template_id, steps }], distribution_scope: ["n0"] };
   const built = await finished(old, await must(old, "POST", "/v1/templates/build", build));
   await fleet.agree();
   await fleet.expectCompatible();
+  // 0.3.0 stores long steps in another form than this release, and must read both forms.
+  const reverse = { ...build, distribution_scope: ["n1"] };
+  await finished(old, await must(node, "POST", "/v1/templates/build", reverse));
   await run(node, "leaving", { template_id: built });
   await must(node, "POST", "/v1/sandboxes/leaving/move", { node: "n1" });
   await expectFiles("at-old", "leaving");
@@ -94,23 +98,11 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   ).toMatchObject({ status: "READY" });
 
   await expect.poll(() => node.get("/v1/sandboxes/asleep")).toHaveProperty("asleep_since");
-  await node.stop();
-  expect((await flattenDisks(node)).stderr).toContain(
-    "sandboxes run on layered disks: at-old, later, paused",
-  );
-  await node.start();
-  const layered = ["at-old", "later", "paused"];
-  for (const id of layered) await must(node, "POST", `/v1/sandboxes/${id}/pause`, {});
   await fleet.installGuest(node, "released");
   await fleet.restart(node, "released");
   await fleet.agree();
   await fleet.expectCompatible();
-  for (const action of [
-    ...layered.map((id) => `${id}/resume`),
-    "running/resume",
-    "durable/resume",
-    "sized/start",
-  ]) {
+  for (const action of ["running/resume", "durable/resume", "sized/start"]) {
     await must(node, "POST", `/v1/sandboxes/${action}`, {});
   }
   await expectFiles("running", "paused", "at-old", "sized", "later", "durable", "asleep");

@@ -1,13 +1,11 @@
 /** Takes three nodes under load through all eight mixes of two versions, and back. */
-import { afterEach, beforeEach, expect, inject, it, onTestFinished } from "vitest";
+import { afterEach, beforeEach, expect, it, onTestFinished } from "vitest";
 import type { Row, TestDaemon } from "../../support/daemon.ts";
 import { Fleet, finished, must } from "../fleet.ts";
 import { Load } from "./load.ts";
 
 /** Versions of the three nodes after each restart: 1 is the present one. */
-const MIXES = inject("isShort")
-  ? ["100", "110", "111", "011"]
-  : ["100", "110", "010", "011", "001", "101", "111", "011", "001", "000"];
+const MIXES = ["100", "110", "010", "011", "001", "101", "111", "011", "001", "000"];
 
 let fleet: Fleet;
 let base = "";
