@@ -29,6 +29,7 @@ const TEXTS = toSet(`
   msg err error reason why problem detail advice fix note warning error_message last_error
   write_error driver_detail driver_error source_image_ref image_info request_id actor started_by
   id name path dir folder host address url collector was state outcome action step webhook subject
+  data_dir
 `);
 
 /**

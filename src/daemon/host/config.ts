@@ -28,6 +28,7 @@ import {
   parseSizeBytes,
   proxyUrlSchema,
 } from "../../domain/index.ts";
+import { SYSTEM_DATA_DIR } from "./data-folder.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
 import { isHttpUrl } from "./tracing/target.ts";
 
@@ -136,8 +137,10 @@ export const configSchema = z.strictObject({
   data_dir: z
     .string()
     .min(1)
-    .default("/var/lib/templatecenter")
-    .describe("folder for all of the daemon's data"),
+    .default(SYSTEM_DATA_DIR)
+    .describe(
+      "folder for all of the daemon's data; an ordinary user's default is $XDG_DATA_HOME/templatecenter",
+    ),
   node_id: z
     .string()
     .refine(isSafeId, "must be letters, digits, dots and dashes")
@@ -486,6 +489,7 @@ export function loadConfig(input: {
   flags: Readonly<Record<string, unknown>>;
   environment: Readonly<Record<string, string | undefined>>;
   hostname: string;
+  defaultDataDir?: string;
   file?: { path: string; text: string };
 }): LoadedConfig {
   const { file } = input;
@@ -495,6 +499,10 @@ export function loadConfig(input: {
     .filter((key) => !KEYS.includes(key))
     .map((key) => `${inFile(key)}: unknown key ${key}${suggestion(key)}`)
     .concat(mistypedVariables(input.environment));
+  const defaults: Record<string, unknown> = {
+    node_id: input.hostname,
+    data_dir: input.defaultDataDir,
+  };
   const values: Record<string, unknown> = {};
   const sources: Record<string, Source> = {};
   for (const key of KEYS) {
@@ -507,7 +515,7 @@ export function loadConfig(input: {
           ? [variable, "environment"]
           : fromFile[key] !== undefined
             ? [fromFile[key], "file"]
-            : [key === "node_id" ? input.hostname : undefined, "default"];
+            : [defaults[key], "default"];
     values[key] = found[0];
     sources[key] = found[1];
   }

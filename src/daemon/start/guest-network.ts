@@ -7,7 +7,6 @@ import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import {
-  AppError,
   type Catalog,
   type Clock,
   type GuestNetworkMode,
@@ -16,6 +15,7 @@ import {
 } from "../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
+import { cannotCreate } from "../host/create-data-folder.ts";
 
 /** Marks a data folder in which `guest_network = "auto"` means `internet`. */
 const MARKER = "guest-network-internet";
@@ -36,8 +36,7 @@ export async function markNewDataFolder(dataDir: string): Promise<void> {
     await makeFolders(dataDir, 0o750);
     await replaceFile(path, MARKER_TEXT, { mode: 0o640, flush: "file" });
   } catch (cause) {
-    const what = `data_dir = ${dataDir}: ${path} cannot be created`;
-    throw new AppError("config_invalid", what, { cause });
+    throw cannotCreate(dataDir, path, cause);
   }
 }
 

@@ -11,6 +11,7 @@ import {
   type RuntimeDriver,
   type WebhookService,
 } from "../../domain/index.ts";
+import { SOCKET_NAME } from "../host/data-folder.ts";
 import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
 import type { Uploads } from "../control/builds/uploads.ts";
@@ -220,7 +221,7 @@ async function listenWith(
 ): Promise<Listening> {
   const { host, port } = config.listen;
   const certificate = await readCertificate(config);
-  const socketPath = join(config.data_dir, "templatecenter.sock");
+  const socketPath = join(config.data_dir, SOCKET_NAME);
   const listening = await listen({ ...served, certificate, host, port, socketPath, log, clock });
   if (certificate !== undefined) {
     const endWatch = watchCertificate(config, { clock, log }, (next) => listening.renew(next));

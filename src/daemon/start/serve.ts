@@ -13,6 +13,7 @@ import {
 import { createBulk } from "../host/bulk/bulk.ts";
 import { skipHoles } from "../host/bulk/skip-holes.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
+import { createDataFolder } from "../host/create-data-folder.ts";
 import { watchProcess, within, HOST_SHUTDOWN } from "../host/lifecycle.ts";
 import { chooseFormat, createLog, type LevelledLog } from "../host/log.ts";
 import { createLogOutput, standardSink } from "../host/log-output.ts";
@@ -44,6 +45,7 @@ export async function serve(
 ): Promise<void> {
   const loaded = await readAgain();
   let { config } = loaded;
+  await createDataFolder(config.data_dir, env);
   const joinToken = config.join;
   const output = createLogOutput({
     sink: standardSink(2),
@@ -91,7 +93,8 @@ export async function serve(
   let daemon = await begin(config);
   await joinAtFirstStart(daemon, joinToken, log);
   for (;;) {
-    log.info("ready", { url: daemon.listening.url, page: `${daemon.listening.url}/ui/`, version });
+    const { url } = daemon.listening;
+    log.info("ready", { url, page: `${url}/ui/`, version, data_dir: config.data_dir });
     await notifier.ready(daemon.status());
     serving = daemon;
     const quiet = keepManagerInformed(daemon, notifier, clock);

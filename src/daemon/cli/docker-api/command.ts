@@ -2,15 +2,13 @@
 import { resolve } from "node:path";
 import { Command, InvalidArgumentError } from "commander";
 import { shellWord } from "../../../domain/core.ts";
+import { MAX_SOCKET_BYTES } from "../../host/socket-address.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
 import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { type CliIo, ExitCode } from "../kit/io.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { type SizeFlags, processors, toSizeFields } from "../sandboxes/sandbox-size.ts";
-
-/** Linux would cut a longer path off. */
-const MAX_SOCKET_BYTES = 107;
 
 /** The new process prints its `export` line when it is ready. @throws ExitCode */
 async function detach(io: CliIo, logPath: string): Promise<void> {

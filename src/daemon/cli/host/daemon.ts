@@ -3,6 +3,7 @@
  * other commands start fast.
  */
 import type { Command } from "commander";
+import { daemonDataDir } from "../../host/data-folder.ts";
 import { traceTarget } from "../../host/tracing/target.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import { createContext } from "../kit/context.ts";
@@ -84,7 +85,8 @@ To uninstall, with every sandbox and template of this node:
   templatecenter daemon stop --pause
   templatecenter install-units --remove    # if it is a service; prints the remaining steps
   npm uninstall --global templatecenter    # or delete the clone
-  rm -r /var/lib/templatecenter /etc/templatecenter ~/.cache/templatecenter`;
+  rm -r /var/lib/templatecenter /etc/templatecenter ~/.cache/templatecenter
+  rm -r ~/.local/share/templatecenter      # the data of an ordinary user's daemon`;
 
 export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts): void {
   const daemon = program
@@ -94,9 +96,10 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
     .option("--config <file>", `configuration file (default ${DEFAULT_FILE})`);
   for (const [flags, description] of FLAGS) daemon.option(flags, description);
   daemon.action(async ({ detach }: { detach?: boolean }) => {
+    const defaultDataDir = daemonDataDir(io.env);
     if (detach === true) {
       const { readConfig } = await import("./read-config.ts");
-      const { config } = await readConfig(daemon, io, DEFAULT_FILE);
+      const { config } = await readConfig(daemon, io, DEFAULT_FILE, defaultDataDir);
       const { startDetached } = await import("./detach.ts");
       return withWaitNotice(
         io,
@@ -108,7 +111,7 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
       import("./read-config.ts"),
       import("../../start/serve.ts"),
     ]);
-    await serve(() => readConfig(daemon, io, DEFAULT_FILE), io.env, ports);
+    await serve(() => readConfig(daemon, io, DEFAULT_FILE, defaultDataDir), io.env, ports);
   });
 
   const control =

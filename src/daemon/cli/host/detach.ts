@@ -3,12 +3,12 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/core.ts";
 import { shellWord } from "../../../domain/index.ts";
+import { cannotCreate, createDataFolder } from "../../host/create-data-folder.ts";
+import { commandDataDir } from "../../host/data-folder.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
 import { createClient, findTarget } from "../kit/client.ts";
 import { Interrupted } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
-import { makeFolders } from "../../../storage/durable.ts";
-import { DEFAULT_DATA_DIR } from "../kit/start-hint.ts";
 
 const POLL_MS = 50;
 const LAST_LINES = 20;
@@ -33,8 +33,10 @@ async function findReady(io: CliIo, dataDir: string, pid: number): Promise<strin
 /** @throws ExitCode with the daemon's exit code, after printing its last lines */
 export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
   const logPath = join(dataDir, "daemon.log");
-  await makeFolders(dataDir, 0o750);
-  const { child, readLog } = await startInBackground(withoutDetach(), logPath);
+  await createDataFolder(dataDir, io.env);
+  const { child, readLog } = await startInBackground(withoutDetach(), logPath).catch(
+    (cause: unknown) => Promise.reject(cannotCreate(dataDir, logPath, cause)),
+  );
   const { pid } = child;
   if (pid === undefined)
     throw new AppError("internal", "the daemon's process could not be started");
@@ -42,7 +44,7 @@ export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
     const url = await findReady(io, dataDir, pid);
     if (url !== undefined) {
       io.out(`the daemon runs; its page is at ${url}/ui/\n`);
-      const option = dataDir === DEFAULT_DATA_DIR ? "" : ` --data-dir ${shellWord(dataDir)}`;
+      const option = dataDir === commandDataDir(io.env) ? "" : ` --data-dir ${shellWord(dataDir)}`;
       return io.out(
         `its log is ${logPath}; stop it with: templatecenter daemon stop${option}, or kill ${pid}\n`,
       );

@@ -3,11 +3,16 @@ import { dirname, resolve } from "node:path";
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import type { Log } from "../../../domain/index.ts";
+import {
+  commandDataDir,
+  daemonDataDir,
+  namedDataDir,
+  userDataDir,
+} from "../../host/data-folder.ts";
 import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../host/guest-folder.ts";
 import type { CliIo } from "../kit/io.ts";
 import { platformOption } from "../kit/platform-flag.ts";
-import { DEFAULT_DATA_DIR } from "../kit/start-hint.ts";
 
 interface InstallFlags {
   kernel?: string;
@@ -24,11 +29,12 @@ export function registerGuest(program: Command, io: CliIo): void {
   const guest = program
     .command("guest")
     .description("install and show the guest's kernel and initramfs");
+  const namedDir = (command: Command) =>
+    namedDataDir(io.env, command.optsWithGlobals<{ dataDir?: string }>().dataDir);
   /** Finds the folder that a daemon with these options would use. */
   const guestDir = (command: Command): string => {
-    const { dir, dataDir } = command.optsWithGlobals<{ dir?: string; dataDir?: string }>();
-    const given = dir ?? io.env["TEMPLATECENTER_GUEST_DIR"];
-    return resolve(given ?? defaultGuestDir(dataDir ?? io.env["TEMPLATECENTER_DATA_DIR"]));
+    const given = command.opts<{ dir?: string }>().dir ?? io.env["TEMPLATECENTER_GUEST_DIR"];
+    return resolve(given ?? defaultGuestDir(namedDir(command) ?? daemonDataDir(io.env)));
   };
   const show = (assets: GuestAssets, json: boolean | undefined) => {
     const info = { dir: dirname(assets.kernel), ...assets.versions };
@@ -63,6 +69,10 @@ export function registerGuest(program: Command, io: CliIo): void {
         throw new AppError("invalid_request", "--kernel and --modules belong together");
       }
       const dir = guestDir(command);
+      if (dirname(dir) === userDataDir(io.env)) {
+        const { createDataFolder } = await import("../../host/create-data-folder.ts");
+        await createDataFolder(dirname(dir), io.env);
+      }
       const { installGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
       const own =
         image === undefined || modules === undefined ? {} : { kernel: { image, modules } };
@@ -78,8 +88,7 @@ export function registerGuest(program: Command, io: CliIo): void {
       show(await installGuestAssets(deps), options.json);
     });
   const convertData = (name: "expandAll" | "flattenAll") => async (_: object, command: Command) => {
-    const { dataDir = io.env["TEMPLATECENTER_DATA_DIR"] ?? DEFAULT_DATA_DIR } =
-      command.optsWithGlobals<{ dataDir?: string }>();
+    const dataDir = namedDir(command) ?? commandDataDir(io.env);
     const { expandAll, flattenAll } = await import("./whole-files.ts");
     await { expandAll, flattenAll }[name](resolve(dataDir), io);
   };

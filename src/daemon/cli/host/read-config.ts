@@ -3,23 +3,27 @@ import { hostname } from "node:os";
 import type { Command } from "commander";
 import { isNoFile } from "../../../domain/core.ts";
 import { loadConfig, type LoadedConfig } from "../../host/config.ts";
+import { SYSTEM_DATA_DIR, commandDataDir, namedDataDir } from "../../host/data-folder.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { checkConfig } from "../../start/check.ts";
 import type { CliIo } from "../kit/io.ts";
 
 const isMissing = (error: unknown): boolean => error instanceof Error && isNoFile(error.cause);
+const isDenied = (error: unknown): boolean =>
+  error instanceof Error && (error.cause as NodeJS.ErrnoException | undefined)?.code === "EACCES";
 
 /**
  * Reads and checks the configuration, for the daemon and for `config check` alike. The default file
- * may be missing; a file given by name must exist.
+ * may be missing, or closed to a user with a daemon of their own; a named file must be readable.
  * @throws AppError config_invalid
  */
 export async function readConfig(
   command: Command,
   io: CliIo,
   defaultFile: string,
+  defaultDataDir?: string,
 ): Promise<LoadedConfig> {
-  const loaded = await readUncheckedConfig(command, io, defaultFile);
+  const loaded = await readUncheckedConfig(command, io, defaultFile, defaultDataDir);
   await checkConfig(loaded.config);
   return loaded;
 }
@@ -29,13 +33,19 @@ export async function readUncheckedConfig(
   command: Command,
   io: CliIo,
   defaultFile: string,
+  defaultDataDir = commandDataDir(io.env),
 ): Promise<LoadedConfig> {
   const options = command.optsWithGlobals<Record<string, string | undefined>>();
   const path = options["config"] ?? defaultFile;
   const name = "the configuration file";
   const text = await readTextFile(path, name, "config_invalid").catch((error: unknown) => {
-    if (options["config"] === undefined && isMissing(error)) return undefined;
-    throw error;
+    if (options["config"] !== undefined) throw error;
+    if (isMissing(error)) return undefined;
+    // A daemon in any other folder may be a service, which must not start without its settings.
+    const dataDir = namedDataDir(io.env, options["dataDir"]) ?? defaultDataDir;
+    if (!isDenied(error) || dataDir === SYSTEM_DATA_DIR || dataDir !== defaultDataDir) throw error;
+    io.err(`warning: this user may not read ${path}, so it does not apply to ${dataDir}\n`);
+    return undefined;
   });
   const flags = Object.fromEntries(
     Object.entries(options).map(([key, value]) => [
@@ -47,6 +57,7 @@ export async function readUncheckedConfig(
     flags,
     environment: io.env,
     hostname: hostname(),
+    defaultDataDir,
     ...(text === undefined ? {} : { file: { path, text } }),
   });
 }

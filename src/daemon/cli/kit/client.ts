@@ -19,10 +19,12 @@ import {
   parseBearerToken,
   type ErrorCode,
 } from "../../../domain/core.ts";
+import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../host/data-folder.ts";
+import { openSocketAddress } from "../../host/socket-address.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import type { CliIo } from "./io.ts";
 import type { OverloadRetry } from "./retry.ts";
-import { DEFAULT_DATA_DIR, startCommand, userDataDir } from "./start-hint.ts";
+import { startCommand } from "./start-hint.ts";
 
 export interface Target {
   /** `http://host:port`; a placeholder host when the connection is a unix socket. */
@@ -69,18 +71,6 @@ export interface Client {
 const SILENCE_MS = 60_000;
 const CONNECT_MS = 5_000;
 
-/**
- * The data directory: the option, TEMPLATECENTER_DATA_DIR, that of a daemon which this user runs,
- * or the service's.
- */
-function findDataDir(io: CliIo, given: string | undefined): string {
-  const named = given ?? io.env["TEMPLATECENTER_DATA_DIR"];
-  if (named !== undefined && named !== "") return named;
-  if (!(io.env["XDG_DATA_HOME"] ?? io.env["HOME"])) return DEFAULT_DATA_DIR;
-  const own = userDataDir(io.env);
-  return daemonFile(own) === undefined ? DEFAULT_DATA_DIR : own;
-}
-
 /** Reads `<data>/daemon.json`, which the daemon writes when it starts to listen. */
 function daemonFile(dataDir: string): { socket?: string } | undefined {
   try {
@@ -106,7 +96,7 @@ async function findToken(io: CliIo, options: ConnectionOptions): Promise<string 
 
 /** @throws AppError config_invalid when --server is not an HTTP address */
 export async function findTarget(io: CliIo, options: ConnectionOptions): Promise<Target> {
-  const dataDir = findDataDir(io, options.dataDir);
+  const dataDir = namedDataDir(io.env, options.dataDir) ?? commandDataDir(io.env);
   const server = options.server ?? io.env["TEMPLATECENTER_SERVER"];
   if (server !== undefined && server !== "") {
     const url = URL.canParse(server) ? new URL(server) : undefined;
@@ -119,7 +109,7 @@ export async function findTarget(io: CliIo, options: ConnectionOptions): Promise
     }
     return { origin: url.origin, name: url.origin, token: await findToken(io, options), dataDir };
   }
-  const socketPath = daemonFile(dataDir)?.socket ?? join(dataDir, "templatecenter.sock");
+  const socketPath = daemonFile(dataDir)?.socket ?? join(dataDir, SOCKET_NAME);
   return { origin: "http://localhost", socketPath, name: socketPath, dataDir };
 }
 
@@ -212,10 +202,12 @@ function requestOptions(target: Target, path: string, call: Call, agent: Agent):
 }
 
 /** Sends one request. Resolves when the response headers have arrived. */
-function exchange(send: typeof request, options: RequestOptions, call: Call) {
+async function exchange(send: typeof request, options: RequestOptions, call: Call) {
   const silenceMs = call.silenceMs ?? SILENCE_MS;
+  const address =
+    options.socketPath === undefined ? undefined : openSocketAddress(options.socketPath);
   return new Promise<IncomingMessage>((resolve, reject) => {
-    const sent = send(options, resolve);
+    const sent = send({ ...options, socketPath: address?.path }, resolve);
     // Errors after the response headers surface on the body stream.
     sent.on("error", reject);
     if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
@@ -233,7 +225,7 @@ function exchange(send: typeof request, options: RequestOptions, call: Call) {
         if (error) reject(error);
       });
     } else sent.end(call.body === undefined ? undefined : JSON.stringify(call.body));
-  });
+  }).finally(address?.close);
 }
 
 /** The `signal` option of node:http does the same, but adds 2 ms to a command. */
@@ -249,7 +241,7 @@ function unreachable(target: Target, cause: unknown, signal: AbortSignal | undef
   if (signal?.aborted === true && cause instanceof Error) return cause;
   const denied = errorText(cause).includes("EACCES");
   const hint = denied
-    ? "the socket belongs to another user: run as root or join the templatecenter group"
+    ? "the socket belongs to another user: run as root or join the templatecenter group, or start a daemon of your own"
     : target.socketPath === undefined
       ? "check the address and that the daemon listens there"
       : `start it with: ${startCommand(target.dataDir)}`;

@@ -11,6 +11,7 @@ import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { AppError, type Clock, type Log } from "../../../domain/index.ts";
+import { openSocketAddress } from "../../host/socket-address.ts";
 import {
   MAX_HEADER_BYTES,
   MAX_MEMBER_HEADER_BYTES,
@@ -235,8 +236,16 @@ function start(server: Server, where: { host: string; port: number } | { path: s
 }
 
 async function startSocket(server: Server, path: string, clock: Clock): Promise<void> {
-  await removeStale(path, clock);
-  await start(server, { path });
+  const address = openSocketAddress(path);
+  try {
+    await removeStale(path, address.path, clock);
+    await start(server, { path: address.path });
+  } catch (error) {
+    address.close();
+    throw error;
+  }
+  // The server removes its socket by this address.
+  server.once("close", address.close);
   await chmod(path, SOCKET_MODE);
 }
 
@@ -244,11 +253,11 @@ async function startSocket(server: Server, path: string, clock: Clock): Promise<
  * Removes the socket file of a dead daemon.
  * @throws AppError config_invalid when a process listens on it, or when it is not a socket
  */
-async function removeStale(path: string, clock: Clock): Promise<void> {
+async function removeStale(path: string, address: string, clock: Clock): Promise<void> {
   const found = await lstat(path).catch(() => undefined);
   if (found === undefined) return;
   if (!found.isSocket()) throw new AppError("config_invalid", `${path} exists and is not a socket`);
-  if (await isListening(path, clock)) {
+  if (await isListening(address, clock)) {
     throw new AppError("config_invalid", `another daemon listens on ${path}`);
   }
   await unlink(path);

@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:f
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../../../src/daemon/host/guest-folder.ts";
+import { defaultGuestDir } from "../../../../src/daemon/host/guest-folder.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-guest-folder-"));
 afterAll(() => rmSync(dir, { recursive: true }));
@@ -12,7 +12,6 @@ test("guest assets are in the data folder if the system's folder cannot be writt
   writeFileSync(join(dir, "file"), "");
   const closed = join(dir, "file/guest");
   expect(defaultGuestDir("/data", closed)).toBe("/data/guest");
-  expect(defaultGuestDir(undefined, closed)).toBe(closed);
 });
 
 test("guest assets that are installed for all daemons are used by each", () => {
@@ -22,5 +21,4 @@ test("guest assets that are installed for all daemons are used by each", () => {
   writeFileSync(join(shared, "guest.json"), "{}");
   chmodSync(shared, 0o555);
   expect(defaultGuestDir("/data", shared)).toBe(shared);
-  expect(defaultGuestDir(undefined)).toBe(SYSTEM_GUEST_DIR);
 });

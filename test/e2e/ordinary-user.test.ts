@@ -1,0 +1,147 @@
+/** Daemons and commands of users other than root, on a host in namespaces. The test needs root. */
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { execa } from "execa";
+import { beforeEach, expect, test } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { buildExecutable } from "../support/build.ts";
+import { guestAssets } from "../support/guest.ts";
+
+const SYSTEM = "/var/lib/templatecenter";
+const OWN = "/home/ann/.local/share/templatecenter";
+const DAEMON = "templatecenter daemon --p2p-listen /ip4/127.0.0.1/tcp/7331";
+const START = `${DAEMON} --driver rootfs --detach`;
+const STATUS = "templatecenter daemon status";
+const INSTALL = `install -d -m 750 -o 733 -g 733 ${SYSTEM}
+install -d -m 750 -g 733 /etc/templatecenter`;
+
+/** Mounts the project and Node.js where every user may read them, wherever they are installed. */
+const HOST = `umask 022; mount -t tmpfs -o mode=755 host "$DIR"; cd "$DIR"
+mkdir -p etc work lib home/ann home/clone/node_modules
+cp -r "$BUILD/." "$ROOT/bin" home/clone; cp -rL "$GUEST" home/guest; chmod -R a+rX home
+mount --bind "$ROOT/node_modules" home/clone/node_modules
+touch home/clone/bin/node; mount --bind "$NODE" home/clone/bin/node
+mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=work etc /etc
+mount -c --bind lib /var/lib; mount -c --rbind home /home
+rm -rf /etc/templatecenter; chown 1000 /home/ann
+printf '%s:/bin/sh\\n' root:x:0:0::/home/root ann:x:1000:1000::/home/ann \\
+  templatecenter:x:733:733::${SYSTEM} > /etc/passwd
+ip link set lo up; echo ready; cat; exit`;
+
+let hostPid = 0;
+beforeEach(async () => {
+  const env = {
+    DIR: await mkdtemp(join(tmpdir(), "tc-user-")),
+    ROOT: join(import.meta.dirname, "../.."),
+    BUILD: join(await buildExecutable(), "../../.."),
+    GUEST: join((await guestAssets()).kernel, ".."),
+    NODE: process.execPath,
+  };
+  const spaces = ["--mount", "--net", "--pid", "--mount-proc", "--kill-child"];
+  const host = execa("unshare", [...spaces, "sh", "-ec", HOST], { env });
+  await Promise.race([once(host.stdout, "data"), host]);
+  hostPid = host.pid!;
+  return async () => {
+    host.stdin.end();
+    await host;
+    await rm(env.DIR, { recursive: true });
+  };
+});
+
+/** Returns a function that runs a script as that user, and rejects if the script fails. */
+const shellOf =
+  (uid: number, home: string, group = uid) =>
+  async (script: string): Promise<string> => {
+    const enter = [`-t${hostPid}`, "-m", "-n", `--pid=/proc/${hostPid}/ns/pid_for_children`];
+    const user = ["setpriv", `--reuid=${uid}`, `--regid=${uid}`, `--groups=${group}`];
+    const env = { HOME: home, PATH: "/home/clone/bin:/usr/sbin:/usr/bin:/sbin:/bin" };
+    const options = { env, extendEnv: false, all: true, stdin: "ignore" } as const;
+    return (await execa("nsenter", [...enter, ...user, "sh", "-ec", script], options)).all;
+  };
+const root = shellOf(0, "/home/root");
+const ann = shellOf(1000, "/home/ann");
+const annInGroup = shellOf(1000, "/home/ann", 733);
+const service = shellOf(733, SYSTEM);
+
+test("commands find a user's daemon in the home folder without a flag", async () => {
+  await expect(ann(STATUS)).rejects.toThrow("start it with: templatecenter daemon --detach");
+  expect(await ann(`${START} --node-id of-ann`)).toContain("templatecenter daemon stop, or");
+  expect(await ann(`stat -c %a ${OWN}; ls /var/lib`)).toBe("700");
+  for (const change of ["", "-u HOME", "XDG_DATA_HOME=", "XDG_DATA_HOME=relative"])
+    expect(await ann(`env ${change} ${STATUS}`)).toContain(`data_dir: ${OWN}\n`);
+  expect(await ann("templatecenter config check")).toContain(`data_dir = "${OWN}"`);
+  expect(await ann("templatecenter doctor || true")).toContain("of-ann");
+  await ann("templatecenter docker-api --socket ~/docker.sock --detach");
+  const list = `http.get({ socketPath: "/home/ann/docker.sock", path: "/containers/json" },
+    (response) => response.pipe(process.stdout))`;
+  expect(await ann(`node -e '${list}'`)).toBe("[]");
+  await expect(ann("templatecenter guest info")).rejects.toThrow(`${OWN}/guest`);
+  await expect(ann("templatecenter guest flatten-disks")).rejects.toThrow(`uses ${OWN};`);
+  expect(await ann("templatecenter daemon stop")).toBe("the daemon has stopped");
+  await ann("templatecenter guest flatten-disks");
+
+  await root(`install -d -m 777 ${SYSTEM}`);
+  expect(await ann(START)).toContain(`${OWN}/daemon.log`);
+});
+
+test("a guest of `npm start` runs below an XDG_DATA_HOME that is too long for a socket", async () => {
+  await assembleDemoImage(`/proc/${hostPid}/root/home/image`);
+  await root("chmod -R a+rX /home/image");
+  await ann("mkdir -p ~/.cache/templatecenter; cp -r /home/guest ~/.cache/templatecenter");
+  const base = `/home/ann/${"long name ".repeat(12)}x`;
+  const run = (script: string) => ann(`unset HOME; export XDG_DATA_HOME='${base}'; ${script}`);
+  await expect(run(STATUS)).rejects.toMatchObject({ exitCode: 3 });
+  expect(await run(`${DAEMON} --driver qemu --detach`)).toContain(`${base}/templatecenter/`);
+  const guest = "templatecenter run --rm -m 128m --entrypoint /bin/busybox oci:/home/image:demo";
+  expect(await run(`${guest} expr 6 '*' 7`)).toMatch(/^42$/m);
+  expect(await run(`templatecenter daemon stop; ls '${base}'/*`)).not.toContain("center.sock");
+});
+
+test("commands go to the service until the user's own daemon has run", async () => {
+  await root(INSTALL);
+  await service(START);
+  await expect(ann(STATUS)).rejects.toThrow("join the templatecenter group");
+  await expect(ann("templatecenter config check")).rejects.toThrow("may not be read");
+  await expect(ann(START)).rejects.toThrow("--listen 127.0.0.1:0");
+  expect(await annInGroup(STATUS)).toContain(`data_dir: ${SYSTEM}\n`);
+
+  expect(await ann(`${START} --listen 127.0.0.1:0`)).toMatch(/^warning: .*config\.toml/);
+  expect(await annInGroup(STATUS)).toContain(`data_dir: ${OWN}\n`);
+  await ann("templatecenter daemon stop");
+  expect(await annInGroup("templatecenter daemon stop")).toBe(`no daemon runs in ${OWN}`);
+  expect(await annInGroup(`${STATUS} --data-dir ${SYSTEM}`)).toContain("status: running");
+  expect(await root(`HOME=/home/ann ${STATUS}`)).toContain(`data_dir: ${SYSTEM}\n`);
+});
+
+const READ_ONLY = "mount -o remount,bind,ro /var/lib";
+test.each([
+  ["root, on a read-only disk", root, READ_ONLY],
+  ["the service's user, without its disk", service, `mkdir ${SYSTEM}`],
+  ["the folder's owner", ann, `install -d -m 500 -o 1000 ${SYSTEM}`],
+  ["the catalog's owner", ann, `install -d -o 1000 ${SYSTEM}/catalog; ${READ_ONLY}`],
+])("an unwritable system folder is an error for %s", async (_, user, fault) => {
+  await root(`install -d -m 777 /home/spare; ${fault}`);
+  await expect(user(`XDG_DATA_HOME=/home/spare ${START}`)).rejects.toThrow(`data_dir = ${SYSTEM}:`);
+  expect(await root("ls /home/spare")).toBe("");
+});
+
+test("a named folder is never replaced by the user's own", async () => {
+  const refusal = `data_dir = ${SYSTEM}:`;
+  await expect(ann(`${DAEMON} --data-dir ${SYSTEM}`)).rejects.toThrow(refusal);
+  await expect(ann(`TEMPLATECENTER_DATA_DIR=${SYSTEM} ${START}`)).rejects.toThrow(refusal);
+  await root(`${INSTALL}; umask 022; echo 'data_dir="${SYSTEM}"' >/etc/templatecenter/config.toml`);
+  await expect(annInGroup(START)).rejects.toThrow(refusal);
+  expect(await ann("ls -A ~")).toBe("");
+});
+
+test("a daemon outside of the user's own folder needs its configuration", async () => {
+  await root(`${INSTALL}; chmod 700 /etc/templatecenter`);
+  await expect(service(START)).rejects.toThrow("may not be read");
+  await expect(ann(`${START} --data-dir ~/other`)).rejects.toThrow("may not be read");
+});
+
+test.each(["", "/nonexistent"])("a user with the home %j is told of --data-dir", async (home) => {
+  await expect(shellOf(4711, home)(START)).rejects.toThrow("--data-dir");
+});
