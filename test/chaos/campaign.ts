@@ -29,6 +29,8 @@ export class Campaign {
   /** For each round: the time until all checks held, and the most that any daemon used. */
   readonly rounds: (Use & { readonly settledMs: number })[] = [];
   readonly requests: Requests;
+  /** Counts the rounds with faults. */
+  begunRounds = 0;
   sights: readonly Sight[] = [];
   readonly #fleet: Fleet;
   readonly #load: Load;
@@ -46,13 +48,14 @@ export class Campaign {
   }
 
   /** @throws at the first round with violations, which are the lines of the message */
-  async run(minutes: number, names: readonly FaultName[]): Promise<void> {
+  async run({ minutes = Infinity, rounds = Infinity }, names: readonly FaultName[]): Promise<void> {
     const until = performance.now() + minutes * 60_000;
     await this.#load.prepare();
     const isWarm = () =>
       this.#load.basics.every((name) => this.requests.responses[name]?.["done"] !== undefined);
     await this.#round("no faults", () => waitFor("the first successes", isWarm, 2 * SETTLE_MS));
     for (const planned of planRounds(this.#dice, names)) {
+      this.begunRounds++;
       const title = planned.map(({ name, host }) => `${name} on node-${host}`).join(", ");
       await this.#round(title, () =>
         Promise.all(
@@ -62,7 +65,7 @@ export class Campaign {
           }),
         ),
       );
-      if (performance.now() > until) break;
+      if (this.begunRounds >= rounds || performance.now() > until) break;
     }
     this.#output.say(
       "last: every damaged copy is repaired, and deleting everything leaves nothing",

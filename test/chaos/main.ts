@@ -13,6 +13,7 @@ import { Users } from "./users.ts";
 
 const USAGE = `npm run chaos -- [options]: five real daemons under load and faults
   --minutes N    begin new rounds for so long (default: 5)
+  --rounds N     instead, run this many rounds with faults, whatever the host's speed
   --seed S       a whole number that decides the faults (default: a random one)
   --faults A,B   only these of ${FAULT_NAMES.join(", ")}
   --guests       real guests, which move, pause durably and read their images on demand;
@@ -21,7 +22,14 @@ const USAGE = `npm run chaos -- [options]: five real daemons under load and faul
 function readOptions() {
   const text = { type: "string" } as const;
   const flag = { type: "boolean", default: false } as const;
-  const options = { minutes: text, seed: text, faults: text, guests: flag, help: flag };
+  const options = {
+    minutes: text,
+    rounds: text,
+    seed: text,
+    faults: text,
+    guests: flag,
+    help: flag,
+  };
   try {
     const { values } = parseArgs({ options });
     const { minutes = "5", seed = String(randomInt(1_000_000)), faults, guests, help } = values;
@@ -30,21 +38,26 @@ function readOptions() {
       process.exit(0);
     }
     if (!(Number(minutes) > 0)) throw new Error(`--minutes takes a number above 0, not ${minutes}`);
+    const { rounds } = values;
+    if (rounds !== undefined && !/^[1-9]\d*$/.test(rounds))
+      throw new Error(`--rounds takes a whole number above 0, not ${rounds}`);
+    if (rounds !== undefined && values.minutes !== undefined)
+      throw new Error("give either --minutes or --rounds");
     if (!/^\d{1,15}$/.test(seed)) throw new Error(`--seed takes a whole number, not ${seed}`);
     const known = guests ? GUEST_FAULT_NAMES : FAULT_NAMES;
     const names = (faults?.split(",") ?? known) as FaultName[];
     const unknown = names.find((name) => !known.includes(name));
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
     const only = (guests ? " --guests" : "") + (faults === undefined ? "" : ` --faults ${faults}`);
-    const command = `npm run chaos -- --minutes ${minutes} --seed ${seed}${only}`;
-    return { minutes: Number(minutes), seed: Number(seed), names, guests, command };
+    const length = rounds === undefined ? { minutes: Number(minutes) } : { rounds: Number(rounds) };
+    return { length, seed: Number(seed), names, guests, only };
   } catch (error) {
     console.error(`${errorText(error)}\n\n${USAGE}`);
     process.exit(2);
   }
 }
 
-const { minutes, seed, names, guests, command } = readOptions();
+const { length, seed, names, guests, only } = readOptions();
 mkdirSync(".cache/chaos", { recursive: true });
 const dir = mkdtempSync(resolve(`.cache/chaos/seed-${seed}-`));
 const keep = (name: string, value: unknown) =>
@@ -65,11 +78,15 @@ const campaign = new Campaign(fleet, seed, { say, note }, (deps) =>
   guests ? new GuestUsers(deps) : new Users(deps),
 );
 
+/** The command that repeats the faults so far, also on a slower host. */
+const repeatCommand = () =>
+  `npm run chaos -- --rounds ${Math.max(1, campaign.begunRounds)} --seed ${seed}${only}`;
+
 function keepLogs(): void {
   const { rounds, faults, requests, sights } = campaign;
   for (const { name, daemon } of fleet.hosts)
     writeFileSync(join(dir, `${name}.log`), daemon.output);
-  keep("report.json", { command, rounds, faults, responses: requests.responses });
+  keep("report.json", { command: repeatCommand(), rounds, faults, responses: requests.responses });
   keep("sights.json", sights);
 }
 
@@ -80,14 +97,14 @@ function fail(error: unknown): never {
     spawnSync("cp", ["-a", daemon.dataDir, join(dir, name)]);
   }
   say(`\nFAILED\n${String(error instanceof Error ? error.message : error).slice(-4_000)}`);
-  say(`\nlogs and data folders: ${dir}\nthe same faults again: ${command}`);
+  say(`\nlogs and data folders: ${dir}\nthe same faults again: ${repeatCommand()}`);
   process.exit(1);
 }
 
 process.on("uncaughtException", fail);
 // Lets a run be examined while it lasts, or after it was interrupted.
 setInterval(keepLogs, 10_000);
-await campaign.run(minutes, names).catch(fail);
+await campaign.run(length, names).catch(fail);
 keepLogs();
 const sum = (counts: number[]) => counts.reduce((a, b) => a + b, 0);
 const responses = Object.values(campaign.requests.responses);
