@@ -50,6 +50,19 @@ const sandboxRowWrites = [
   message: "only control/sandboxes/sandbox.ts writes a sandbox's row",
 }));
 
+const TEST_CALL =
+  "CallExpression:matches([callee.name=/^(it|test|describe|(before|after)(All|Each))$/], [callee.callee.object.name=/^(it|test|describe)$/])";
+const testSyntax = [
+  {
+    selector: `:matches(${TEST_CALL}, Property[key.name='timeout']) > Literal[value>=10000]`,
+    message: "write scaled(MS), so that the time limit grows on a slow host",
+  },
+  {
+    selector: `${TEST_CALL} > ObjectExpression > Property[key.name='retry']`,
+    message: "retry no test: find the cause of its failure",
+  },
+];
+
 /** Refuses files by their path. */
 const refuseFiles = (message, files, ignores = []) => ({
   files,
@@ -111,6 +124,7 @@ export default tseslint.config(
   {
     files: ["test/**"],
     rules: {
+      "no-restricted-syntax": ["error", ...mistakes, ...testSyntax],
       "@typescript-eslint/no-non-null-assertion": "off",
       "@typescript-eslint/no-unsafe-assignment": "off",
       "@typescript-eslint/no-unsafe-member-access": "off",

@@ -1,12 +1,8 @@
-// Measures the figures of docs/reference/figures.md, as ratios within one run on this machine. `npm
-// run bench
-// -- image` runs one part; `--help` lists them.
-import { execFileSync } from "node:child_process";
+// Measures the figures of docs/reference/figures.md, as ratios within one run on this machine.
+// `npm run bench -- image` runs one part; `--help` lists them.
 import { cpus, loadavg, totalmem } from "node:os";
-import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { provide } from "./setup/provide.mjs";
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const parts = {
   // It has no targets.
   quick: async () => (await import("./bench/quick.mjs")).measureHost().then(() => []),
@@ -66,9 +62,12 @@ if (unknown.length > 0) {
   console.error(`unknown: ${unknown.join(", ")}; one of ${names}`);
   process.exit(2);
 }
-// An operator's host must not get the servers that the other parts compare with.
-const goal = wanted.join() === "quick" ? "demo" : "bench";
-execFileSync(process.execPath, [join(root, "scripts/setup.mjs"), goal], { stdio: "inherit" });
+// An operator's host must not get the programs that the other parts compare with.
+const ALL_NEEDS = [
+  ...["demo", "utilities", "buildah", "compilers", "comparisons", "debootstrap", "docker"],
+  ...["npm-clients", "oci-tools", "qemu-img", "registry", "xfs"],
+];
+provide(wanted.join() === "quick" ? ["demo"] : ALL_NEEDS);
 console.log(
   `${cpus().length} cores ${cpus()[0]?.model ?? ""}, ${Math.round(totalmem() / 2 ** 30)} GiB, ` +
     `Node ${process.version}, load ${loadavg()[0].toFixed(2)}`,

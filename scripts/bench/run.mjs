@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { execa } from "execa";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { findTool } from "../lib/unpacked-tools.mjs";
 import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
 import { startCluster } from "./local-cluster.mjs";
 import { prepareRelease } from "./release.mjs";
@@ -72,7 +71,7 @@ function printRatio(
 async function compareDocker(daemon, image, dir) {
   const socket = join(dir, "docker.sock");
   const { stdout, stderr } = await daemon.cli("docker-api", "--socket", socket, "--detach");
-  const docker = (...words) => execa(findTool("docker"), ["-H", `unix://${socket}`, ...words]);
+  const docker = (...words) => execa("docker", ["-H", `unix://${socket}`, ...words]);
   try {
     await execa("skopeo", ["copy", image, `docker-archive:${join(dir, "image.tar")}:bench:latest`]);
     await docker("load", "-i", join(dir, "image.tar"));

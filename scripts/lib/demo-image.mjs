@@ -1,19 +1,18 @@
 // Creates the image of the demo and the benches: static busybox, a web page and its server, in 3
 // layers.
-import { existsSync, mkdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
-import { unpackPackage } from "./foreign-packages.mjs";
+import { mkdirSync, readFileSync } from "node:fs";
+import { findStaticBusybox } from "./busybox.mjs";
+import { unpackPackages } from "./unpacked-packages.mjs";
 import { assembleOciLayout, ociArchitecture } from "./oci-layout.mjs";
 
 /** Begins a page. Some HTTP clients refuse a response whose header lines end differently. */
 const CGI_START = "#!/bin/sh\nprintf 'content-type: text/plain\\r\\n\\r\\n'\n";
-const BUSYBOX = ["/bin/busybox", "/usr/bin/busybox"];
 
 /** Reads this host's static busybox, or the distribution's for another architecture. */
 export function findBusybox(architecture) {
   const root =
-    architecture === ociArchitecture() ? "/" : unpackPackage("busybox-static", architecture);
-  const found = BUSYBOX.map((path) => join(root, path)).find((path) => existsSync(path));
+    architecture === ociArchitecture() ? "/" : unpackPackages(["busybox-static"], { architecture });
+  const found = findStaticBusybox(root);
   if (found === undefined) throw new Error("busybox-static is not installed");
   return readFileSync(found);
 }

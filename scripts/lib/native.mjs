@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
-import { unpackPackage } from "./foreign-packages.mjs";
+import { unpackPackages } from "./unpacked-packages.mjs";
 import { ociArchitecture } from "./oci-layout.mjs";
 
 const root = join(import.meta.dirname, "../..");
@@ -81,7 +81,7 @@ function runCompiler(compiler, folder, args) {
 /** Does what musl-gcc does, with the unpacked musl of the target and its cross compiler. */
 export function compile({ folder, flags, architecture }, to) {
   const { cpu } = TARGETS[architecture];
-  const musl = unpackPackage("musl-dev", architecture);
+  const musl = unpackPackages(["musl-dev"], { architecture });
   const installed = readFileSync(join(musl, `usr/lib/${cpu}-linux-musl/musl-gcc.specs`), "utf8");
   const specs = join(musl, "unpacked.specs");
   writeFileSync(specs, installed.replaceAll("/usr/", `${musl}/usr/`));
@@ -124,7 +124,10 @@ export function describeToolchain() {
         ld: versionOf(`${cpu}-linux-gnu-ld`, /(.+)/),
         musl: sha256(
           readFileSync(
-            join(unpackPackage("musl-dev", architecture), `usr/lib/${cpu}-linux-musl/libc.a`),
+            join(
+              unpackPackages(["musl-dev"], { architecture }),
+              `usr/lib/${cpu}-linux-musl/libc.a`,
+            ),
           ),
         ),
       },

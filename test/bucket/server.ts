@@ -12,6 +12,7 @@ import { join } from "node:path";
 import { S3mini } from "s3mini";
 import { Agent } from "undici";
 import { expect } from "vitest";
+import { SEAWEEDFS } from "../../scripts/lib/tools.mjs";
 import { fetchThrough } from "../../src/daemon/start/bucket-client.ts";
 import type { BucketStatus } from "../../src/domain/index.ts";
 import { makePair } from "../support/certificates.ts";
@@ -21,8 +22,6 @@ export const PORT = 8333;
 const LOGIN = { accessKeyId: "tester", secretAccessKey: randomBytes(16).toString("hex") };
 
 async function startWeed(dir: string) {
-  const program = process.env["WEED"];
-  if (program === undefined) throw new Error("run these tests with `npm run test:bucket`");
   const credentials = [{ accessKey: LOGIN.accessKeyId, secretKey: LOGIN.secretAccessKey }];
   const identities = [{ name: "tester", credentials, actions: ["Admin", "Read", "Write", "List"] }];
   await writeFile(join(dir, "s3.json"), JSON.stringify({ identities }));
@@ -43,7 +42,10 @@ async function startWeed(dir: string) {
     "s3.localSocket": join(dir, "s3.sock"),
   };
   const argv = Object.entries(flags).map(([name, value]) => `-${name}=${String(value)}`);
-  const child = spawn(program, ["server", ...argv], { cwd: dir, env: { TMPDIR: dir } });
+  const child = spawn(join(SEAWEEDFS.dir, "bin/weed"), ["server", ...argv], {
+    cwd: dir,
+    env: { TMPDIR: dir },
+  });
   const server = { child, exited: once(child, "exit"), output: "" };
   for (const stream of [child.stdout, child.stderr]) {
     stream.on("data", (text: Buffer) => (server.output += String(text)));

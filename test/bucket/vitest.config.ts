@@ -1,4 +1,5 @@
 import { defineConfig } from "vitest/config";
+import { scaled } from "../support/time-scale.ts";
 
 /** For `npm run test:bucket`. The server has fixed ports, so files take turns. */
 export default defineConfig({
@@ -7,8 +8,8 @@ export default defineConfig({
     maxWorkers: 1,
     globalSetup: "test/harness/setup-run.ts",
     setupFiles: ["test/harness/setup-file.ts"],
-    testTimeout: 300_000,
-    hookTimeout: 300_000,
-    expect: { poll: { timeout: 60_000, interval: 250 } },
+    testTimeout: scaled(300_000),
+    hookTimeout: scaled(300_000),
+    expect: { poll: { timeout: scaled(60_000), interval: 250 } },
   },
 });

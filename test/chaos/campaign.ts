@@ -10,9 +10,10 @@ import type { Load, LoadDeps } from "./load.ts";
 import { planRounds } from "./plan.ts";
 import { Requests } from "./requests.ts";
 import { inspectNode, type Sight } from "./sight.ts";
+import { scaled } from "../support/time-scale.ts";
 
 /** Time for the cluster to recover. It is generous, because speed is not what is checked. */
-const SETTLE_MS = 180_000;
+const SETTLE_MS = scaled(180_000);
 const CHECK_MS = 3_000;
 /** Log lines that stand for a bug, whatever else happens. */
 const BUGS = /^.*(a programming error|on garbage collection|MaxListenersExceeded).*$/m;

@@ -84,7 +84,7 @@ test("an image runs within a small quota, and once converted also with the role 
   expect(await ensure(use)).toMatchObject(forbidden);
   const { template_id, job_id } = (await ensure(call)).body;
   const status = async () => (await call(0, "GET", `/v1/jobs/${String(job_id)}`)).body["status"];
-  await expect.poll(status, { timeout: 60_000 }).toBe("READY");
+  await expect.poll(status).toBe("READY");
   expect(await use(0, "POST", "/v1/sandboxes", { template_id })).toMatchObject({
     status: 201,
     body: { memory_mib: 512, cpu_count: 1 },
@@ -100,9 +100,7 @@ test("a commit that the quota refuses is listed as FAILED, and can be deleted", 
   await limit({ max_disk_bytes: 1_000 });
   const { body } = await call(0, "POST", "/v1/templates/commit", { sandbox_id });
   await expect
-    .poll(async () => (await call(0, "GET", `/v1/jobs/${String(body["job_id"])}`)).body, {
-      timeout: 60_000,
-    })
+    .poll(async () => (await call(0, "GET", `/v1/jobs/${String(body["job_id"])}`)).body)
     .toMatchObject({ error_code: "quota_exceeded", template_status: "FAILED" });
   const path = `/v1/templates/${String(body["template_id"])}`;
   expect((await call(0, "GET", path)).body).toMatchObject({ status: "FAILED" });

@@ -1,4 +1,4 @@
-/** An upgrade of the guest files on one node. `compat-matrix.long.test.ts` has a cluster. */
+/** An upgrade of the guest files on one node. `compat-matrix.test.ts` has a cluster. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

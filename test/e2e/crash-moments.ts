@@ -7,20 +7,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
+import { seededRandom } from "../../src/domain/index.ts";
 import { TestDaemon, frames, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { startLayoutRegistry, type LayoutRegistry } from "../support/layout-registry.ts";
 import { leftovers } from "../support/leftovers.ts";
 import { keepTrial } from "../support/trial.ts";
+import { SEED } from "../support/seed.ts";
 
-const seed = Number(process.env["TEST_SEED"] ?? Date.now() % 2 ** 31);
-
-/** Park and Miller's generator: the same seed gives the same moments. */
-function seeded(start: number): () => number {
-  let state = (start % 2_147_483_646) + 1;
-  return () => (state = (state * 48_271) % 2_147_483_647) / 2_147_483_647;
-}
-const random = seeded(seed);
-console.log(`TEST_SEED=${seed}`);
+const random = seededRandom(SEED);
 
 /** Resolves to true when the job enters `phase`, and to false if it ends before. */
 async function entersPhase(daemon: TestDaemon, phase: string, submit: () => Promise<Job>) {

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { addCustomer, callsWith, type Call } from "../support/customers.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const LIFETIME_S = 7_200;
 /** Prints the head of each request to port 81, and keeps the connection open. */
@@ -137,5 +138,5 @@ it("it is listed while it is paused, keeps its timeout, and is deleted when that
   expect(await secondsLeft()).toBeGreaterThan(3_000);
   expect(await secondsLeft()).toBeLessThan(3_601);
   await send("POST", `/sandboxes/${id}/timeout`, { timeout: 0 });
-  await expect.poll(info, { timeout: 30_000 }).toMatchObject({ code: 404 });
+  await expect.poll(info, { timeout: scaled(30_000) }).toMatchObject({ code: 404 });
 });

@@ -1,10 +1,10 @@
 /** Docker's own clients against `docker-api`, as a project's user, with real guests. */
 import { statSync } from "node:fs";
-import { execa } from "execa";
 import { expect, test } from "vitest";
 import { BOX, DockerUser } from "../support/docker.ts";
-import { runWithPackages } from "../support/npm-clients.ts";
+import { runSdk } from "../support/npm-clients.ts";
 import { useDockerNode } from "./setup/docker-node.ts";
+import { runPython } from "../support/python-clients.ts";
 
 const user = new DockerUser();
 const { socket, env, attempt, docker, expectFailure } = user;
@@ -41,7 +41,7 @@ box.put_archive("/tmp", data.getvalue())
 print(*box.exec_run("sh -c 'stat -c %u:%g:%a /tmp/patch; echo no >&2; exit 3'", demux=True))
 print(box.exec_run("busybox stty size", tty=True).output, box.exec_run("missing").exit_code)
 box.remove(force=True)`;
-  const { stdout } = await execa("/usr/bin/python3", ["-c", script], { env });
+  const stdout = (await runPython(script, [], env)).trimEnd();
   expect(stdout.split("\n")).toEqual([
     String.raw`3 (b'12:34:640\n', b'no\n')`,
     String.raw`b'24 80\r\n' 127`,
@@ -68,9 +68,8 @@ await exec.resize({ h: 31, w: 97 });
 stream.write("\\n");
 console.log((await text(stream)).trim());
 await site.stop();`;
-  const clients = { name: "docker", packages: { dockerode: "5.0.1", testcontainers: "12.2.2" } };
   expect(
-    await runWithPackages(clients, script, {
+    await runSdk(script, {
       env: { ...env, TESTCONTAINERS_RYUK_DISABLED: "true" },
     }),
   ).toMatchObject({ code: 0, stdout: "copied\n5\n31 97\n", stderr: "" });

@@ -1,12 +1,13 @@
 /** The unmodified E2B SDK manages sandboxes by a node's address, and E2B's CLI by a domain. */
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
-import { installSdk } from "../support/e2b-sdk.ts";
+import { CLIENTS_DIR, CLIENTS_NODE } from "../support/npm-clients.ts";
 import { declareSdkTests } from "./e2b-sdk-cases.ts";
 import { nodes, useE2bPair, withCliSandbox } from "./setup/e2b-pair.ts";
+import { scaled } from "../support/time-scale.ts";
 
 useE2bPair();
 
@@ -18,11 +19,10 @@ it("the README's lines work as they are", async () => {
   const lines = part
     .replace("npm install e2b\n", "")
     .replaceAll("http://127.0.0.1:7330", nodes.address.url);
-  const cwd = await installSdk();
-  const path = `${join(cwd, "node_modules", `node-linux-${process.arch}`, "bin")}:${process.env["PATH"]}`;
+  const path = `${dirname(CLIENTS_NODE)}:${process.env["PATH"]}`;
   const { stdout } = await promisify(execFile)("sh", ["-ec", lines], {
-    cwd,
-    timeout: 60_000,
+    cwd: CLIENTS_DIR,
+    timeout: scaled(60_000),
     env: { ...process.env, PATH: path },
   });
   expect(stdout).toMatch(/^hello from sb-[0-9a-f]{24}\n/);

@@ -1,4 +1,4 @@
-/** Reboots and updates of one host. `cluster/host-update.fleet.long.test.ts` has a new QEMU. */
+/** Reboots and updates of one host. `cluster/host-update.test.ts` has a new QEMU. */
 import { expect, it } from "vitest";
 import { runShell } from "../support/guest-shell.ts";
 import { bootHost, expectQemu, patchQemu, QEMU, shutDown } from "../support/host.ts";

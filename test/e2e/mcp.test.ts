@@ -5,6 +5,7 @@ import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const main = join(import.meta.dirname, "../../dist/daemon/main.js");
 let daemon: TestDaemon;
@@ -21,7 +22,7 @@ async function connect(...flags: string[]) {
   await client.connect(transport);
   onTestFinished(() => client.close());
   const call = async (name: string, input: Row = {}): Promise<Row> => {
-    const result = await client.callTool({ name, arguments: input }, { timeout: 120_000 });
+    const result = await client.callTool({ name, arguments: input }, { timeout: scaled(120_000) });
     if (result.isError) throw new Error(JSON.stringify(result.content));
     return result.structuredContent as Row;
   };

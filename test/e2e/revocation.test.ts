@@ -1,7 +1,7 @@
 /** What a token has obtained or opened in a sandbox is audited, and ends with that token. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import type { Row, TestDaemon } from "../support/daemon.ts";
-import { evaluateSdk, installSdk } from "../support/e2b-sdk.ts";
+import { evaluateSdk } from "../support/e2b-sdk.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 
 let daemon: TestDaemon;
@@ -9,7 +9,7 @@ const keys: Record<string, string> = {};
 let found: Row;
 
 beforeAll(async () => {
-  [{ daemon }] = await Promise.all([startWebDaemon(), installSdk()]);
+  ({ daemon } = await startWebDaemon());
   for (const name of ["admin", "first", "second"]) {
     const role = name === "admin" ? "admin" : "write";
     const made = await daemon.cli(["token", "create", "--name", name, "--role", role, "--e2b"]);

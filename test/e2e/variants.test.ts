@@ -1,5 +1,5 @@
 /**
- * One template for the architectures of all nodes. architectures.long.test.ts runs their guests.
+ * One template for the architectures of all nodes. architectures.test.ts runs their guests.
  */
 import { hash } from "node:crypto";
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -5,20 +5,21 @@ import { execa } from "execa";
 import { beforeAll, describe, expect, it } from "vitest";
 import { sharedFolder } from "../support/shared.ts";
 
-describe("a short run in which a test and a hook fail", () => {
-  let stdout: string;
+describe("a run in which a test and a hook fail", () => {
+  let results: unknown;
   let logs: string[];
 
   beforeAll(async () => {
+    const file = join(process.env["TEST_SHARED_DIR"]!, "fixture-results.json");
     const args = ["node_modules/vitest/vitest.mjs", "run"];
     args.push("--config", "test/harness/fixtures/vitest.config.ts");
     const run = await execa(process.execPath, args, {
       cwd: join(import.meta.dirname, "../.."),
-      env: { TEST_RUN: "short", NO_COLOR: "1" },
+      env: { TEST_RESULTS: file, NO_COLOR: "1" },
       reject: false,
     });
     expect(run.exitCode, run.stderr).toBe(1);
-    stdout = run.stdout;
+    results = JSON.parse(await readFile(file, "utf8"));
     logs = run.stderr.split("--- log of the daemon in ").slice(1);
   });
 
@@ -29,10 +30,9 @@ describe("a short run in which a test and a hook fail", () => {
     expect(logs.join()).not.toContain("early-line");
   });
 
-  it("ends with its slowest files, its duration and totals without long tests", () => {
-    expect(stdout).toMatch(/ s {2}test\/harness\/fixtures\/failing.fixture.ts \(over budget\)\n/);
-    expect(stdout).toMatch(/^The run took \d+ s \(budget on two cores: 0 s\)\.$/m);
-    expect(stdout.split("\n").at(-1)).toBe("1 passed, 2 failed");
+  it("counts the failed hook as well as the failed test", () => {
+    const name = "test/harness/fixtures/failing.fixture.ts";
+    expect(results).toEqual([{ name, seconds: expect.any(Number), passed: 1, failed: 2 }]);
   });
 });
 

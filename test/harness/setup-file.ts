@@ -1,6 +1,10 @@
 /** Runs before each test file: prints daemon logs after failures, and restores the environment. */
+import fc from "fast-check";
 import { aroundAll, beforeEach, vi, type RunnerTask } from "vitest";
 import { forgetDaemons, watchDaemons } from "../support/daemon-logs.ts";
+import { SEED } from "../support/seed.ts";
+
+fc.configureGlobal({ seed: SEED });
 
 /** Reports whether a `beforeAll` or `afterAll` has failed, whose errors belong to the group. */
 const hasFailedHook = (task: Readonly<RunnerTask>): boolean =>

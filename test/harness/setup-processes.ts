@@ -1,9 +1,8 @@
-/** Prepares what the tests' child processes need, before the workers start. */
-import { buildExecutable } from "../support/build.ts";
+/** Prepares the environment of the tests' child processes, before the workers start. */
+import { addToolsToPath } from "../../scripts/lib/tools.mjs";
 import { hideExtraCertificates } from "../support/npm.ts";
 
-export async function setup(): Promise<void> {
+export function setup(): void {
+  addToolsToPath();
   hideExtraCertificates();
-  // Otherwise each worker builds it for its first file. A run of single files may not need it.
-  if (process.env["TEST_RUN"] === "short") await buildExecutable();
 }

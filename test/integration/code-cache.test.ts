@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { createLoader } from "../../src/daemon/host/code-cache/loader.ts";
 import { buildExecutable } from "../support/build.ts";
+import { scaled } from "../support/time-scale.ts";
 
 let folder: string;
 let cache: string;
@@ -25,28 +26,32 @@ function runAs(use: string): void {
 }
 const readUses = () => readFileSync(cache, "latin1").split("\n")[0];
 
-test("the executable accepts its cache, and writes it again only for a new use", async () => {
-  await cp(join(await buildExecutable(), "../../.."), folder, {
-    recursive: true,
-    filter: (path) => !/\.cache$|assets$/.test(path),
-  });
-  const run = (...args: string[]) =>
-    spawnSync(process.execPath, [join(folder, "dist/daemon/main.js"), ...args]).status;
-  const lines = [
-    ["ps", "--help"],
-    ["--token", "secret", "tag", "--help"],
-    ["ps", "-h"],
-    ["secret"],
-  ];
-  expect(lines.map((args) => run(...args))).toEqual([0, 0, 0, 2]);
-  expect(run("daemon", "--help")).toBe(0);
-  const chunks = join(folder, "dist/chunks");
-  cache = join(
-    chunks,
-    readdirSync(chunks).find((name) => /^main-.*\.cache$/.test(name))!,
-  );
-  expect(readUses()).toBe("ps:ok tag:ok :failed");
-}, 60_000);
+test(
+  "the executable accepts its cache, and writes it again only for a new use",
+  async () => {
+    await cp(join(await buildExecutable(), "../../.."), folder, {
+      recursive: true,
+      filter: (path) => !/\.cache$|assets$/.test(path),
+    });
+    const run = (...args: string[]) =>
+      spawnSync(process.execPath, [join(folder, "dist/daemon/main.js"), ...args]).status;
+    const lines = [
+      ["ps", "--help"],
+      ["--token", "secret", "tag", "--help"],
+      ["ps", "-h"],
+      ["secret"],
+    ];
+    expect(lines.map((args) => run(...args))).toEqual([0, 0, 0, 2]);
+    expect(run("daemon", "--help")).toBe(0);
+    const chunks = join(folder, "dist/chunks");
+    cache = join(
+      chunks,
+      readdirSync(chunks).find((name) => /^main-.*\.cache$/.test(name))!,
+    );
+    expect(readUses()).toBe("ps:ok tag:ok :failed");
+  },
+  scaled(60_000),
+);
 
 test.each(["", "first\nnot the data of V8"])("a cache with the content %j is replaced", (text) => {
   writeFileSync(cache, text);

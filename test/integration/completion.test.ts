@@ -31,9 +31,9 @@ test.each([
   try {
     const begin = name === "zsh" ? "autoload -U compinit; compinit -u -D; " : "";
     child.stdin.write(`${begin}source ${dir}/${script}; echo rea''dy\n`);
-    await expect.poll(() => seen, { timeout: 60_000 }).toMatch(/ready\r?\n/);
+    await expect.poll(() => seen).toMatch(/ready\r?\n/);
     child.stdin.write("echo templatecenter\u0015templatecenter tpl info wor\t");
-    await expect.poll(() => seen, { timeout: 60_000 }).toContain("tpl info worker");
+    await expect.poll(() => seen).toContain("tpl info worker");
   } finally {
     child.kill();
   }

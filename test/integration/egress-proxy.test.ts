@@ -28,6 +28,8 @@ import {
   listenLocally,
   openSecretServer,
 } from "../support/secret-server.ts";
+import { Dice } from "../support/dice.ts";
+import { SEED } from "../support/seed.ts";
 
 const TOKEN = "t".repeat(32);
 const PLACEHOLDER = "tc_placeholder_0123456789abcdef0123456789abcdef";
@@ -352,7 +354,8 @@ test("divides a response alike, whether or not it ends as a value begins", () =>
 });
 
 test("goes on when clients, servers and guests end their connections at any moment", async () => {
-  const cut = (socket: Socket) => void setTimeout(() => socket.destroy(), Math.random() * 40);
+  const dice = new Dice(SEED);
+  const cut = (socket: Socket) => void setTimeout(() => socket.destroy(), dice.below(40));
   web.handlers.set("/large", (_incoming, response) => response.end(Buffer.alloc(2_000_000)));
   web.server.on("secureConnection", cut);
   const download = async (index: number) => {

@@ -8,8 +8,7 @@ import { appendFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/prom
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
-import { findTool } from "../../scripts/lib/unpacked-tools.mjs";
-import { installSdk } from "../support/e2b-sdk.ts";
+import { CLIENTS_DIR } from "../support/npm-clients.ts";
 import { skipTrial } from "../support/guest-daemon.ts";
 import { guestDir } from "../support/guest.ts";
 import { openSecretServer } from "../support/secret-server.ts";
@@ -33,7 +32,7 @@ async function prepareFolders(dir: string, certificate: string): Promise<void> {
   await writeFile(join(dir, "etc/resolv.conf"), "nameserver 11.0.0.53\n");
   await appendFile(join(dir, "etc/ssl/certs/ca-certificates.crt"), certificate);
   await writeFile(join(dir, "bin/systemctl"), SYSTEMCTL, { mode: 0o755 });
-  await symlink(join(await installSdk(), "node_modules"), join(dir, "home/node_modules"));
+  await symlink(join(CLIENTS_DIR, "node_modules"), join(dir, "home/node_modules"));
   await symlink(join(ROOT, "node_modules"), join(dir, "node_modules"));
   await writeFile(join(dir, "variables"), "");
 }
@@ -77,12 +76,7 @@ export async function openHosts(
   const hosts = await Promise.all(
     Array.from({ length: count }, (_, index) => startHost(dir, internet.namespace, index + 1)),
   );
-  const folders = [
-    join(dir, "bin"),
-    join(ROOT, "bin"),
-    process.env["PATH"],
-    dirname(findTool("docker") ?? ""),
-  ];
+  const folders = [join(dir, "bin"), join(ROOT, "bin"), process.env["PATH"]];
 
   /** Runs a command on a terminal. Its variables last for later commands. */
   async function run(command: string, number = 1) {

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Hosts, ROOT, openHosts } from "./hosts.ts";
 import { runPage } from "./transcripts.ts";
+import { scaled } from "../support/time-scale.ts";
 
 /** A node that a page has restarted may need a moment to find its quorum. */
 const CLEAN_UP = `templatecenter ps -aq | xargs -r templatecenter rm -f && until templatecenter token reset; do sleep 1; done`;
@@ -29,7 +30,7 @@ export function testPages(hostCount: number, pages: string[]): () => Hosts {
       const { exitCode, output } = await hosts.run(CLEAN_UP);
       expect(exitCode, output).toBe(0);
     },
-    600_000,
+    scaled(600_000),
   );
   return () => hosts;
 }

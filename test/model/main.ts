@@ -17,6 +17,7 @@ import type { Step } from "./steps.ts";
 
 const USAGE = `npm run test:model -- [options]: random operations on three daemons, beside a model
   --minutes N    draw new steps for so long (default: 10)
+  --sequences N  run N whole sequences instead, however long they take
   --seed S       the seed of the first sequence; the next has S + 1 (default: a random seed)
   --steps N      the length of a sequence (default: 300)
   --only A,B     only the operations of these files, such as starts,sandboxes,volumes
@@ -34,6 +35,7 @@ function readOptions() {
         steps: text(300),
         shorten: text(10),
         only: { type: "string", default: Object.keys(GROUPS).join() },
+        sequences: { type: "string" },
         replay: { type: "string" },
         platform: { type: "string", default: HOST_ARCHITECTURE },
         help: { type: "boolean" },
@@ -43,14 +45,15 @@ function readOptions() {
       console.log(USAGE);
       process.exit(0);
     }
-    const read = (name: "minutes" | "seed" | "steps" | "shorten", least: number): number => {
-      const value = values[name];
+    const read = (name: Exclude<keyof typeof values, "help">, least: number): number => {
+      const value = values[name] ?? "";
       if (/^\d{1,9}$/.test(value) && Number(value) >= least) return Number(value);
       throw new Error(`--${name} takes a whole number of at least ${least}, not "${value}"`);
     };
     return {
       architecture: parsePlatform(values.platform),
       minutes: read("minutes", 1),
+      sequences: values.sequences === undefined ? undefined : read("sequences", 1),
       seed: read("seed", 0),
       length: read("steps", 1),
       operations: values.only.split(",").flatMap(findGroup),
@@ -113,6 +116,7 @@ async function report(finding: Finding, failed: readonly RecordedStep[]): Promis
 const hasTime = startTimer(options.minutes);
 const missed = new Set(MODELLED_ROUTES);
 let passed = 0;
+const continues = () => (options.sequences === undefined ? hasTime() : passed < options.sequences);
 do {
   const seed = options.seed + passed;
   const generator = new StepGenerator(seed, options.operations);
@@ -121,7 +125,8 @@ do {
   const { steps, reached, finding } = await (options.stored
     ? replay(options.stored, name)
     : runSequence(
-        (model, index) => (index < options.length && hasTime() ? generator.next(model) : undefined),
+        (model, index) =>
+          index < options.length && continues() ? generator.next(model) : undefined,
         join(dir, name),
       ));
   if (finding !== undefined) {
@@ -134,7 +139,7 @@ do {
   const pairs = steps.filter(({ calls }) => calls.length > 1).length;
   const kills = steps.filter(({ kill }) => kill).length;
   console.log(`${name}: ${steps.length} steps, ${pairs} with two operations, ${kills} with a kill`);
-} while (hasTime() && !options.stored);
+} while (continues() && !options.stored);
 const count = MODELLED_ROUTES.length;
 console.log(`${count - missed.size} of the model's ${count} routes have succeeded`);
 if (missed.size > 0 && missed.size < count / 4) console.log(`missed: ${[...missed].join(", ")}`);

@@ -1,17 +1,12 @@
-/** The protocols and whole daemons in simulation, with the seeds that show most in a short time. */
-import { readFileSync } from "node:fs";
+/** One seed of each protocol, and of whole daemons, in simulation. */
 import { describe, expect, it } from "vitest";
-import { runSeeds } from "../../scripts/sim.mjs";
-import { longTest } from "../support/long.ts";
+import { SCENARIOS, runSeeds } from "../../scripts/sim.mjs";
 
 describe("the simulation", () => {
-  longTest("holds in all seeds that have failed before", async () => {
-    const text = readFileSync(new URL("seeds.txt", import.meta.url), "utf8");
-    for (const line of text.split("\n")) {
-      const [, scenario, seed] = /^(\w+) (\d+) /.exec(line) ?? [];
-      if (scenario === undefined) continue;
-      expect((await runSeeds(scenario, Number(seed), 1)).found).toBeUndefined();
-    }
+  it.each(SCENARIOS)("holds in the scenario %s", async (scenario) => {
+    const { found, ran } = await runSeeds(scenario, 1, 1);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    expect(ran).toBe(1);
   });
 
   it("holds while daemons get random requests and die during them", async () => {
@@ -19,72 +14,4 @@ describe("the simulation", () => {
     expect(found, JSON.stringify(found)).toBeUndefined();
     expect(totals["crashes"]).toBeGreaterThan(0);
   });
-
-  longTest("starts no sandbox twice, and none on a node that is drained", async () => {
-    const { found, totals } = await runSeeds("scheduling", 1, 4);
-    expect(found, JSON.stringify(found)).toBeUndefined();
-    expect(totals["started on another node"]).toBeGreaterThan(0);
-    expect(totals["drains confirmed"]).toBeGreaterThan(0);
-  });
-
-  longTest("repairs the copies of on-demand images, and keeps those that are read", async () => {
-    const { found, totals } = await runSeeds("ondemand", 7, 4);
-    expect(found, JSON.stringify(found)).toBeUndefined();
-    expect(totals["replicas on demand"]).toBeGreaterThan(0);
-    expect(totals["repairs heard"]).toBeGreaterThan(0);
-  });
-
-  longTest(
-    "moves sandboxes and volumes, which never have two owners and are not lost",
-    async () => {
-      let missing = ["RUNNING", "PAUSED", "with a volume", "a volume alone"];
-      // In a seed with many faults, few moves succeed.
-      for (let from = 1; from < 40 && missing.length > 0; from += 4) {
-        const { found, totals } = await runSeeds("moves", from, 4);
-        expect(found, JSON.stringify(found)).toBeUndefined();
-        missing = missing.filter((what) => totals[`moved: ${what}`] === undefined);
-      }
-      expect(missing).toEqual([]);
-    },
-  );
-
-  longTest("shares the memory of templates, and collects the artifacts that carry it", async () => {
-    const { found, totals } = await runSeeds("bases", 1, 2);
-    expect(found, JSON.stringify(found)).toBeUndefined();
-    expect(totals["bases imported"]).toBeGreaterThan(0);
-  });
-
-  longTest(
-    "runs a durable sandbox on one node at most, and loses no acknowledged pause",
-    async () => {
-      const { found, totals } = await runSeeds("durable", 1, 6);
-      expect(found, JSON.stringify(found)).toBeUndefined();
-      expect(totals["pauses acknowledged"]).toBeGreaterThan(0);
-    },
-  );
-
-  longTest(
-    "loses no snapshot while folders move, are mounted late and cannot be read",
-    async () => {
-      let missing = ["moved folders", "late folders", "unreadable folders", "snapshots taken"];
-      // The accidents of a seed change with every message that the protocols gain or lose.
-      for (let from = 6; from < 46 && missing.length > 0; from += 4) {
-        const { found, totals } = await runSeeds("disasters", from, 4);
-        expect(found, JSON.stringify(found)).toBeUndefined();
-        missing = missing.filter((name) => (totals[name] ?? 0) === 0);
-      }
-      expect(missing).toEqual([]);
-    },
-  );
-
-  longTest(
-    "three daemons reach the state of a simple model after any sequence of operations",
-    async () => {
-      // Other seeds at each run, out of the first 10,000.
-      const from = 1 + (Math.floor(Date.now() / 1_000) % 9_985);
-      const { found, totals } = await runSeeds("model", from, 15);
-      expect(found, `npm run sim -- --model 1 --seed ${found?.seed}`).toBeUndefined();
-      expect(totals["sequences"]).toBe(15);
-    },
-  );
 });

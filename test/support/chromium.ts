@@ -1,11 +1,10 @@
 import type { LaunchOptions, Page } from "playwright-core";
+import { findChromium } from "../../scripts/lib/tools.mjs";
+import { scaled } from "./time-scale.ts";
 
-/**
- * Debian's Chromium with its own background requests to the network turned off. The headless shell
- * needs half the processor time of the whole browser, which draws its own window for each context.
- */
+/** The host's Chromium with its own background requests to the network turned off. */
 export const CHROMIUM: LaunchOptions = {
-  executablePath: "/usr/bin/chromium-headless-shell",
+  executablePath: findChromium(),
   headless: true,
   args: [
     "--no-sandbox",
@@ -23,7 +22,7 @@ export const CHROMIUM: LaunchOptions = {
  * on a busy machine, an element may appear only after a slow build.
  */
 export function watchPage(page: Page): string[] {
-  page.setDefaultTimeout(150_000);
+  page.setDefaultTimeout(scaled(150_000));
   const problems: string[] = [];
   page.on("console", (message) => {
     if (message.type() === "error" || message.type() === "warning") problems.push(message.text());

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Agent, fetch } from "undici";
 import { buildExecutable } from "./build.ts";
 import { recordStart } from "./daemon-logs.ts";
+import { scaled } from "./time-scale.ts";
 
 export type Row = Record<string, unknown>;
 
@@ -35,12 +36,13 @@ export async function waitFor<T>(
   check: () => T | undefined | false | Promise<T | undefined | false>,
   timeoutMs = 120_000,
 ): Promise<T> {
-  const until = performance.now() + timeoutMs;
+  const limitMs = scaled(timeoutMs);
+  const until = performance.now() + limitMs;
   for (;;) {
     const began = performance.now();
     const value = await check();
     if (value !== undefined && value !== false) return value;
-    if (performance.now() > until) throw new Error(`waited ${timeoutMs} ms in vain for ${what}`);
+    if (performance.now() > until) throw new Error(`waited ${limitMs} ms in vain for ${what}`);
     // Polling takes at most a fifth of a core, because the work being waited for needs the rest.
     await sleep(Math.min(250, Math.max(20, 4 * (performance.now() - began))));
   }
@@ -234,7 +236,10 @@ export class TestDaemon {
   async stop(): Promise<{ code: number | string; milliseconds: number }> {
     const began = performance.now();
     this.#child?.kill("SIGTERM");
-    const code = await Promise.race([this.#ended, sleep(30_000, "timeout", { ref: false })]);
+    const code = await Promise.race([
+      this.#ended,
+      sleep(scaled(30_000), "timeout", { ref: false }),
+    ]);
     return { code, milliseconds: performance.now() - began };
   }
 

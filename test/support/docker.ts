@@ -2,7 +2,6 @@
 import { createHash } from "node:crypto";
 import {
   copyFileSync,
-  existsSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
@@ -10,15 +9,16 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { homedir, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect } from "vitest";
-import { findTool } from "../../scripts/lib/unpacked-tools.mjs";
+import { CURRENT_DOCKER } from "../../scripts/lib/tools.mjs";
 import { buildExecutable } from "./build.ts";
 import { startCli, type CliProcess } from "./cli-process.ts";
 import type { Row, TestDaemon } from "./daemon.ts";
 import { cli } from "./web-cluster.ts";
+import { scaled } from "./time-scale.ts";
 
 export const BOX = "example.test/team/box:V1";
 
@@ -51,19 +51,8 @@ async function writeArchive(dir: string): Promise<void> {
   await execa("tar", ["-cf", "box.tar", "manifest.json", "image.json", "layer.tar"], { cwd: dir });
 }
 
-/** Installs the current clients from conda-forge, once. @returns the folder of their programs */
-export async function installCurrentClients(): Promise<string> {
-  const prefix = join(
-    process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"),
-    "templatecenter/docker-clients",
-  );
-  const done = join(prefix, "complete");
-  if (!existsSync(done)) {
-    const script = `[ -e "$1" ] || { micromamba create -qy -p "$0" -c conda-forge docker-cli docker-compose docker-py && : >"$1"; }`;
-    await execa("flock", [`${prefix}.lock`, "sh", "-c", script, prefix, done]);
-  }
-  return join(prefix, "bin");
-}
+/** The folder with the current docker, compose and Python SDK: the need `current-docker`. */
+export const CURRENT_CLIENTS = join(CURRENT_DOCKER.dir, "bin");
 
 export class DockerUser {
   readonly dir = mkdtempSync(join(tmpdir(), "tc-docker-"));
@@ -74,7 +63,7 @@ export class DockerUser {
     DOCKER_CONFIG: this.dir,
     XDG_STATE_HOME: this.dir,
   };
-  program = findTool("docker")!;
+  program = "docker";
   token = "";
   #url = "";
   #api: CliProcess | undefined;
@@ -137,7 +126,7 @@ export class DockerUser {
       cwd: this.dir,
       input,
       reject: false,
-      timeout: 400_000,
+      timeout: scaled(400_000),
     });
 
   docker = async (line: string, ...last: string[]): Promise<string> => {

@@ -1,18 +1,5 @@
 /** Runs scripts with the unmodified E2B SDK. */
-import { installPackages, runWithPackages, type SdkOptions } from "./npm-clients.ts";
-
-const SDK = { name: "e2b-sdk", packages: { e2b: "2.62.1", "@e2b/code-interpreter": "2.9.1" } };
-
-let installed: Promise<string> | undefined;
-
-/** @returns its folder */
-export const installSdk = (): Promise<string> => (installed ??= installPackages(SDK));
-
-/** Runs a module that may import the SDK, as `import { Sandbox } from "e2b"`. */
-export async function runSdk(script: string, options?: SdkOptions) {
-  await installSdk();
-  return runWithPackages(SDK, script, options);
-}
+import { runSdk, type SdkOptions } from "./npm-clients.ts";
 
 /**
  * Runs the body of an async function with everything the SDK exports in `sdk`, and returns its

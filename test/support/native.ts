@@ -1,6 +1,6 @@
 import { BINARIES } from "../../scripts/lib/native.mjs";
 
-/** The programs that the tests of agent and launcher run. sanitizers.long.test.ts replaces them. */
+/** The programs that the tests of agent and launcher run. sanitizers.test.ts replaces them. */
 export const underTest = { agent: BINARIES.agent.path, launcher: BINARIES.launcher.path };
 
 /** The search for leaks needs ptrace, which containers and the launcher's own filter refuse. */

@@ -13,7 +13,7 @@ async function library(): Promise<string> {
     const files = await readdir(folder).catch((): string[] => []);
     if (files.includes("libfaketimeMT.so.1")) return join(folder, "libfaketimeMT.so.1");
   }
-  throw new Error("please install Debian's faketime (npm test does)");
+  throw new Error("faketime is missing: run `node scripts/setup.mjs faketime`");
 }
 
 export class WrongClock {

@@ -11,6 +11,7 @@ import { promisify } from "node:util";
 import { publishedManifest } from "../../scripts/lib/manifest.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor } from "../support/daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const run = promisify(execFile);
 const root = join(import.meta.dirname, "../..");
@@ -132,7 +133,7 @@ export class Container {
     const inside = ["-t", String(this.#leader), "-a", "--", file, ...args];
     const env = { PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" };
     return new Promise((resolve) => {
-      execFile("nsenter", inside, { env, timeout: 120_000 }, (error, stdout, stderr) => {
+      execFile("nsenter", inside, { env, timeout: scaled(120_000) }, (error, stdout, stderr) => {
         const code = error === null ? 0 : typeof error.code === "number" ? error.code : -1;
         resolve({ code, stdout, stderr });
       });

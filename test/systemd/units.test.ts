@@ -1,4 +1,4 @@
-/** Checks the shipped files with systemd's own tools. service.long.test.ts starts the unit. */
+/** Checks the shipped files with systemd's own tools. service.test.ts starts the unit. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -7,6 +7,7 @@ import type { TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { fillForm, pressButton } from "../support/page-forms.ts";
 import { sharedFolder } from "../support/shared.ts";
+import { scaled } from "../support/time-scale.ts";
 
 /** Starts both before the tests of a file. The project may use the images in `site.layout`. */
 export function useCustomerSite() {
@@ -55,7 +56,7 @@ export function useCustomerSite() {
 export async function startByForm(page: Page, source: string, name: string): Promise<void> {
   await page.goto("/ui/run");
   await fillForm(page, { "Image or template": source, Name: name });
-  await page.getByRole("button", { name: "Run sandbox" }).click({ timeout: 240_000 });
+  await page.getByRole("button", { name: "Run sandbox" }).click({ timeout: scaled(240_000) });
 }
 
 /** Follows every visible link, beginning at the overview. */

@@ -251,9 +251,7 @@ export function describeCapabilities(on: Subject, traits: Traits): void {
       for (const use of [() => guest.stat("/"), () => expectNote(sandbox, "before")]) {
         waking = undefined;
         // It refuses while the guest works, or still has the connection of the note.
-        await expect
-          .poll(() => sleep!.begin(sandboxId, { signal }), { timeout: 60_000 })
-          .toBe(true);
+        await expect.poll(() => sleep!.begin(sandboxId, { signal })).toBe(true);
         expect([await on.driver.list(), ids(await on.driver.paused())]).toEqual([[], [sandboxId]]);
         await use();
         await Promise.resolve(waking);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll } from "vitest";
 import { assembleDemoImage } from "../../../scripts/lib/demo-image.mjs";
 import type { TestDaemon } from "../../support/daemon.ts";
-import { evaluateSdk, installSdk } from "../../support/e2b-sdk.ts";
+import { evaluateSdk } from "../../support/e2b-sdk.ts";
 import { guestAssets } from "../../support/guest.ts";
 import { guestDaemon } from "../../support/guest-daemon.ts";
 
@@ -16,7 +16,7 @@ export let daemon: TestDaemon;
 /** Registers this setup's hooks in the calling test file. */
 export function useE2bBuilder(): void {
   beforeAll(async () => {
-    await Promise.all([guestAssets(), installSdk()]);
+    await guestAssets();
     dir = mkdtempSync(join(tmpdir(), "tc-e2b-build-"));
     ({ reference: image } = await assembleDemoImage(join(dir, "image")));
     mkdirSync(join(dir, "context/app/deep"), { recursive: true });

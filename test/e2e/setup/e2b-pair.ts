@@ -1,7 +1,7 @@
 /** Two nodes for E2B's clients: `b` is reached by its address, and `a` by a domain with TLS. */
 import { afterAll, beforeAll, expect } from "vitest";
 import type { TestDaemon } from "../../support/daemon.ts";
-import { e2bCli, installCli } from "../../support/e2b-cli.ts";
+import { e2bCli } from "../../support/e2b-cli.ts";
 import { makeDomain, type TestDomain } from "../../support/e2b-domain.ts";
 import { evaluateSdk } from "../../support/e2b-sdk.ts";
 import { startMember, startWebDaemon } from "../../support/guest-daemon.ts";
@@ -15,7 +15,7 @@ export function useE2bPair(): void {
   beforeAll(async () => {
     domain = makeDomain();
     const secure = { env: domain.daemonEnv, ca: domain.ca };
-    const [{ daemon, templateId }] = await Promise.all([startWebDaemon([], secure), installCli()]);
+    const { daemon, templateId } = await startWebDaemon([], secure);
     template = templateId;
     nodes = { domain: daemon, address: await startMember(daemon, NODE_IDS.address) };
   });

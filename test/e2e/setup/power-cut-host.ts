@@ -7,6 +7,7 @@ import type { TestDaemon } from "../../support/daemon.ts";
 import { startWebDaemon } from "../../support/guest-daemon.ts";
 import { bootHost } from "../../support/host.ts";
 import { SmallDisk } from "../../support/small-disk.ts";
+import { scaled } from "../../support/time-scale.ts";
 
 export let daemon: TestDaemon;
 let disk: SmallDisk;
@@ -31,7 +32,7 @@ export function usePowerCutHost(): void {
 
 export const get = (id: string) => daemon.get(`/v1/sandboxes/${id}`);
 export const until = (id: string, fields: object) =>
-  expect.poll(() => get(id), { timeout: 200_000, interval: 250 }).toMatchObject(fields);
+  expect.poll(() => get(id), { timeout: scaled(200_000), interval: 250 }).toMatchObject(fields);
 
 export async function cutPower(): Promise<void> {
   disk.fail();

@@ -1,6 +1,5 @@
 /** A real sandbox in which E2B's SDK works. */
 import { afterAll, beforeAll } from "vitest";
-import { installSdk } from "../../support/e2b-sdk.ts";
 import { sdkNode, type SdkNode, type SdkSandbox } from "../../support/e2b-node.ts";
 
 export let node: SdkNode;
@@ -9,7 +8,6 @@ export let one: SdkSandbox;
 /** Registers this setup's hooks in the calling test file. */
 export function useSdkSandbox(): void {
   beforeAll(async () => {
-    await installSdk();
     node = await sdkNode();
     one = await node.run({ sandbox_id: "one", env: { OWN: "of one" } });
   });

@@ -23,10 +23,11 @@ import { MIB, openChunkNode, randomChunks, range, type ChunkNode } from "../../s
 import { createManifest } from "../../support/storage.ts";
 import { SwarmNet } from "../../support/swarm.ts";
 import { DAMAGES } from "../../support/file-damage.ts";
+import { scaled } from "../../support/time-scale.ts";
 
 let net: SwarmNet;
 const { signal } = new AbortController();
-const POLL = { timeout: 20_000, interval: 10 };
+const POLL = { timeout: scaled(20_000), interval: 10 };
 
 beforeEach(() => {
   net = new SwarmNet(mkdtempSync(join(tmpdir(), "tc-chunks-")));

@@ -1,10 +1,8 @@
 /** Reads the files in monitoring/, and evaluates queries with Prometheus' own tool. */
-import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { parse } from "yaml";
-import { findTool } from "../../../scripts/lib/unpacked-tools.mjs";
 import { withFolder } from "../../support/storage.ts";
 
 interface Rule {
@@ -63,8 +61,6 @@ const scraped = (series: string): string =>
 
 /** Runs the rules over each scenario. @returns what promtool prints */
 export function evaluate(scenarios: readonly Scenario[]): Promise<string> {
-  const promtool = findTool("promtool");
-  assert.ok(promtool, "promtool is missing: run `node scripts/setup.mjs test`");
   const tests = scenarios.map(({ series, found }) => ({
     interval: "1m",
     input_series: Object.entries(series).map(([name, values]) => ({
@@ -81,6 +77,6 @@ export function evaluate(scenarios: readonly Scenario[]): Promise<string> {
   return withFolder(async (dir) => {
     const file = join(dir, "tests.json");
     writeFileSync(file, JSON.stringify({ rule_files, evaluation_interval: "10m", tests }));
-    return (await execa(promtool, ["test", "rules", file])).stdout;
+    return (await execa("promtool", ["test", "rules", file])).stdout;
   });
 }

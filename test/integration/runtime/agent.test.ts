@@ -18,6 +18,7 @@ import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream
 import { AgentClient } from "../../../src/daemon/runtime/agent/agent-client.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";
+import { scaled } from "../../support/time-scale.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-agent-"));
 afterAll(() => rmSync(dir, { recursive: true }));
@@ -175,7 +176,9 @@ describe("files and ports", () => {
       for await (const { bytes } of file.output()) freeBuffer(bytes);
     };
     const reading = Promise.allSettled(endless.map(readAll));
-    await expect.poll(() => endless.every(({ isBulk }) => isBulk), { timeout: 20_000 }).toBe(true);
+    await expect
+      .poll(() => endless.every(({ isBulk }) => isBulk), { timeout: scaled(20_000) })
+      .toBe(true);
     expect((await textOf(run(link, ["echo", "between"]))).text).toBe("between\n");
     for (const file of endless) file.drop();
     await reading;

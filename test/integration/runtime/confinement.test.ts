@@ -24,6 +24,7 @@ import { withFilter } from "../../../src/daemon/runtime/qemu/network.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
+import { scaled } from "../../support/time-scale.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));
 const at = (path: string) => join(root, path);
@@ -119,7 +120,12 @@ const each = (action: string, paths: string[]) => paths.map((path) => `${action}
 const port = () => (servers.tcp.address() as AddressInfo).port;
 
 function runToEnd([program = "", ...args]: readonly string[]) {
-  const options = { cwd: root, env: SANITIZER_ENV, encoding: "utf8", timeout: 60_000 } as const;
+  const options = {
+    cwd: root,
+    env: SANITIZER_ENV,
+    encoding: "utf8",
+    timeout: scaled(60_000),
+  } as const;
   const { status, stdout, stderr } = spawnSync(program, args, options);
   return { status, stdout, stderr };
 }

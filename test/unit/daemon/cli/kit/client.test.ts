@@ -4,6 +4,7 @@ import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient } from "../../../../../src/daemon/cli/kit/client.ts";
+import { scaled } from "../../../../support/time-scale.ts";
 
 async function connect(respond: RequestListener) {
   const server = createServer(respond).listen(0, "127.0.0.1");
@@ -24,7 +25,9 @@ test("a character that is split between two parts of a body is read whole", asyn
   });
   const { signal } = new AbortController();
   expect(await client.json("/", { signal })).toBe("ü");
-  await expect.poll(() => getEventListeners(signal, "abort"), { timeout: 10_000 }).toEqual([]);
+  await expect
+    .poll(() => getEventListeners(signal, "abort"), { timeout: scaled(10_000) })
+    .toEqual([]);
 });
 
 test("a body that breaks off means that the daemon is unreachable", async () => {

@@ -1,0 +1,58 @@
+// Says where the setup keeps what it downloads, and finds programs there and on the host.
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { homedir } from "node:os";
+import { delimiter, join } from "node:path";
+
+export const cacheDir = join(
+  process.env.XDG_CACHE_HOME || join(homedir(), ".cache"),
+  "templatecenter",
+);
+
+/** Has a script for each program that the setup has unpacked instead of installing it. */
+export const toolsDir = join(cacheDir, "bin");
+
+/** Debian leaves the sbin folders out of an ordinary user's PATH, and e2fsprogs is there. */
+function listFolders() {
+  const own = (process.env.PATH ?? "").split(delimiter).filter((folder) => folder !== "");
+  return [...new Set([toolsDir, ...own, "/usr/sbin", "/sbin"])];
+}
+
+/** Lets this process and its children find the programs of the setup by their names. */
+export function addToolsToPath() {
+  process.env.PATH = listFolders().join(delimiter);
+}
+
+/** Returns the paths of the programs that have one of the names, with the preferred path first. */
+export const findPrograms = (...names) =>
+  names
+    .flatMap((name) => listFolders().map((folder) => join(folder, name)))
+    .filter((path) => existsSync(path));
+
+/** The headless shell needs half the processor time of the whole browser. */
+export const findChromium = () =>
+  findPrograms("chromium-headless-shell", "chromium", "google-chrome", "chromium-browser")[0];
+
+/** Names a folder after the versions in it, so that a change of a version installs it anew. */
+const toVersionedDir = (name, versions) =>
+  join(cacheDir, `${name}-${createHash("sha256").update(versions).digest("hex").slice(0, 12)}`);
+
+/** Returns the installed copy of test/clients. `test:sdk-latest` names a folder of its own. */
+export const findNpmClients = (root) =>
+  process.env.TEST_CLIENTS_DIR ??
+  toVersionedDir("npm-clients", readFileSync(join(root, "test/clients/package-lock.json")));
+
+const describeConda = (name, packages) => ({
+  packages,
+  dir: toVersionedDir(name, packages.join()),
+});
+
+export const CURRENT_DOCKER = describeConda("docker-clients", [
+  "docker-cli=29.5.2",
+  "docker-compose=5.5.1",
+  "docker-py=7.1.0",
+]);
+export const SEAWEEDFS = describeConda("seaweedfs", ["seaweedfs=4.18"]);
+
+/** The Python modules of httpx and of docker's SDK. */
+export const pythonClientsDir = join(cacheDir, "python-clients");

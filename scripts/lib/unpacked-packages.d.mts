@@ -1,0 +1,4 @@
+export function unpackPackages(
+  packages: readonly string[],
+  options?: { architecture?: string; suite?: string; withDependencies?: boolean },
+): string;

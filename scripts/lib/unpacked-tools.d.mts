@@ -1,1 +1,0 @@
-export function findTool(program: string): string | undefined;

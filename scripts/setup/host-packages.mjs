@@ -1,0 +1,91 @@
+// Installs packages of the host's distribution, or says which command installs them.
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { findPrograms } from "../lib/tools.mjs";
+
+const MANAGERS = [
+  {
+    name: "apt",
+    program: "apt-get",
+    distributions: /\b(debian|ubuntu)\b/,
+    commands: ["apt-get update", "apt-get install --no-install-recommends"],
+  },
+  { name: "dnf", program: "dnf", distributions: /\b(fedora|rhel)\b/, commands: ["dnf install"] },
+  {
+    name: "pacman",
+    program: "pacman",
+    distributions: /\barch(arm)?\b/,
+    commands: ["pacman -S --needed"],
+  },
+];
+
+/** The programs by which the scripts of Debian's packages enable and start services. */
+const SERVICE_PROGRAMS = [
+  "deb-systemd-helper",
+  "deb-systemd-invoke",
+  "invoke-rc.d",
+  "systemctl",
+  "update-rc.d",
+];
+
+function readDistributions() {
+  try {
+    return (readFileSync("/etc/os-release", "utf8").match(/^ID(_LIKE)?=.*/gm) ?? []).join();
+  } catch {
+    return "";
+  }
+}
+
+/** Distributions also package each other's managers, so the host's own is preferred. */
+function findManager() {
+  const present = MANAGERS.filter(({ program }) => findPrograms(program).length > 0);
+  return present.find(({ distributions }) => distributions.test(readDistributions())) ?? present[0];
+}
+
+/** Even packages of plain programs bring services, such as Ubuntu's QEMU. None is enabled. */
+export function installWithApt(names) {
+  const overrides = mkdtempSync(join(tmpdir(), "templatecenter-apt-"));
+  const options = {
+    stdio: ["ignore", 2, 2],
+    env: { ...process.env, DEBIAN_FRONTEND: "noninteractive", NEEDRESTART_SUSPEND: "1" },
+  };
+  try {
+    for (const name of SERVICE_PROGRAMS) symlinkSync("/bin/true", join(overrides, name));
+    const path = `-oDPkg::Path=${overrides}:/usr/sbin:/usr/bin:/sbin:/bin`;
+    const install = ["install", "-y", "-qq", "--no-install-recommends", "--no-upgrade"];
+    execFileSync("apt-get", ["update", "-qq"], options);
+    execFileSync("apt-get", [path, ...install, ...names], options);
+  } finally {
+    rmSync(overrides, { recursive: true });
+  }
+}
+
+/**
+ * Installs the missing packages if this is root on a host with apt.
+ * @param packages each has its name for `apt`, optionally for `dnf` and `pacman`, and `isPresent`
+ * @throws Error with the command to run, on any other host
+ */
+export function providePackages(packages, say) {
+  const missing = packages.filter(({ isPresent }) => !isPresent());
+  if (missing.length === 0) return;
+  const manager = findManager();
+  const listNames = (key) => [...new Set(missing.map((entry) => entry[key]))];
+  const names = listNames(manager?.name);
+  if (names.includes(undefined)) {
+    throw new Error(
+      `install the equivalents of these Debian packages: ${listNames("apt").join(" ")}`,
+    );
+  }
+  const isRoot = process.getuid() === 0;
+  if (isRoot && manager.name === "apt") {
+    say(`installing packages: ${names.join(" ")}`);
+    installWithApt(names);
+    return;
+  }
+  const command = manager.commands.map((words) => (isRoot ? words : `sudo ${words}`)).join(" && ");
+  throw new Error(
+    `packages are missing. Run this, and try again:\n\n  ${command} ${names.join(" ")}\n`,
+  );
+}

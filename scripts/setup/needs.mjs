@@ -1,0 +1,165 @@
+// Defines what a command or a test of test/manifest.txt can need. A need has `packages` of the
+// host, a function `provide` for everything else, or both.
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { findStaticBusybox } from "../lib/busybox.mjs";
+import { CURRENT_DOCKER, SEAWEEDFS, cacheDir, findChromium, findPrograms } from "../lib/tools.mjs";
+import { DEBIAN_KEYRING, unpackPackages } from "../lib/unpacked-packages.mjs";
+import {
+  addTool,
+  installFromConda,
+  installNpmClients,
+  unpackProgram,
+  unpackPythonClients,
+} from "./downloads.mjs";
+
+const withProgram = (apt, program = apt) => ({
+  apt,
+  isPresent: () => findPrograms(program).length > 0,
+});
+const withFile = (apt, path) => ({ apt, isPresent: () => existsSync(path) });
+const packages = (...list) => ({ packages: list });
+const server = (program, from, libraries) => ({
+  provide: () => unpackProgram(program, from, libraries),
+});
+
+const AMD64 = {
+  name: "amd64",
+  triplet: "x86_64-linux-gnu",
+  qemu: {
+    ...withProgram("qemu-system-x86", "qemu-system-x86_64"),
+    dnf: "qemu-system-x86-core",
+    pacman: "qemu-system-x86",
+  },
+};
+const ARM64 = {
+  name: "arm64",
+  triplet: "aarch64-linux-gnu",
+  qemu: {
+    ...withProgram("qemu-system-arm", "qemu-system-aarch64"),
+    dnf: "qemu-system-aarch64-core",
+    pacman: "qemu-system-aarch64",
+  },
+};
+const [HOST, FOREIGN] = process.arch === "arm64" ? [ARM64, AMD64] : [AMD64, ARM64];
+
+const KEYRING = withFile("debian-archive-keyring", DEBIAN_KEYRING);
+const PYTHON = withFile("python3", "/usr/bin/python3");
+
+/**
+ * Clients come from Debian 13 on every host, because a stable release keeps its versions. The star
+ * admits Debian's own corrections.
+ */
+const DOCKER_CLI = "docker-cli=26.1.5*";
+const PYTHON_CLIENTS = [
+  ...["httpx=0.28.1*", "httpcore=1.0.7*", "h2=4.2.0*", "h11", "hpack", "hyperframe"],
+  ...["docker=7.1.0*", "requests=2.32.3*", "urllib3=2.3.0*", "chardet", "idna", "certifi"],
+].map((name) => `python3-${name}`);
+
+/** Does nothing when the guest's files are complete and of this version. */
+function installGuest(...flags) {
+  const dir = process.env.TEMPLATECENTER_GUEST_DIR ?? join(cacheDir, "guest");
+  const main = join(import.meta.dirname, "../../dist/daemon/main.js");
+  mkdirSync(dirname(dir), { recursive: true });
+  execFileSync(process.execPath, [main, "guest", "install", "--dir", dir, ...flags], {
+    stdio: ["ignore", 2, 2],
+  });
+}
+
+export const NEEDS = {
+  /** What `npm start`, the demo and every test have. */
+  demo: {
+    packages: [
+      HOST.qemu,
+      { ...withProgram("e2fsprogs", "e2fsck"), dnf: "e2fsprogs", pacman: "e2fsprogs" },
+      {
+        apt: "busybox-static",
+        dnf: "busybox",
+        pacman: "busybox",
+        isPresent: () => findStaticBusybox() !== undefined,
+      },
+    ],
+    provide: () => installGuest(),
+  },
+
+  /** Runs QEMU, so the run begins by measuring a boot. */
+  guests: {},
+  /** A process of its own: the file replaces modules, or watches or litters the whole process. */
+  process: {},
+  /** All cores: no other file runs beside the file. */
+  machine: {},
+  /** For mounts and network namespaces. */
+  root: { needsRoot: true, ...packages(withProgram("iproute2", "ip")) },
+
+  /** Small programs that most hosts have. */
+  utilities: packages(
+    ...["cpio", "curl", "git", "openssl", "zstd"].map((name) => withProgram(name)),
+    withProgram("attr", "getfattr"),
+    withProgram("libcap2-bin", "getcap"),
+    withProgram("procps", "pgrep"),
+    withProgram("xz-utils", "xz"),
+  ),
+  buildah: packages(withProgram("buildah")),
+  chromium: packages({
+    apt: "chromium-headless-shell",
+    isPresent: () => findChromium() !== undefined,
+  }),
+  compilers: packages(
+    withProgram("gcc"),
+    withFile("libc6-dev", "/usr/include/stdio.h"),
+    withProgram("musl-tools", "musl-gcc"),
+  ),
+  "cross-compiler": packages(
+    withProgram(`gcc-${FOREIGN.triplet.replace("_", "-")}`, `${FOREIGN.triplet}-gcc`),
+  ),
+  debootstrap: packages(withProgram("debootstrap"), KEYRING),
+  faketime: packages(withProgram("faketime")),
+  "foreign-guests": {
+    packages: [FOREIGN.qemu],
+    provide: () => installGuest("--platform", FOREIGN.name),
+  },
+  "oci-tools": packages(withProgram("skopeo"), withProgram("umoci")),
+  pip: packages(PYTHON, withFile("python3-pip-whl", "/usr/share/python-wheels")),
+  "qemu-img": packages(withProgram("qemu-utils", "qemu-img")),
+  shells: packages(withProgram("zsh"), withProgram("fish")),
+  systemd: packages(withProgram("systemd", "systemd-analyze")),
+  xfs: packages(withProgram("xfsprogs", "mkfs.xfs")),
+
+  /** Installing this package would upgrade the host's systemd. */
+  nspawn: server(
+    "systemd-nspawn",
+    ["systemd-container", "libsystemd-shared|systemd"],
+    `usr/lib/${HOST.triplet}/systemd`,
+  ),
+  promtool: server("promtool", ["promtool|prometheus"]),
+  registry: server("docker-registry", ["docker-registry"]),
+  seaweedfs: { provide: (say) => installFromConda(SEAWEEDFS, say) },
+
+  docker: {
+    packages: [KEYRING],
+    provide: () =>
+      addTool(join(unpackPackages([DOCKER_CLI], { suite: "trixie" }), "usr/bin/docker")),
+  },
+  "current-docker": { provide: (say) => installFromConda(CURRENT_DOCKER, say) },
+  "npm-clients": { provide: installNpmClients },
+  "python-clients": {
+    packages: [PYTHON, KEYRING],
+    provide: () => unpackPythonClients(PYTHON_CLIENTS),
+  },
+
+  /** The programs with which `npm run bench` compares. */
+  comparisons: {
+    packages: [
+      withProgram("wrk"),
+      withProgram("iproute2", "ip"),
+      withProgram("aria2", "aria2c"),
+      withProgram("dropbear-bin", "dropbear"),
+      withProgram("openssh-client", "ssh"),
+    ],
+    provide() {
+      unpackProgram("serf", ["serf"]);
+      unpackProgram("etcd", ["etcd-server"]);
+    },
+  },
+};

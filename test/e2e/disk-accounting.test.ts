@@ -1,0 +1,152 @@
+/** What counts for a project's disk quota and a node's reserve, with real guests. */
+import { beforeAll, expect, test } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import type { StorageList } from "../../src/domain/index.ts";
+import { operate } from "../support/customers.ts";
+import { waitFor, type Row } from "../support/daemon.ts";
+import { guestDaemon } from "../support/guest-daemon.ts";
+import { sharedFolder } from "../support/shared.ts";
+import {
+  admin,
+  customer,
+  daemon,
+  disk,
+  exec,
+  get,
+  MIB,
+  untilStopped,
+  useSmallDiskNode,
+  write,
+  writeAndWait,
+} from "./setup/small-disk-node.ts";
+import { scaled } from "../support/time-scale.ts";
+
+const SLOW = { timeout: scaled(120_000) };
+
+useSmallDiskNode();
+
+// The first test needs a sandbox that was stopped for its quota.
+beforeAll(async () => {
+  const acme = await customer("acme", 4);
+  const big = await acme.run({ name: "big" });
+  await exec(big, `echo kept >/note; ${writeAndWait("/big", 48)}`);
+  await untilStopped(big);
+  await waitFor("the disk's report", async () => (await operate(daemon, "storage")).includes(big));
+});
+
+test("the owner of a stopped sandbox starts it, and frees the quota", async () => {
+  const { sandbox_id: big } = await get(encodeURIComponent("acme/big"));
+  expect((await exec(big, "true")).stderr).toContain("beyond the disk quota");
+  expect((await daemon.cli(["doctor"])).stdout).toMatch(/disk .*by project: acme/);
+  await operate(daemon, `start ${big}`);
+  expect(await get(big)).not.toHaveProperty("note");
+  expect(await exec(big, "cat /note")).toMatchObject({ stdout: "kept\n" });
+  await operate(daemon, `rm -f ${big}`);
+  expect((await admin(0, "GET", "/v1/projects/acme/quota")).body).toMatchObject({
+    used: { disk_bytes: 0 },
+  });
+});
+
+test("a running and a sleeping disk count at once, for quota and usage", async () => {
+  const { run, quota, call } = await customer("counted", 200);
+  const id = await run({ sleep_after_s: 2 });
+  await exec(id, write("/file", 12));
+  expect((await quota()).disk.sandboxes).toBeGreaterThan(12 * MIB);
+  await waitFor("its sleep", async () => "asleep_since" in (await get(id)));
+  expect((await quota()).disk.sandboxes).toBeGreaterThan(12 * MIB);
+  await expect
+    .poll(async () => (await call(0, "GET", "/v1/usage?since=1d")).body, SLOW)
+    .toMatchObject({ items: [{ disk_mib_seconds: expect.toSatisfy((sum) => sum > 12) }] });
+  await operate(daemon, `rm -f ${id}`);
+});
+
+test("a volume without a size fits into a small quota, beside its sandbox", async () => {
+  const { run, call } = await customer("small", 100);
+  const made = await call(0, "POST", "/v1/volumes", { name: "data" });
+  expect(made).toMatchObject({ status: 201, body: { size_bytes: 50 * MIB } });
+  const id = await run({ volumes: [{ name: "data", path: "/data" }] });
+  expect(await exec(id, `${write("/data/file", 4)} && echo done`)).toMatchObject({ code: 0 });
+  await operate(daemon, `rm -f ${id}`);
+});
+
+test("a build fails beyond the quota, and its cache gives way", async () => {
+  const { call, quota, limit } = await customer("builder", 220);
+  // A stage from the template `web` would keep its disk, which is too small to exceed the quota.
+  const dir = await sharedFolder("demo-image", async (at) => {
+    await assembleDemoImage(at);
+  });
+  await limit({ image_paths: [dir] });
+  const build = async (script: string) => {
+    const steps = [{ type: "run", words: ["sh", "-c", script] }];
+    const size = { cpu: "1", memory: "128Mi", writable_layer_size: "512Mi" };
+    const request = { stages: [{ image: `oci:${dir}:demo`, steps }], ...size };
+    const { body } = await call(0, "POST", "/v1/templates/build", request);
+    return String(body["job_id"]);
+  };
+  const waiting = await build(writeAndWait("/first", 8));
+  const { disk: before } = await waitFor("the build's guest", async () => {
+    const { items } = (await admin(0, "GET", "/v1/storage")).body as StorageList;
+    const guest = items[0]?.largest?.objects.find(({ id }) => id === waiting);
+    return (guest?.bytes ?? 0) > 8 * MIB && quota();
+  });
+  expect(before.builds).toBeGreaterThan(8 * MIB);
+  await call(0, "POST", `/v1/jobs/${waiting}/cancel`, {});
+  const jobId = await build(writeAndWait("/big", 400));
+  await expect
+    .poll(async () => (await call(0, "GET", `/v1/jobs/${jobId}`)).body, SLOW)
+    .toMatchObject({
+      status: "FAILED",
+      error_code: "quota_exceeded",
+      error_message: expect.stringContaining("wrote beyond the disk quota"),
+    });
+  expect((await quota()).used.disk_bytes).toBeLessThanOrEqual(220 * MIB);
+  const volume = await call(0, "POST", "/v1/volumes", { name: "all", size_bytes: 220 * MIB });
+  expect([volume.status, (await quota()).disk.builds]).toEqual([201, 0]);
+});
+
+test("a guest without a project is stopped in the reserve, and the others run on", async () => {
+  await operate(daemon, "volume create fill");
+  await operate(daemon, "sandbox run web --name big -v fill:/data");
+  await operate(daemon, "sandbox run web --name calm");
+  await disk.fill(110 * MIB);
+  try {
+    const written = await exec("big", writeAndWait("/data/big", 500));
+    expect(written.stderr).toContain("the disk of node a is nearly full");
+    await untilStopped("big");
+    expect((await get("big")).end).toMatchObject({ exceeded: "disk_reserve" });
+    expect(await exec("calm", `${write("/small", 2)} && echo done`)).toMatchObject({ code: 0 });
+  } finally {
+    await disk.free();
+  }
+  await operate(daemon, "rm -f big calm");
+  await operate(daemon, "volume delete fill");
+});
+
+test("checkpoints count, and a sandbox says when its project has no room for one", async () => {
+  const { run, quota, limit } = await customer("durable", 200);
+  const member = await guestDaemon(["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  try {
+    await member.start();
+    const { token } = (await admin(0, "POST", "/v1/cluster/join-tokens", {})).body;
+    await member.request("POST", "/v1/cluster/join", { token });
+    await waitFor("two healthy nodes", async () => {
+      const { body } = await admin(0, "GET", "/v1/nodes").catch(() => ({ body: { items: [] } }));
+      return (body["items"] as Row[] | undefined)?.filter(({ healthy }) => healthy).length === 2;
+    });
+    const id = await run({ node: "a", checkpoint_every_s: 10 });
+    const { checkpoint } = await waitFor("a checkpoint", async () => {
+      const info = await get(id);
+      return info.checkpoint !== undefined && info;
+    });
+    expect(checkpoint?.size_bytes).toBeGreaterThan(0);
+    expect((await quota()).disk.checkpoints).toBeGreaterThan(0);
+    await limit({ max_disk_bytes: MIB / 4 });
+    await expect.poll(async () => (await get(id)).warning, SLOW).toContain("no new checkpoint");
+    await limit({ max_disk_bytes: null });
+    await expect.poll(async () => (await get(id)).warning ?? "", SLOW).not.toContain("checkpoint:");
+    await operate(daemon, `rm -f ${id}`);
+    expect((await quota()).used.disk_bytes).toBe(0);
+  } finally {
+    await member.remove();
+  }
+});

@@ -1,0 +1,187 @@
+/** Layers between three real daemons. Each test continues from the one before it. */
+import { readFileSync } from "node:fs";
+import { rm, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { execa } from "execa";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
+import { damageText, listDiskFiles } from "../support/disks.ts";
+import { SmallDisk } from "../support/small-disk.ts";
+import { cli, startWebCluster } from "../support/web-cluster.ts";
+import { scaled } from "../support/time-scale.ts";
+
+const MIB = 1024 ** 2;
+const LIMIT_MIB_PER_S = 16;
+let a: TestDaemon, b: TestDaemon, c: TestDaemon;
+let volumeDisk: SmallDisk;
+
+beforeAll(async () => {
+  [a, b, c] = await startWebCluster(["--upload-limit", String(LIMIT_MIB_PER_S)]);
+  // The volumes of b are on a file system of their own.
+  volumeDisk = await SmallDisk.make(512 * MIB);
+  await b.stop();
+  await rm(join(b.dataDir, "volumes"), { recursive: true });
+  await symlink(volumeDisk.path, join(b.dataDir, "volumes"));
+  await b.start();
+  await vi.waitFor(() => cli(a, "tpl redo web --node b --node c --wait"), {
+    timeout: scaled(120_000),
+    interval: 1_000,
+  });
+});
+afterAll(async () => {
+  await Promise.all([a, b, c].map((node) => node.remove()));
+  await volumeDisk.remove();
+});
+
+const shell = (id: string, script: string) => cli(a, `sandbox exec ${id} -- sh -c`, script);
+/** Past the guest's cache, so that its memory does not get the data. */
+const fill = (file: string) =>
+  `dd if=/dev/urandom of=${file} bs=256k count=64 iflag=fullblock oflag=direct; sync`;
+const sum = (...files: string[]) =>
+  `for f in ${files.join(" ")}; do dd if=$f bs=256k iflag=direct 2>/dev/null | md5sum; done`;
+const move = async (id: string, node: string) =>
+  JSON.parse(await cli(a, `sandbox move ${id} ${node} --json`)) as Record<string, number>;
+const take = async (id: string) =>
+  String(
+    (JSON.parse(await cli(a, `snapshot create ${id} --copies 3 --json`)) as Row)["snapshot_id"],
+  );
+
+async function measureData(node: TestDaemon): Promise<number> {
+  const folders = ["templates", "sandboxes", "artifacts", "content", "volumes/"];
+  const { stdout } = await execa("du", ["-csB1", ...folders], { cwd: node.dataDir, reject: false });
+  return Number(/(\d+)\s+\S+$/.exec(stdout)?.[1]);
+}
+
+test("a move obeys `upload_limit`, and neither its stop nor a move back sends the disks again", async () => {
+  // The first move to b also brings the memory base of a.
+  await cli(a, "sandbox run web --id first --node a");
+  await move("first", "b");
+  await cli(a, "volume create data --size 64MiB");
+  await cli(a, "sandbox run web --id mover --volume data:/data");
+  const sums = await shell(
+    "mover",
+    `${fill("/large")}; ${fill("/data/large")}; ${sum("/large", "/data/large")}`,
+  );
+  await cli(a, "volume snapshot create data one");
+  const first = await move("mover", "b");
+  expect(first["sent_bytes"]).toBeGreaterThan(32 * MIB);
+  expect(first["sent_bytes"]).toBeLessThan(44 * MIB);
+  expect(first["total_ms"]).toBeGreaterThan((28 / LIMIT_MIB_PER_S) * 1_000);
+  expect(first["final_bytes"]).toBeLessThan(4 * MIB);
+  for (const node of ["a", "b", "a"])
+    expect((await move("mover", node))["sent_bytes"]).toBeLessThan(5 * MIB);
+  expect(await shell("mover", sum("/large", "/data/large"))).toBe(sums);
+
+  const before = await measureData(b);
+  await cli(a, "sandbox delete mover");
+  await expect
+    .poll(() => measureData(b), { timeout: scaled(120_000) })
+    .toBeLessThan(before - 32 * MIB);
+  await cli(a, "sandbox delete first");
+});
+
+test("copies of snapshots share their layers, and repair a layer below a running guest", async () => {
+  await cli(a, "sandbox run web --id box --node a");
+  const sums = await shell(
+    "box",
+    `yes MARKER | head -c 300000 > /marked; ${fill("/large")}; ${sum("/marked", "/large")}`,
+  );
+  await take("box");
+  const before = await measureData(b);
+  const second = await take("box");
+  expect((await measureData(b)) - before).toBeLessThan(10 * MIB);
+  await cli(a, `sandbox run ${second} --id copy --node b`);
+  expect(await shell("copy", sum("/marked", "/large"))).toBe(sums);
+
+  await damageText(listDiskFiles(join(b.dataDir, "sandboxes/copy")), "MARKER\n");
+  await shell("copy", sum("/marked"));
+  await b.says("a damaged file was repaired");
+  expect(await shell("copy", sum("/marked", "/large"))).toBe(sums);
+  await expect.poll(() => b.get("/v1/sandboxes/copy")).not.toHaveProperty("warning");
+  for (const id of ["box", "copy"]) await cli(a, `sandbox delete ${id}`);
+});
+
+test(
+  "the scrub repairs a base and a held checkpoint, and names the owner of a last copy",
+  async () => {
+    await cli(a, "cluster drain c");
+    for (const [id, flags] of [
+      ["held", "--durable --node a"],
+      ["alone", "--node b"],
+    ] as const) {
+      await cli(a, `sandbox run web --id ${id} ${flags}`);
+      await shell(
+        id,
+        `yes ${id} | head -c 300000 > /marked; sync; echo 3 > /proc/sys/vm/drop_caches`,
+      );
+      await cli(a, `sandbox pause ${id}`);
+    }
+    await b.stop();
+    const [folder = ""] = await b.names("copies");
+    const held = (await b.names(`copies/${folder}`)).map((name) => ({
+      path: join(b.dataDir, "copies", folder, name),
+    }));
+    const layers = held.filter(
+      ({ path }) => readFileSync(path).subarray(0, 3).toString() === "QFI",
+    );
+    const damaged = [
+      await damageText(layers, "held\nheld"),
+      await damageText(
+        [{ path: join(b.dataDir, "sandboxes/alone/paused/memory.base") }],
+        "Linux version",
+      ),
+    ];
+    await damageText(listDiskFiles(join(b.dataDir, "sandboxes/alone")), "alone\nalone");
+    await b.start();
+    const isDamaged = (path: string) =>
+      ["#eld\nheld", "#inux version"].some((text) => readFileSync(path).includes(text));
+    await expect
+      .poll(() => damaged.filter(isDamaged), { timeout: scaled(240_000), interval: 2_000 })
+      .toEqual([]);
+    await expect
+      .poll(async () => JSON.stringify(await b.get("/v1/doctor")), {
+        timeout: scaled(240_000),
+        interval: 2_000,
+      })
+      .toContain("is damaged, and is used by sandbox alone");
+    await cli(a, "sandbox resume alone");
+    expect(await shell("alone", "cat /marked 2>&1 >/dev/null || true")).toContain(
+      "Input/output error",
+    );
+    expect((await a.get("/v1/sandboxes/alone"))["warning"]).toContain("may be damaged");
+    for (const id of ["held", "alone"]) await cli(a, `sandbox delete ${id}`);
+    await cli(a, "cluster undrain c");
+  },
+  scaled(600_000),
+);
+
+test(
+  "a sandbox that writes to a volume continues from a checkpoint of one moment",
+  async () => {
+    await cli(a, "volume move data c");
+    await cli(a, "sandbox run web --id writer --volume data:/data --checkpoint-every 2s");
+    const loop =
+      "n=0; until [ -e /stop ]; do n=$((n + 1)); for f in /log /data/log; do echo $n >> $f; done; sync; sleep 0.05; done; echo $n > /last";
+    await shell("writer", `(${loop}) >/dev/null 2>&1 &`);
+    const seen = new Set<unknown>();
+    await waitFor(
+      "checkpoints and their merges",
+      async () =>
+        seen.add(
+          ((await a.get("/v1/sandboxes/writer"))["checkpoint"] as Row | undefined)?.["taken_at"],
+        ).size > 6,
+      240_000,
+    );
+    await c.kill();
+    await c.remove();
+    await vi.waitFor(() => cli(a, "sandbox recover writer --accept-data-loss"), {
+      timeout: scaled(120_000),
+      interval: 1_000,
+    });
+    await cli(a, "sandbox resume writer");
+    const check =
+      "touch /stop; until [ -s /last ]; do sleep 0.1; done; sync; echo 3 > /proc/sys/vm/drop_caches; for f in /log /data/log; do seq $(cat /last) | cmp - $f || exit; done; cat /last";
+    expect(Number(await shell("writer", check))).toBeGreaterThan(3);
+  },
+  scaled(600_000),
+);
