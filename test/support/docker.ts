@@ -22,8 +22,8 @@ import { scaled } from "./time-scale.ts";
 
 export const BOX = "example.test/team/box:V1";
 
-/** Writes busybox as `docker save` would. */
-async function writeArchive(dir: string): Promise<void> {
+/** Writes busybox to `box.tar` as `docker save` would. */
+export async function writeArchive(dir: string): Promise<void> {
   for (const name of ["bin", "data"]) mkdirSync(join(dir, "root", name), { recursive: true });
   copyFileSync("/bin/busybox", join(dir, "root/bin/busybox"));
   for (const name of ["sh", "sleep", "cat", "stat", "httpd"])

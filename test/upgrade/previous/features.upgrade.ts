@@ -99,7 +99,11 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     }
     await useCubeApi(entry, template_id);
     await must(entry, "POST", "/v1/networks", { name: node_id });
-    await must(entry, "POST", "/v1/secrets", { name: node_id, value: "a test value" });
+    await must(entry, "POST", "/v1/secrets", {
+      name: node_id,
+      value: "a test value",
+      hosts: ["api.example.test"],
+    });
     await fleet.agree();
     for (const list of ["networks", "secrets"])
       await must(owner, "DELETE", `/v1/${list}/${node_id}`);
