@@ -32,6 +32,7 @@ const QUOTE = new RegExp(
   `(${[
     ...["it said", "it ended [^:]*", "failed with exit code \\d+", "could not be mounted"],
     ...["was not unpacked", "was not read whole", "is not valid TOML", "Unexpected token"],
+    "the console's last lines",
     // An exec driver may quote the values of a sandbox that was never created.
     " restore(?=: )",
   ].join("|")}).+`,

@@ -90,16 +90,14 @@ export async function awaitAgent(
 }
 
 /**
- * Resolves when the command of a guest that boots runs.
+ * Resolves when the command of a guest that boots runs. Call it after `awaitAgent`.
  * @returns a promise of its end: "with code 7", "by signal 9"
  * @throws AppError when the command cannot be started
  */
 export async function startGuest(
   connection: AgentConnection,
   guest: GuestSpec,
-  deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<{ ended: Promise<string> }> {
-  await awaitAgent(connection, deps, guest.options);
   const { stream } = await startMain(connection, guest);
   const ended = stream.collect().then(({ end }) => describeEnd(end));
   ended.catch(() => undefined);

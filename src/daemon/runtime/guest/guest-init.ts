@@ -22,7 +22,7 @@ export const TIMER_MARK = "templatecenter: the kernel has measured its timer wro
 /** The kernel's factor from nanoseconds to the ticks of QEMU's timer: 2^32 × 62.5 MHz / 1 GHz. */
 const TIMER_FACTOR = 2 ** 28;
 
-/** Reports a missing or wrong timer, and then waits for the host (see qemu/timer-check.ts). */
+/** Reports a missing or wrong timer, and then waits for the host (see vm/guests/boot-retry.ts). */
 export const TIMER_CHECK = `read -r parameters < /proc/cmdline
 case " $parameters " in
 *" ${TIMER_PARAMETER} "*)

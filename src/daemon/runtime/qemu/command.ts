@@ -84,6 +84,7 @@ export interface VmOptions extends VmNetwork {
           files: BootFiles;
           tscKhz: number | undefined;
           parameters?: readonly string[];
+          isVerbose?: boolean | undefined;
         };
       }
     /** Waits until it is told to read its state. */
@@ -110,6 +111,23 @@ export const machineArguments = (
   ...["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
 ];
 
+/** The kernel's usual `HZ`. With another, only its short busy waits for hardware are off. */
+const TICKS_PER_SECOND = 250;
+
+/**
+ * Without `lpj`, each further processor measures its delay loop by the timer's ticks. A kernel that
+ * has turned its timer off would wait there for ever, before the init script could report the timer.
+ */
+const counterParameters = (tscKhz: number): string[] => [
+  `tsc_early_khz=${tscKhz}`,
+  `lpj=${Math.round((tscKhz * 1_000) / TICKS_PER_SECOND)}`,
+];
+
+export const verboseParameters = (type: MachineType): string[] => [
+  `earlyprintk=${type.console}`,
+  "loglevel=7",
+];
+
 export const kernelCommandLine = (
   type: MachineType,
   accelerator: Accelerator,
@@ -127,7 +145,7 @@ export const kernelCommandLine = (
     .concat(type.kernelParameters(accelerator))
     // Nobody logs in at the console. Without udev, systemd would wait 90 s for its device.
     .concat(`systemd.mask=serial-getty@${type.console}.service`)
-    .concat(tscKhz === undefined ? [] : [`tsc_early_khz=${tscKhz}`], more)
+    .concat(tscKhz === undefined ? [] : counterParameters(tscKhz), more)
     .join(" ");
 
 /**
@@ -176,7 +194,7 @@ export function vmArguments(vm: VmOptions): string[] {
               vm.type,
               vm.accelerator,
               vm.start.boot.tscKhz,
-              "quiet",
+              ...(vm.start.boot.isVerbose === true ? verboseParameters(vm.type) : ["quiet"]),
               ...vm.start.boot.files.parameters,
               ...(vm.start.boot.parameters ?? []),
             ),

@@ -132,7 +132,7 @@ export class QemuHypervisor implements Hypervisor {
     dir: string,
     signal: AbortSignal,
   ) {
-    const { guest, assets } = config;
+    const { guest, assets, isVerbose } = config;
     const { clock } = this.#deps;
     const { model: cpu } = chosen.cpu;
     if (versions.bootProblem !== undefined)
@@ -164,7 +164,9 @@ export class QemuHypervisor implements Hypervisor {
       rootfs: await toRootfsFile(config.rootfsPath),
       disks: this.#deps.disks,
       guestPorts: config.guestPorts,
-      start: { boot: { kernel: assets.kernel, files, tscKhz: chosen.tscKhz, parameters } },
+      start: {
+        boot: { kernel: assets.kernel, files, tscKhz: chosen.tscKhz, parameters, isVerbose },
+      },
     };
     const started = await startMachine(program, options, dir, undefined, clock, signal);
     this.#own(started.process);
@@ -318,8 +320,8 @@ export class QemuHypervisor implements Hypervisor {
     const { program, chosen } = await this.#hosts.first.chosen();
     const assets = await this.#hosts.first.assets();
     const onProcess = (process: VmProcess) => this.#own(process);
-    const { clock, cgroups, layeredDisks } = this.#deps;
-    return { program, chosen, assets, clock, cgroups, layeredDisks, onProcess };
+    const { clock, log, cgroups, layeredDisks } = this.#deps;
+    return { program, chosen, assets, clock, log, cgroups, layeredDisks, onProcess };
   }
 
   flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {

@@ -26,7 +26,6 @@ import { withFilter } from "./network.ts";
 import { Qmp } from "./qmp.ts";
 import { assertReadOnly } from "./shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
-import { retryBootOnWrongTimer } from "./timer-check.ts";
 import { spawnVm, type Spawned } from "./vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
@@ -116,9 +115,7 @@ export async function startMachine(
     await assertReadOnly(started.id.pid, dir, access);
     await Promise.all([limitDisks(qmp, vm.limits), hasFirmware && rm(join(dir, firmware))]);
     const agent = await connectUnix(join(dir, VM_FILES.agent), { largeReads: true });
-    const process = { ...started, agent };
-    if (vm.start !== "incoming") retryBootOnWrongTimer(process, qmp);
-    return { dir, process, qmp };
+    return { dir, process: { ...started, agent }, qmp };
   } catch (cause) {
     vm.cgroup?.release();
     if (started !== undefined) await endProcess(started.id, clock);

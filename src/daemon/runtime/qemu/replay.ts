@@ -5,7 +5,7 @@
  */
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { Clock } from "../../../domain/index.ts";
+import type { Clock, Log } from "../../../domain/index.ts";
 import { createDiskFolder, type Disk } from "../disk/disk-folder.ts";
 import { LayeredDisks } from "../disk/layered-disks.ts";
 import { readSuperblock } from "../disk/superblock.ts";
@@ -19,6 +19,7 @@ import type { VmProcess } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
 import { toRootDrive } from "./block-nodes.ts";
 import { VM_FILES } from "./command.ts";
+import { retryBoot, type BootAttempt } from "../vm/guests/boot-retry.ts";
 import { readConsole } from "../vm/guests/console.ts";
 import { killMachine, startMachine } from "./machine.ts";
 import { toBootFiles } from "./machines/machine-type.ts";
@@ -31,14 +32,13 @@ export interface ReplayDeps {
   readonly chosen: Chosen;
   readonly assets: GuestAssets;
   readonly clock: Clock;
+  readonly log: Log;
   readonly cgroups: VmCgroups;
   readonly layeredDisks: LayeredDisks;
   /** Called when the process starts, so that it is not mistaken for a leftover. */
   readonly onProcess: (process: VmProcess) => void;
 }
 
-const REPLAY_MS = 120_000;
-const POLL_MS = 10;
 const PLAYED_MARK = "templatecenter: the journal is played back";
 const INITRD = "initrd";
 /** The minimum for a kernel to unpack itself. */
@@ -59,6 +59,12 @@ mount -t ext4 -o rw,noatime /dev/vda /image && umount /image && echo "${PLAYED_M
 poweroff -f
 `;
 
+interface ReplayInput {
+  readonly disk: Disk;
+  readonly rootfs?: RootfsFile;
+  readonly dir: string;
+}
+
 /**
  * Replays the journal of the filesystem on a disk without changing the disk's files.
  * @param input.dir folder to create for the guest; the caller removes it
@@ -66,14 +72,30 @@ poweroff -f
  * @throws Error when the kernel does not mount the filesystem or takes too long; the signal's
  *   reason
  */
-export async function replayJournal(
+export function replayJournal(
   deps: ReplayDeps,
-  input: { readonly disk: Disk; readonly rootfs?: RootfsFile; readonly dir: string },
+  input: ReplayInput,
+  signal: AbortSignal,
+): Promise<Disk> {
+  return retryBoot({ ...deps, signal }, async (attempt) => {
+    await mkdir(input.dir, { mode: 0o750 });
+    try {
+      return await bootAndReplay(deps, input, attempt, signal);
+    } catch (error) {
+      await rm(input.dir, { recursive: true, force: true });
+      throw error;
+    }
+  });
+}
+
+async function bootAndReplay(
+  deps: ReplayDeps,
+  input: ReplayInput,
+  attempt: BootAttempt,
   signal: AbortSignal,
 ): Promise<Disk> {
   const { program, chosen, assets, clock, layeredDisks } = deps;
   const { rootfs, dir } = input;
-  await mkdir(dir, { mode: 0o750 });
   const disk = await createDiskFolder(vmDisk(dir).dir, await layeredDisks.withOverlay(input.disk));
   const init = { path: "init", mode: FILE_TYPE.file | 0o755, content: Buffer.from(SCRIPT) };
   // If the archives contain a file twice, the later one counts.
@@ -93,7 +115,14 @@ export async function replayJournal(
       disk: toRootDrive(dir, disk),
       rootfs,
       guestPorts: [],
-      start: { boot: { kernel: assets.kernel, files: toBootFiles(INITRD), tscKhz: chosen.tscKhz } },
+      start: {
+        boot: {
+          kernel: assets.kernel,
+          files: toBootFiles(INITRD),
+          tscKhz: chosen.tscKhz,
+          isVerbose: attempt.isVerbose,
+        },
+      },
     },
     dir,
     undefined,
@@ -106,16 +135,12 @@ export async function replayJournal(
     const console = readConsole(started.process.console, (line) => {
       if (line.includes(PLAYED_MARK)) isPlayed = true;
     });
-    const until = clock.monotonic() + REPLAY_MS;
     // Only when the process has ended is everything in the overlay. Its last output may arrive
     // after that.
-    while (started.process.alive() && clock.monotonic() < until) {
-      await clock.sleep(POLL_MS, { signal });
-    }
+    await attempt.watch(started.process, started.process.exited);
     await clock.sleep(isPlayed ? 0 : 20);
-    if (isPlayed && !started.process.alive()) return disk;
-    const what = isPlayed ? "the guest did not power off" : "the filesystem could not be mounted";
-    throw new Error(`${what}: ${console.tail().slice(-3).join("; ")}`);
+    if (isPlayed) return disk;
+    throw new Error(`the filesystem could not be mounted: ${console.tail().slice(-3).join("; ")}`);
   } finally {
     await killMachine(started, clock);
     await rm(join(dir, VM_FILES.memory), { force: true });

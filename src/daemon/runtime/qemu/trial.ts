@@ -2,26 +2,27 @@
  * Boots a trial guest to find out what this host supports, and stores the result as long as the
  * host does not reboot and its access to KVM does not change. For KVM: `/dev/kvm` may open and
  * still hang every guest, so the trial has a time limit. For TCG: guests need the frequency of the
- * time stamp counter. A guest booting on a busy host fails to measure it and then hangs (see
- * command.ts), so the trial repeats until one guest has measured it.
+ * time stamp counter.
  */
-import { access, mkdtemp, readFile, rm } from "node:fs/promises";
+import { access, readFile } from "node:fs/promises";
 import { constants } from "node:fs";
 import { join } from "node:path";
+import { finished } from "node:stream";
 import { z } from "zod";
 import type { Clock, Log } from "../../../domain/index.ts";
-import { makeFolders, replaceFile } from "../../../storage/durable.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
-import { endProcess } from "../../host/process-id.ts";
-import { VM_FDS, VM_FILES, kernelCommandLine, machineArguments } from "./command.ts";
-import { readConsole } from "../vm/guests/console.ts";
+import { VM_FILES, kernelCommandLine, machineArguments, verboseParameters } from "./command.ts";
+import { awaitProcessTime } from "../vm/guests/boot-progress.ts";
+import { quoteConsole, readConsole } from "../vm/guests/console.ts";
 import { describeGuestCpu, toCpuArgument } from "./guest-cpu.ts";
 import { hostCpuSchema, queryHostCpu, acceptsCpu, type HostCpu } from "./host-cpu.ts";
 import type { Accelerator } from "./machines/machine-type.ts";
 import { findMachineType } from "./machines/machine-types.ts";
-import { spawnVm } from "./vm-process.ts";
+import { withTrialVm } from "./trial-vm.ts";
+import { measureTscKhz } from "./tsc-frequency.ts";
 
 /**
  * File in the data folder with the trial's result. It also shows that QEMU was used on this host.
@@ -32,10 +33,6 @@ export const toResultFile = (name: string, architecture: string): string =>
   architecture === HOST_ARCHITECTURE ? name : name.replace(".", `-${architecture}.`);
 
 const getType = ({ assets }: TrialDeps) => findMachineType(assets.record.architecture);
-
-const MEASUREMENTS = 12;
-const MEASURED = /tsc: Detected ([\d.]+) MHz/;
-const NOT_MEASURED = /tsc: (Unable to calibrate|Marking TSC unstable)/;
 
 const outcomeSchema = z.object({
   key: z.string(),
@@ -96,7 +93,10 @@ export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): P
   const last = known?.key === key ? known : undefined;
   // The counter's frequency is the host's, whatever QEMU and guest are installed.
   const knownKhz = known?.key.startsWith(boot) === true ? known.tsc_khz : undefined;
-  const isFinal = last !== undefined && last.kvm_failed !== true;
+  // Earlier releases stored a result even if their measurement had failed.
+  const lacksKhz =
+    last?.accelerator === "tcg" && getType(deps).needsTscKhz && knownKhz === undefined;
+  const isFinal = last !== undefined && last.kvm_failed !== true && !lacksKhz;
   const outcome = isFinal ? last : await tryHost(deps, hasKvm, knownKhz, signal);
   const { accelerator, tsc_khz: tscKhz, detail } = outcome;
   const cpu = outcome.cpu ?? (await tryCpu(deps, accelerator, signal));
@@ -149,16 +149,12 @@ async function tryHost(
       ? "/dev/kvm cannot be opened"
       : `${architecture} is emulated on this host`;
   if (hasKvm) {
-    const { matched, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
-    if (matched !== undefined) {
-      const detail = "kvm: a trial guest booted with it";
-      return { accelerator: "kvm", detail };
-    }
-    why = ended
-      ? `QEMU ended in a trial boot with /dev/kvm${log === "" ? "" : ` (${log})`}`
-      : `/dev/kvm did not boot a trial guest in ${deps.trialMs / 1_000} s (kvm_trial_timeout)`;
+    const problem = await findKvmProblem(deps, signal);
+    if (problem === undefined)
+      return { accelerator: "kvm", detail: "kvm: a trial guest booted with it" };
+    why = problem;
   }
-  const tscKhz = needsTscKhz ? (knownKhz ?? (await measureTsc(deps, signal))) : undefined;
+  const tscKhz = needsTscKhz ? (knownKhz ?? (await measureTscKhz({ ...deps, signal }))) : undefined;
   return {
     accelerator: "tcg",
     tsc_khz: tscKhz,
@@ -167,75 +163,39 @@ async function tryHost(
   };
 }
 
-async function measureTsc(deps: TrialDeps, signal: AbortSignal): Promise<number | undefined> {
-  for (let attempt = 0; attempt < MEASUREMENTS; attempt++) {
-    const { matched } = await boot(deps, "tcg", [MEASURED, NOT_MEASURED], signal);
-    const megahertz = Number(MEASURED.exec(matched ?? "")?.[1]);
-    if (megahertz > 0) return Math.round(megahertz * 1_000);
-  }
-  // Usually this is the same number. On a host that changes its clock rate, it is only the current
-  // one.
-  const cpus = await readFile("/proc/cpuinfo", "utf8");
-  const megahertz = Number(/^cpu MHz\s*:\s*([\d.]+)/m.exec(cpus)?.[1]);
-  deps.log.warn("no trial guest could measure the time stamp counter", { megahertz });
-  return megahertz > 0 ? Math.round(megahertz * 1_000) : undefined;
-}
-
-interface TrialBoot {
-  /** The first console line that matched. */
-  readonly matched: string | undefined;
-  /** Whether QEMU ended by itself. */
-  readonly ended: boolean;
-  /** First line of QEMU's error output, or blank. */
-  readonly log: string;
-}
-
-/** Boots the kernel and the initial root without a disk until one of the wanted lines appears. */
-async function boot(
-  deps: TrialDeps,
-  accelerator: Accelerator,
-  wanted: readonly (string | RegExp)[],
-  signal: AbortSignal,
-): Promise<TrialBoot> {
-  const { program, assets, clock } = deps;
-  await makeFolders(join(deps.stateDir, "work"));
-  const dir = await mkdtemp(join(deps.stateDir, "work/trial-"));
+/**
+ * Boots the kernel and the initial root without a disk. Progress does not extend the time limit,
+ * because nested KVM can be slower than emulation. host.ts repeats a trial that has failed.
+ */
+function findKvmProblem(deps: TrialDeps, signal: AbortSignal): Promise<string | undefined> {
+  const { assets, clock, trialMs } = deps;
   const type = getType(deps);
-  const more = [`earlyprintk=${type.console}`, "loglevel=7", "templatecenter.trial"];
+  const parameters = [...verboseParameters(type), "templatecenter.trial"];
   const args = [
-    ...[
-      "-name",
-      "guest=templatecenter-trial",
-      ...machineArguments(type, accelerator, deps.cpu),
-      "-m",
-      "128M",
-    ],
-    ...["-kernel", assets.kernel, "-initrd", assets.initramfs],
-    ...["-append", kernelCommandLine(type, accelerator, undefined, ...more)],
-    ...["-chardev", `socket,id=console,fd=${VM_FDS.console}`, "-serial", "chardev:console"],
+    ...machineArguments(type, "kvm", deps.cpu),
+    ...["-m", "128M", "-kernel", assets.kernel, "-initrd", assets.initramfs],
+    ...["-append", kernelCommandLine(type, "kvm", undefined, ...parameters)],
   ];
-  const access = { read: [assets.kernel, assets.initramfs], usesKvm: accelerator === "kvm" };
-  let matched: string | undefined;
-  try {
-    signal.throwIfAborted();
-    const vm = await spawnVm({ command: [program, args], cwd: dir, access });
-    readConsole(vm.console, (line) => {
-      const matches = wanted.some((one) =>
-        typeof one === "string" ? line.includes(one) : one.test(line),
-      );
-      if (matches) matched ??= line;
+  const access = { read: [assets.kernel, assets.initramfs], usesKvm: true };
+  signal.throwIfAborted();
+  return withTrialVm(deps, { args, access }, async (vm, dir) => {
+    const [booted, closed] = [new AbortController(), new AbortController()];
+    const console = readConsole(vm.console, (line) => {
+      if (line.includes(TRIAL_MARK)) booted.abort();
     });
-    const until = clock.monotonic() + deps.trialMs;
-    while (matched === undefined && vm.alive() && clock.monotonic() < until && !signal.aborted) {
-      await clock.sleep(20);
-    }
-    const ended = !vm.alive();
-    await endProcess(vm.id, clock);
-    for (const channel of [vm.console, vm.qmp]) channel.destroy();
+    // The process may end before its last output has been read.
+    finished(vm.console, { writable: false }, () => closed.abort());
+    const ended = AbortSignal.any([signal, booted.signal, closed.signal]);
+    await awaitProcessTime({ pid: vm.id.pid, limitMs: trialMs, clock, signal: ended }).catch(
+      () => undefined,
+    );
     signal.throwIfAborted();
-    const [log = ""] = (await readFile(join(dir, VM_FILES.log), "utf8")).split("\n");
-    return { matched, ended, log: log.trim().slice(0, 200) };
-  } finally {
-    await rm(dir, { recursive: true, force: true });
-  }
+    if (booted.signal.aborted) return undefined;
+    deps.log.info("a trial guest did not boot with KVM", { detail: quoteConsole(console.tail()) });
+    if (!closed.signal.aborted)
+      return `/dev/kvm did not boot a trial guest in ${trialMs / 1_000} s (kvm_trial_timeout)`;
+    const [line = ""] = (await readFile(join(dir, VM_FILES.log), "utf8")).split("\n");
+    const output = line.trim().slice(0, 200);
+    return `QEMU ended in a trial boot with /dev/kvm${output === "" ? "" : ` (${output})`}`;
+  });
 }

@@ -165,6 +165,8 @@ export interface BootConfig {
   readonly maxSize?: GuestSize | undefined;
   /** The guest does not mount its disk. */
   readonly isBase?: boolean | undefined;
+  /** The kernel writes all its messages to the console. */
+  readonly isVerbose?: boolean;
 }
 
 /**

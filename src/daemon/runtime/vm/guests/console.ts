@@ -2,6 +2,7 @@
 import type { Duplex } from "node:stream";
 
 const TAIL_LINES = 40;
+const QUOTED_LINES = 5;
 /** Longer lines are split, because a guest may write without ever ending a line. */
 const LINE_LIMIT = 2_048;
 
@@ -41,3 +42,9 @@ export function readConsole(stream: Duplex, onLine: (line: string) => void): Gue
   });
   return { tail: () => [...tail] };
 }
+
+/** Ends the message of a boot's error. */
+export const quoteConsole = (tail: readonly string[]): string =>
+  tail.length === 0
+    ? "the console is empty"
+    : `the console's last lines: ${tail.slice(-QUOTED_LINES).join("; ")}`;

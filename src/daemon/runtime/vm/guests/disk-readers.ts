@@ -7,23 +7,27 @@ import { join } from "node:path";
 import {
   AppError,
   errorText,
+  isAppError,
   type GuestFiles,
   type GuestSpec,
   type Random,
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
-import { startGuest } from "../../agent/guest-start.ts";
+import { awaitAgent, startGuest } from "../../agent/guest-start.ts";
 import { resetFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
+import { retryBoot, type BootAttempt } from "./boot-retry.ts";
 import { readConsole } from "./console.ts";
 import type { BootedVm, VmDeps } from "../hypervisor.ts";
+import { within } from "../within.ts";
 
 /** Bounds the memory of these guests, which the admission of sandboxes does not reserve. */
 const MAX_READERS = 4;
 /** A reader ends between one and two of these periods after its last use. */
 const IDLE_MS = 30_000;
-const BOOT_MS = 120_000;
+/** From the agent's first response to the idle command. */
+const START_MS = 120_000;
 
 const READER: GuestSpec = {
   command: [],
@@ -147,7 +151,19 @@ export class DiskReaders {
     });
   }
 
-  async #boot(sandboxId: string, dir: string, signal: AbortSignal): Reader["booted"] {
+  #boot(sandboxId: string, dir: string, signal: AbortSignal): Reader["booted"] {
+    const diskNote = (pid: number) => this.#deps.hypervisor.diskNote?.(pid);
+    return retryBoot({ ...this.#deps, signal, diskNote }, (attempt) =>
+      this.#bootOnce(sandboxId, dir, attempt, signal),
+    );
+  }
+
+  async #bootOnce(
+    sandboxId: string,
+    dir: string,
+    attempt: BootAttempt,
+    signal: AbortSignal,
+  ): Reader["booted"] {
     const { hypervisor, sandboxesDir, clock, random } = this.#deps;
     const disk = await findStoppedDisk(hypervisor, sandboxId, join(sandboxesDir, sandboxId));
     const { rootfsPath, diskBytes } = disk.record.origin;
@@ -160,29 +176,30 @@ export class DiskReaders {
       disk: disk.location,
       diskBytes,
       guestPorts: [],
+      isVerbose: attempt.isVerbose,
     } as const;
     await resetFolder(dir);
     const vm = await launcher.boot(config, dir, signal);
     const console = readConsole(vm.process.console, () => undefined);
     const onLog = () => undefined;
     const connection = new AgentConnection(vm.process.agent, { clock, random, onLog });
-    const giveUp = () => connection.close(new Error("the guest did not boot in time"));
-    const timer = clock.after(BOOT_MS, giveUp);
-    signal.addEventListener("abort", giveUp, { once: true });
+    signal.addEventListener("abort", () => connection.close(), { once: true });
     try {
       signal.throwIfAborted();
       const lost = connection.closed.then(() => Promise.reject(new Error("the guest has ended")));
       lost.catch(() => undefined);
-      await Promise.race([startGuest(connection, READER, this.#deps), lost]);
+      await attempt.watch(vm.process, Promise.race([awaitAgent(connection, this.#deps), lost]));
+      const limit = { clock, signal, limitMs: START_MS, what: "start" };
+      await within(Promise.race([startGuest(connection, READER), lost]), limit);
       return { vm, client: await AgentClient.of(connection) };
     } catch (cause) {
       await vm.kill();
       signal.throwIfAborted();
-      const why = console.tail().slice(-3).join("; ") || errorText(cause);
+      const why = isAppError(cause, "guest_boot_failed")
+        ? cause.message
+        : console.tail().slice(-3).join("; ") || errorText(cause);
       const what = `the disk of sandbox ${sandboxId} cannot be read: ${why}`;
       throw new AppError("sandbox_unavailable", what);
-    } finally {
-      timer.cancel();
     }
   }
 }

@@ -23,15 +23,14 @@ import { findRootfs } from "../../disk/rootfs-file.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
-import { readConsole } from "../guests/console.ts";
+import { retryBoot, type BootAttempt } from "../guests/boot-retry.ts";
+import { quoteConsole, readConsole } from "../guests/console.ts";
 import type { BootConfig, BootedVm, PortMap, RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
 
-/** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
+/** From the agent's first response to the guest's command. This takes about a second. */
 const COMMAND_START_MS = 120_000;
-/** A base has more memory and processors than most templates, and boots beside other work. */
-const BASE_START_MS = 300_000;
 /** For each step between a ready guest and its snapshot. These take less than a second. */
 const STEP_MS = 90_000;
 
@@ -62,7 +61,12 @@ function assertBootable({ installCommand, versions }: GuestAssets): void {
  * @throws AppError guest_boot_failed, guest_probe_failed (with `console_tail`), snapshot_failed,
  * guest_assets_missing
  */
-export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot> {
+export function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> {
+  const diskNote = (pid: number) => boot.hypervisor.diskNote?.(pid);
+  return retryBoot({ ...boot, diskNote }, (attempt) => bootAndSave(boot, attempt));
+}
+
+async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<DriverSnapshot> {
   const stopped = new AbortController();
   const boot = { ...given, signal: AbortSignal.any([given.signal, stopped.signal]) };
   assertBootable(boot.assets);
@@ -88,11 +92,12 @@ export async function bootTemplate(given: TemplateBoot): Promise<DriverSnapshot>
       guestPorts,
       maxSize,
       isBase,
+      isVerbose: attempt.isVerbose,
     };
 
     vm = await boot.launcher.boot({ ...config, disk: boot.disk }, dir, boot.signal);
     endWatch = boot.watchDisk?.(dir, (reason) => stopped.abort(reason));
-    const following = follow(boot, vm, (tail) => (console_tail = tail));
+    const following = follow(boot, vm, attempt, (tail) => (console_tail = tail));
     const ports = await vm.forwardedPorts(guestPorts);
     await following.commandStarted;
     const started = boot.clock.monotonic();
@@ -165,20 +170,18 @@ export async function readDiskSize(rootfsPath: string): Promise<number> {
   return sizeBytes;
 }
 
-/** The guest of a base snapshot has no command that could end. */
-async function startBase(connection: AgentConnection, boot: TemplateBoot) {
-  await awaitAgent(connection, boot);
-  await assertOfflineMemory(connection);
-  return { ended: new Promise<string>(() => undefined) };
-}
-
 const probePorts = ({ probe }: GuestSpec): number[] => (probe === undefined ? [] : [probe.port]);
 
 /**
  * Starts the command, and watches its log, the console and the process. The returned signal aborts
  * as soon as the guest cannot become ready.
  */
-function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string[]) => void) {
+function follow(
+  boot: TemplateBoot,
+  vm: BootedVm,
+  attempt: BootAttempt,
+  onTail: (tail: readonly string[]) => void,
+) {
   const { clock, random } = boot;
   const failed = new AbortController();
   const signal = AbortSignal.any([boot.signal, failed.signal]);
@@ -189,7 +192,7 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
     boot.onLog(line);
     onTail(console.tail());
   });
-  vm.process.console.on("data", (bytes: Buffer) => lines.write(bytes));
+  vm.process.console.on("data", (text: string) => lines.write(text));
   vm.onRefusal((message) => lines.write(`${message}\n`));
   const connection = new AgentConnection(vm.process.agent, {
     clock,
@@ -197,30 +200,27 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
     onLog: (_, bytes) => void lines.write(bytes),
   });
   const commandStarted = new Promise<void>((resolve, reject) => {
-    const limitMs = boot.isBase === true ? BASE_START_MS : COMMAND_START_MS;
-    const timer = clock.after(limitMs, () =>
-      failed.abort(
-        new AppError(
-          "guest_boot_failed",
-          `the guest's command did not start within ${limitMs / 60_000} minutes`,
-        ),
-      ),
-    );
-    signal.addEventListener("abort", () => {
-      timer.cancel();
-      reject(signal.reason as Error);
-    });
-    const starting =
-      boot.isBase === true ? startBase(connection, boot) : startGuest(connection, boot.guest, boot);
-    starting.then(({ ended }) => {
-      timer.cancel();
-      const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
-      const how = isPrompt ? "idling, because the command would wait for input" : "command started";
-      lines.write(`templatecenter: ${how}\n`);
-      resolve();
-      void ended.then(onEnded, () => undefined);
-    }, onRefused);
+    signal.addEventListener("abort", () => reject(signal.reason as Error));
+    (boot.isBase === true ? startBase() : startCommand()).then(resolve, onRefused);
   });
+  function startBase() {
+    const checked = awaitAgent(connection, boot).then(() => assertOfflineMemory(connection));
+    return attempt.watch(vm.process, checked);
+  }
+  async function startCommand() {
+    await attempt.watch(vm.process, awaitAgent(connection, boot, boot.guest.options));
+    const timer = clock.after(COMMAND_START_MS, () => {
+      const what = `the guest's command did not start within ${COMMAND_START_MS / 60_000} minutes`;
+      failed.abort(new AppError("guest_boot_failed", `${what}; ${quoteConsole(console.tail())}`));
+    });
+    const { ended } = await untilAborted(startGuest(connection, boot.guest), signal).finally(() =>
+      timer.cancel(),
+    );
+    const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
+    const how = isPrompt ? "idling, because the command would wait for input" : "command started";
+    lines.write(`templatecenter: ${how}\n`);
+    void ended.then(onEnded, () => undefined);
+  }
   function onEnded(how: string) {
     lines.write(`templatecenter: command ended ${how}\n`);
     const what = `the guest's command ended ${how} before it was ready`;
@@ -230,13 +230,16 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
    * The connection also fails when the guest has ended, which is reported below with more detail.
    */
   function onRefused(error: unknown) {
-    if (isAppError(error, "size_unavailable")) failed.abort(error);
+    if (isAppError(error, "size_unavailable") || isAppError(error, "guest_boot_failed"))
+      failed.abort(error);
     else if (!isAppError(error, "sandbox_unavailable")) failed.abort(bootFailed(error));
   }
   commandStarted.catch(() => undefined);
   void vm.process.exited.then(async () => {
     if (stopped) return;
-    const what = "the guest ended before it was ready";
+    // Before the agent, only the kernel and the init script can have written the reason.
+    const quote = connection.isReady ? "" : `; ${quoteConsole(console.tail())}`;
+    const what = `the guest ended before it was ready${quote}`;
     failed.abort(await boot.hypervisor.explain("guest_boot_failed", vm.dir, what, undefined));
   });
   const beside = { clock, signal, onStep: boot.onStep, onOutput: (b: Buffer) => lines.write(b) };

@@ -14,15 +14,20 @@ export async function readCpuMs(pid: number): Promise<number | undefined> {
   return fields && (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
-/** Whether a thread of the process runs, or waits for a processor, at this moment. */
-export async function isRunnable(pid: number | undefined): Promise<boolean> {
+/** The kernel's letter for the state of each of the process's threads. */
+export async function readThreadStates(pid: number | undefined): Promise<string> {
   const tasks = `/proc/${pid}/task`;
+  let states = "";
   for (const thread of await readdir(tasks).catch(() => [])) {
     const stat = await readFile(join(tasks, thread, "stat"), "utf8").catch(() => "");
-    if (stat[stat.lastIndexOf(")") + 2] === "R") return true;
+    states += stat.charAt(stat.lastIndexOf(")") + 2);
   }
-  return false;
+  return states;
 }
+
+/** Whether a thread of the process runs, or waits for a processor, at this moment. */
+export const isRunnable = async (pid: number | undefined): Promise<boolean> =>
+  (await readThreadStates(pid)).includes("R");
 
 export async function measureUsage(diskBytes: number, pid: number | undefined): Promise<DriverUse> {
   if (pid === undefined) return { diskBytes };
