@@ -1,13 +1,31 @@
 /** Finds a kernel for guests in the packages of each distribution, and on the host itself. */
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { gzipSync } from "node:zlib";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { kernelPackages, unpackPackages } from "../../../src/daemon/runtime/guest/distribution.ts";
+import {
+  kernelPackages,
+  openPackages,
+  unpackPackages,
+} from "../../../src/daemon/runtime/guest/distribution.ts";
 import { GUEST_MODULES } from "../../../src/daemon/runtime/guest/guest-init.ts";
-import { findKernel, readKernel } from "../../../src/daemon/runtime/guest/guest-kernel.ts";
+import {
+  findKernel,
+  listReleases,
+  readKernel,
+} from "../../../src/daemon/runtime/guest/guest-kernel.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-kernels-"));
 const { APT_CONFIG } = process.env;
@@ -176,6 +194,94 @@ describe("the small kernel of", () => {
   });
 });
 
+test.each(["empty", "stale"])(
+  "%s package lists are left alone, and private lists are used",
+  async (state) => {
+    const kernelOf = (release: string): Made[] => [
+      { name: "linux-image-cloud-amd64", depends: `linux-image-${release}` },
+      { name: `linux-image-${release}`, files: { release } },
+    ];
+    const [lists, kept] = [join(work, state, "state/lists"), join(work, state, "kept")];
+    publish(state, kernelOf("6.1.0-1"));
+    if (state === "stale") execFileSync("cp", ["-rL", lists, kept]);
+    else mkdirSync(kept);
+    rmSync(join(work, state, "linux-image-6.1.0-1.deb"));
+    publish(state, kernelOf("6.1.0-2"));
+    rmSync(lists, { recursive: true });
+    renameSync(kept, lists);
+    const before = readdirSync(lists);
+    const withPackages = openPackages(mkdtempSync(join(work, "scratch-")), "amd64", undefined);
+    let attempts = 0;
+    const root = await withPackages(async (packages) => {
+      attempts++;
+      return unpackPackages(await kernelPackages(packages), packages);
+    });
+    expect(readFileSync(join(root, "release"), "utf8")).toBe("6.1.0-2");
+    expect(attempts).toBe(process.arch === "x64" ? 2 : 1);
+    expect(readdirSync(lists)).toEqual(before);
+  },
+);
+
+describe("a kernel for arm64", () => {
+  const plain = Buffer.alloc(1_000);
+  plain.writeUInt8(2, 24);
+  plain.write("ARMd", 56);
+  plain.write("Linux version 7.0.0-14-generic (buildd)", 512);
+
+  function inZboot(packed: Buffer, method: string): Buffer {
+    const header = Buffer.alloc(64);
+    header.write("MZ\0\0zimg");
+    header.writeUInt32LE(header.length, 8);
+    header.writeUInt32LE(packed.length, 12);
+    header.write(method, 24);
+    return Buffer.concat([header, packed]);
+  }
+
+  /** An EFI program whose second section is the kernel, with padding. */
+  function inStubble(kernel: Buffer): Buffer {
+    const header = Buffer.alloc(512);
+    header.write("MZ");
+    header.writeUInt32LE(64, 60);
+    header.write("PE", 64);
+    header.writeUInt16LE(2, 70);
+    header.writeUInt16LE(240, 84);
+    header.write(".text", 328);
+    header.write(".linux", 368);
+    header.writeUInt32LE(kernel.length, 376);
+    header.writeUInt32LE(kernel.length + 24, 384);
+    header.writeUInt32LE(header.length, 388);
+    return Buffer.concat([header, kernel, Buffer.alloc(24)]);
+  }
+
+  function read(image: Buffer) {
+    const root = mkdtempSync(join(work, "arm64-"));
+    write(root, { image, ...modulesOf("modules", "") });
+    return readKernel(
+      { image: join(root, "image"), modules: join(root, "modules") },
+      "busybox",
+      "arm64",
+    );
+  }
+
+  test.each([
+    ["gzip", () => gzipSync(plain)],
+    ["zboot", () => inZboot(gzipSync(plain), "gzip")],
+    ["stubble", () => inStubble(plain)],
+    ["stubble in gzip", () => gzipSync(inStubble(plain))],
+    [
+      "zboot in stubble",
+      () => inStubble(inZboot(execFileSync("zstd", ["-cq"], { input: plain }), "zstd")),
+    ],
+  ])("is unpacked from %s", async (_, wrap) => {
+    expect(await read(wrap())).toMatchObject({ release: "7.0.0-14-generic", image: plain });
+  });
+
+  test("is refused if its file is cut off", async () => {
+    await expect(read(inStubble(plain).subarray(0, 1_200))).rejects.toThrow("cannot be unpacked");
+    await expect(read(inStubble(plain).subarray(0, 380))).rejects.toThrow("is not a Linux kernel");
+  });
+});
+
 describe("a host's own kernel", () => {
   const release = "6.12.9-200.fc41.x86_64";
   const host = join(work, "host");
@@ -191,6 +297,14 @@ describe("a host's own kernel", () => {
     expect(statSync(files.image).size).toBe(1_024);
     expect((await readKernel(files, "/bin/busybox")).release).toBe(release);
     await expect(findKernel(host, "6.0.0")).rejects.toThrow("no kernel 6.0.0 with modules in");
+  });
+
+  test("is not taken from /boot if there is a copy, and newer releases come first", async () => {
+    write(host, { [`boot/vmlinuz-${release}`]: "", "usr/lib/modules/6.12.10/modules.builtin": "" });
+    expect((await findKernel(host, release)).image).toBe(
+      join(host, "lib/modules", release, "vmlinuz"),
+    );
+    expect(await listReleases(host)).toEqual(["6.12.10", release]);
   });
 
   test("is refused with the modules of another, and if it is not a kernel", async () => {

@@ -1,5 +1,5 @@
 /** Downloads packages of the host's distribution and unpacks them, without installing them. */
-import { mkdir, readdir } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
@@ -24,32 +24,60 @@ export interface Packages {
   readonly aptOptions: readonly string[];
 }
 
-/** A foreign architecture gets package lists of its own, so that the host's apt stays as it is. */
-export async function openPackages(
+/** Runs work that needs apt's package lists. */
+export type WithPackages = <T>(work: (packages: Packages) => Promise<T>) => Promise<T>;
+
+/**
+ * Tries the host's package lists first. They may be empty, name packages that the mirror has
+ * dropped, or lack the architecture. Then private lists are downloaded, which needs no root.
+ */
+export function openPackages(
   scratch: string,
   architecture: string,
   signal: AbortSignal | undefined,
-): Promise<Packages> {
+): WithPackages {
   // As root, apt would switch to a user that cannot write here, and warn.
-  const aptOptions = ["-oAPT::Sandbox::User=root"];
-  if (architecture !== HOST_ARCHITECTURE) {
-    const lists = join(scratch, "lists");
-    await mkdir(lists);
-    await mkdir(join(lists, "partial"));
-    aptOptions.push(
-      ...[`-oAPT::Architecture=${architecture}`, `-oAPT::Architectures=${architecture}`],
-      ...[
-        `-oDir::State::Lists=${lists}`,
-        "-oDir::State::status=/dev/null",
-        `-oDir::Cache=${scratch}`,
-      ],
-    );
-    // Some sources may lack the architecture. A package that is missing then is reported later.
-    await run("apt-get", [...aptOptions, "update"], scratch, signal).catch(() =>
-      signal?.throwIfAborted(),
-    );
-  }
-  return { scratch, signal, architecture, aptOptions };
+  const host = { scratch, signal, architecture, aptOptions: ["-oAPT::Sandbox::User=root"] };
+  let downloaded: Packages | undefined;
+  return async (work) => {
+    if (downloaded === undefined && architecture === HOST_ARCHITECTURE) {
+      try {
+        return await work(host);
+      } catch {
+        signal?.throwIfAborted();
+      }
+    }
+    return work((downloaded ??= await downloadLists(host)));
+  };
+}
+
+/** These hooks would update the host's own caches and time stamps. */
+const NO_HOOKS = ["Pre-Invoke", "Post-Invoke", "Post-Invoke-Success"]
+  .map((name) => `#clear APT::Update::${name};\n`)
+  .join("");
+
+/** @throws Error when there is no apt */
+async function downloadLists(host: Packages): Promise<Packages> {
+  const { scratch, architecture, signal } = host;
+  const [lists, config] = [await mkdtemp(join(scratch, "lists-")), join(scratch, "apt.conf")];
+  await mkdir(join(lists, "partial"));
+  await writeFile(config, NO_HOOKS);
+  const aptOptions = [
+    ...host.aptOptions,
+    ...["-c", config, "-oAcquire::Languages=none"],
+    ...[`-oAPT::Architecture=${architecture}`, `-oAPT::Architectures=${architecture}`],
+    ...[
+      `-oDir::State::Lists=${lists}`,
+      "-oDir::State::status=/dev/null",
+      `-oDir::Cache=${scratch}`,
+    ],
+  ];
+  // Some sources may lack the architecture. A package that is missing then is reported later.
+  await run("apt-get", [...aptOptions, "update"], scratch, signal).catch((error: unknown) => {
+    signal?.throwIfAborted();
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") throw new Error("this host has no apt");
+  });
+  return { ...host, aptOptions };
 }
 
 /** Returns the trimmed standard output. */
@@ -101,8 +129,7 @@ export async function unpackPackages(
   packages: Packages,
 ): Promise<string> {
   const { scratch, signal } = packages;
-  const folder = join(scratch, names[0] ?? "packages");
-  await mkdir(folder);
+  const folder = await mkdtemp(join(scratch, "packages-"));
   const args = [...packages.aptOptions, "download", ...names];
   await run("apt-get", args, folder, signal);
   const files = (await readdir(folder)).filter((file) => file.endsWith(".deb"));

@@ -4,10 +4,10 @@
  * needs no root. The versions recorded here are the ones that the compatibility check compares.
  */
 import { createHash } from "node:crypto";
-import { constants, createReadStream } from "node:fs";
-import { access, mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { createReadStream } from "node:fs";
+import { mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { release } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import {
@@ -22,10 +22,17 @@ import { makeFolders } from "../../../storage/durable.ts";
 import { HOST_ARCHITECTURE, toGuestDir } from "../../host/architecture.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
-import { type Packages, kernelPackages, openPackages, unpackPackages } from "./distribution.ts";
-import { GUEST_MODULES, INIT_SCRIPT } from "./guest-init.ts";
+import { type WithPackages, kernelPackages, openPackages, unpackPackages } from "./distribution.ts";
+import { INIT_SCRIPT, MODULE_ORDER_FILE } from "./guest-init.ts";
 import { MODULES_RECIPE, packOptionalModules } from "./guest-modules.ts";
-import { findKernel, readKernel, type Kernel, type KernelFiles } from "./guest-kernel.ts";
+import {
+  findKernel,
+  listReleases,
+  readKernel,
+  type Kernel,
+  type KernelFiles,
+} from "./guest-kernel.ts";
+import { estimateMinMemoryMib } from "./kernel-memory.ts";
 
 const KERNEL = "vmlinuz";
 const INITRAMFS = "initramfs.cpio";
@@ -38,6 +45,8 @@ const recordSchema = z.object({
   agent_version: z.string(),
   kernel_version: z.string(),
   architecture: z.string(),
+  /** Absent in the files of earlier releases. */
+  min_memory_mib: z.number().optional(),
   /**
    * Hash of our init script, agent and module list. If it differs, the assets must be installed
    * again.
@@ -79,12 +88,7 @@ export interface InstallOptions {
 const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
 
 const recipe = (architecture: string): string =>
-  sha256(
-    Buffer.concat([
-      Buffer.from(INIT_SCRIPT + GUEST_MODULES.join() + MODULES_RECIPE),
-      agentProgram(architecture),
-    ]),
-  );
+  sha256(Buffer.concat([Buffer.from(INIT_SCRIPT + MODULES_RECIPE), agentProgram(architecture)]));
 
 async function hashFile(path: string): Promise<string> {
   const hash = createHash("sha256");
@@ -167,10 +171,10 @@ export async function installGuestAssets(
   }
   const scratch = await scratchBeside(dir);
   try {
-    const packages = await openPackages(scratch, architecture, signal);
-    const busybox = await staticBusybox(packages, options);
+    const withPackages = openPackages(resolve(scratch), architecture, signal);
+    const busybox = await staticBusybox(withPackages, options);
     const unpacker = architecture === HOST_ARCHITECTURE ? busybox.path : "busybox";
-    const kernel = await readKernel(await kernelFiles(options, packages), unpacker, architecture);
+    const kernel = await chooseKernel(withPackages, options, unpacker);
     const made = join(scratch, "made");
     await mkdir(made, { mode: 0o755 });
     await writeAssets(made, architecture, { kernel, busybox: busybox.content });
@@ -206,7 +210,9 @@ interface Busybox {
   readonly content: Buffer;
 }
 
-const BUSYBOX_PATHS = ["bin/busybox", "usr/bin/busybox", "usr/sbin/busybox", "bin/busybox.static"];
+const BUSYBOX_PATHS = ["bin", "usr/bin", "usr/sbin", "sbin", "usr/local/bin"].flatMap((folder) =>
+  ["busybox", "busybox.static", "busybox-static"].map((name) => join(folder, name)),
+);
 
 async function busyboxIn(
   root: string,
@@ -225,10 +231,9 @@ async function busyboxIn(
 
 /** Returns the host's busybox if it is static, otherwise the one of the busybox-static package. */
 async function staticBusybox(
-  packages: Packages,
-  { log, busybox }: InstallOptions,
+  withPackages: WithPackages,
+  { log, busybox, architecture = HOST_ARCHITECTURE }: InstallOptions,
 ): Promise<Busybox> {
-  const { architecture } = packages;
   const installed = await busyboxIn(
     "/",
     architecture,
@@ -238,11 +243,11 @@ async function staticBusybox(
   if (busybox !== undefined)
     throw new Error(`${busybox} is not a static program for ${architecture}`);
   log.info("downloading busybox", { package: "busybox-static" });
-  const found = await unpackPackages(["busybox-static"], packages).then(
+  const found = await withPackages((packages) => unpackPackages(["busybox-static"], packages)).then(
     (root) => busyboxIn(root, architecture),
     (cause: unknown) => {
       throw new Error(
-        `there is no static busybox: install the package busybox-static, or name a file for ${architecture} with --busybox`,
+        `there is no static busybox: install the package busybox-static (busybox on Fedora and Arch), or name a file for ${architecture} with --busybox`,
         { cause },
       );
     },
@@ -252,41 +257,45 @@ async function staticBusybox(
 }
 
 /**
- * Returns the operator's kernel if one is given, else the small one of the distribution, else the
- * one that this host runs.
+ * Reads the operator's kernel if one is given. Otherwise takes the first that is usable: the
+ * distribution's small kernel, the kernel that this host runs, or another that is installed.
  */
-async function kernelFiles(
-  { kernel, log }: Pick<InstallOptions, "kernel" | "log">,
-  packages: Packages,
-): Promise<KernelFiles> {
-  if (kernel !== undefined) return kernel;
-  let why = "apt knows no small kernel (is `apt-get update` needed?)";
-  try {
-    const names = await kernelPackages(packages);
-    if (names.length > 0) {
+async function chooseKernel(
+  withPackages: WithPackages,
+  { kernel, log, signal, architecture = HOST_ARCHITECTURE }: InstallOptions,
+  busybox: string,
+): Promise<Kernel> {
+  const read = (files: KernelFiles) => readKernel(files, busybox, architecture);
+  if (kernel !== undefined) return read(kernel);
+  const problems: string[] = [];
+  const download = () =>
+    withPackages(async (packages) => {
+      const names = await kernelPackages(packages);
+      if (names.length === 0)
+        throw new Error("apt knows no small kernel, or cannot reach its sources");
       log.info("downloading the guest kernel", { package: names.join(" ") });
-      return await findKernel(await unpackPackages(names, packages));
+      return unpackPackages(names, packages);
+    }).then((root) => findKernel(root));
+  // An upgrade may have removed the files of the running kernel.
+  const installed =
+    architecture === HOST_ARCHITECTURE ? new Set([release(), ...(await listReleases("/"))]) : [];
+  for (const own of [undefined, ...installed]) {
+    try {
+      if (own === undefined) return await read(await download());
+      const found = await read(await findKernel("/", own));
+      log.info("using this host's own kernel for guests", { kernel: own, why: problems[0] });
+      return found;
+    } catch (error) {
+      if (signal?.aborted === true) throw error;
+      problems.push(errorText(error));
     }
-  } catch (error) {
-    if (packages.signal?.aborted === true) throw error;
-    why = errorText(error);
   }
-  if (packages.architecture !== HOST_ARCHITECTURE)
-    throw new Error(`${why}; give a kernel with --kernel FILE --modules DIR`);
-  const own = release();
-  log.info("using this host's own kernel for guests", { kernel: own, why });
-  try {
-    const found = await findKernel("/", own);
-    await access(found.image, constants.R_OK);
-    return found;
-  } catch (cause) {
-    throw new AppError(
-      "guest_assets_missing",
-      `there is no kernel for guests: ${why}; ${errorText(cause)}. Run this as root, or give a ` +
-        "kernel with --kernel FILE --modules DIR",
-      { cause },
-    );
-  }
+  const mayNeedRoot = architecture === HOST_ARCHITECTURE && process.getuid?.() !== 0;
+  throw new AppError(
+    "guest_assets_missing",
+    `there is no kernel for guests: ${problems.join("; ")}; ${mayNeedRoot ? "run this as root, or " : ""}` +
+      "give a kernel with --kernel FILE --modules DIR",
+  );
 }
 
 /** True for a 64-bit ELF executable without an interpreter (program header type 3). */
@@ -318,6 +327,11 @@ async function makeInitramfs(
     file("bin/busybox", 0o755, busybox),
     file("agent", 0o755, agentProgram(architecture)),
     file("init", 0o755, Buffer.from(INIT_SCRIPT)),
+    file(
+      MODULE_ORDER_FILE,
+      0o644,
+      Buffer.from(`${kernel.modules.map(({ name }) => name).join(" ")}\n`),
+    ),
     ...kernel.modules.map(({ name, content }) => file(`modules/${name}.ko`, 0o644, content)),
     ...(await packOptionalModules(kernel.optionalModules)),
   ]);
@@ -337,6 +351,7 @@ async function writeAssets(
     agent_version: agentVersion(architecture),
     kernel_version: parts.kernel.release,
     architecture,
+    min_memory_mib: estimateMinMemoryMib(parts.kernel.loadedBytes, initramfs.length),
     recipe: recipe(architecture),
     files: { [KERNEL]: entry(parts.kernel.image), [INITRAMFS]: entry(initramfs) },
   };

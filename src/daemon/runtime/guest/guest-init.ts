@@ -30,10 +30,12 @@ case " $parameters " in
   if [ $2 -lt ${TIMER_FACTOR / 2} ] || [ $2 -gt ${TIMER_FACTOR * 1.25} ]; then
     echo "${TIMER_MARK}"
     read -r line
+    # A guest without any timer hangs here, and is never saved.
+    usleep 10000
   fi ;;
 esac`;
 
-/** The modules of every boot, in load order: each needs the ones before it. */
+/** What every boot needs, built in or as modules. */
 export const GUEST_MODULES = [
   "virtio_ring",
   "virtio",
@@ -44,7 +46,18 @@ export const GUEST_MODULES = [
   "virtio_net",
   "virtio-rng",
   "virtio_console",
+  "ext4",
 ] as const;
+
+/** Lists this kernel's modules of every boot with their dependencies, in load order. */
+export const MODULE_ORDER_FILE = "modules/order";
+
+/** Also runs in the initial roots of earlier releases, which lack that file. */
+export const LOAD_MODULES = `modules="${GUEST_MODULES.join(" ")}"
+[ ! -f /${MODULE_ORDER_FILE} ] || read -r modules < /${MODULE_ORDER_FILE}
+for module in $modules; do
+  [ ! -f /modules/$module.ko ] || insmod /modules/$module.ko
+done`;
 
 /** Files of the image over which agent/root.c mounts the sandbox's own, as container engines do. */
 export const IDENTITY_FILES = ["hostname", "hosts", "resolv.conf", "machine-id"] as const;
@@ -59,9 +72,7 @@ case " $(cat /proc/cmdline) " in
 *" templatecenter.trial "*) echo "${TRIAL_MARK}"; poweroff -f ;;
 esac
 ${TIMER_CHECK}
-for module in ${GUEST_MODULES.join(" ")}; do
-  [ ! -f /modules/$module.ko ] || insmod /modules/$module.ko
-done
+${LOAD_MODULES}
 # The initial root takes the guest's memory.
 rm -f /modules/*.ko
 echo /${MODULE_LOADER} > /proc/sys/kernel/modprobe
@@ -69,8 +80,10 @@ echo /${MODULE_LOADER} > /proc/sys/kernel/modprobe
 /${MODULE_LOADER} binfmt_misc
 # Reports free memory to the host. By default only whole blocks of 2 MiB count, and a dropped
 # cache of files leaves few of those: 3 stands for 32 KiB. Loading the module sets the default.
-/${MODULE_LOADER} virtio_balloon &&
-  echo 3 > /sys/module/page_reporting/parameters/page_reporting_order
+# The loader fails if the driver is built in.
+/${MODULE_LOADER} virtio_balloon
+order=/sys/module/page_reporting/parameters/page_reporting_order
+[ ! -e $order ] || echo 3 > $order
 # Free pages in the lists of single processors are not reported, and since Linux 6.7 those lists
 # grow to an eighth of the memory.
 echo 256 > /proc/sys/vm/percpu_pagelist_high_fraction
@@ -139,6 +152,8 @@ until [ -n "$agent" ] || [ $n -ge 200 ]; do
   [ -n "$agent" ] || usleep 10000
   n=$((n + 1))
 done
+# A repeated boot has written all of the kernel's messages to the console.
+case $parameters in *loglevel=7*) echo 4 > /proc/sys/kernel/printk ;; esac
 ulimit -n 1048576
 ulimit -u unlimited
 exec /agent $agent /image $drive

@@ -10,11 +10,10 @@ import { execa } from "execa";
 import { errorText } from "../../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import { GUEST_MODULES } from "./guest-init.ts";
-import { collectOptionalModules, type KernelModule } from "./guest-modules.ts";
-import { loadZstd } from "../../host/zstd-library.ts";
+import { collectInLoadOrder, collectOptionalModules, type KernelModule } from "./guest-modules.ts";
+import { decodeZstd, readKernelHeader, unpackImage, type KernelHeader } from "./kernel-image.ts";
 
-export interface Kernel {
-  readonly release: string;
+export interface Kernel extends KernelHeader {
   readonly image: Buffer;
   /** The modules of every boot, in load order. */
   readonly modules: readonly KernelModule[];
@@ -29,11 +28,13 @@ export interface KernelFiles {
   readonly modules: string;
 }
 
+/** The copy beside the modules comes first, because often only root may read /boot. */
 const IMAGE_NAMES = (release: string): string[] => [
-  `boot/vmlinuz-${release}`,
-  `boot/vmlinuz`,
   `usr/lib/modules/${release}/vmlinuz`,
   `lib/modules/${release}/vmlinuz`,
+  `boot/vmlinuz-${release}`,
+  "boot/vmlinuz",
+  "boot/Image",
 ];
 const MODULE_FOLDERS = ["usr/lib/modules", "lib/modules"];
 
@@ -59,6 +60,12 @@ export async function findKernel(root: string, release?: string): Promise<Kernel
   throw new Error(`no kernel${release === undefined ? "" : ` ${release}`} with modules in ${root}`);
 }
 
+/** Lists the releases that have modules below a folder such as `/`, the newest first. */
+export async function listReleases(root: string): Promise<string[]> {
+  const names = await Promise.all(MODULE_FOLDERS.map((folder) => namesIn(join(root, folder))));
+  return [...new Set(names.flat())].sort((a, b) => b.localeCompare(a, "en", { numeric: true }));
+}
+
 const namesIn = (folder: string): Promise<string[]> =>
   readdir(folder).then(
     (names) => names.sort(),
@@ -71,10 +78,13 @@ export async function readKernel(
   busybox: string,
   architecture = HOST_ARCHITECTURE,
 ): Promise<Kernel> {
-  const image = await unpackImage(await readFile(files.image));
-  const release = RELEASE_READERS[architecture]?.(image)?.match(/^[\w.+~-]+/)?.[0];
-  if (release === undefined)
+  const image = await unpackImage(await readFile(files.image)).catch((cause: unknown) => {
+    throw new Error(`${files.image} cannot be unpacked`, { cause });
+  });
+  const header = readKernelHeader(image, architecture);
+  if (header === undefined)
     throw new Error(`${files.image} is not a Linux kernel for ${architecture} with pages of 4 KiB`);
+  const { release } = header;
   const folder = basename(files.modules);
   if (/^\d/.test(folder) && folder !== release) {
     throw new Error(`${files.image} is kernel ${release}, but the modules are those of ${folder}`);
@@ -85,45 +95,19 @@ export async function readKernel(
   for (const path of await readdir(files.modules, { recursive: true })) {
     if (MODULE_FILE.test(path)) found.set(moduleName(path), join(files.modules, path));
   }
-  const modules: KernelModule[] = [];
-  for (const module of GUEST_MODULES) {
-    const path = found.get(module.replaceAll("-", "_"));
-    if (path !== undefined)
-      modules.push({ name: module, content: await readModule(path, busybox) });
-    else if (!builtIn.has(module.replaceAll("-", "_"))) {
-      throw new Error(`kernel ${release} has no module ${module} in ${files.modules}`);
-    }
-  }
-  const optionalModules = await collectOptionalModules(async (name) => {
-    const path = found.get(name);
+  const missing = GUEST_MODULES.map(moduleName).find(
+    (name) => !found.has(name) && !builtIn.has(name),
+  );
+  if (missing !== undefined)
+    throw new Error(`kernel ${release} has no module ${missing} in ${files.modules}`);
+  const read = async (name: string) => {
+    const path = found.get(moduleName(name));
     return path === undefined ? undefined : readModule(path, busybox);
-  });
-  return { release, image, modules, optionalModules };
-}
-
-/** Returns a text that begins with the kernel's release. Undefined for any other file. */
-const RELEASE_READERS: Readonly<Record<string, (image: Buffer) => string | undefined>> = {
-  amd64(image) {
-    if (image.toString("latin1", 0x202, 0x206) !== "HdrS") return undefined;
-    const at = image.readUInt16LE(0x20e) + 0x200;
-    return image.toString("latin1", at, at + 128);
-  },
-  arm64(image) {
-    // The flags name the byte order and the page size (Linux, arch/arm64/booting.rst).
-    if (image.toString("latin1", 56, 60) !== "ARMd" || (image.readUInt8(24) & 7) !== 2)
-      return undefined;
-    return /Linux version (\d\S+)/.exec(image.toString("latin1"))?.[1];
-  },
-};
-
-/**
- * Kernels for arm64 cannot unpack themselves. They come plain, as gzip, or inside an EFI program.
- */
-async function unpackImage(file: Buffer): Promise<Buffer> {
-  if (file.toString("hex", 0, 2) === "1f8b") return gunzipSync(file);
-  if (file.toString("latin1", 4, 8) !== "zimg") return file;
-  const packed = file.subarray(file.readUInt32LE(8)).subarray(0, file.readUInt32LE(12));
-  return file.toString("latin1", 24, 28) === "zstd" ? decodeZstd(packed) : unpackImage(packed);
+  };
+  // ext4 and connection tracking may ask for this checksum by name, not as a dependency.
+  const modules = await collectInLoadOrder([...GUEST_MODULES, "crc32c_generic"], read);
+  for (const { name } of modules) found.delete(moduleName(name));
+  return { ...header, image, modules, optionalModules: await collectOptionalModules(read) };
 }
 
 const MODULE_FILE = /\.ko(\.xz|\.zst|\.gz)?$/;
@@ -148,11 +132,6 @@ async function readModule(path: string, busybox: string): Promise<Buffer> {
     default:
       return bytes;
   }
-}
-
-async function decodeZstd(bytes: Buffer): Promise<Buffer> {
-  const { decoder } = await loadZstd();
-  return Buffer.concat([...decoder.decodeStreaming([bytes])].map((piece) => Buffer.from(piece)));
 }
 
 /** Node.js has no decoder for xz, but busybox does, and the guest needs that anyway. */

@@ -23,8 +23,6 @@ const prefixed = (prefix: string, names: string): string[] =>
 const OPTIONAL_MODULES: readonly string[] = [
   ...["overlay", "fuse", "loop", "binfmt_misc", "autofs4", "virtio_balloon"],
   ...["tun", "veth", "dummy", "bridge", "br_netfilter", "xfrm_user"],
-  // Connection tracking asks for this checksum by name, not as a dependency.
-  "crc32c_generic",
   ...prefixed("nf_", "tables conntrack conntrack_netlink nat log_syslog"),
   ...prefixed("nft_", "chain_nat compat counter ct limit log masq nat redir numgen objref"),
   ...prefixed("nft_", "fib_inet fib_ipv4 fib_ipv6 reject_inet reject_ipv4 reject_ipv6"),
@@ -89,12 +87,15 @@ const listDependencies = (module: KernelModule): string[] =>
     .filter((name) => name !== "")
     .map((name) => name.replaceAll("-", "_"));
 
+type ReadModule = (name: string) => Promise<Buffer | undefined>;
+
 /**
- * Reads the optional modules with their dependencies, sorted by name.
+ * Reads modules with their dependencies, each after those that it needs.
  * @param read returns undefined for a module that the kernel has built in, or lacks
  */
-export async function collectOptionalModules(
-  read: (name: string) => Promise<Buffer | undefined>,
+export async function collectInLoadOrder(
+  names: readonly string[],
+  read: ReadModule,
 ): Promise<KernelModule[]> {
   const modules: KernelModule[] = [];
   const seen = new Set<string>();
@@ -103,10 +104,16 @@ export async function collectOptionalModules(
     seen.add(name);
     const content = await read(name);
     if (content === undefined) return;
+    for (const dependency of listDependencies({ name, content })) await add(dependency);
     modules.push({ name, content });
-    await Promise.all(listDependencies({ name, content }).map(add));
   };
-  await Promise.all(OPTIONAL_MODULES.map(add));
+  for (const name of names) await add(name);
+  return modules;
+}
+
+/** Reads the optional modules with their dependencies, sorted by name. */
+export async function collectOptionalModules(read: ReadModule): Promise<KernelModule[]> {
+  const modules = await collectInLoadOrder(OPTIONAL_MODULES, read);
   return modules.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 

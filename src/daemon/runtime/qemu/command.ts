@@ -116,7 +116,8 @@ const TICKS_PER_SECOND = 250;
 
 /**
  * Without `lpj`, each further processor measures its delay loop by the timer's ticks. A kernel that
- * has turned its timer off would wait there for ever, before the init script could report the timer.
+ * has turned its timer off would wait there for ever, before the init script could report the
+ * timer.
  */
 const counterParameters = (tscKhz: number): string[] => [
   `tsc_early_khz=${tscKhz}`,

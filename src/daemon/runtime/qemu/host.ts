@@ -17,7 +17,6 @@ import {
 } from "../../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
-import {} from "./command.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";
 import { LoadResults } from "./load-results.ts";
@@ -79,6 +78,11 @@ export async function findQemu(
   const qemuVersion = /version (\S+)/.exec(requested.stdout)?.[1];
   if (requested.failed || qemuVersion === undefined) {
     throw new AppError("driver_unavailable", `${program} cannot be run: install ${qemuPackage}`);
+  }
+  // VMs do not get the daemon's PATH.
+  if (fileId === "") {
+    const what = `${program} is not in ${SEARCH_PATH}: link it into one of these folders`;
+    throw new AppError("driver_unavailable", what);
   }
   const cpuinfo = await readFile("/proc/cpuinfo", "utf8");
   return { architecture, program, qemuVersion, fileId, cpuinfo, assets };

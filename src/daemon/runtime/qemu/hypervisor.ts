@@ -17,6 +17,7 @@ import { createDiskFolder, type DiskEntry, type DiskLocation } from "../disk/dis
 import { LayeredDisks } from "../disk/layered-disks.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { BASE_PARAMETER } from "../guest/guest-init.ts";
+import { assertKernelFits } from "../guest/kernel-memory.ts";
 import { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
@@ -137,6 +138,7 @@ export class QemuHypervisor implements Hypervisor {
     const { model: cpu } = chosen.cpu;
     if (versions.bootProblem !== undefined)
       throw new AppError("driver_unavailable", versions.bootProblem);
+    assertKernelFits(assets.record, guest.memoryMib);
     const disk = await this.#createDisk(dir, config.disk, config.diskBytes, false);
     const machine = withRoomFor(
       { ...toMachineConfig(guest, cpu), hasBalloon: true },

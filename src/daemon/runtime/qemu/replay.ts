@@ -12,7 +12,8 @@ import { readSuperblock } from "../disk/superblock.ts";
 import { scratchImage, volumeDisk } from "../disk/volume-images.ts";
 import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
-import { GUEST_MODULES, TIMER_CHECK } from "../guest/guest-init.ts";
+import { LOAD_MODULES, TIMER_CHECK } from "../guest/guest-init.ts";
+import { getMinMemoryMib } from "../guest/kernel-memory.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
@@ -41,8 +42,6 @@ export interface ReplayDeps {
 
 const PLAYED_MARK = "templatecenter: the journal is played back";
 const INITRD = "initrd";
-/** The minimum for a kernel to unpack itself. */
-const MACHINE = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
 
 const SCRIPT = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
@@ -50,9 +49,7 @@ export PATH=/bin
 mount -t devtmpfs dev /dev
 mount -t proc proc /proc
 ${TIMER_CHECK}
-for module in ${GUEST_MODULES.join(" ")}; do
-  [ ! -f /modules/$module.ko ] || insmod /modules/$module.ko
-done
+${LOAD_MODULES}
 n=0
 until [ -e /dev/vda ] || [ $n -ge 500 ]; do n=$((n + 1)); usleep 10000; done
 mount -t ext4 -o rw,noatime /dev/vda /image && umount /image && echo "${PLAYED_MARK}"
@@ -101,14 +98,16 @@ async function bootAndReplay(
   // If the archives contain a file twice, the later one counts.
   const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio([init])]);
   await writeFile(join(dir, INITRD), initrd, { mode: 0o640 });
+  const memoryMib = getMinMemoryMib(assets.record);
+  const machine = { memoryMib, cpus: 1, cpu: "max", volumeDrives: [] };
   const started = await startMachine(
     program,
     {
       name: "replay",
       type: findMachineType(assets.record.architecture),
       accelerator: chosen.accelerator,
-      machine: MACHINE,
-      cgroup: deps.cgroups.reserve(toResources(chosen.accelerator, MACHINE, { cpuMillis: 1_000 })),
+      machine,
+      cgroup: deps.cgroups.reserve(toResources(chosen.accelerator, machine, { cpuMillis: 1_000 })),
       isolated: true,
       rules: undefined,
       memory: { path: VM_FILES.memory, share: true },

@@ -14,6 +14,7 @@ import { replaceFile } from "../../../storage/durable.ts";
 import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
+import { getMinMemoryMib } from "../guest/kernel-memory.ts";
 import { VM_FILES, kernelCommandLine, machineArguments, verboseParameters } from "./command.ts";
 import { awaitProcessTime } from "../vm/guests/boot-progress.ts";
 import { quoteConsole, readConsole } from "../vm/guests/console.ts";
@@ -173,7 +174,14 @@ function findKvmProblem(deps: TrialDeps, signal: AbortSignal): Promise<string | 
   const parameters = [...verboseParameters(type), "templatecenter.trial"];
   const args = [
     ...machineArguments(type, "kvm", deps.cpu),
-    ...["-m", "128M", "-kernel", assets.kernel, "-initrd", assets.initramfs],
+    ...[
+      "-m",
+      `${getMinMemoryMib(assets.record)}M`,
+      "-kernel",
+      assets.kernel,
+      "-initrd",
+      assets.initramfs,
+    ],
     ...["-append", kernelCommandLine(type, "kvm", undefined, ...parameters)],
   ];
   const access = { read: [assets.kernel, assets.initramfs], usesKvm: true };

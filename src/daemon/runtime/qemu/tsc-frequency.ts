@@ -1,7 +1,7 @@
 /**
  * Measures the frequency of emulated amd64 guests' time stamp counter. A kernel's own measurement
- * fails if the host suspends QEMU for a moment. Here, a tiny firmware reports the counter on request,
- * and the host compares that with its clock, so a delay only spoils a single sample.
+ * fails if the host suspends QEMU for a moment. Here, a tiny firmware reports the counter on
+ * request, and the host compares that with its clock, so a delay only spoils a single sample.
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -26,8 +26,11 @@ const VIRTIO = { address: 0xa00_0000, bytes: 0x200, interrupt: 48, count: 8 };
 const TIMER_INTERRUPTS = [29, 30, 27, 26];
 const CPUS_PER_CLUSTER = 16;
 
-/** Behind the kernel, and within the smallest guest. The initial root follows the tables. */
-const TABLES = { address: VIRT_MEMORY_ADDRESS + 96 * MIB, bytes: 128 * 1_024 };
+const TABLES_BYTES = 128 * 1_024;
+
+/** Behind a kernel that fits the guest, and in online memory. The initial root follows. */
+const toTablesAddress = (machine: MachineConfig): number =>
+  VIRT_MEMORY_ADDRESS + (onlineSize(machine).memoryMib < 256 ? 96 : 224) * MIB;
 
 const EFI = {
   conventional: 7,
@@ -137,10 +140,11 @@ function makeRsdp(xsdtAddress: number): Buffer {
 function makeMemoryMap(machine: MachineConfig): Buffer {
   const describe = (type: number, start: number, end: number) =>
     [type, start, 0, (end - start) / EFI.pageBytes, EFI.writeBack].map(u64);
-  const tablesEnd = TABLES.address + TABLES.bytes;
+  const tablesStart = toTablesAddress(machine);
+  const tablesEnd = tablesStart + TABLES_BYTES;
   return joinBytes(
-    ...describe(EFI.conventional, VIRT_MEMORY_ADDRESS, TABLES.address),
-    ...describe(EFI.acpiReclaim, TABLES.address, tablesEnd),
+    ...describe(EFI.conventional, VIRT_MEMORY_ADDRESS, tablesStart),
+    ...describe(EFI.acpiReclaim, tablesStart, tablesEnd),
     ...describe(
       EFI.conventional,
       tablesEnd,
@@ -151,10 +155,11 @@ function makeMemoryMap(machine: MachineConfig): Buffer {
 
 /** Returns what belongs at `address` in the guest's memory, and the tree that points to it. */
 export function makeVirtFirmware(machine: MachineConfig, initramfs: Buffer) {
-  const tables = Buffer.alloc(TABLES.bytes);
+  const tables = Buffer.alloc(TABLES_BYTES);
+  const tablesStart = toTablesAddress(machine);
   let usedBytes = 0;
   const place = (part: Buffer): number => {
-    const address = TABLES.address + usedBytes;
+    const address = tablesStart + usedBytes;
     tables.set(part, usedBytes);
     usedBytes += Math.ceil(part.length / 16) * 16;
     return address;
@@ -182,8 +187,8 @@ export function makeVirtFirmware(machine: MachineConfig, initramfs: Buffer) {
     "linux,uefi-mmap-desc-ver": 1,
     // The kernels of Debian and Ubuntu demand this one.
     "linux,uefi-secure-boot": EFI.secureBootOff,
-    "linux,initrd-start": TABLES.address + TABLES.bytes,
-    "linux,initrd-end": TABLES.address + TABLES.bytes + initramfs.length,
+    "linux,initrd-start": tablesStart + TABLES_BYTES,
+    "linux,initrd-end": tablesStart + TABLES_BYTES + initramfs.length,
   });
-  return { address: TABLES.address, content: Buffer.concat([tables, initramfs]), deviceTree };
+  return { address: tablesStart, content: Buffer.concat([tables, initramfs]), deviceTree };
 }

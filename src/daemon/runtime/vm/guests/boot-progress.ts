@@ -23,7 +23,8 @@ export interface ProcessWatch {
 }
 
 /**
- * Resolves after the limit, not counting the time for which an overloaded host holds the process up.
+ * Resolves after the limit, not counting the time for which an overloaded host holds the process
+ * up.
  * @param restarts asked after each period whether the time begins again
  * @throws the signal's reason
  */

@@ -1,9 +1,11 @@
 /**
- * Repeats a boot, in a new VM, if it makes no progress or its kernel has measured its timer wrongly.
+ * Repeats a boot, in a new VM, if it makes no progress or its kernel has measured its timer
+ * wrongly.
  *
  * An emulated amd64 kernel measures its timer for 100 ms. If a busy host suspends the VM in that
- * time, the guest's sleeps take too long, or the kernel turns its only timer off. Every sandbox from
- * a snapshot of that guest would inherit the fault, and no kernel parameter sets the frequency.
+ * time, the guest's sleeps take too long, or the kernel turns its only timer off. Every sandbox
+ * from a snapshot of that guest would inherit the fault, and no kernel parameter sets the
+ * frequency.
  */
 import { AppError, type Clock, type Log, untilAborted } from "../../../../domain/index.ts";
 import { TIMER_MARK } from "../../guest/guest-init.ts";

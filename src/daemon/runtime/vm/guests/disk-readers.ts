@@ -15,6 +15,7 @@ import {
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { awaitAgent, startGuest } from "../../agent/guest-start.ts";
+import { getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import { resetFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
 import { retryBoot, type BootAttempt } from "./boot-retry.ts";
@@ -29,13 +30,12 @@ const IDLE_MS = 30_000;
 /** From the agent's first response to the idle command. */
 const START_MS = 120_000;
 
-const READER: GuestSpec = {
+const READER: Omit<GuestSpec, "memoryMib"> = {
   command: [],
   args: [],
   env: [],
   workingDir: "/",
   cpuMillis: 1_000,
-  memoryMib: 128,
   exposedPorts: [],
   isolated: true,
 };
@@ -168,10 +168,12 @@ export class DiskReaders {
     const disk = await findStoppedDisk(hypervisor, sandboxId, join(sandboxesDir, sandboxId));
     const { rootfsPath, diskBytes } = disk.record.origin;
     const launcher = await hypervisor.launcher();
+    const assets = await hypervisor.assets();
+    const guest = { ...READER, memoryMib: getMinMemoryMib(assets.record) };
     const config = {
       templateId: disk.record.sandbox.templateId,
-      guest: READER,
-      assets: await hypervisor.assets(),
+      guest,
+      assets,
       rootfsPath,
       disk: disk.location,
       diskBytes,
@@ -190,7 +192,7 @@ export class DiskReaders {
       lost.catch(() => undefined);
       await attempt.watch(vm.process, Promise.race([awaitAgent(connection, this.#deps), lost]));
       const limit = { clock, signal, limitMs: START_MS, what: "start" };
-      await within(Promise.race([startGuest(connection, READER), lost]), limit);
+      await within(Promise.race([startGuest(connection, guest), lost]), limit);
       return { vm, client: await AgentClient.of(connection) };
     } catch (cause) {
       await vm.kill();

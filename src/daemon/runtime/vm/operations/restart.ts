@@ -250,7 +250,7 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
   try {
     if (sizeClass === undefined) return await boot();
     return await bases
-      .link({ ...image, sizeClass, architecture }, { signal })
+      .link({ ...image, sizeClass, architecture, memoryMib: guest.memoryMib }, { signal })
       .catch((error: unknown) => {
         if (!isAppError(error, "size_unavailable")) throw error;
         return boot();

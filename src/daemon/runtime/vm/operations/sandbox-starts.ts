@@ -232,11 +232,8 @@ export class SandboxStarts {
   ) => {
     const sizeClass = findTemplateClass(guest);
     if (sizeClass === undefined) throw new AppError("size_unavailable", "no base has that size");
-    return toBaseKind(
-      await untilAborted(this.bases.prepare(sizeClass, beforeBoot), signal),
-      sizeClass.bootMib,
-      guest,
-    );
+    const { base, bootMib } = await untilAborted(this.bases.prepare(sizeClass, beforeBoot), signal);
+    return toBaseKind(base, bootMib, guest);
   };
 
   warm: RuntimeDriver["warm"] = async (

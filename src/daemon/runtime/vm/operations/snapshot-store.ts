@@ -46,7 +46,10 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       if (sizeClass === undefined) return write(input.dir, boot);
       return write(input.dir, () =>
         bases
-          .link({ ...input, sizeClass, architecture }, { signal, onStep })
+          .link(
+            { ...input, sizeClass, architecture, memoryMib: input.guest.memoryMib },
+            { signal, onStep },
+          )
           .catch((error: unknown) => {
             if (!isAppError(error, "size_unavailable")) throw error;
             onStep(`this node has no base snapshot, so the image is booted: ${error.message}`);

@@ -30,6 +30,7 @@ import {
 } from "../../disk/disk-folder.ts";
 import { canBootBase } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
+import { assertKernelFits, getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import { MEMORY_FILES } from "../../memory/saved-memory.ts";
 import { findProblem } from "../folders/data-paths.ts";
 import { exists, foldersIn } from "../folders/sandbox-folders.ts";
@@ -81,6 +82,11 @@ export function findTemplateClass(guest: GuestSpec): SizeClass | undefined {
   return findSizeClass(size, doubled) ?? findSizeClass(size, size);
 }
 
+/** Raises the memory of a class that is too small for the node's kernel. */
+function fitKernel({ max, bootMib }: SizeClass, { record }: GuestAssets): SizeClass {
+  return { max, bootMib: Math.max(bootMib, getMinMemoryMib(record)) };
+}
+
 /** A base to which nothing links is kept for this long, because another costs a boot. */
 const UNUSED_MS = 60 * 60_000;
 /** Stands in for the root filesystem during the boot. */
@@ -114,6 +120,8 @@ export interface ImageOnBase {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly sizeClass: SizeClass;
+  /** What the image is to start with. */
+  readonly memoryMib: number;
   readonly architecture: string;
   /** What was written over the image before. The snapshot gets links to its files. */
   readonly disk?: DiskLocation;
@@ -152,12 +160,16 @@ export class BaseSnapshots {
   /**
    * Boots the base of the preferred architecture if this host lacks it. @throws AppError as `link`
    */
-  async prepare(sizeClass: SizeClass, beforeBoot: () => Promise<unknown>): Promise<DriverSnapshot> {
+  async prepare(
+    wanted: SizeClass,
+    beforeBoot: () => Promise<unknown>,
+  ): Promise<{ base: DriverSnapshot; bootMib: number }> {
     const current = await this.#current();
+    const sizeClass = fitKernel(wanted, current.assets);
     await this.#collecting;
     if (!(await exists(join(this.#deps.dir, toPrefix(sizeClass) + current.suffix))))
       await beforeBoot();
-    return this.#prepare(sizeClass, current, ignore);
+    return { base: await this.#prepare(sizeClass, current, ignore), bootMib: sizeClass.bootMib };
   }
 
   /** Finds the base that a snapshot has links to. Undefined for one that came from another host. */
@@ -208,14 +220,10 @@ export class BaseSnapshots {
     try {
       await this.#collecting;
       const diskBytes = await readDiskSize(image.rootfsPath);
-      const base = await untilAborted(
-        this.#prepare(
-          image.sizeClass,
-          await untilAborted(this.#current(image.architecture), signal),
-          onStep,
-        ),
-        signal,
-      );
+      const current = await untilAborted(this.#current(image.architecture), signal);
+      assertKernelFits(current.assets.record, image.memoryMib);
+      const sizeClass = fitKernel(image.sizeClass, current.assets);
+      const base = await untilAborted(this.#prepare(sizeClass, current, onStep), signal);
       const bytes = await this.#publish(base, image, diskBytes, signal);
       const timings = { base_ms: roundTiming(clock.monotonic() - began) };
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };

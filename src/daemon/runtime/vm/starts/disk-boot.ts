@@ -40,7 +40,10 @@ export async function replaceMemory(
     const sizeClass = from === "image" ? findSizeClass(size, sizing?.max ?? size) : undefined;
     try {
       if (sizeClass !== undefined)
-        return await bases.link({ ...image, sizeClass, architecture }, { signal });
+        return await bases.link(
+          { ...image, sizeClass, architecture, memoryMib: size.memoryMib },
+          { signal },
+        );
     } catch (error) {
       if (!isAppError(error, "size_unavailable")) throw error;
     }

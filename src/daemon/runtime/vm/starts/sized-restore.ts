@@ -66,6 +66,7 @@ export async function restoreSized(sized: SizedRestore): Promise<DriverSandbox> 
         templateId,
         rootfsPath: record.rootfsPath,
         sizeClass,
+        memoryMib: size.memoryMib,
         dir,
         architecture: findSavedArchitecture(snapshot.versions.extra),
       },

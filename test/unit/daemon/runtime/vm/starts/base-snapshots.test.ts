@@ -61,7 +61,14 @@ async function withBase() {
   onTestFinished(() => bases.close().then(() => rmSync(top, { recursive: true })));
   const link = (name: string) =>
     bases.link(
-      { architecture: "amd64", templateId: name, rootfsPath, sizeClass, dir: join(top, name) },
+      {
+        architecture: "amd64",
+        templateId: name,
+        rootfsPath,
+        sizeClass,
+        memoryMib: 128,
+        dir: join(top, name),
+      },
       { signal },
     );
 
