@@ -9,7 +9,7 @@ export const cacheDir = join(
   "templatecenter",
 );
 
-/** Has a script for each program that the setup has unpacked instead of installing it. */
+/** Has a link or script for each program that the setup has unpacked instead of installing it. */
 export const toolsDir = join(cacheDir, "bin");
 
 /** Debian leaves the sbin folders out of an ordinary user's PATH, and e2fsprogs is there. */

@@ -33,9 +33,11 @@ function replace(path, create) {
 /** Puts a program on the tests' PATH. @param libraries a folder that the program needs */
 export function addTool(path, libraries) {
   mkdirSync(toolsDir, { recursive: true });
-  const prefix = libraries === undefined ? "" : `LD_LIBRARY_PATH=${quote(libraries)} `;
-  const script = `#!/bin/sh\n${prefix}exec ${quote(path)} "$@"\n`;
-  replace(join(toolsDir, basename(path)), (file) => writeFileSync(file, script, { mode: 0o755 }));
+  replace(join(toolsDir, basename(path)), (file) => {
+    if (libraries === undefined) return symlinkSync(path, file);
+    const script = `#!/bin/sh\nLD_LIBRARY_PATH=${quote(libraries)} exec ${quote(path)} "$@"\n`;
+    writeFileSync(file, script, { mode: 0o755 });
+  });
 }
 
 /** Takes a program out of the distribution's packages, unless the host has the program. */

@@ -94,7 +94,7 @@ export const NEEDS = {
 
   /** Small programs that most hosts have. */
   utilities: packages(
-    ...["cpio", "curl", "git", "openssl", "zstd"].map((name) => withProgram(name)),
+    ...["bzip2", "cpio", "curl", "git", "openssl", "zstd"].map((name) => withProgram(name)),
     withProgram("attr", "getfattr"),
     withProgram("libcap2-bin", "getcap"),
     withProgram("procps", "pgrep"),

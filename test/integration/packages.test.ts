@@ -12,6 +12,7 @@ import { writeFiles } from "../support/dockerfiles.ts";
 import { realClock } from "../support/real-clock.ts";
 import { createImage } from "../support/resolved-image.ts";
 import { TarBuilder } from "../support/tar-builder.ts";
+import { findPrograms } from "../../scripts/lib/tools.mjs";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-packages-"));
 afterAll(() => rmSync(dir, { recursive: true }));
@@ -186,7 +187,7 @@ test("programs written in Go list their modules", async () => {
     "golang stdlib 1.22.5",
   ]);
   // The linker's own output, of the program that serves images to other tests.
-  const program = readFileSync("/usr/bin/docker-registry");
+  const program = readFileSync(findPrograms("docker-registry")[0]!);
   const real = names(await listPackages(new TarBuilder().file("serve", program, mode)));
   expect(real).toContainEqual(expect.stringMatching(/^golang stdlib 1\.\d+/));
 });

@@ -1,7 +1,7 @@
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, onTestFinished, test } from "vitest";
 import { defaultGuestDir } from "../../../../src/daemon/host/guest-folder.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-guest-folder-"));
@@ -20,5 +20,6 @@ test("guest assets that are installed for all daemons are used by each", () => {
   mkdirSync(shared);
   writeFileSync(join(shared, "guest.json"), "{}");
   chmodSync(shared, 0o555);
+  onTestFinished(() => chmodSync(shared, 0o755));
   expect(defaultGuestDir("/data", shared)).toBe(shared);
 });

@@ -48,7 +48,7 @@ test.each([["--format=gnu"], ["--format=pax"], ["--format=gnu", "--sparse"]])(
     const to = join(
       await changed(bytes, (entry) => {
         const names = { name: rename(entry.name), linkName: rename(entry.linkName) };
-        return { ...entry, ...names, uid: 123, gid: 3_000_000, mode: 0o640 };
+        return { ...entry, ...names, uid: 123, gid: 3_000_000, mode: 0o750 };
       }),
       "b/c",
     );
@@ -57,7 +57,7 @@ test.each([["--format=gnu"], ["--format=pax"], ["--format=gnu", "--sparse"]])(
     expect(readlinkSync(join(to, "link"))).toBe(`/${LONG}/${LONG}`);
     expect(lstatSync(join(to, "sparse")).size).toBe(3_000_000);
     const { mode, uid, gid } = lstatSync(join(to, "one.txt"));
-    expect(mode & 0o7777).toBe(0o640);
+    expect(mode & 0o7777).toBe(0o750);
     if (process.getuid?.() === 0) expect([uid, gid]).toEqual([123, 3_000_000]);
   },
 );

@@ -14,7 +14,7 @@ test.each(["+x", "a-w", "u=rwX,go=rX", "g+s,o=", "ug+w-r", "go=u", "+t", "=r", "
   (text) => {
     const modes = [0o644, 0o4711];
     const files = modes.map((mode) => {
-      const file = join(dir, String(mode));
+      const file = join(dir, `${text} ${mode}`);
       writeFileSync(file, "");
       chmodSync(file, mode);
       return file;
