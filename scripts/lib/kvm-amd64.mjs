@@ -65,7 +65,7 @@ async function makeDisk(work, withContainer) {
   root.run("chmod -R a+rX /opt");
   const copy = join(work, "root");
   mkdirSync(copy);
-  // Without the package lists, apt knows no kernel: the guest's kernel is then the host's own.
+  // Without package lists and a network, apt finds no kernel, so guests get the host's own.
   const unwanted = ["usr/share/doc", "usr/share/locale", "var/cache/apt", "var/lib/apt/lists"];
   const excluded = unwanted.map((path) => `--exclude=./${path}/*`);
   run("sh", ["-c", 'tar -c "$@" . | tar -x -C "$0"', copy, ...excluded], dir);

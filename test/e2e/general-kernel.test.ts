@@ -19,6 +19,7 @@ import { buildExecutable } from "../support/build.ts";
 import { startCli } from "../support/cli-process.ts";
 import { operate } from "../support/customers.ts";
 import { TestDaemon } from "../support/daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-general-"));
 const image = `oci:${join(work, "image")}:demo`;
@@ -79,21 +80,25 @@ test("it serves a template, run, exec and pause in 128 MiB", async () => {
   expect(release).toContain(kernel.modules.split("/").at(-1));
 });
 
-test("if it is too large for 128 MiB, small guests are refused and the node's own guests grow", async () => {
-  const { image: large } = await readKernel(kernel, "busybox");
-  // The header's field for the memory that the kernel takes. An amd64 kernel unpacks at its end.
-  large.writeUInt32LE(140 * 1_048_576, HOST_ARCHITECTURE === "amd64" ? 0x260 : 16);
-  writeFileSync(join(work, "large"), large);
-  const { daemon, makeTemplate, run } = await startWithKernel(join(work, "large"));
-  const refusal = "needs at least 256 MiB of memory, not 128";
-  expect((await makeTemplate("small", "128Mi")).error_message).toContain(refusal);
+test(
+  "if it is too large for 128 MiB, small guests are refused and the node's own guests grow",
+  async () => {
+    const { image: large } = await readKernel(kernel, "busybox");
+    // The header's field for the memory that the kernel takes. An amd64 kernel unpacks at its end.
+    large.writeUInt32LE(140 * 1_048_576, HOST_ARCHITECTURE === "amd64" ? 0x260 : 16);
+    writeFileSync(join(work, "large"), large);
+    const { daemon, makeTemplate, run } = await startWithKernel(join(work, "large"));
+    const refusal = "needs at least 256 MiB of memory, not 128";
+    expect((await makeTemplate("small", "128Mi")).error_message).toContain(refusal);
 
-  await run(`run -d --name box --memory 256 ${image}`);
-  expect((await daemon.cli(["run", "--memory", "128", "-d", image])).stderr).toContain(refusal);
-  await run("sandbox exec box -- busybox cp /proc/version /kept");
-  // A guest replays the journal for the commit, and another reads the stopped disk.
-  await run("tpl commit box --wait");
-  await run("sandbox stop box");
-  await run(`sandbox cp box:/kept ${join(work, "kept")}`);
-  expect(readFileSync(join(work, "kept"), "utf8")).toContain("Linux version");
-}, 900_000);
+    await run(`run -d --name box --memory 256 ${image}`);
+    expect((await daemon.cli(["run", "--memory", "128", "-d", image])).stderr).toContain(refusal);
+    await run("sandbox exec box -- busybox cp /proc/version /kept");
+    // A guest replays the journal for the commit, and another reads the stopped disk.
+    await run("tpl commit box --wait");
+    await run("sandbox stop box");
+    await run(`sandbox cp box:/kept ${join(work, "kept")}`);
+    expect(readFileSync(join(work, "kept"), "utf8")).toContain("Linux version");
+  },
+  scaled(900_000),
+);

@@ -4,15 +4,17 @@ import { describe, expect, it } from "vitest";
 import { runSeeds } from "../../scripts/sim.mjs";
 import { SEED } from "../support/seed.ts";
 
+const FAILED_BEFORE = [
+  ...readFileSync(new URL("seeds.txt", import.meta.url), "utf8").matchAll(/^(\w+) (\d+) /gm),
+].map(([, scenario, seed]) => [scenario!, Number(seed)] as const);
+
 describe("the simulation", () => {
-  it("holds in all seeds that have failed before", async () => {
-    const text = readFileSync(new URL("seeds.txt", import.meta.url), "utf8");
-    for (const line of text.split("\n")) {
-      const [, scenario, seed] = /^(\w+) (\d+) /.exec(line) ?? [];
-      if (scenario === undefined) continue;
-      expect((await runSeeds(scenario, Number(seed), 1)).found).toBeUndefined();
-    }
-  });
+  it.each(FAILED_BEFORE)(
+    "holds in %s with seed %i, which has failed before",
+    async (scenario, seed) => {
+      expect((await runSeeds(scenario, seed, 1)).found).toBeUndefined();
+    },
+  );
 
   it("starts no sandbox twice, and none on a node that is drained", async () => {
     const { found, totals } = await runSeeds("scheduling", 1, 4);

@@ -18,7 +18,7 @@ async function runTrial(dataDir: string): Promise<void> {
 }
 
 /**
- * Saves a node from booting trial guests, which takes half a minute on a busy machine.
+ * Saves a node from its trial, which takes over ten seconds where KVM hangs.
  * @param assetsDir the node's `--guest-dir`
  */
 export async function skipTrial(dataDir: string, assetsDir = guestDir): Promise<void> {

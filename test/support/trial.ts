@@ -1,7 +1,7 @@
 /**
  * Shares the result of the trial guest by which a node finds out what its host can do. A node keeps
  * the result in its data folder until the host restarts. Test nodes have new folders, and each
- * would boot that guest again, up to twelve times on a busy machine.
+ * would boot that guest again.
  */
 import { copyFile, mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -49,10 +49,7 @@ export async function keepTrial(dataDir: string): Promise<void> {
   const found = await readText(here);
   const text = found.replace(',"kvm_failed":true', "");
   if (text !== found) await writeFile(here, text);
-  // A result without the clock's frequency may make a guest hang on a busy machine, so the next
-  // node runs its own trial.
-  const isWhole = /"accelerator":"kvm"|"tsc_khz":\d/.test(text);
-  if (isWhole && text !== (await readText(kept))) await put(here, kept);
+  if (text !== "" && text !== (await readText(kept))) await put(here, kept);
 }
 
 const readText = (path: string) => readFile(path, "utf8").catch(() => "");

@@ -1,5 +1,6 @@
 import { defineConfig } from "vitest/config";
 import { RELEASES, type Release } from "../../scripts/lib/released.mjs";
+import { scaled } from "../support/time-scale.ts";
 
 /** Lists the folders whose tests apply to the release. */
 const listFolders = (release: Release): string[] => [
@@ -14,9 +15,9 @@ export default defineConfig({
     maxWorkers: 1,
     globalSetup: "test/harness/setup-run.ts",
     setupFiles: ["test/harness/setup-file.ts"],
-    testTimeout: 1_800_000,
-    hookTimeout: 900_000,
-    expect: { poll: { timeout: 120_000, interval: 250 } },
+    testTimeout: scaled(1_800_000),
+    hookTimeout: scaled(900_000),
+    expect: { poll: { timeout: scaled(120_000), interval: 250 } },
     projects: RELEASES.map((release) => ({
       extends: true,
       test: {

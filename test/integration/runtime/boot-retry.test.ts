@@ -12,6 +12,7 @@ import type { Clock, GuestSpec, RuntimeDriver } from "../../../src/domain/index.
 import { processesBelow, waitFor } from "../../support/daemon.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
+import { scaled } from "../../support/time-scale.ts";
 
 /** The kernel finds no init script, and sleeps until a root disk appears. */
 const SLEEPS = ["rdinit=/missing", "root=/dev/missing", "rootwait"];
@@ -104,18 +105,22 @@ test("a measurement of the counter is repeated if its QEMU stands still", async 
   expect(Math.abs(khz / stored.tsc_khz - 1)).toBeLessThan(0.011);
 });
 
-test("after the last boot, the error has the kernel's last lines, and nothing is left", async () => {
-  const boots = spoilBoots(SLEEPS, MAX_BOOTS);
-  await expect(makeTemplate("hangs", webGuest()).made).rejects.toMatchObject({
-    code: "guest_boot_failed",
-    message: expect.stringMatching(
-      /no progress for 30 s \(boot 4 of 4\).*Waiting for root device/,
-    ) as string,
-  });
-  expect(boots).toHaveBeenCalledTimes(MAX_BOOTS);
-  expect(await processesBelow(templatesDir)).toEqual([]);
-  expect(readdirSync(templatesDir).filter((name) => name.startsWith("hangs"))).toEqual([]);
-}, 600_000);
+test(
+  "after the last boot, the error has the kernel's last lines, and nothing is left",
+  async () => {
+    const boots = spoilBoots(SLEEPS, MAX_BOOTS);
+    await expect(makeTemplate("hangs", webGuest()).made).rejects.toMatchObject({
+      code: "guest_boot_failed",
+      message: expect.stringMatching(
+        /no progress for 30 s \(boot 4 of 4\).*Waiting for root device/,
+      ) as string,
+    });
+    expect(boots).toHaveBeenCalledTimes(MAX_BOOTS);
+    expect(await processesBelow(templatesDir)).toEqual([]);
+    expect(readdirSync(templatesDir).filter((name) => name.startsWith("hangs"))).toEqual([]);
+  },
+  scaled(600_000),
+);
 
 test("a guest that hardly gets a processor, and whose command is slow, does not count as hung", async () => {
   const slowMs = STALL_MS + 5_000;
