@@ -8,7 +8,6 @@ import { homedir, tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { openRoot } from "./lib/debian-root.mjs";
-import { readManifest } from "./suites/manifest.mjs";
 
 const source = dirname(dirname(fileURLToPath(import.meta.url)));
 const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "templatecenter/hosts");
@@ -16,6 +15,7 @@ const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "tem
 /** Tests that use every operation of the QEMU driver. */
 const DRIVER_TESTS = [
   "select",
+  "accelerator-trial",
   "qemu-guests",
   "qemu",
   "live-snapshot",
@@ -34,11 +34,7 @@ const DRIVER_TESTS = [
   )
   .join(" ");
 
-const UNIT_TESTS = readManifest()
-  .filter(
-    ({ name, suite }) => suite === "quick" && /^test\/(unit|property|compliance)\//.test(name),
-  )
-  .map(({ name }) => name);
+const UNIT_TESTS = ["test/unit/", "test/property/", "test/compliance/", "--exclude=**/driver/*"];
 
 const debian = (suite, options) => () => {
   const { qemuFrom, isDemoOnly = false, demos = 1 } = options ?? {};
@@ -52,7 +48,7 @@ const debian = (suite, options) => () => {
     if (root.run("cd /src/templatecenter && npm run demo -- --exit").status !== 0) return false;
   }
   if (isDemoOnly) return true;
-  return root.run(`cd /src/templatecenter && npx vitest run ${DRIVER_TESTS}`).status === 0;
+  return root.run(`cd /src/templatecenter && npm run test:files -- ${DRIVER_TESTS}`).status === 0;
 };
 
 /** Runs the fast tests with another Node.js, which comes from the npm registry. */
