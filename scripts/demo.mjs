@@ -1,13 +1,15 @@
 // Shows the whole product on this machine: sets up, starts a daemon in a temporary directory,
 // creates a template from a small OCI image, starts a sandbox from its snapshot, queries it by
 // HTTP, and prints timings and the address of the status page. `--exit` stops after the checks.
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { homedir, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { fileURLToPath } from "node:url";
 import { setTimeout as sleep } from "node:timers/promises";
+import { guestDir } from "./lib/tools.mjs";
+import { provide } from "./setup/provide.mjs";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const { values: options } = parseArgs({
@@ -34,17 +36,11 @@ Stays up until Ctrl-C; --exit ends it after the checks (exit code 0 when all hel
 const step = (text) => console.log(`\n\x1b[1m▸ ${text}\x1b[0m`);
 const main = join(root, "dist/daemon/main.js");
 
-const setup = spawnSync(process.execPath, [join(root, "scripts/setup.mjs"), "demo"], {
-  stdio: "inherit",
-  cwd: root,
-});
-if (setup.status !== 0) process.exit(setup.status ?? 1);
+provide(["demo"]);
 
 const { assembleDemoImage } = await import("./lib/demo-image.mjs");
 const work = mkdtempSync(join(tmpdir(), "templatecenter-demo-"));
 const dataDir = options["data-dir"] ?? join(work, "data");
-const cache = process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache");
-const guestDir = process.env.TEMPLATECENTER_GUEST_DIR ?? join(cache, "templatecenter/guest");
 let daemon;
 let stopping = false;
 

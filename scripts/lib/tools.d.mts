@@ -1,4 +1,4 @@
-export const cacheDir: string;
+export const guestDir: string;
 export const pythonClientsDir: string;
 export const CURRENT_DOCKER: { readonly dir: string };
 export const SEAWEEDFS: { readonly dir: string };

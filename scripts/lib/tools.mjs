@@ -1,13 +1,16 @@
 // Says where the setup keeps what it downloads, and finds programs there and on the host.
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
-import { homedir } from "node:os";
-import { delimiter, join } from "node:path";
+import { userInfo } from "node:os";
+import { delimiter, isAbsolute, join } from "node:path";
 
+// bin/templatecenter looks for the guest by the same rule.
+const { XDG_CACHE_HOME = "", HOME, TEMPLATECENTER_GUEST_DIR } = process.env;
 export const cacheDir = join(
-  process.env.XDG_CACHE_HOME || join(homedir(), ".cache"),
+  isAbsolute(XDG_CACHE_HOME) ? XDG_CACHE_HOME : join(HOME || userInfo().homedir, ".cache"),
   "templatecenter",
 );
+export const guestDir = TEMPLATECENTER_GUEST_DIR || join(cacheDir, "guest");
 
 /** Has a link or script for each program that the setup has unpacked instead of installing it. */
 export const toolsDir = join(cacheDir, "bin");

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findStaticBusybox } from "../lib/busybox.mjs";
-import { CURRENT_DOCKER, SEAWEEDFS, cacheDir, findChromium, findPrograms } from "../lib/tools.mjs";
+import { CURRENT_DOCKER, SEAWEEDFS, findChromium, findPrograms, guestDir } from "../lib/tools.mjs";
 import { DEBIAN_KEYRING, unpackPackages } from "../lib/unpacked-packages.mjs";
 import {
   addTool,
@@ -59,10 +59,9 @@ const PYTHON_CLIENTS = [
 
 /** Does nothing when the guest's files are complete and of this version. */
 function installGuest(...flags) {
-  const dir = process.env.TEMPLATECENTER_GUEST_DIR ?? join(cacheDir, "guest");
   const main = join(import.meta.dirname, "../../dist/daemon/main.js");
-  mkdirSync(dirname(dir), { recursive: true });
-  execFileSync(process.execPath, [main, "guest", "install", "--dir", dir, ...flags], {
+  mkdirSync(dirname(guestDir), { recursive: true });
+  execFileSync(process.execPath, [main, "guest", "install", "--dir", guestDir, ...flags], {
     stdio: ["ignore", 2, 2],
   });
 }

@@ -1,10 +1,11 @@
 /** Runs the real daemon in its own process and gives access to its API and data folder. */
 import { execFile, spawn, type ChildProcess } from "node:child_process";
 import { mkdtemp, readFile, readdir, readlink, rename, rm } from "node:fs/promises";
-import { homedir, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Agent, fetch } from "undici";
+import { guestDir } from "../../scripts/lib/tools.mjs";
 import { buildExecutable } from "./build.ts";
 import { recordStart } from "./daemon-logs.ts";
 import { scaled } from "./time-scale.ts";
@@ -26,9 +27,7 @@ export interface ApiResponse {
   readonly body: Row;
 }
 
-const cacheDir = process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache");
-export const guestDir =
-  process.env["TEMPLATECENTER_GUEST_DIR"] ?? join(cacheDir, "templatecenter/guest");
+export { guestDir };
 
 /** Polls until `check` returns a value other than undefined or false, and returns it. */
 export async function waitFor<T>(

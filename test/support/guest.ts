@@ -1,9 +1,9 @@
 /** Parts for tests that boot real guests: installed assets, a small root filesystem, a driver. */
 import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
-import { homedir } from "node:os";
 import { join } from "node:path";
 import { findBusybox } from "../../scripts/lib/demo-image.mjs";
+import { guestDir } from "../../scripts/lib/tools.mjs";
 import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
@@ -16,9 +16,7 @@ import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
 import { createDisks } from "./disks.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 
-export const guestDir =
-  process.env["TEMPLATECENTER_GUEST_DIR"] ??
-  join(process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"), "templatecenter/guest");
+export { guestDir };
 
 const quiet: Log = {
   debug: () => undefined,
