@@ -4,7 +4,8 @@ import type { Reporter, TestModule } from "vitest/node";
 
 function describeFile(file: TestModule) {
   const { setupDuration, collectDuration, duration } = file.diagnostic();
-  const count = (state: "passed" | "failed" | "pending") => [...file.children.allTests(state)].length;
+  const count = (state: "passed" | "failed" | "pending") =>
+    [...file.children.allTests(state)].length;
   // A group or a file can also fail outside its tests: in a hook, or while loading.
   const groups = [file, ...file.children.allSuites()];
   return {
@@ -12,7 +13,10 @@ function describeFile(file: TestModule) {
     seconds: (setupDuration + collectDuration + duration) / 1_000,
     passed: count("passed"),
     // Tests stay pending if their worker has crashed.
-    failed: count("failed") + count("pending") + groups.filter((group) => group.errors().length > 0).length,
+    failed:
+      count("failed") +
+      count("pending") +
+      groups.filter((group) => group.errors().length > 0).length,
   };
 }
 

@@ -5,7 +5,7 @@
  */
 import { readFile } from "node:fs/promises";
 import type { Clock } from "../../../../domain/index.ts";
-import { readCpuMs, readThreadStates } from "../supervision/usage.ts";
+import { readCpuMs, readThreadStates } from "../process-state.ts";
 
 /** Time is counted in periods, so that a stall of the daemon or the whole host does not count. */
 const PERIOD_MS = 1_000;

@@ -8,7 +8,7 @@ import { dropGuestCaches } from "../../agent/guest-caches.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
 import type { PortMap } from "../hypervisor.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
-import { isRunnable, readCpuMs } from "../supervision/usage.ts";
+import { isRunnable, readCpuMs } from "../process-state.ts";
 import { HeldPorts } from "./held-ports.ts";
 import { pauseGuest, pauseSandbox } from "./pause.ts";
 import type { Resume } from "./resume.ts";

@@ -4,7 +4,7 @@
  * waiting halves the time to a sandbox's first response.
  */
 import type { Clock } from "../../../../domain/index.ts";
-import { readCpuMs } from "./usage.ts";
+import { readCpuMs } from "../process-state.ts";
 
 const WINDOW_MS = 250;
 /** A guest counts as idle at up to 8 % of a processor. */
