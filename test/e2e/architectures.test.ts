@@ -43,7 +43,9 @@ afterAll(async () => {
 test("an image runs with the architecture of its node, or with the chosen one", async () => {
   await succeed(x86, "network", "create", "lan");
   await succeed(x86, "volume", "create", "data", "--size", "32m", "--node", "arm");
-  await succeed(x86, "run", "-d", "--name", "one", "--network", "lan", ...SMALL, image);
+  // Without --node, the network's random id chooses the node of its first member.
+  const placement = ["--node", "x86", "--network", "lan"];
+  await succeed(x86, "run", "-d", "--name", "one", ...placement, ...SMALL, image);
   await succeed(
     x86,
     "run",
