@@ -11,8 +11,9 @@ import {
   succeed,
   writeImageFor,
 } from "../support/two-architectures.ts";
+import { scaled } from "../support/time-scale.ts";
 
-vi.setConfig({ testTimeout: 600_000 });
+vi.setConfig({ testTimeout: scaled(600_000) });
 const dir = mkdtempSync(join(tmpdir(), "tc-architectures-"));
 const SMALL = ["--cpus", "1", "--memory", "128m"];
 let x86: TestDaemon;

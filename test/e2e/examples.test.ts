@@ -9,6 +9,7 @@ import { assembleDebianImage } from "../../scripts/lib/debian-image.mjs";
 import type { TestDaemon } from "../support/daemon.ts";
 import { evaluateSdk } from "../support/e2b-sdk.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const BUILD_MS = 20 * 60_000;
@@ -29,7 +30,7 @@ beforeAll(async () => {
     "isolated",
   ]);
   await daemon.start();
-}, BUILD_MS);
+}, scaled(BUILD_MS));
 afterAll(() => daemon.remove());
 
 async function build(name: string): Promise<void> {
@@ -53,7 +54,7 @@ function sdk(body: string): Promise<unknown> {
   return evaluateSdk(body, { env, timeoutMs: BUILD_MS });
 }
 
-it("base has a user with sudo, Python and git", { timeout: BUILD_MS }, async () => {
+it("base has a user with sudo, Python and git", { timeout: scaled(BUILD_MS) }, async () => {
   await build("base");
   const output = await sdk(`
     const one = await sdk.Sandbox.create();
@@ -64,7 +65,7 @@ it("base has a user with sudo, Python and git", { timeout: BUILD_MS }, async () 
 
 it(
   "the interpreter has results, state, variables, errors and charts",
-  { timeout: BUILD_MS },
+  { timeout: scaled(BUILD_MS) },
   async () => {
     await build("code-interpreter");
     const found = await sdk(`

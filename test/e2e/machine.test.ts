@@ -5,9 +5,10 @@ import { assembleDebianImage } from "../../scripts/lib/debian-image.mjs";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const SLOW_MS = 900_000;
-vi.setConfig({ testTimeout: SLOW_MS });
+vi.setConfig({ testTimeout: scaled(SLOW_MS) });
 
 /** Without udev, as in most images. */
 const PACKAGES = [
@@ -31,13 +32,21 @@ const createTemplate = (name: string, command: readonly string[], ...more: strin
     ...["--memory", "512", "--cpu", "1000", ...command.map((word) => `--cmd=${word}`), ...more],
   );
 
-beforeAll(async () => {
-  image = await assembleDebianImage("machine", PACKAGES, "id app || useradd --create-home app");
-  await guestAssets();
-  daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  await daemon.start();
-  await createTemplate("python", ["python3", "-m", "http.server", "8000"], "--expose-port", "8000");
-}, 2 * SLOW_MS);
+beforeAll(
+  async () => {
+    image = await assembleDebianImage("machine", PACKAGES, "id app || useradd --create-home app");
+    await guestAssets();
+    daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+    await daemon.start();
+    await createTemplate(
+      "python",
+      ["python3", "-m", "http.server", "8000"],
+      "--expose-port",
+      "8000",
+    );
+  },
+  scaled(2 * SLOW_MS),
+);
 afterAll(() => daemon.remove());
 
 /** Starts a sandbox for one test. */

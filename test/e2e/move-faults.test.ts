@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { GuestPair } from "../support/guest-pair.ts";
 import { runShell } from "../support/guest-shell.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const ID = "box";
 const SETTLE_MS = 90_000;
@@ -104,14 +105,16 @@ async function expectOneOwner(): Promise<void> {
     owner = seen[0]?.runs === true ? 0 : 1;
     return owner === 0 ? seen : seen.reverse();
   };
-  await expect.poll(inspectBoth, { timeout: SETTLE_MS, interval: 200 }).toEqual([OWNER, EMPTY]);
+  await expect
+    .poll(inspectBoth, { timeout: scaled(SETTLE_MS), interval: 200 })
+    .toEqual([OWNER, EMPTY]);
   await expectIntact();
 }
 
 /** Nothing of the interrupted move may stand in the way of the next one. */
 async function expectMovable(): Promise<void> {
   const next = async () => (await move()).body;
-  await expect.poll(next, { timeout: SETTLE_MS, interval: 500 }).toHaveProperty("sandbox");
+  await expect.poll(next, { timeout: scaled(SETTLE_MS), interval: 500 }).toHaveProperty("sandbox");
   await expectOneOwner();
 }
 
@@ -158,5 +161,5 @@ it("a move says that its sandbox is gone when that is deleted during the first r
   expect((await source.request("DELETE", "/v1/volumes/data")).status).toBe(204);
   target.signal("SIGCONT");
   expect((await moving).body).toMatchObject({ code: "sandbox_not_found" });
-  await expect.poll(() => inspect(target), { timeout: SETTLE_MS }).toEqual(EMPTY);
+  await expect.poll(() => inspect(target), { timeout: scaled(SETTLE_MS) }).toEqual(EMPTY);
 });

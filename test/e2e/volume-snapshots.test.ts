@@ -38,7 +38,7 @@ async function check(node: TestDaemon, file: string): Promise<void> {
         toQemuImage(readDisk(volumeDisk(join(node.dataDir, file))).files),
         copy,
       ]),
-    60_000,
+    scaled(60_000),
   );
   await execa("/usr/sbin/e2fsck", ["-p", "-E", "journal_only", copy], { reject: false });
   const { exitCode, stdout } = await execa("/usr/sbin/e2fsck", ["-fn", copy], { reject: false });

@@ -14,6 +14,7 @@ import { guestDir } from "../support/guest.ts";
 import { openSecretServer } from "../support/secret-server.ts";
 import { openSmallInternet } from "../support/small-internet.ts";
 import { serveBusybox } from "./registry.ts";
+import { scaled } from "../support/time-scale.ts";
 
 export const ROOT = join(import.meta.dirname, "../..");
 const COMMAND_MS = 240_000;
@@ -101,7 +102,7 @@ export async function openHosts(
         all: true,
         stripFinalNewline: false,
         reject: false,
-        timeout: COMMAND_MS,
+        timeout: scaled(COMMAND_MS),
         killSignal: "SIGKILL",
       },
     );

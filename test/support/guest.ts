@@ -15,6 +15,7 @@ import { createDriver, listExtents, type DriverOptions } from "../../src/daemon/
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
 import { createDisks } from "./disks.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
+import { scaled } from "./time-scale.ts";
 
 export { guestDir };
 
@@ -180,7 +181,7 @@ export async function fetchGuest(
 ): Promise<string> {
   const address = sandbox.ports["80"];
   if (address === undefined) throw new Error("port 80 is not forwarded");
-  const until = performance.now() + (options.timeoutMs ?? 120_000);
+  const until = performance.now() + scaled(options.timeoutMs ?? 120_000);
   // A guest on a busy host may need longer than the first limit, also between headers and body.
   for (let limitMs = 5_000; ;) {
     const signal = AbortSignal.timeout(limitMs);

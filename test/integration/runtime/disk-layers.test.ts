@@ -12,6 +12,7 @@ import { expect, test, vi } from "vitest";
 import { measureFiles } from "../../../src/daemon/runtime/disk/disk-folder.ts";
 import { damageText, listDiskFiles } from "../../support/disks.ts";
 import { shareGuests, shell } from "./guests.ts";
+import { scaled } from "../../support/time-scale.ts";
 
 const MIB = 1_048_576;
 const on = shareGuests();
@@ -50,7 +51,7 @@ test("a snapshot, a fork and a pause keep the file that the guest has written, u
     await sh("one", "date > /time; sync");
     await on.compact("one");
     expect(measureFiles(files("one"))).toBeLessThan(5 * MIB);
-  }, 60_000);
+  }, scaled(60_000));
   expect(await on.content.collect()).toBeGreaterThan(12 * MIB);
   const opened = readdirSync(`/proc/${pid}/fd`).map((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`));
   expect(opened.filter((path) => path.includes("/disk/")).sort()).toEqual(

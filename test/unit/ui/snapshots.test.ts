@@ -191,6 +191,6 @@ describe("the forms", () => {
       "/ui/snapshots?sandbox_id=sb-4c1f&notice=snapshot-goes-on",
     );
     fail(new AppError("snapshot_failed", "the guest did not stop"));
-    await vi.waitFor(() => expect(warn).toHaveBeenCalledOnce());
+    await expect.poll(() => warn).toHaveBeenCalledOnce();
   });
 });

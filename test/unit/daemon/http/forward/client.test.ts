@@ -31,7 +31,7 @@ async function startMember(listener: RequestListener) {
   };
   return {
     send: (more: Partial<MemberRequest> = {}) => requestMember(relay, "b", { ...REQUEST, ...more }),
-    closed: () => vi.waitFor(() => expect(sockets.map((one) => one.destroyed)).toEqual([true])),
+    closed: () => expect.poll(() => sockets.map((one) => one.destroyed)).toEqual([true]),
   };
 }
 
