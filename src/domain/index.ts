@@ -98,6 +98,8 @@ export * from "./guest/sandbox-stats.ts";
 export * from "./guest/sleep.ts";
 export * from "./base/sleep-setting.ts";
 export * from "./guest/volume.ts";
+export * from "./guest/mount.ts";
+export * from "./access/managing-client.ts";
 export * from "./guest/private-network.ts";
 export type * from "./guest/guest-links.ts";
 export * from "./base/message-reader.ts";

@@ -125,6 +125,15 @@ export interface DriverVolume {
   /** Absolute folder in the guest. */
   readonly mountPath: string;
   readonly readOnly: boolean;
+  /**
+   * All folders that show the volume, for a volume of `mounts`. `mountPath` is among the writable
+   * folders. An empty volume is filled from the first folder with `fill` that has files.
+   */
+  readonly mounts?: readonly {
+    readonly path: string;
+    readonly readOnly: boolean;
+    readonly fill: boolean;
+  }[];
 }
 
 export interface DriverSandbox {

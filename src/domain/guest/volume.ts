@@ -7,6 +7,7 @@ import { stringMapSchema } from "../base/schema-fields.ts";
 const GIB = 1024 ** 3;
 export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
 export const MAX_VOLUME_SNAPSHOTS = 32;
+export const MAX_SANDBOX_VOLUMES = 16;
 
 /**
  * Chooses the size of a volume whose request has none. A volume counts with its whole size, so
@@ -62,7 +63,7 @@ const isUnique = (texts: readonly string[]): boolean => new Set(texts).size === 
 
 export const volumeMountsSchema = z
   .array(volumeMountSchema)
-  .max(8)
+  .max(MAX_SANDBOX_VOLUMES)
   .refine((all) => isUnique(all.map(({ name }) => name)), "names a volume twice")
   .refine((all) => isUnique(all.map(({ path }) => path)), "uses a folder twice")
   .describe(

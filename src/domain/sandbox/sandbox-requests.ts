@@ -1,5 +1,7 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
+import { mountRequestsSchema } from "../guest/mount.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import { platformSchema } from "../base/platform-schema.ts";
 import { egressSchema } from "../guest/egress.ts";
@@ -124,6 +126,8 @@ export const runSandboxSchema = z.strictObject({
   ...portFields,
   ports: publishedPortsSchema.optional(),
   volumes: volumeMountsSchema.optional(),
+  mounts: mountRequestsSchema.optional(),
+  owner: managingClientSchema.optional(),
   ...sizeFields,
   idle: z
     .boolean()

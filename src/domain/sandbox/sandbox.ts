@@ -1,5 +1,7 @@
 /** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
+import { mountSchema } from "../guest/mount.ts";
 import { ownerSchema } from "../access/project.ts";
 import { checkpointEveryS } from "../base/durable-setting.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
@@ -152,7 +154,12 @@ export const sandboxSchema = z.looseObject({
     .array(networkConfigSchema)
     .optional()
     .describe("rules of its template that hold as well, because the role use cannot lift them"),
-  volumes: z.array(volumeMountSchema).optional().describe("those that it was started with"),
+  volumes: z.array(volumeMountSchema).optional().describe("the disks of its last start"),
+  mounts: z.array(mountSchema).optional().describe("volumes that it may share with others"),
+  owner: managingClientSchema.optional(),
+  purpose: shortTextSchema
+    .optional()
+    .describe("present for a temporary guest of the daemon: volume or image"),
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
   main: mainStateSchema.optional().describe("present if a client has given it a main command"),

@@ -71,7 +71,7 @@ export interface RunInput {
 
 /** Fields that a sandbox takes from its start request as they are. */
 const REQUEST_FIELDS = [
-  ...(["sandbox_id", "name", "labels", "node_labels", "volumes", "delete_when"] as const),
+  ...(["sandbox_id", "name", "owner", "labels", "node_labels", "volumes", "delete_when"] as const),
   ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode"] as const),
   ...(["auto_resume", "auto_resume_timeout_s", "restart"] as const),
   ...(["public_ports", "request_host", "https_ports"] as const),

@@ -24,6 +24,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
+import type { VolumeHooks } from "./volume-hooks.ts";
 import {
   imageNames,
   recordSchema,
@@ -60,6 +61,7 @@ const toImageFiles = (names: readonly string[]): string[] => [
 
 export class Volumes {
   readonly copies = new VolumeCopies();
+  readonly hooks: VolumeHooks = { withDisksFree: (_keys, work) => work() };
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   /** Why files were unusable when they were last read, by their paths. */

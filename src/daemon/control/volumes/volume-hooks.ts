@@ -1,0 +1,14 @@
+/** Work on volumes that higher layers of `control` provide once they have started. */
+export interface VolumeHooks {
+  /**
+   * Takes the disks of this node's volumes from guests that run no command: temporary guests, and
+   * sandboxes whose main command is pending. Such guests get none of the disks until the work ends.
+   * @param keys qualified names
+   */
+  withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T>;
+  /**
+   * Moves a volume from another node to this node.
+   * @throws AppError volume_in_use while a sandbox has its disk, volume_not_found, peer_unreachable
+   */
+  bringHere?(key: string, signal: AbortSignal): Promise<void>;
+}
