@@ -31,9 +31,14 @@ export interface GuestLinks {
   openNetworks(networks: GuestNetworks, onPacket: OnMessage): Promise<NetworkLink>;
   /**
    * Mounts the folder unless it is mounted, and replaces its earlier connection.
+   * @param folder.is_volume another guest serves it, and permissions are checked as on a disk
    * @param inner paths below it that keep their present content
    */
-  attachFolder(folder: GuestFolder, inner: readonly string[], onRequest: OnMessage): GuestMessages;
+  attachFolder(
+    folder: GuestFolder & { readonly is_volume?: boolean },
+    inner: readonly string[],
+    onRequest: OnMessage,
+  ): GuestMessages;
   /** @throws AppError sandbox_unavailable if no client comes in time; file_failed */
   awaitFolders(folders: readonly GuestFolder[]): Promise<void>;
 }
