@@ -6,7 +6,7 @@ import { buffer } from "node:stream/consumers";
 import { isatty } from "node:tty";
 import { decodeText } from "../domain/core.ts";
 import { CUBE_NAME } from "./cli/cubemastercli/arguments.ts";
-import type { CliIo } from "./cli/kit/io.ts";
+import type { CliIo } from "../client/api/io.ts";
 import { formatError } from "./cli/kit/error-text.ts";
 import { catchSignals, openTerminal } from "./cli/kit/terminal.ts";
 import { registerLocal } from "./cli/host/local.ts";

@@ -15,7 +15,7 @@ import {
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
-import { FolderServer } from "../../src/daemon/cli/folders/folder-server.ts";
+import { FolderServer } from "../../src/client/folders/folder-server.ts";
 import {
   createFields,
   fuseRequest,

@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { describe, expect, it } from "vitest";
 import { RELEASES } from "../../scripts/lib/released.mjs";
-import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../src/client/api/io.ts";
 import { registerLocal } from "../../src/daemon/cli/host/local.ts";
 import { runCli } from "../../src/daemon/cli/run.ts";
 import { environmentName, loadConfig } from "../../src/daemon/host/config.ts";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { runCli } from "../../src/daemon/cli/run.ts";
-import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../src/client/api/io.ts";
 import { listen } from "../../src/daemon/http/server/server.ts";
 import { httpFixture, realClock, type HttpFixture } from "./http-app.ts";
 

@@ -1,5 +1,5 @@
 /** FUSE requests as a guest's kernel writes them. */
-import { OPCODE, pack } from "../../src/daemon/cli/folders/fuse-messages.ts";
+import { OPCODE, pack } from "../../src/client/folders/fuse-messages.ts";
 
 export type Field = number | bigint | string;
 let lastUnique = 0n;

@@ -13,7 +13,7 @@ import { formatError } from "./kit/error-text.ts";
 import { addExamples } from "./kit/examples.ts";
 import { expandIdArguments } from "./kit/id-prefixes.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
-import { ExitCode, type CliIo } from "./kit/io.ts";
+import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { plain } from "./kit/table.ts";
 import { unexpectedText } from "./kit/unexpected.ts";
 

@@ -1,7 +1,7 @@
 /** Reads certificates as people save them: PEM in any marked encoding, or DER. */
 import { X509Certificate } from "node:crypto";
 import { AppError, decodeText, type ErrorCode } from "../../domain/core.ts";
-import { readBytes } from "./text-file.ts";
+import { readBytes } from "../../system/text-file.ts";
 
 const BLOCK =
   /-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----[^]*?-----END (?:X509 |TRUSTED )?CERTIFICATE-----/g;

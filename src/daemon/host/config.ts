@@ -28,7 +28,7 @@ import {
   parseSizeBytes,
   proxyUrlSchema,
 } from "../../domain/index.ts";
-import { SYSTEM_DATA_DIR } from "./data-folder.ts";
+import { SYSTEM_DATA_DIR } from "../../system/data-folder.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
 import { isHttpUrl } from "./tracing/target.ts";
 

@@ -1,6 +1,6 @@
 import { AppError } from "../../domain/core.ts";
 import { makeFolders } from "../../storage/durable.ts";
-import { userDataDir } from "./data-folder.ts";
+import { userDataDir } from "../../system/data-folder.ts";
 
 export const cannotCreate = (dataDir: string, path: string, cause: unknown): AppError =>
   new AppError("config_invalid", `data_dir = ${dataDir}: ${path} cannot be created`, {

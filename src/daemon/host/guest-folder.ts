@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { SYSTEM_DATA_DIR, isWritable } from "./data-folder.ts";
+import { SYSTEM_DATA_DIR, isWritable } from "../../system/data-folder.ts";
 
 /** Folder of the guest assets on a host with an installed service. All daemons may share it. */
 export const SYSTEM_GUEST_DIR = join(SYSTEM_DATA_DIR, "guest");

@@ -1,7 +1,7 @@
 /** Reads public keys for signatures, as `cosign generate-key-pair` and openssl write them. */
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { AppError } from "../../domain/core.ts";
-import { readTextFile } from "./text-file.ts";
+import { readTextFile } from "../../system/text-file.ts";
 
 const BLOCK = /-----BEGIN ([A-Z ]+)-----[^]*?-----END \1-----/g;
 const PUBLIC = /^(?:RSA )?PUBLIC KEY$/;

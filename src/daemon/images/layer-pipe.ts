@@ -6,7 +6,7 @@
 import assert from "node:assert";
 import { MessageChannel } from "node:worker_threads";
 import type { Piece } from "./layers/layer-content.ts";
-import { copyInto, type Lend } from "./source/pieces.ts";
+import { copyInto, type Lend } from "../../formats/compression/pieces.ts";
 import { deserializeError, type SerializedError, type PipeEnd } from "./rootfs-messages.ts";
 
 type Message =

@@ -4,9 +4,9 @@ import type { Clock, ResolvedImage, RootfsBuilder, RootfsBuildResult } from "../
 import { BuildMeter } from "./build-meter.ts";
 import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
-import { LAYER_LIMITS, type LayerLimits } from "./tar/limits.ts";
-import { evenPieces, ownMemory } from "./source/pieces.ts";
-import { withLocationInMessage } from "./image-error.ts";
+import { LAYER_LIMITS, type LayerLimits } from "../../formats/tar/limits.ts";
+import { evenPieces, ownMemory } from "../../formats/compression/pieces.ts";
+import { withLocationInMessage } from "../../formats/image-error.ts";
 import type { RunHooks, RunRequest, RunResult } from "./rootfs-run.ts";
 import { ThreadBuild } from "./thread-build.ts";
 

@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import type { InjectInputs, RootfsBuildProgress, RootfsBuildResult } from "../../domain/index.ts";
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
-import type { LayerLimits } from "./tar/limits.ts";
+import type { LayerLimits } from "../../formats/tar/limits.ts";
 import { injectFiles } from "./layers/inject.ts";
 import { parseCa } from "./layers/ca.ts";
 import { applyLayer } from "./layers/layer-stream.ts";

@@ -3,7 +3,7 @@
  * service is ever asked.
  */
 import { AppError } from "../../domain/index.ts";
-import { readTextFile } from "../host/text-file.ts";
+import { readTextFile } from "../../system/text-file.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

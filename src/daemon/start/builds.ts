@@ -23,7 +23,7 @@ import { BuildDisks } from "../control/builds/build-disks.ts";
 import { StepCache } from "../control/builds/step-cache.ts";
 import { createClusterUploads } from "../control/builds/upload-rpc.ts";
 import { Uploads, projectUploadName } from "../control/builds/uploads.ts";
-import { changeArchive, listArchive, writeArchive } from "../images/archives.ts";
+import { changeArchive, listArchive, writeArchive } from "../../formats/archives.ts";
 import { BuildsWorker } from "../control/templates/builds.ts";
 import { inspectImage } from "../control/templates/inspect-image.ts";
 import type { TemplateServiceDeps } from "../control/templates/template-service.ts";

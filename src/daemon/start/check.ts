@@ -10,7 +10,7 @@ import { readCertificates } from "../host/certificates.ts";
 import { readPublicKeys } from "../host/public-keys.ts";
 import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
-import { readBytes, readTextFile } from "../host/text-file.ts";
+import { readBytes, readTextFile } from "../../system/text-file.ts";
 import { readBucketCredentials, readBucketKey } from "./bucket-secrets.ts";
 import { readTokens, sourceOptions } from "./secrets.ts";
 

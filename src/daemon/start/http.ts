@@ -11,7 +11,7 @@ import {
   type RuntimeDriver,
   type WebhookService,
 } from "../../domain/index.ts";
-import { SOCKET_NAME } from "../host/data-folder.ts";
+import { SOCKET_NAME } from "../../system/data-folder.ts";
 import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
 import type { Uploads } from "../control/builds/uploads.ts";

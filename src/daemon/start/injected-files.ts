@@ -7,7 +7,7 @@ import { basename } from "node:path";
 import { ANNOTATIONS, AppError, type CreateFromImageRequest } from "../../domain/index.ts";
 import type { InjectionPlan } from "../control/artifacts/artifacts.ts";
 import { toPem } from "../host/certificates.ts";
-import { readBytes } from "../host/text-file.ts";
+import { readBytes } from "../../system/text-file.ts";
 import { caFingerprint } from "../images/layers/ca.ts";
 
 /**

@@ -13,7 +13,7 @@ import { readProxies } from "../images/source/proxies.ts";
 import type { SourceOptions } from "../images/source/source.ts";
 import { readCertificates } from "../host/certificates.ts";
 import type { Config } from "../host/config.ts";
-import { readTextFile } from "../host/text-file.ts";
+import { readTextFile } from "../../system/text-file.ts";
 import type { AuthToken } from "../http/kit/ports.ts";
 
 const isLoopback = (host: string): boolean =>

@@ -43,7 +43,7 @@ import { templateNames } from "../control/templates/template-names.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
-import { normalizedReference, parseReference } from "../images/source/reference.ts";
+import { normalizedReference, parseReference } from "../../formats/oci/reference.ts";
 import { checkReference } from "../images/source/source.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";

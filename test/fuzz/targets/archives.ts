@@ -8,16 +8,16 @@ import { execFileSync } from "node:child_process";
 import { readExt4 } from "../../../src/daemon/cli/import-cubesandbox/rootfs.ts";
 import { readBundle } from "../../../src/daemon/control/bundles/read.ts";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import { listArchive } from "../../../src/daemon/images/archives.ts";
+import { listArchive } from "../../../src/formats/archives.ts";
 import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
 import { layerContent } from "../../../src/daemon/images/layers/layer-content.ts";
 import { applyLayer } from "../../../src/daemon/images/layers/layer-stream.ts";
-import { LAYER_LIMITS } from "../../../src/daemon/images/tar/limits.ts";
+import { LAYER_LIMITS } from "../../../src/formats/tar/limits.ts";
 import { Overlay } from "../../../src/daemon/images/layers/overlay.ts";
 import type { RootfsTree } from "../../../src/daemon/images/rootfs-tree.ts";
 import { openArchive } from "../../../src/daemon/images/source/archive.ts";
-import { decompress } from "../../../src/daemon/images/source/decompress.ts";
-import { ownMemory } from "../../../src/daemon/images/source/pieces.ts";
+import { decompress } from "../../../src/formats/compression/decompress.ts";
+import { ownMemory } from "../../../src/formats/compression/pieces.ts";
 import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
 import {
   decodeChunkManifest,

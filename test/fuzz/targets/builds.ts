@@ -1,6 +1,6 @@
 /** Dockerfiles, and the patterns and variables of build steps. */
 import assert from "node:assert";
-import { translateDockerfile } from "../../../src/daemon/cli/dockerfile/translate.ts";
+import { translateDockerfile } from "../../../src/client/dockerfile/translate.ts";
 import {
   IgnorePatterns,
   encodeFileTimes,

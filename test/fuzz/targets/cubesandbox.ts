@@ -1,6 +1,6 @@
 /** The address and the responses of the service in `import cubesandbox`. */
 import assert from "node:assert/strict";
-import type { Client } from "../../../src/daemon/cli/kit/client.ts";
+import type { Client } from "../../../src/client/api/client.ts";
 import { planFor, toRebuildRequest } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
 import { toSandboxRequest } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
 import {

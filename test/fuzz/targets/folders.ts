@@ -13,8 +13,8 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { FolderServer } from "../../../src/daemon/cli/folders/folder-server.ts";
-import { REQUEST_BYTES } from "../../../src/daemon/cli/folders/fuse-messages.ts";
+import { FolderServer } from "../../../src/client/folders/folder-server.ts";
+import { REQUEST_BYTES } from "../../../src/client/folders/fuse-messages.ts";
 import { MessageReader } from "../../../src/domain/index.ts";
 import {
   createFields,

@@ -11,7 +11,7 @@ import {
 import { readGoModules } from "../../../src/daemon/images/packages/go-binary.ts";
 import { Ext4Reader } from "../../../src/daemon/images/ext4/reader.ts";
 import { readPackages } from "../../../src/daemon/images/packages/read-packages.ts";
-import { LAYER_LIMITS } from "../../../src/daemon/images/tar/limits.ts";
+import { LAYER_LIMITS } from "../../../src/formats/tar/limits.ts";
 import { parseRpm } from "../../../src/daemon/images/packages/rpm.ts";
 import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
 import { isPlainError, some, type Parser, type Target } from "../target.ts";

@@ -8,7 +8,7 @@ import {
   normalizedReference,
   parseReference,
   type RegistryReference,
-} from "../../../src/daemon/images/source/reference.ts";
+} from "../../../src/formats/oci/reference.ts";
 import {
   decodeText,
   isDomain,

@@ -2,7 +2,7 @@
 import type { Argument, Command, Option } from "commander";
 import { createCubeProgram } from "../../../src/daemon/cli/cubemastercli/program.ts";
 import { registerLocal } from "../../../src/daemon/cli/host/local.ts";
-import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../../src/client/api/io.ts";
 import type { CliShell } from "../../support/cli-shell.ts";
 import { realClock, realRandom } from "../../support/http-app.ts";
 

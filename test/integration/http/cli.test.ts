@@ -2,7 +2,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../../src/client/api/io.ts";
 import { runCli } from "../../../src/daemon/cli/run.ts";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { AppError, type CreateFromImageRequest } from "../../../src/domain/index.ts";

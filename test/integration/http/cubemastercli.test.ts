@@ -11,7 +11,7 @@ import {
   translateLegacyArgs,
   takeAddress,
 } from "../../../src/daemon/cli/cubemastercli/arguments.ts";
-import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../../src/client/api/io.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { aJob, aReplica, aTemplate, SHA } from "../../support/fake-http-service.ts";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { Platform, ResolvedImage } from "../../../src/domain/index.ts";
-import { verifyStream } from "../../../src/daemon/images/source/digest.ts";
+import { verifyStream } from "../../../src/formats/oci/digest.ts";
 import { createImageSource } from "../../../src/daemon/images/source/source.ts";
 import type { SourceOptions } from "../../../src/daemon/images/source/source.ts";
 import { putImage, sendBlob, startFakeRegistry } from "../../support/fake-registry.ts";

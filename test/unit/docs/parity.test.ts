@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import { expect, test } from "vitest";
 import { registerDaemon } from "../../../src/daemon/cli/host/daemon.ts";
-import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../../src/client/api/io.ts";
 import { runCli } from "../../../src/daemon/cli/run.ts";
 import { ROUTES } from "../../../src/daemon/http/v1/all.ts";
 import { ERRORS } from "../../../src/domain/base/errors.ts";

@@ -1,9 +1,9 @@
 /** `audit`: the trail of who did what, from where and at which node. */
 import { InvalidArgumentError, type Command } from "commander";
 import type { AuditEntry, AuditPage, AuditReport } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { json, plain, table } from "../kit/table.ts";
 
 const FOLLOW_MS = 1_000;

@@ -7,7 +7,7 @@ import { stringify } from "smol-toml";
 import { AppError, isIrreplaceable } from "../../../domain/index.ts";
 import { syncFolder } from "../../../storage/durable.ts";
 import { readBackup, type Backup } from "../../control/backups/read.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { json, lines } from "../kit/table.ts";
 

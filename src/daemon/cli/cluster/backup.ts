@@ -3,9 +3,9 @@ import { Option, type Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { RestoreProgress, Restored } from "../../../domain/index.ts";
 import { openInput } from "../templates/bundle.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { Interrupted, withJson, type CliContext } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { checkOutput } from "../kit/output-file.ts";
 import { json, lines, table } from "../kit/table.ts";
 

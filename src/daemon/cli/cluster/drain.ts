@@ -9,9 +9,9 @@ import {
   runningContents,
 } from "../../../domain/core.ts";
 import type { NodeContents, NodeFact } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { seconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 import { evacuationError, followEvacuation, TIMED_OUT } from "./evacuation.ts";

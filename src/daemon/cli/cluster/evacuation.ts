@@ -7,7 +7,7 @@ import {
   isErrorCode,
 } from "../../../domain/core.ts";
 import type { NodeContents } from "../../../domain/index.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 
 const POLL_MS = 250;
 export const TIMED_OUT = 7;

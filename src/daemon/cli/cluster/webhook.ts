@@ -7,9 +7,9 @@ import type {
   WebhookList,
   WebhookTest,
 } from "../../../domain/index.ts";
-import { readTextFile } from "../../host/text-file.ts";
+import { readTextFile } from "../../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { json, lines, plain, table } from "../kit/table.ts";
 
 interface Flags {

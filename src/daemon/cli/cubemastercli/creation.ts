@@ -1,7 +1,7 @@
 /** Commands of `cubemastercli` that make templates. */
 import { Option, type Command } from "commander";
 import type { JobInfo, TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { collect } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { seconds } from "../kit/quantities.ts";

@@ -2,9 +2,9 @@
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import type { JobInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { Interrupted } from "../kit/context.ts";
-import { watchJob } from "../kit/job-watch.ts";
+import { watchJob } from "../../../client/api/job-watch.ts";
 import { seconds } from "../kit/quantities.ts";
 import { buildResponse, toBuildStatus, envelope, jobResponse, digestHex } from "./responses.ts";
 import type { Detail, OldOutput } from "./output.ts";

@@ -1,5 +1,5 @@
 /** Writes results as `cubemastercli` did, or as this program does. */
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { json, plain, table } from "../kit/table.ts";
 
 export type Detail = readonly [name: string, value: string | number];

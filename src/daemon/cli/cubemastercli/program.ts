@@ -6,7 +6,7 @@ import { Command, CommanderError, InvalidArgumentError } from "commander";
 import { isAppError } from "../../../domain/core.ts";
 import { createContext, Interrupted } from "../kit/context.ts";
 import { formatError } from "../kit/error-text.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { plain } from "../kit/table.ts";
 import { unexpectedText } from "../kit/unexpected.ts";
 import { registerBuildCommands, registerJobCommands } from "./jobs.ts";

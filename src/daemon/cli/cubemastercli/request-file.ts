@@ -1,6 +1,6 @@
 /** Reads create requests as they were written for CubeSandbox. */
 import { AppError } from "../../../domain/core.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { readRequest } from "../kit/template-args.ts";
 
 type Fields = Readonly<Record<string, unknown>>;

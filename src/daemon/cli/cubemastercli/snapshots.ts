@@ -1,7 +1,7 @@
 /** Commands of `cubemastercli` for snapshots, and for operations on them. */
 import type { Command } from "commander";
 import type { SnapshotInfo, SnapshotOperation, StorageList } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { seconds } from "../kit/quantities.ts";
 import { allPages, newKey } from "../kit/template-args.ts";
 import {

@@ -1,12 +1,12 @@
 /** `attach`: connects this process to the main command of a running sandbox. */
 import { AppError } from "../../../domain/core.ts";
 import type { ProcessInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
-import { untilDetachKeys } from "../kit/detach-keys.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import type { Client } from "../../../client/api/client.ts";
+import { untilDetachKeys } from "../../../client/sandboxes/detach-keys.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { catchSignals } from "../sandboxes/catch-signals.ts";
-import { followProcess } from "../sandboxes/process-stream.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { followProcess } from "../../../client/sandboxes/process-stream.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 /** @throws ExitCode with the command's exit code; AppError when there is no such command */
 export async function attach(

@@ -1,11 +1,11 @@
 /** `inspect`: finds objects of any kind by id or name. */
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { absoluteReference } from "../kit/create-options.ts";
 import { expandId } from "../kit/id-prefixes.ts";
-import type { IdKind } from "../kit/id-search.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { IdKind } from "../../../client/api/id-search.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { json } from "../kit/table.ts";
 import { allPages } from "../kit/template-args.ts";
 import { formatItems } from "../lists/format.ts";

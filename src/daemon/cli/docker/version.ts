@@ -1,7 +1,7 @@
 /** `version`: of this program, and of the nodes. */
 import type { NodeFact } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
 import { allPages } from "../kit/template-args.ts";
 import { formatItems } from "../lists/format.ts";

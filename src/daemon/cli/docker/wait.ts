@@ -1,10 +1,10 @@
 /** `wait`: prints the exit codes of sandboxes when they end. */
 import { isAppError, toExitCode } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import type { Client } from "../../../client/api/client.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { plain } from "../kit/table.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 /** Time that a node gets to record a deletion, or to learn of a move. */
 const RETRY = { times: 20, pauseMs: 250 } as const;

@@ -5,9 +5,9 @@ import { AppError, isAppError } from "../../../domain/core.ts";
 import type { SandboxPage } from "../../../domain/index.ts";
 import { HOST_SHUTDOWN } from "../../host/lifecycle.ts";
 import { startTicks } from "../../host/process-id.ts";
-import type { Client } from "../kit/client.ts";
-import { type CliIo, ExitCode } from "../kit/io.ts";
-import { startCommand } from "../kit/start-hint.ts";
+import type { Client } from "../../../client/api/client.ts";
+import { type CliIo, ExitCode } from "../../../client/api/io.ts";
+import { startCommand } from "../../../client/api/start-hint.ts";
 import { json } from "../kit/table.ts";
 import { withWaitNotice } from "../kit/wait-notice.ts";
 

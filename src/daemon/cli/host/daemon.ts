@@ -3,11 +3,11 @@
  * other commands start fast.
  */
 import type { Command } from "commander";
-import { daemonDataDir } from "../../host/data-folder.ts";
+import { daemonDataDir } from "../../../system/data-folder.ts";
 import { traceTarget } from "../../host/tracing/target.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import { createContext } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { withWaitNotice } from "../kit/wait-notice.ts";
 
 export const DEFAULT_FILE = "/etc/templatecenter/config.toml";

@@ -12,7 +12,7 @@ import { listSecrets } from "../../debug/settings.ts";
 import { readJournal, readLogFile } from "../../debug/stored-log.ts";
 import { createCleanText, type CleanText } from "../../debug/texts.ts";
 import type { LoadedConfig } from "../../host/config.ts";
-import { ARCHIVE_END, paddingFor, tarHeaders } from "../../images/tar/tar-writer.ts";
+import { ARCHIVE_END, paddingFor, tarHeaders } from "../../../formats/tar/tar-writer.ts";
 import { checkConfig, checkDriver } from "../../start/check.ts";
 import type { CliContext } from "../kit/context.ts";
 import { DEFAULT_FILE } from "./daemon.ts";

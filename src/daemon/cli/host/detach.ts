@@ -4,11 +4,11 @@ import { join } from "node:path";
 import { AppError } from "../../../domain/core.ts";
 import { shellWord } from "../../../domain/index.ts";
 import { cannotCreate, createDataFolder } from "../../host/create-data-folder.ts";
-import { commandDataDir } from "../../host/data-folder.ts";
+import { commandDataDir } from "../../../system/data-folder.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
-import { createClient, findTarget } from "../kit/client.ts";
+import { createClient, findTarget } from "../../../client/api/client.ts";
 import { Interrupted } from "../kit/context.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 
 const POLL_MS = 50;
 const LAST_LINES = 20;

@@ -8,10 +8,10 @@ import {
   daemonDataDir,
   namedDataDir,
   userDataDir,
-} from "../../host/data-folder.ts";
+} from "../../../system/data-folder.ts";
 import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../host/guest-folder.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 
 interface InstallFlags {

@@ -26,7 +26,7 @@ import { readInjectionPlan } from "../../start/injected-files.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
 import { givenLogin, registryOptions, type LoginFlags } from "./image-source.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
 
 export interface BuildOptions extends LoginFlags {

@@ -8,7 +8,7 @@ import { sourceOptions } from "../../start/secrets.ts";
 import { registryPassword } from "../kit/create-options.ts";
 import { DEFAULT_FILE } from "./daemon.ts";
 import { formatError } from "../kit/error-text.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { readConfig } from "./read-config.ts";
 
 const KEYS = [

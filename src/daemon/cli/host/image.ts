@@ -5,7 +5,7 @@ import type { ProcessPorts } from "../../start/serve.ts";
 import type { BuildOptions, VerifyOptions } from "./image-file.ts";
 import { registerInspect } from "../docker/aliases.ts";
 import { createContext } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 
 const AFTER_BUILD = `
 IMAGE is host/name:tag, host/name@sha256:…, or a local one: ${LOCAL_IMAGE_FORMS}.

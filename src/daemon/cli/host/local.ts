@@ -4,7 +4,7 @@ import type { ProcessPorts } from "../../start/serve.ts";
 import { registerDaemon } from "./daemon.ts";
 import { registerGuest } from "./guest.ts";
 import { registerImage } from "./image.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { registerRuntime } from "./runtime.ts";
 import { registerUnits } from "./units.ts";
 

@@ -3,10 +3,10 @@ import { hostname } from "node:os";
 import type { Command } from "commander";
 import { isNoFile } from "../../../domain/core.ts";
 import { loadConfig, type LoadedConfig } from "../../host/config.ts";
-import { SYSTEM_DATA_DIR, commandDataDir, namedDataDir } from "../../host/data-folder.ts";
-import { readTextFile } from "../../host/text-file.ts";
+import { SYSTEM_DATA_DIR, commandDataDir, namedDataDir } from "../../../system/data-folder.ts";
+import { readTextFile } from "../../../system/text-file.ts";
 import { checkConfig } from "../../start/check.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 
 const isMissing = (error: unknown): boolean => error instanceof Error && isNoFile(error.cause);
 const isDenied = (error: unknown): boolean =>

@@ -6,7 +6,7 @@ import { assertExecutable, Executable } from "../../runtime/exec/call.ts";
 import { DEFAULT_GUEST } from "../../runtime/exec/check/default-guest.ts";
 import { checkGuest, writeGuestRootfs } from "../../runtime/exec/check/guest-rootfs.ts";
 import { CHECKS, runChecks, type CheckResult } from "../../runtime/exec/check/run.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
 import { json, plain } from "../kit/table.ts";
 

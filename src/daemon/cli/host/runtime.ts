@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { InvalidArgumentError, type Command } from "commander";
 import { DEFAULT_GUEST } from "../../runtime/exec/check/default-guest.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { mebibytes, seconds } from "../kit/quantities.ts";
 import type { CheckOptions } from "./runtime-check.ts";
 

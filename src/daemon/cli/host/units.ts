@@ -1,6 +1,6 @@
 /** `templatecenter install-units`: copies the service's files to where systemd looks for them. */
 import type { Command } from "commander";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 
 interface Flags {
   readonly prefix: string;

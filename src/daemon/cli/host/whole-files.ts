@@ -16,7 +16,7 @@ import { listExtents } from "../../runtime/drivers.ts";
 import { MemoryDigests } from "../../runtime/memory/memory-digests.ts";
 import { expandDataFolder } from "../../runtime/vm/snapshots/expand-memory.ts";
 import { flattenDataFolder, listLayeredVms } from "../../runtime/vm/snapshots/flatten-disks.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
 
 /** @throws AppError invalid_request, catalog_locked */

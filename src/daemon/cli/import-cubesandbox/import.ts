@@ -11,10 +11,10 @@ import {
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { newSigner, type Signer } from "../../../gossip/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { followJob, hintFor, Interrupted, type CliContext } from "../kit/context.ts";
 import { formatError } from "../kit/error-text.ts";
-import { ExitCode } from "../kit/io.ts";
+import { ExitCode } from "../../../client/api/io.ts";
 import { json, plain, table } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
 import { downloadRootfs, type WantedFile } from "./download.ts";

@@ -8,7 +8,7 @@ import {
   parseTemplateId,
 } from "../../../domain/index.ts";
 import type { TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { allPages, templatePath } from "../kit/template-args.ts";
 import type { WantedFile } from "./download.ts";
 import {

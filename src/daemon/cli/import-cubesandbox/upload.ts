@@ -23,7 +23,7 @@ import { storedBytes } from "../../control/bundles/format.ts";
 import { writeBundle } from "../../control/bundles/write.ts";
 import { realRandom } from "../../host/effects/random.ts";
 import { verifyImage } from "../../images/ext4/verify.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { readArtifact, toSandboxRequest, type OldRequest, type OwnArtifact } from "./request.ts";
 import { readExt4 } from "./rootfs.ts";
 import type { OldArtifact, OldTemplate } from "./service.ts";

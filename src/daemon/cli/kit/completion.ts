@@ -1,6 +1,6 @@
 /** `completion`: prints the script with which a shell completes command lines of this program. */
 import { Argument, type Command } from "commander";
-import type { CliIo } from "./io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 
 /** First word of the command that the scripts call; the words typed so far follow. */
 export const COMPLETE = "__complete";

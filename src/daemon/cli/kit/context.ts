@@ -2,11 +2,22 @@
 import { Command } from "commander";
 import { AppError, errorText } from "../../../domain/core.ts";
 import type { JobInfo } from "../../../domain/index.ts";
-import { createClient, findTarget, type Client, type ConnectionOptions } from "./client.ts";
-import type { CliIo } from "./io.ts";
-import { wantsColor } from "./io.ts";
-import { CLEAR_LINE, phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
-import { createOverloadRetry } from "./retry.ts";
+import {
+  createClient,
+  findTarget,
+  type Client,
+  type ConnectionOptions,
+} from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+import { wantsColor } from "../../../client/api/io.ts";
+import {
+  CLEAR_LINE,
+  phaseText,
+  progressBar,
+  progressLine,
+  watchJob,
+} from "../../../client/api/job-watch.ts";
+import { createOverloadRetry } from "../../../client/api/retry.ts";
 import { withWaitNotices } from "./wait-notice.ts";
 
 export interface CliContext {

@@ -13,9 +13,9 @@ import {
   splitLocalImage,
 } from "../../../domain/core.ts";
 import type { CreateFromImageRequest } from "../../../domain/index.ts";
-import { readTextFile } from "../../host/text-file.ts";
+import { readTextFile } from "../../../system/text-file.ts";
 import { collect } from "./context.ts";
-import type { CliIo } from "./io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { readLabels, readVariables, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
 import { platformOption } from "./platform-flag.ts";
 import { mebibytes, wholeSeconds } from "./quantities.ts";

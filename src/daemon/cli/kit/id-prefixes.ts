@@ -1,8 +1,8 @@
 /** Lets the beginning of an id stand for the id, in every argument that names an object. */
 import type { Command } from "commander";
-import type { Client } from "./client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "./context.ts";
-import type { IdKind } from "./id-search.ts";
+import type { IdKind } from "../../../client/api/id-search.ts";
 
 const KIND_OF_PREFIX: Readonly<Record<string, IdKind>> = {
   sb: "sandbox",
@@ -21,7 +21,7 @@ const ID_ARGUMENT = /^(sandbox|template|snapshot|artifact|job)(?:e?s)?$/;
 export async function expandId(client: Client, kind: IdKind, text: string): Promise<string> {
   const match = PARTIAL_ID.exec(text);
   if (match === null) return text;
-  const { findByPrefix } = await import("./id-search.ts");
+  const { findByPrefix } = await import("../../../client/api/id-search.ts");
   return findByPrefix(client, KIND_OF_PREFIX[match[1] ?? ""] ?? kind, text);
 }
 

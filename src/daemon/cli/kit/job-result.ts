@@ -1,9 +1,9 @@
 /** Prints a job that a command has started, waited for or read. */
 import { reachedPercent } from "../../../domain/core.ts";
 import type { JobInfo, TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "./client.ts";
-import type { CliIo } from "./io.ts";
-import { distribution } from "./job-watch.ts";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+import { distribution } from "../../../client/api/job-watch.ts";
 import { lines, plain } from "./table.ts";
 
 /** A job as `name: value` lines. */

@@ -1,9 +1,9 @@
 /** `--env-file` and `--label-file`: KEY=VALUE lines, as docker reads them. */
 import { InvalidArgumentError, type Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
-import { readTextFile } from "../../host/text-file.ts";
+import { readTextFile } from "../../../system/text-file.ts";
 import { collect } from "./context.ts";
-import type { CliIo } from "./io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 
 export type Pair = readonly [key: string, value: string];
 

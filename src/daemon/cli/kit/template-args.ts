@@ -2,10 +2,10 @@
 import { Option, type Command } from "commander";
 import { AppError, isTooDeep, JSON_LEVELS } from "../../../domain/core.ts";
 import type { JobInfo, Page } from "../../../domain/index.ts";
-import { readTextFile } from "../../host/text-file.ts";
-import type { Client } from "./client.ts";
+import { readTextFile } from "../../../system/text-file.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { followJob, requireReady, withJson, type CliContext } from "./context.ts";
-import type { CliIo } from "./io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { printJobResult, verifyName } from "./job-result.ts";
 import { json } from "./table.ts";
 

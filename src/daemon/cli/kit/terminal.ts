@@ -1,5 +1,5 @@
 import { constants } from "node:os";
-import type { CliTerminal } from "./io.ts";
+import type { CliTerminal } from "../../../client/api/io.ts";
 
 const CAUGHT = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
 

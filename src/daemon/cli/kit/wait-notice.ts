@@ -1,7 +1,7 @@
 /** Says what a command waits for. Only on a terminal, because scripts read standard error too. */
-import type { Client } from "./client.ts";
-import type { CliIo } from "./io.ts";
-import { CLEAR_LINE } from "./job-watch.ts";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+import { CLEAR_LINE } from "../../../client/api/job-watch.ts";
 
 const NOTICE_MS = 2_000;
 

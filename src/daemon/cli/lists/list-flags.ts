@@ -1,7 +1,7 @@
 /** The options that every list has. Their code is loaded only when a list needs it. */
 import { Option, type Command } from "commander";
 import { collect } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 
 export interface ListFlags {
   readonly quiet?: boolean;

@@ -1,6 +1,6 @@
 /** Filters and prints lists. */
 import { AppError, durationText } from "../../../domain/core.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { splitPair } from "../kit/pair-files.ts";
 import { json, table } from "../kit/table.ts";
 import { formatItems, type NamedFields } from "./format.ts";

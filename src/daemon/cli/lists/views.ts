@@ -16,7 +16,7 @@ import type {
   TemplateInfo,
   VolumeInfo,
 } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { splitPair } from "../kit/pair-files.ts";
 import { allPages, templatePath } from "../kit/template-args.ts";
 import { portsText, usedText, usersText } from "./cells.ts";

@@ -15,13 +15,13 @@ import {
   registerOldSnapshotCommands,
   registerOldTemplateCommands,
 } from "../cubemastercli/own.ts";
-import { registerDockerApi } from "../docker-api/command.ts";
+import { registerDockerApi } from "../docker/docker-api.ts";
 import { DOCKER_COMMANDS } from "../docker/aliases.ts";
 import { registerDebug } from "../host/debug.ts";
 import { registerDoctor } from "../host/doctor.ts";
 import { registerCompletion } from "../kit/completion.ts";
 import type { CliContext, CommandTable } from "../kit/context.ts";
-import { registerMcp } from "../mcp/command.ts";
+import { registerMcp } from "../sandboxes/mcp.ts";
 import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
 import { registerNetworks } from "../sandboxes/network.ts";

@@ -1,7 +1,7 @@
 /** Docker's options for the names, mounts and limits inside a sandbox. The daemon checks them. */
 import { Command, InvalidArgumentError } from "commander";
 import { parseSizeBytes } from "../../../domain/core.ts";
-import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
+import { type HostFolder, toGuestFolder } from "../../../client/folders/host-folder.ts";
 import { collect } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 

@@ -1,7 +1,7 @@
 /** `--volume`, and docker's long form `--mount`. */
 import { InvalidArgumentError } from "commander";
 import type { VolumeMount } from "../../../domain/index.ts";
-import { resolveHostFolder } from "../folders/host-folder.ts";
+import { resolveHostFolder } from "../../../client/folders/host-folder.ts";
 import { splitPair } from "../kit/pair-files.ts";
 
 const KEYS = new Map(

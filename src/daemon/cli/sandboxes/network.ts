@@ -6,7 +6,7 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { deleteSandbox } from "./sandbox-stop.ts";
 
 const EXAMPLES = `

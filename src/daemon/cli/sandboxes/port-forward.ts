@@ -2,7 +2,7 @@
 import { InvalidArgumentError, Option, type Command } from "commander";
 import type { CliContext } from "../kit/context.ts";
 import { port } from "../kit/create-options.ts";
-import type { ForwardedPort } from "./port-tunnel.ts";
+import type { ForwardedPort } from "../../../client/sandboxes/port-tunnel.ts";
 
 interface Flags {
   readonly address: string;
@@ -41,7 +41,8 @@ export function registerPortForward(program: Command, context: CliContext): void
         }
         // An empty host would listen on all addresses.
         if (address === "") throw new InvalidArgumentError("--address is empty.");
-        const { forwardPorts, forwardStdio } = await import("./port-tunnel.ts");
+        const { forwardPorts, forwardStdio } =
+          await import("../../../client/sandboxes/port-tunnel.ts");
         await context.withClient(command, (client) =>
           stdio
             ? forwardStdio(context.io, client, { sandboxId: sandbox, port: first.port })

@@ -8,19 +8,23 @@ import {
   toExitCode,
 } from "../../../domain/core.ts";
 import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
-import type { LinkDeps } from "../folders/folder-link.ts";
-import type { HostFolder } from "../folders/host-folder.ts";
+import type { LinkDeps } from "../../../client/folders/folder-link.ts";
+import type { HostFolder } from "../../../client/folders/host-folder.ts";
 import { mountInBackground } from "./sandbox-mount.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { json, plain } from "../kit/table.ts";
 import { catchSignals } from "./catch-signals.ts";
-import { NEVER_ABORTED, runProcess, toProcessFields } from "./process-stream.ts";
+import {
+  NEVER_ABORTED,
+  runProcess,
+  toProcessFields,
+} from "../../../client/sandboxes/process-stream.ts";
 import type { CommandFlags, ImageFlags } from "./run-flags.ts";
 import { findRunTarget, type RunTarget } from "./run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
 /** Polls for what another node has just done. */
@@ -207,7 +211,7 @@ async function serveFolders(
 ): Promise<void> {
   if (folders.length === 0) return;
   if (!endsHere) return mountInBackground(deps.io, deps.client, deps.sandbox.sandbox_id, folders);
-  const { serveFolder, warnUnserved } = await import("../folders/folder-link.ts");
+  const { serveFolder, warnUnserved } = await import("../../../client/folders/folder-link.ts");
   for (const folder of folders) serveFolder(deps, folder).catch(warnUnserved(deps, folder.path));
 }
 

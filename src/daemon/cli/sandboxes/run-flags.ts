@@ -2,7 +2,7 @@
 import { InvalidArgumentError, Option, type Command } from "commander";
 import type { RunSandboxRequest } from "../../../domain/index.ts";
 import { port } from "../kit/create-options.ts";
-import type { ProcessFlags } from "./process-stream.ts";
+import type { ProcessFlags } from "../../../client/sandboxes/process-stream.ts";
 import { addProcessFlags } from "./sandbox-exec.ts";
 
 type PublishedPorts = NonNullable<RunSandboxRequest["ports"]>;

@@ -1,7 +1,7 @@
 /** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
 import { AppError, isAppError, splitLocalImage } from "../../../domain/core.ts";
 import type { ImageTemplate, TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { followJob, requireReady, type CliContext } from "../kit/context.ts";
 import { absoluteReference, registryPassword } from "../kit/create-options.ts";
 import { expandId } from "../kit/id-prefixes.ts";

@@ -1,9 +1,9 @@
 /** `sandbox run --count`: prints each sandbox of a batch as soon as it runs. */
 import { AppError, isErrorCode } from "../../../domain/core.ts";
 import type { BatchEvent } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
-import type { CliIo } from "../kit/io.ts";
-import { readJsonLines } from "../kit/json-lines.ts";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+import { readJsonLines } from "../../../client/api/json-lines.ts";
 import { plain } from "../kit/table.ts";
 
 /** @throws AppError with the code of the first failure, unless all sandboxes have started */

@@ -7,10 +7,10 @@ import { Readable, type Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { expandId } from "../kit/id-prefixes.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 

@@ -7,7 +7,7 @@ import { formatEgress, parseSecretUse } from "../../../domain/core.ts";
 import type { EgressRequest, HttpRule, LoggedRequest, SandboxInfo } from "../../../domain/index.ts";
 import { type CliContext, withJson } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 export interface EgressFlags {
   secret?: string[];

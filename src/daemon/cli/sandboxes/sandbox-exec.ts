@@ -1,10 +1,10 @@
 /** `exec` and `logs`: commands in sandboxes, with the conventions of docker. */
 import { InvalidArgumentError, type Command } from "commander";
 import type { CliContext } from "../kit/context.ts";
-import { ExitCode, type CliIo } from "../kit/io.ts";
+import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { readVariables, variable, withEnvFile, type VariableFlags } from "../kit/pair-files.ts";
-import type { ProcessFlags } from "./process-stream.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import type { ProcessFlags } from "../../../client/sandboxes/process-stream.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 const SIGINT = 2;
 
@@ -35,7 +35,7 @@ export function registerExec(group: Command, context: CliContext): void {
         if (flags.tty === true && flags.detach !== true && io.terminal === undefined) {
           throw new InvalidArgumentError("-t needs a terminal: leave it out in scripts.");
         }
-        const { runProcess } = await import("./process-stream.ts");
+        const { runProcess } = await import("../../../client/sandboxes/process-stream.ts");
         const variables = await readVariables(io, flags);
         const env = variables && Object.fromEntries(variables);
         const forwardSignals = forwardInterrupt(io);

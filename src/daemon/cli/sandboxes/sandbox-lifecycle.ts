@@ -2,14 +2,14 @@
 import type { Command } from "commander";
 import { AppError, isErrorCode } from "../../../domain/core.ts";
 import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
 import { registerMove } from "./move.ts";

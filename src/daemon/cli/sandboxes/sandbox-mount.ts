@@ -3,13 +3,13 @@ import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
 import { startInBackground } from "../kit/background.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
-import { toStatePath } from "../kit/state-folder.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+import { toStatePath } from "../../../client/api/state-folder.ts";
 import { type Mount, splitMounts, volumeFlag } from "./mount-flag.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
-import type { HostFolder } from "../folders/host-folder.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
+import type { HostFolder } from "../../../client/folders/host-folder.ts";
 
 export function registerMount(group: Command, context: CliContext): void {
   group
@@ -24,7 +24,7 @@ export function registerMount(group: Command, context: CliContext): void {
         if (volumes !== undefined)
           throw new AppError("invalid_request", "a source must begin with / or ./");
         const sandbox = (await client.json(sandboxPath(id))) as SandboxInfo;
-        const { serveFolder } = await import("../folders/folder-link.ts");
+        const { serveFolder } = await import("../../../client/folders/folder-link.ts");
         await Promise.all(
           folders.map((folder) =>
             serveFolder({ io, client, sandbox, signal: io.interrupted }, folder),

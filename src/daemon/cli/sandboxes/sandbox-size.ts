@@ -5,7 +5,7 @@ import type { SandboxInfo } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { json } from "../kit/table.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 export interface SizeFlags {
   readonly cpus?: string;

@@ -2,9 +2,9 @@
 import type { Command } from "commander";
 import { formatBytes } from "../../../domain/core.ts";
 import type { SandboxPage, SandboxStats } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { json, table } from "../kit/table.ts";
 
 const HEAD = ["SANDBOX_ID", "CPU", "MEMORY", "ON_HOST", "DISK", "RECEIVED", "SENT"];

@@ -2,13 +2,13 @@
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
-import { ExitCode } from "../kit/io.ts";
+import { ExitCode } from "../../../client/api/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
-import { signalNumber } from "../kit/signal-number.ts";
+import { signalNumber } from "../../../client/sandboxes/signal-number.ts";
 import { plain } from "../kit/table.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
 const CONCURRENCY = 8;

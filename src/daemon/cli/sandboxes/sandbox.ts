@@ -4,8 +4,8 @@ import type { SandboxInfo, SandboxPage } from "../../../domain/index.ts";
 import { registerMount } from "./sandbox-mount.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
-import type { Client } from "../kit/client.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
 import { type GuestFlags, addGuestFlags, toGuestField } from "./guest-flags.ts";
 import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
@@ -29,7 +29,7 @@ import {
   withLabelFile,
 } from "../kit/pair-files.ts";
 import { registerExec, registerLogs } from "./sandbox-exec.ts";
-import { sandboxPath } from "../kit/sandbox-path.ts";
+import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import {
   addLifecycleFlags,
   lifecycleFields,

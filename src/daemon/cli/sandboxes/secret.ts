@@ -2,9 +2,9 @@
 import type { Command } from "commander";
 import { qualifiedName } from "../../../domain/core.ts";
 import type { SecretInfo } from "../../../domain/index.ts";
-import { readTextFile } from "../../host/text-file.ts";
+import { readTextFile } from "../../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
 

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { getArchitecture, AppError } from "../../../domain/core.ts";
 import type { Imported, TemplateInfo } from "../../../domain/index.ts";
 import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { withOnDemand } from "../kit/create-options.ts";
 import { checkOutput, writeFileWhole } from "../kit/output-file.ts";

@@ -7,7 +7,7 @@ import type {
   TemplateCompatMatrix,
   TemplateCompatRow,
 } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
 

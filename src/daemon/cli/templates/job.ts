@@ -3,9 +3,9 @@ import { reachedPercent } from "../../../domain/core.ts";
 import type { JobInfo, JobLogLine, Page } from "../../../domain/index.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { hintFor, withJson, type CliContext } from "../kit/context.ts";
-import { followLog, logReader } from "../kit/job-lines.ts";
+import { followLog, logReader } from "../../../client/api/job-lines.ts";
 import { jobLines } from "../kit/job-result.ts";
-import { watchJob } from "../kit/job-watch.ts";
+import { watchJob } from "../../../client/api/job-watch.ts";
 import { json, plain, table } from "../kit/table.ts";
 
 const path = (id: string, rest = ""): string => `/v1/jobs/${encodeURIComponent(id)}${rest}`;

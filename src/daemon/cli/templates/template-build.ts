@@ -1,6 +1,6 @@
 /** `tpl build`: makes a template from a Dockerfile. The translator is loaded when it is needed. */
 import { Option, type Command } from "commander";
-import type { BuildFlags } from "../dockerfile/build.ts";
+import type { BuildFlags } from "./build-run.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { pair, port, positive } from "../kit/create-options.ts";
 import { withLabelFile } from "../kit/pair-files.ts";
@@ -55,7 +55,7 @@ export function registerBuild(group: Command, context: CliContext): void {
       ]),
     )
     .action(async (dir: string, flags: BuildFlags, command: Command) => {
-      const { runBuild } = await import("../dockerfile/build.ts");
+      const { runBuild } = await import("./build-run.ts");
       await runBuild(context, command, dir, flags);
     });
 }

@@ -14,7 +14,7 @@ import type {
   TemplateInfo,
 } from "../../../domain/index.ts";
 import { registerExport } from "./bundle.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";

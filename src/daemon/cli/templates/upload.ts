@@ -2,9 +2,9 @@
 import type { Command } from "commander";
 import { AppError, formatBytes, qualifiedName, splitName } from "../../../domain/core.ts";
 import type { UploadList } from "../../../domain/index.ts";
-import type { Client } from "../kit/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import type { CliIo } from "../kit/io.ts";
+import type { CliIo } from "../../../client/api/io.ts";
 import { json, plain, table } from "../kit/table.ts";
 
 interface Flags {

@@ -11,7 +11,7 @@ import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { AppError, type Clock, type Log } from "../../../domain/index.ts";
-import { openSocketAddress } from "../../host/socket-address.ts";
+import { openSocketAddress } from "../../../system/socket-address.ts";
 import {
   MAX_HEADER_BYTES,
   MAX_MEMBER_HEADER_BYTES,

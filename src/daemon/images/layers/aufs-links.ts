@@ -3,7 +3,7 @@
  * there, and hard links to it where the files belong. The folder itself is not part of the image.
  */
 import type { FileWriter, NodeMetadata, TreeNode } from "../rootfs-tree.ts";
-import type { FileSink } from "../tar/tar-entry.ts";
+import type { FileSink } from "../../../formats/tar/tar-entry.ts";
 
 export const AUFS_LINKS = ".wh..wh.plnk";
 

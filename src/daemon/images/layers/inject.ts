@@ -8,11 +8,11 @@
  */
 import type { InjectInputs, InjectResult } from "../../../domain/index.ts";
 import type { CaCertificate } from "./ca.ts";
-import type { LayerLimits } from "../tar/limits.ts";
+import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import type { DirectoryRef } from "./tree-path.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { bundleContains, parseCa } from "./ca.ts";
-import { imageError } from "../image-error.ts";
+import { imageError } from "../../../formats/image-error.ts";
 import { IMPLIED_DIRECTORY, TreePaths } from "./tree-path.ts";
 
 const ENVD_PATH = "usr/local/bin/envd";

@@ -2,11 +2,11 @@
 import { createHash } from "node:crypto";
 import type { LayerDescriptor } from "../../../domain/index.ts";
 import { AppError } from "../../../domain/core.ts";
-import { sniffCompression } from "../source/compression.ts";
-import { asBuffer, decompress, peek } from "../source/decompress.ts";
-import { verifyStream } from "../source/digest.ts";
-import { canInflateInPlace, inflateInPlace } from "../source/inflate.ts";
-import { copies, evenPieces, type Lend } from "../source/pieces.ts";
+import { sniffCompression } from "../../../formats/compression/compression.ts";
+import { asBuffer, decompress, peek } from "../../../formats/compression/decompress.ts";
+import { verifyStream } from "../../../formats/oci/digest.ts";
+import { canInflateInPlace, inflateInPlace } from "../../../formats/compression/inflate.ts";
+import { copies, evenPieces, type Lend } from "../../../formats/compression/pieces.ts";
 
 /** The needed fields of a layer's descriptor. An empty digest or diffId is not checked. */
 export type LayerFacts = Pick<LayerDescriptor, "digest" | "diffId" | "sizeBytes">;

@@ -1,10 +1,10 @@
 /** Parses one layer's archive and applies it to the tree. Errors contain the layer's number. */
 import type { Piece } from "./layer-content.ts";
-import type { LayerLimits } from "../tar/limits.ts";
+import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import type { Overlay } from "./overlay.ts";
 import type { RootfsTree } from "../rootfs-tree.ts";
-import { withLocation, imageError } from "../image-error.ts";
-import { TarReader } from "../tar/tar-reader.ts";
+import { withLocation, imageError } from "../../../formats/image-error.ts";
+import { TarReader } from "../../../formats/tar/tar-reader.ts";
 
 export interface LayerRun {
   readonly tree: RootfsTree;

@@ -5,12 +5,12 @@
  * layer; a directory that replaces a directory keeps its children.
  */
 import { AUFS_LINKS, AufsLinks } from "./aufs-links.ts";
-import { Dropped } from "../tar/dropped.ts";
+import { Dropped } from "../../../formats/tar/dropped.ts";
 import type { DirectoryRef } from "./tree-path.ts";
-import type { FileSink, TarEntry, TarHandler } from "../tar/tar-entry.ts";
-import type { LayerLimits } from "../tar/limits.ts";
+import type { FileSink, TarEntry, TarHandler } from "../../../formats/tar/tar-entry.ts";
+import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { withLocation, readableName, imageError } from "../image-error.ts";
+import { withLocation, readableName, imageError } from "../../../formats/image-error.ts";
 import { PackageNotes } from "./package-notes.ts";
 import { IMPLIED_DIRECTORY, splitName, TreePaths } from "./tree-path.ts";
 

@@ -2,9 +2,9 @@
  * Resolves paths of archive entries inside the image's tree, as a process in the image would:
  * absolute links begin at its root, and `..` stops there. Nothing is created on the host.
  */
-import type { LayerLimits } from "../tar/limits.ts";
+import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { imageError } from "../image-error.ts";
+import { imageError } from "../../../formats/image-error.ts";
 
 /** A directory with its parent. The root has none. */
 export interface DirectoryRef {

@@ -2,7 +2,7 @@
 import { closeSync, openSync, readSync } from "node:fs";
 import type { PackageList } from "../../../domain/core.ts";
 import { Ext4Reader } from "../ext4/reader.ts";
-import { LAYER_LIMITS } from "../tar/limits.ts";
+import { LAYER_LIMITS } from "../../../formats/tar/limits.ts";
 import { readPackages } from "./read-packages.ts";
 
 /** @throws Error if the filesystem can't be read */

@@ -4,8 +4,8 @@
  * list, and never fails the build.
  */
 import type { InstalledPackage, PackageList } from "../../../domain/core.ts";
-import { readableName } from "../image-error.ts";
-import type { LayerLimits } from "../tar/limits.ts";
+import { readableName } from "../../../formats/image-error.ts";
+import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import { TreePaths } from "../layers/tree-path.ts";
 import type { ReadableTree, TreeNode } from "../rootfs-tree.ts";
 import { parseApk, parseDistribution, parseDpkg, parseNpm, parsePython } from "./databases.ts";

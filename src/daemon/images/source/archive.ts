@@ -1,9 +1,9 @@
 /** Reads an image from a tar file, which may be compressed. */
 import type { FileHandle } from "node:fs/promises";
 import { AppError, errorText, isAppError } from "../../../domain/index.ts";
-import { indexTar, memberName, type TarMember } from "../tar/tar-index.ts";
-import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
-import { decompress } from "./decompress.ts";
+import { indexTar, memberName, type TarMember } from "../../../formats/tar/tar-index.ts";
+import { MAGIC_BYTES, sniffCompression } from "../../../formats/compression/compression.ts";
+import { decompress } from "../../../formats/compression/decompress.ts";
 import type { FileSet, ImageFile } from "./file-set.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { openRegular, readRange, readSmallRange } from "./local-file.ts";

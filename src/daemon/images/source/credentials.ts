@@ -8,7 +8,7 @@ import type { Log } from "../../../domain/index.ts";
 import { callHelper, HelperFailure } from "./credential-helper.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { toLogin, type Login, type LoginSearch } from "./login.ts";
-import type { RegistryReference } from "./reference.ts";
+import type { RegistryReference } from "../../../formats/oci/reference.ts";
 
 type Table = Readonly<Record<string, unknown>>;
 

@@ -9,14 +9,14 @@ import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
 import type { LayerDescriptor, Platform } from "../../../domain/index.ts";
 import type { ArchiveFiles } from "./archive.ts";
-import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
-import { computeDigest, isDigest, limitStream, wrongDigest } from "./digest.ts";
+import { MAGIC_BYTES, sniffCompression } from "../../../formats/compression/compression.ts";
+import { computeDigest, isDigest, limitStream, wrongDigest } from "../../../formats/oci/digest.ts";
 import type { ImageFile } from "./file-set.ts";
 import type { ImageContent } from "./image.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { joinLayers, parseConfig, parseDocument, parseJson, refused } from "./manifest.ts";
 import { severalImages } from "./oci-layout.ts";
-import { isSameName } from "./reference.ts";
+import { isSameName } from "../../../formats/oci/reference.ts";
 
 const manifestSchema = z
   .array(

@@ -1,6 +1,6 @@
 /** Reads manifest and config of an image for a platform, beginning with its first document. */
 import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
-import { computeDigest, verifyBytes } from "./digest.ts";
+import { computeDigest, verifyBytes } from "../../../formats/oci/digest.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { joinLayers, parseConfig, parseManifest, refused } from "./manifest.ts";
 import type { Descriptor } from "./manifest.ts";

@@ -1,6 +1,6 @@
 /** Finds the files that a reference to a local image names. */
 import { stat } from "node:fs/promises";
-import type { LocalReference } from "./reference.ts";
+import type { LocalReference } from "../../../formats/oci/reference.ts";
 
 /**
  * Returns the reference with the path that exists. A path ends at the first colon, as in skopeo,

@@ -12,7 +12,7 @@ import {
   withoutUndefined,
 } from "../../../domain/index.ts";
 import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
-import { isDigest } from "./digest.ts";
+import { isDigest } from "../../../formats/oci/digest.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { isForPlatform, platformMissing, platformText } from "./platform.ts";
 

@@ -1,7 +1,7 @@
 /** Reads an image from the mirrors of its registry, in their order, and last from the registry. */
 import { errorText, type Log, type RegistryMirror } from "../../../domain/index.ts";
-import type { ExpectedContent } from "./digest.ts";
-import type { RegistryReference } from "./reference.ts";
+import type { ExpectedContent } from "../../../formats/oci/digest.ts";
+import type { RegistryReference } from "../../../formats/oci/reference.ts";
 import type { RegistrySession } from "./registry.ts";
 
 export interface MirroredInput {

@@ -2,8 +2,8 @@
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
 import type { LayerDescriptor, Platform } from "../../../domain/index.ts";
-import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
-import { digestHex, limitStream } from "./digest.ts";
+import { MAGIC_BYTES, sniffCompression } from "../../../formats/compression/compression.ts";
+import { digestHex, limitStream } from "../../../formats/oci/digest.ts";
 import type { FileSet } from "./file-set.ts";
 import { readChild, readImage } from "./image.ts";
 import type { Documents, ImageContent } from "./image.ts";
@@ -17,7 +17,7 @@ import {
 } from "./manifest.ts";
 import type { Descriptor } from "./manifest.ts";
 import { choosePlatform, isAttestation } from "./platform.ts";
-import { isSameName } from "./reference.ts";
+import { isSameName } from "../../../formats/oci/reference.ts";
 
 const REF_NAME = "org.opencontainers.image.ref.name";
 /** Annotation of containerd with the full name, next to the short one. */

@@ -3,8 +3,14 @@ import { createHash } from "node:crypto";
 import { AppError, isAppError } from "../../../domain/index.ts";
 import type { Platform } from "../../../domain/index.ts";
 import { Authorizer } from "./auth.ts";
-import { computeDigest, isDigest, verifyBytes, wrongDigest, wrongSize } from "./digest.ts";
-import type { ExpectedContent } from "./digest.ts";
+import {
+  computeDigest,
+  isDigest,
+  verifyBytes,
+  wrongDigest,
+  wrongSize,
+} from "../../../formats/oci/digest.ts";
+import type { ExpectedContent } from "../../../formats/oci/digest.ts";
 import { HttpClient, networkFailure, unavailable } from "./http.ts";
 import type { HttpResponse, HttpOptions } from "./http.ts";
 import type { Document } from "./image.ts";
@@ -15,8 +21,8 @@ import type { LoginSearch } from "./login.ts";
 import type { ManifestCache } from "./manifest-cache.ts";
 import { ACCEPTED_MANIFESTS, INDEX_TYPE } from "./manifest.ts";
 import type { Descriptor } from "./manifest.ts";
-import { apiHost } from "./reference.ts";
-import type { RegistryReference } from "./reference.ts";
+import { apiHost } from "../../../formats/oci/reference.ts";
+import type { RegistryReference } from "../../../formats/oci/reference.ts";
 import { Backoff, retrying, TransientFailure } from "./retry.ts";
 import type { RetryPorts } from "./retry.ts";
 import { readLimited, statusFailure } from "./status.ts";

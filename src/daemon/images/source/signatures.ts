@@ -7,7 +7,7 @@ import { verify, type KeyObject } from "node:crypto";
 import { z } from "zod";
 import { AppError, isAppError, type KeyRule } from "../../../domain/index.ts";
 import { readPublicKeys } from "../../host/public-keys.ts";
-import { digestHex } from "./digest.ts";
+import { digestHex } from "../../../formats/oci/digest.ts";
 import { descriptorSchema, parseDocument, parseJson, type Descriptor } from "./manifest.ts";
 import type { RegistrySession } from "./registry.ts";
 

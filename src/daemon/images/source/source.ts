@@ -22,10 +22,10 @@ import type {
   ResolvedImage,
 } from "../../../domain/index.ts";
 import { openArchive, type ArchiveFiles } from "./archive.ts";
-import { sniffCompression } from "./compression.ts";
+import { sniffCompression } from "../../../formats/compression/compression.ts";
 import { findLogin } from "./credentials.ts";
 import type { LoginPaths } from "./credentials.ts";
-import { limitStream } from "./digest.ts";
+import { limitStream } from "../../../formats/oci/digest.ts";
 import { openDockerLayer, readDockerArchive } from "./docker-archive.ts";
 import { FolderFiles } from "./file-set.ts";
 import type { FileSet } from "./file-set.ts";
@@ -38,12 +38,12 @@ import { MirroredRegistry } from "./mirrors.ts";
 import { openLayoutLayer, readLayout } from "./oci-layout.ts";
 import { LayerPrefetch, parsePrefetch } from "./prefetch.ts";
 import type { OpenOptions } from "./prefetch.ts";
-import { normalizedReference, parseReference } from "./reference.ts";
-import type { LocalReference, RegistryReference } from "./reference.ts";
+import { normalizedReference, parseReference } from "../../../formats/oci/reference.ts";
+import type { LocalReference, RegistryReference } from "../../../formats/oci/reference.ts";
 import type { Proxies } from "./proxies.ts";
 import { RegistrySession } from "./registry.ts";
 import { assertSigned } from "./signatures.ts";
-import { withLocationInMessage } from "../image-error.ts";
+import { withLocationInMessage } from "../../../formats/image-error.ts";
 import { TrustStore } from "./trust.ts";
 import type { TrustPaths } from "./trust.ts";
 

@@ -1,6 +1,6 @@
 /** Unpacks a kernel's image, and reads what its header says. */
 import { gunzipSync } from "node:zlib";
-import { loadZstd } from "../../host/zstd-library.ts";
+import { loadZstd } from "../../../formats/compression/zstd-library.ts";
 
 export interface KernelHeader {
   readonly release: string;

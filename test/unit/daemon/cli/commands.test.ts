@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { expect, test } from "vitest";
 import { registerLocal } from "../../../../src/daemon/cli/host/local.ts";
-import type { CliIo } from "../../../../src/daemon/cli/kit/io.ts";
+import type { CliIo } from "../../../../src/client/api/io.ts";
 import { runCli } from "../../../../src/daemon/cli/run.ts";
 import { fakeClock, steadyRandom } from "../../../support/source-ports.ts";
 

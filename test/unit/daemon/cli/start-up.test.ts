@@ -16,7 +16,8 @@ test("the executable starts without schemas, the service and the work of large c
     }
   }
   expect([...packages].sort()).toEqual(["commander", "eventsource-parser"]);
-  const lazy = /^daemon\/(control|http|start|cli\/dockerfile)\/|\/(run-command|views)\.ts$/;
+  const lazy =
+    /^(daemon\/(control|http|start)|client\/(dockerfile|docker-api|mcp))\/|\/(run-command|views)\.ts$/;
   expect(
     [...files].map((file) => relative(source, file)).filter((path) => lazy.test(path)),
   ).toEqual([]);

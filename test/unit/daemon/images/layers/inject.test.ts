@@ -3,7 +3,7 @@ import { applyLayers } from "../../../../support/layers.ts";
 import { injectFiles } from "../../../../../src/daemon/images/layers/inject.ts";
 import { caFingerprint, parseCa } from "../../../../../src/daemon/images/layers/ca.ts";
 import { isAppError } from "../../../../../src/domain/index.ts";
-import { LAYER_LIMITS } from "../../../../../src/daemon/images/tar/limits.ts";
+import { LAYER_LIMITS } from "../../../../../src/formats/tar/limits.ts";
 import { makeCertificate } from "../../../../support/certificates.ts";
 import { type MemoryTree, nodeAt } from "../../../../support/memory-tree.ts";
 import { TarBuilder } from "../../../../support/tar-builder.ts";

@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest";
 import type { AppError, Platform } from "../../../../../src/domain/index.ts";
 import { Authorizer } from "../../../../../src/daemon/images/source/auth.ts";
 import { parseChallenges } from "../../../../../src/daemon/images/source/challenge.ts";
-import { sniffCompression } from "../../../../../src/daemon/images/source/compression.ts";
+import { sniffCompression } from "../../../../../src/formats/compression/compression.ts";
 import type { HttpResponse, HttpRequest } from "../../../../../src/daemon/images/source/http.ts";
 import {
   joinLayers,

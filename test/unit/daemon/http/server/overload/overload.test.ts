@@ -1,7 +1,7 @@
 /** Tests the decisions about overload with requests whose work is a step of the clock. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
-import { createOverloadRetry } from "../../../../../../src/daemon/cli/kit/retry.ts";
+import { createOverloadRetry } from "../../../../../../src/client/api/retry.ts";
 import { createPaced } from "../../../../../../src/daemon/http/server/overload/paced.ts";
 import {
   QUEUE_LIMITS,

@@ -1,0 +1,274 @@
+/**
+ * The HTTP client of the commands. It talks to the daemon's unix socket, or to `--server URL` with
+ * a token, and turns an error response back into the AppError that the daemon raised.
+ */
+import { readFileSync } from "node:fs";
+import {
+  Agent,
+  request,
+  type ClientRequest,
+  type IncomingMessage,
+  type RequestOptions,
+} from "node:http";
+import { join } from "node:path";
+import { pipeline, type Readable } from "node:stream";
+import {
+  AppError,
+  ERRORS,
+  errorText,
+  parseBearerToken,
+  type ErrorCode,
+} from "../../domain/core.ts";
+import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../system/data-folder.ts";
+import { openSocketAddress } from "../../system/socket-address.ts";
+import { readTextFile } from "../../system/text-file.ts";
+import type { CliIo } from "./io.ts";
+import type { OverloadRetry } from "./retry.ts";
+import { startCommand } from "./start-hint.ts";
+
+export interface Target {
+  /** `http://host:port`; a placeholder host when the connection is a unix socket. */
+  readonly origin: string;
+  readonly socketPath?: string;
+  readonly token?: string;
+  /** The address as error messages name it. */
+  readonly name: string;
+  readonly dataDir: string;
+}
+
+export interface ConnectionOptions {
+  readonly dataDir?: string;
+  readonly server?: string;
+  readonly token?: string;
+  readonly tokenFile?: string;
+}
+
+interface Call {
+  readonly method?: "GET" | "POST" | "PUT" | "DELETE";
+  readonly query?: Readonly<
+    Record<string, string | number | boolean | readonly string[] | undefined>
+  >;
+  readonly body?: unknown;
+  /** A body that is streamed instead of `body`; the headers give its type. */
+  readonly stream?: Readable;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly signal?: AbortSignal | undefined;
+  /** Milliseconds without a byte after which the call fails; 0: never. */
+  readonly silenceMs?: number;
+}
+
+export interface Client {
+  readonly target: Target;
+  /** @throws AppError from the daemon's response, or daemon_unreachable */
+  json(path: string, call?: Call): Promise<unknown>;
+  /**
+   * Returns the response as a stream, for downloads and event streams. @throws AppError as `json`
+   */
+  open(path: string, call?: Call): Promise<IncomingMessage>;
+  close(): void;
+}
+
+const SILENCE_MS = 60_000;
+const CONNECT_MS = 5_000;
+
+/** Reads `<data>/daemon.json`, which the daemon writes when it starts to listen. */
+function daemonFile(dataDir: string): { socket?: string } | undefined {
+  try {
+    const value = JSON.parse(readFileSync(join(dataDir, "daemon.json"), "utf8")) as unknown;
+    const socket = typeof value === "object" && value !== null && "socket" in value && value.socket;
+    return typeof socket === "string" ? { socket } : {};
+  } catch {
+    return undefined;
+  }
+}
+
+/** @throws AppError config_invalid for a token that HTTP cannot carry */
+async function findToken(io: CliIo, options: ConnectionOptions): Promise<string | undefined> {
+  const { tokenFile: file, token } = options;
+  if (file !== undefined) {
+    const name = "the token file";
+    return parseBearerToken(await readTextFile(file, name, "config_invalid"), `${name} ${file}`);
+  }
+  if (token !== undefined) return parseBearerToken(token, "--token");
+  const variable = io.env["TEMPLATECENTER_TOKEN"] ?? "";
+  return variable === "" ? undefined : parseBearerToken(variable, "TEMPLATECENTER_TOKEN");
+}
+
+/** @throws AppError config_invalid when --server is not an HTTP address */
+export async function findTarget(io: CliIo, options: ConnectionOptions): Promise<Target> {
+  const dataDir = namedDataDir(io.env, options.dataDir) ?? commandDataDir(io.env);
+  const server = options.server ?? io.env["TEMPLATECENTER_SERVER"];
+  if (server !== undefined && server !== "") {
+    const url = URL.canParse(server) ? new URL(server) : undefined;
+    if (url === undefined || !/^https?:$/.test(url.protocol)) {
+      const example = "http://127.0.0.1:7330";
+      throw new AppError(
+        "config_invalid",
+        `--server ${server} is not an address such as ${example}`,
+      );
+    }
+    return { origin: url.origin, name: url.origin, token: await findToken(io, options), dataDir };
+  }
+  const socketPath = daemonFile(dataDir)?.socket ?? join(dataDir, SOCKET_NAME);
+  return { origin: "http://localhost", socketPath, name: socketPath, dataDir };
+}
+
+/**
+ * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
+ * @param interrupted aborts calls of `json` that have no signal of their own
+ * @param retry waits for an overloaded daemon; if absent, the overload error is thrown at once
+ */
+export function createClient(
+  target: Target,
+  interrupted?: AbortSignal,
+  retry?: OverloadRetry,
+): Client {
+  let agent: Agent | undefined;
+  const open = async (path: string, call: Call = {}, waitedMs = 0): Promise<IncomingMessage> => {
+    const isSecure = target.origin.startsWith("https:");
+    const http = isSecure ? await import("node:https") : { Agent, request };
+    agent ??= new http.Agent();
+    const response = await exchange(
+      http.request,
+      requestOptions(target, path, call, agent),
+      call,
+    ).catch((error: unknown) => Promise.reject(unreachable(target, error, call.signal)));
+    const status = response.statusCode ?? 0;
+    if (status < 400) return response;
+    const error = problemError(status, await readBody(response));
+    // A streamed body can't be read a second time.
+    if (retry === undefined || call.stream !== undefined) throw error;
+    const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
+    return open(path, call, waitedMs + (await retry(failure, call.signal ?? interrupted)));
+  };
+  return {
+    target,
+    open,
+    async json(path, given) {
+      const call = { ...given, signal: given?.signal ?? interrupted };
+      const response = await open(path, call);
+      const body = await readBody(response).catch((error: unknown) =>
+        Promise.reject(unreachable(target, error, call.signal)),
+      );
+      const type = response.headers["content-type"] ?? "";
+      const isJsonPromised = response.statusCode !== 204 && type.includes("json");
+      return body === "" && !isJsonPromised ? undefined : parse(target, body);
+    },
+    close: () => agent?.destroy(),
+  };
+}
+
+/** Uses events, because the stream's iterator takes longer to load than a response to read. */
+const readBody = (response: IncomingMessage): Promise<string> =>
+  new Promise((resolve, reject) => {
+    const parts: Buffer[] = [];
+    response.on("data", (part: Buffer) => parts.push(part)).on("error", reject);
+    response.on("end", () => resolve(Buffer.concat(parts).toString()));
+  });
+
+function parse(target: Target, body: string): unknown {
+  try {
+    return JSON.parse(body) as unknown;
+  } catch (cause) {
+    const hint = "another service may listen there: check --server";
+    const text = `${target.name} does not respond like a templatecenter daemon`;
+    throw new AppError("daemon_unreachable", text, { cause, meta: { hint } });
+  }
+}
+
+function requestOptions(target: Target, path: string, call: Call, agent: Agent): RequestOptions {
+  const query = Object.entries(call.query ?? {}).filter(([, value]) => value !== undefined);
+  const search = new URLSearchParams(
+    query.flatMap(([name, value]) =>
+      [value].flat().map((one): [string, string] => [name, String(one)]),
+    ),
+  );
+  const headers: Record<string, string> = { accept: "application/json", ...call.headers };
+  if (target.token !== undefined) headers["authorization"] = `Bearer ${target.token}`;
+  if (call.body !== undefined) headers["content-type"] = "application/json";
+  const { hostname, port } = new URL(target.origin);
+  return {
+    // `hostname` takes an IPv6 address without the brackets that it has in a URL.
+    ...(target.socketPath === undefined
+      ? { host: hostname.replace(/^\[(.*)\]$/, "$1"), port }
+      : { socketPath: target.socketPath }),
+    // Only TLS needs the name, and deriving it compiles a pattern for IPv6 addresses: 3 ms.
+    ...(target.origin.startsWith("https:") ? {} : { servername: "" }),
+    path: search.size === 0 ? path : `${path}?${search.toString()}`,
+    method: call.method ?? "GET",
+    headers,
+    agent,
+  };
+}
+
+/** Sends one request. Resolves when the response headers have arrived. */
+async function exchange(send: typeof request, options: RequestOptions, call: Call) {
+  const silenceMs = call.silenceMs ?? SILENCE_MS;
+  const address =
+    options.socketPath === undefined ? undefined : openSocketAddress(options.socketPath);
+  return new Promise<IncomingMessage>((resolve, reject) => {
+    const sent = send({ ...options, socketPath: address?.path }, resolve);
+    // Errors after the response headers surface on the body stream.
+    sent.on("error", reject);
+    if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
+    sent.once("socket", (socket) => {
+      if (!socket.connecting) return;
+      const late = () => sent.destroy(new Error(`no connection within ${CONNECT_MS / 1_000} s`));
+      const timer = setTimeout(late, CONNECT_MS);
+      socket.once("connect", () => clearTimeout(timer)).once("close", () => clearTimeout(timer));
+    });
+    sent.setTimeout(silenceMs, () => sent.destroy(new Error(`no data for ${silenceMs / 1_000} s`)));
+    if (call.stream !== undefined) {
+      // The stream's first bytes may wait for the response.
+      sent.flushHeaders();
+      pipeline(call.stream, sent, (error) => {
+        if (error) reject(error);
+      });
+    } else sent.end(call.body === undefined ? undefined : JSON.stringify(call.body));
+  }).finally(address?.close);
+}
+
+/** The `signal` option of node:http does the same, but adds 2 ms to a command. */
+function destroyOnAbort(sent: ClientRequest, signal: AbortSignal): void {
+  const destroy = () =>
+    sent.destroy(new Error("the request was aborted", { cause: signal.reason }));
+  if (signal.aborted) return void destroy();
+  signal.addEventListener("abort", destroy, { once: true });
+  sent.once("close", () => signal.removeEventListener("abort", destroy));
+}
+
+function unreachable(target: Target, cause: unknown, signal: AbortSignal | undefined): Error {
+  if (signal?.aborted === true && cause instanceof Error) return cause;
+  const denied = errorText(cause).includes("EACCES");
+  const hint = denied
+    ? "the socket belongs to another user: run as root or join the templatecenter group, or start a daemon of your own"
+    : target.socketPath === undefined
+      ? "check the address and that the daemon listens there"
+      : `start it with: ${startCommand(target.dataDir)}`;
+  return new AppError("daemon_unreachable", `no daemon responds at ${target.name}`, {
+    cause,
+    meta: { hint },
+  });
+}
+
+/**
+ * Turns an error response into its AppError. A body that is not the daemon's problem document
+ * becomes `internal`.
+ */
+function problemError(status: number, body: string): AppError {
+  let value: Record<string, unknown> = {};
+  try {
+    value = JSON.parse(body) as Record<string, unknown>;
+  } catch {
+    // The body is not JSON: the status is all that is known.
+  }
+  const { code, detail, type, title, instance, retryable, status: _status, ...meta } = value;
+  if (typeof code !== "string" || !(code in ERRORS)) {
+    return new AppError("internal", `the server returned ${status} without a known error code`, {
+      meta: { hint: "another service may listen there: check --server" },
+    });
+  }
+  const message = typeof detail === "string" ? detail : undefined;
+  const request = typeof instance === "string" ? { request_id: instance } : {};
+  return new AppError(code as ErrorCode, message, { meta: { ...meta, ...request } });
+}

@@ -1,0 +1,22 @@
+/** Says how to start a daemon, for the way in which this program was installed. */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { shellWord } from "../../domain/core.ts";
+import { SYSTEM_DATA_DIR, daemonDataDir } from "../../system/data-folder.ts";
+
+const UNIT_FOLDERS = ["/etc", "/usr/local/lib", "/usr/lib"];
+
+const hasUnit = (): boolean =>
+  UNIT_FOLDERS.some((dir) => existsSync(join(dir, "systemd/system/templatecenter.service")));
+
+export function startCommand(dataDir: string): string {
+  const isSystem = dataDir === SYSTEM_DATA_DIR;
+  const isRoot = process.getuid?.() === 0;
+  if (isSystem && hasUnit()) return `${isRoot ? "" : "sudo "}systemctl start templatecenter`;
+  const isDefault = isSystem || dataDir === daemonDataDir(process.env);
+  const options = `${isDefault ? "" : `--data-dir ${shellWord(resolve(dataDir))} `}--detach`;
+  // In a clone, `npm start` also installs QEMU and the guest's kernel.
+  const clone = resolve(process.argv[1] ?? "", "../../..");
+  if (!existsSync(join(clone, "scripts/start.mjs"))) return `templatecenter daemon ${options}`;
+  return `npm start${clone === process.cwd() ? "" : ` --prefix ${shellWord(clone)}`} -- ${options}`;
+}

@@ -1,0 +1,92 @@
+/** Routes of `docker cp`. */
+import { posix } from "node:path";
+import { Readable } from "node:stream";
+import type { z } from "zod";
+import { type ArchiveChange, isAppError, sandboxFileSchema } from "../../domain/index.ts";
+import { changeArchive } from "../../formats/archives.ts";
+import { unsupported } from "./container-config.ts";
+import type { Engine, EngineRoutes } from "./engine.ts";
+import { DockerError, replaceError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+
+/** Bits of Go's FileMode. */
+const MODE = { folder: 2 ** 31, link: 2 ** 27 };
+
+async function findFile({ client, containers }: Engine, call: Exchange, name: string) {
+  if (call.text("path") === "") throw new DockerError(400, "bad parameter: path cannot be empty");
+  const container = await containers.get(name);
+  const path = posix.resolve("/", call.text("path"));
+  const missing = replaceError(
+    "file_not_found",
+    404,
+    `Could not find the file ${call.text("path")} in container ${name}`,
+  );
+  const file = (await client
+    .json(`${container.path}/files/info`, { query: { path }, silenceMs: 0 })
+    .catch(missing)) as z.infer<typeof sandboxFileSchema>;
+  const type = file.target !== undefined ? MODE.link : file.type === "folder" ? MODE.folder : 0;
+  const linkTarget = file.target === undefined ? "" : posix.resolve(path, "..", file.target);
+  const described = {
+    name: file.name,
+    size: file.size_bytes,
+    mode: type + (file.mode & 0o777),
+    mtime: file.modified_at,
+    linkTarget,
+  };
+  return {
+    container,
+    path,
+    headers: {
+      "X-Docker-Container-Path-Stat": Buffer.from(JSON.stringify(described)).toString("base64"),
+    },
+  };
+}
+
+/** For `FOLDER/.`, clients expect names that begin with a dot. */
+const withoutFolder: ArchiveChange = (entry) => {
+  const rename = (name: string) => name.replace(/^[^/]+/, ".");
+  return {
+    ...entry,
+    name: rename(entry.name),
+    linkName: entry.kind === "hardlink" ? rename(entry.linkName) : entry.linkName,
+  };
+};
+
+export const archiveRoutes: EngineRoutes = {
+  async "HEAD /containers/*/archive"(engine, call, name) {
+    call.begin("application/x-tar", (await findFile(engine, call, name)).headers);
+  },
+  async "GET /containers/*/archive"(engine, call, name) {
+    const { container, path, headers } = await findFile(engine, call, name);
+    const archive = await engine.client.open(`${container.path}/files`, {
+      query: { path, archive: true },
+      signal: call.signal,
+      silenceMs: 0,
+    });
+    call.begin("application/x-tar", headers);
+    for await (const bytes of call.text("path").endsWith("/.")
+      ? changeArchive(archive, withoutFolder)
+      : archive)
+      await call.write(bytes as Uint8Array);
+  },
+  async "PUT /containers/*/archive"(engine, call, name) {
+    const { container, path } = await findFile(engine, call, name);
+    if (call.flag("copyUIDGID") && container.config.User)
+      throw unsupported("copyUIDGID for a container with a user");
+    // This decompresses the archive, and leaves only the numbers of its owners.
+    const stream = Readable.from(changeArchive(call.request, (entry) => entry));
+    const request = {
+      method: "PUT",
+      query: { path, archive: true, owners: true },
+      stream,
+      headers: { "content-type": "application/octet-stream" },
+      silenceMs: 0,
+    } as const;
+    await engine.containers
+      .withGuest(container, () => engine.client.json(`${container.path}/files`, request))
+      .catch((error: unknown) => {
+        throw isAppError(stream.errored) ? stream.errored : error;
+      });
+    call.send(200);
+  },
+};

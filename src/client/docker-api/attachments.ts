@@ -1,0 +1,93 @@
+/** Connects docker's clients to the input and output of a process in a sandbox. */
+import type { IncomingMessage } from "node:http";
+import { PassThrough, Readable } from "node:stream";
+import type { ProcessEvent } from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import { untilDetachKeys } from "../sandboxes/detach-keys.ts";
+import { readJsonLines } from "../api/json-lines.ts";
+import { SIGNALLED } from "../sandboxes/process-stream.ts";
+import { ignoreErrors } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { toTerminal } from "./sandbox-request.ts";
+
+export interface Attachment {
+  readonly call: Exchange;
+  readonly stdin: boolean;
+  readonly stdout: boolean;
+  readonly stderr: boolean;
+  readonly isTerminal: boolean;
+  /** The end of the client's input ends that of the process. */
+  readonly endsInput: boolean;
+  readonly detachKeys: Buffer;
+}
+
+function sendInput(
+  client: Client,
+  processPath: string,
+  { call, stdin, isTerminal, endsInput, detachKeys }: Attachment,
+): void {
+  if (!stdin) return;
+  // The end of the request destroys its body, while the socket still has output to send.
+  const own = new PassThrough();
+  if (call.input === undefined || call.signal.aborted) own.end();
+  else call.input.once("close", () => own.end()).pipe(own);
+  const stream = isTerminal
+    ? Readable.from(untilDetachKeys(own, () => call.end(), detachKeys))
+    : own;
+  const headers = { "content-type": "application/octet-stream" };
+  client
+    .json(`${processPath}/input`, {
+      method: "POST",
+      query: { end: endsInput && !isTerminal },
+      stream,
+      headers,
+      silenceMs: 0,
+    })
+    // The command may exit before its input ends.
+    .catch(() => undefined);
+}
+
+/**
+ * Passes on the events of a process, as fast as the slowest client reads.
+ * @returns the exit code; undefined if the connection was lost, which the clients are told
+ */
+export async function relayProcess(
+  client: Client,
+  {
+    path,
+    response,
+    onStarted,
+  }: { path: string; response: IncomingMessage; onStarted?: (pid: number) => void },
+  attachments: readonly Attachment[],
+): Promise<number | undefined> {
+  const write = (source: "stdout" | "stderr", bytes: Buffer) =>
+    Promise.all(
+      attachments
+        .filter((one) => one[source])
+        .map(({ call, isTerminal }) => call.output(source, bytes, isTerminal)),
+    );
+  try {
+    for await (const { started, stdout, stderr, exited } of readJsonLines<ProcessEvent>(response)) {
+      if (started !== undefined) {
+        onStarted?.(started.pid);
+        for (const one of attachments) sendInput(client, `${path}/processes/${started.pid}`, one);
+      }
+      if (stdout !== undefined) await write("stdout", Buffer.from(stdout, "base64"));
+      if (stderr !== undefined) await write("stderr", Buffer.from(stderr, "base64"));
+      if (exited !== undefined)
+        return exited.signal === 0 ? exited.code : SIGNALLED + exited.signal;
+    }
+  } catch {
+    // A broken stream means the same as one that ends without an exit.
+  }
+  await write("stderr", Buffer.from("templatecenter: the connection to the container was lost\n"));
+  return undefined;
+}
+
+export const resizeTerminal = async (client: Client, processPath: string, call: Exchange) => {
+  const terminal = toTerminal([Number(call.text("h")), Number(call.text("w"))]);
+  await client
+    .json(processPath, { method: "PUT", body: { terminal } })
+    .catch(ignoreErrors("not_found"));
+  call.send(200);
+};

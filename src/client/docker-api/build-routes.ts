@@ -1,0 +1,142 @@
+/** The classic `POST /build`, through the translator of Dockerfiles. */
+import { existsSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { z } from "zod";
+import { type BuildTemplateRequest, SCRATCH, parseArchitecture } from "../../domain/index.ts";
+import { readTextFile } from "../../system/text-file.ts";
+import { changeArchive } from "../../formats/archives.ts";
+import { normalizedReference, parseReference } from "../../formats/oci/reference.ts";
+import type { ParentImage } from "../dockerfile/scope.ts";
+import { type TranslateOptions, dependsOnPlatform, listImages } from "../dockerfile/translate.ts";
+import { fetchFirstArchitecture } from "../api/node-architectures.ts";
+import { runTar } from "../../daemon/cli/sandboxes/sandbox-copy.ts";
+import { unsupported } from "./container-config.ts";
+import type { Engine, EngineRoutes } from "./engine.ts";
+import { DockerError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { toDockerId, toImageId } from "./ids.ts";
+import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
+import {
+  findImage,
+  findPlatform,
+  loginSchema,
+  pullImage,
+  readJsonHeader,
+  shortName,
+  withErrorLine,
+  withScratchFolder,
+} from "./images.ts";
+import { toMemory } from "./sandbox-request.ts";
+
+const pairsSchema = z.record(z.string(), z.string());
+
+const readPairs = (call: Exchange, name: string) =>
+  pairsSchema.parse(
+    JSON.parse(call.text(name) || "{}", (_key, value: unknown) => value ?? undefined) ?? {},
+  );
+
+/** Finds or pulls the images that the Dockerfile names, with the client's logins. */
+async function findParents(
+  engine: Engine,
+  call: Exchange,
+  text: string,
+  options: TranslateOptions,
+) {
+  const logins = Object.entries(
+    z.record(z.string(), loginSchema).parse(readJsonHeader(call, "x-registry-config")),
+  );
+  const parents = new Map<string, ParentImage & { readonly template: string }>();
+  // An image's ENV or ONBUILD can name further stages, so each result may change the list.
+  for (;;) {
+    const name = listImages(text, { ...options, parents }).find(
+      ({ image }) => image !== SCRATCH && !parents.has(image),
+    )?.image;
+    if (!name) return parents;
+    let image = await findImage(engine.client, name);
+    const isOther =
+      findPlatform(call) !== undefined && image?.config.architecture !== options.architecture;
+    if (image === undefined || ((call.flag("pull") || isOther) && image.source !== undefined)) {
+      const reference = parseReference(name);
+      const host = reference.kind === "registry" ? reference.host : undefined;
+      const [, login = {}] =
+        logins.find(
+          ([server]) =>
+            server.replace(/^https?:\/\/|\/.*/g, "").replace(/^index\.(?=docker\.io$)/, "") ===
+            host,
+        ) ?? [];
+      image = await pullImage(engine, call, name, login);
+    }
+    const { env, shell = [], on_build = [] } = image.config;
+    parents.set(name, { env, shell, on_build, template: image.template_id });
+  }
+}
+
+async function build(engine: Engine, call: Exchange, scratch: string): Promise<void> {
+  for (const name of ["remote", "extrahosts", "ulimits", "networkmode", "cpuquota", "cpusetcpus"]) {
+    if (!/^(|0|null|\[\]|default|bridge)$/.test(call.text(name)))
+      throw unsupported(`the option ${name} of a build`);
+  }
+  const names = call.url.searchParams.getAll("t").filter((name) => name !== "");
+  for (const name of names) parseReference(name);
+  // The archive may set the mode of its own folder, which must stay private.
+  const dir = join(scratch, "context");
+  await mkdir(dir);
+  await runTar(["-x", "-p", "--no-same-owner", "-f", "-", "-C", dir], ({ input, output }) => {
+    output.resume();
+    return pipeline(
+      changeArchive(call.request, (entry) => entry),
+      input,
+    );
+  });
+  const file = call.text("dockerfile") || "Dockerfile";
+  const dockerfile = join(dir, join("/", file));
+  if (!existsSync(dockerfile))
+    throw new DockerError(400, `Cannot locate specified Dockerfile: ${file}`);
+  const text = await readTextFile(dockerfile, "the Dockerfile");
+  const platform =
+    findPlatform(call) ?? parseArchitecture(/^FROM\s+--platform=(\S+)/im.exec(text)?.[1] ?? "");
+  const options = {
+    ...IMAGE_OPTIONS,
+    architecture: platform ?? (await fetchFirstArchitecture(engine.client)),
+    file,
+    target: call.text("target") || undefined,
+    buildArgs: new Map(Object.entries(readPairs(call, "buildargs"))),
+  };
+  const print = (line: string) => void (call.flag("q") || call.line({ stream: `${line}\n` }));
+  call.begin();
+
+  const parents = await findParents(engine, call, text, options);
+  if (call.flag("shmsize"))
+    print("note: shmsize has no effect: /dev/shm may take half of the VM's memory");
+  const complete = ({ memory, image_changes, ...request }: BuildTemplateRequest) => ({
+    ...request,
+    platform: dependsOnPlatform(text) ? options.architecture : platform,
+    force: call.flag("nocache"),
+    memory: call.flag("memory") ? toMemory(Number(call.text("memory"))) : memory,
+    image_changes: {
+      ...image_changes,
+      labels: { ...image_changes?.labels, ...readPairs(call, "labels") },
+    },
+  });
+  const templateId = await buildImage(engine, call, {
+    text,
+    options,
+    parents,
+    context: { dir, dockerfile, file },
+    names,
+    complete,
+    print,
+  });
+  const ID = toImageId(templateId);
+  await call.line(call.flag("q") ? { stream: `${ID}\n` } : { aux: { ID } });
+  print(`Successfully built ${toDockerId(templateId).slice(0, 12)}`);
+  for (const name of names)
+    print(`Successfully tagged ${shortName(normalizedReference(parseReference(name)))}`);
+}
+
+export const buildRoutes: EngineRoutes = {
+  "POST /build": (engine, call) =>
+    withErrorLine(call, () => withScratchFolder((dir) => build(engine, call, dir))),
+};

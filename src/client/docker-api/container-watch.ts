@@ -1,0 +1,153 @@
+/**
+ * Follows the containers of the cluster. Their changes become events, and open ports and folders.
+ */
+import type { IncomingMessage } from "node:http";
+import { createParser } from "eventsource-parser";
+import {
+  type ChangeEvent,
+  KeyedLock,
+  type SandboxInfo,
+  backoffMs,
+  errorText,
+  findMainEnd,
+  isMainRunning,
+  toExitCode,
+} from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import { plain } from "../../daemon/cli/kit/table.ts";
+import { type Container, Containers } from "./containers.ts";
+import { ignoreErrors } from "./errors.ts";
+import { PublishedPorts } from "./published-ports.ts";
+import { ServedFolders } from "./served-folders.ts";
+
+const MAX_EVENTS_KEPT = 1_000;
+
+export interface ContainerEvent {
+  readonly action: string;
+  readonly id: string;
+  readonly attributes: Readonly<Record<string, string>>;
+  readonly atMs: number;
+}
+
+interface WatchDeps {
+  readonly io: CliIo;
+  readonly client: Client;
+  readonly containers: Containers;
+  readonly folders: ServedFolders;
+  readonly ports: PublishedPorts;
+}
+
+/** One comparison may find several changes. */
+function listActions(before: SandboxInfo | undefined, now: SandboxInfo): string[] {
+  const hasStarted =
+    now.main?.pending !== true && now.main?.started_at !== before?.main?.started_at;
+  const hasDied = findMainEnd(now)?.at !== (before && findMainEnd(before)?.at);
+  const health = now.main?.health ?? "starting";
+  return [
+    before === undefined && "create",
+    hasDied && isMainRunning(now) && "die",
+    hasStarted && "start",
+    before !== undefined && before.name !== now.name && "rename",
+    before?.status !== "PAUSED" && now.status === "PAUSED" && "pause",
+    before?.status === "PAUSED" && now.status === "RUNNING" && "unpause",
+    health !== "starting" && health !== before?.main?.health && `health_status: ${health}`,
+    hasDied && now.end?.reason === "out_of_memory" && "oom",
+    hasDied && !isMainRunning(now) && "die",
+    now.status === "DELETED" && "destroy",
+  ].filter((action) => action !== false);
+}
+
+export class ContainerWatch {
+  /** Oldest first. */
+  readonly history: ContainerEvent[] = [];
+  readonly #deps: WatchDeps;
+  readonly #known = new Map<string, Container>();
+  readonly #listeners = new Set<(event: ContainerEvent) => void>();
+  readonly #lock = new KeyedLock();
+
+  constructor(deps: WatchDeps) {
+    this.#deps = deps;
+  }
+
+  subscribe(signal: AbortSignal, listener: (event: ContainerEvent) => void): void {
+    if (signal.aborted) return;
+    this.#listeners.add(listener);
+    signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
+  }
+
+  /** Runs a request's change of a container. Its events and ports follow before the response. */
+  change<T>({ sandbox: { sandbox_id } }: Container, work: () => Promise<T>): Promise<T> {
+    return this.#lock.run(sandbox_id, work).finally(() => this.refresh(sandbox_id));
+  }
+
+  /** Asks the sandbox's node, because gossip may be behind a request of this process. */
+  refresh(sandboxId: string): Promise<void> {
+    const { client, containers, folders, ports } = this.#deps;
+    const compare = async (): Promise<void> => {
+      const before = this.#known.get(sandboxId);
+      let now = await containers.find(sandboxId);
+      if (now === undefined) {
+        if (before === undefined) return;
+        const ended = (await client
+          .json(before.path, { query: { all: true } })
+          .catch(() => before.sandbox)) as SandboxInfo;
+        now = { ...before, sandbox: { ...ended, status: "DELETED" } };
+        this.#known.delete(sandboxId);
+      } else this.#known.set(sandboxId, now);
+      for (const action of listActions(before?.sandbox, now.sandbox)) this.#publish(action, now);
+      if (["STOPPED", "DELETED"].includes(now.sandbox.status)) folders.close(sandboxId);
+      else folders.open(now);
+      if (isMainRunning(now.sandbox)) await ports.open(now);
+      else ports.close(sandboxId);
+    };
+    return this.#lock.run(sandboxId, compare).catch(ignoreErrors("forbidden")).catch(this.#warn);
+  }
+
+  /** Resolves when the ports of running containers listen again. */
+  async start(): Promise<void> {
+    for (const container of await this.#deps.containers.list()) {
+      this.#known.set(container.sandbox.sandbox_id, container);
+      if (isMainRunning(container.sandbox))
+        await this.#deps.ports.open(container).catch(this.#warn);
+    }
+    void this.#follow();
+  }
+
+  #warn = (error: unknown): void => this.#deps.io.err(`warning: ${plain(errorText(error))}\n`);
+
+  #publish(action: string, { id, name, labels, config, sandbox }: Container): void {
+    const attributes = {
+      ...labels,
+      name,
+      image: config.Image,
+      ...(action === "die" && { exitCode: String(toExitCode(findMainEnd(sandbox))) }),
+    };
+    const event = { action, id, attributes, atMs: this.#deps.io.clock.now() };
+    if (this.history.push(event) > MAX_EVENTS_KEPT) this.history.shift();
+    for (const listener of this.#listeners) listener(event);
+  }
+
+  async #follow(): Promise<void> {
+    const { io, client, containers } = this.#deps;
+    const onEvent = (message: { data: string }): void => {
+      const { subject = "", data } = JSON.parse(message.data) as Partial<ChangeEvent>;
+      if (this.#known.has(subject) || data?.["main"] !== undefined) void this.refresh(subject);
+    };
+    for (let failures = 1; !io.interrupted.aborted; failures++) {
+      let response: IncomingMessage | undefined;
+      try {
+        response = await client.open("/v1/events", { query: { types: "sandbox" } });
+        const listed = (await containers.list()).map(({ sandbox }) => sandbox.sandbox_id);
+        for (const id of new Set([...this.#known.keys(), ...listed])) await this.refresh(id);
+        failures = 1;
+        const parser = createParser({ onEvent });
+        for await (const text of response.setEncoding("utf8")) parser.feed(text as string);
+      } catch (error) {
+        response?.destroy();
+        if (failures === 2) this.#warn(error);
+      }
+      await io.clock.sleep(backoffMs({ firstMs: 250, maxMs: 5_000 }, failures));
+    }
+  }
+}

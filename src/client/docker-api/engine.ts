@@ -1,0 +1,32 @@
+/** What the routes of docker-api share. */
+import type { Client } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import type { Attachment } from "./attachments.ts";
+import { ContainerWatch } from "./container-watch.ts";
+import { Containers } from "./containers.ts";
+import { Exchange } from "./exchange.ts";
+import { PublishedPorts } from "./published-ports.ts";
+import { ServedFolders } from "./served-folders.ts";
+import type { Signer } from "./signatures.ts";
+
+export interface Engine {
+  readonly io: CliIo;
+  readonly client: Client;
+  readonly version: string;
+  readonly project: string | undefined;
+  /** For containers and builds that choose none. */
+  readonly size: { readonly cpus?: string; readonly memory?: string };
+  readonly containers: Containers;
+  readonly sign: Signer;
+  readonly folders: ServedFolders;
+  readonly ports: PublishedPorts;
+  readonly watch: ContainerWatch;
+  /** Clients that have attached before the start, by the container's id. */
+  readonly waiting: Map<string, Set<Attachment>>;
+}
+
+/** A result is sent as JSON. Without one, and without a response of its own, the status is 204. */
+type Handler = (engine: Engine, call: Exchange, name: string) => unknown;
+
+/** By `METHOD /path`, in which `*` stands for the name. */
+export type EngineRoutes = Readonly<Record<string, Handler>>;

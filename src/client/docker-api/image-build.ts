@@ -1,0 +1,97 @@
+/** Makes an image from the text of a Dockerfile, for `build`, `commit` and `import`. */
+import {
+  type BuildStep,
+  type BuildTemplateRequest,
+  DEFAULT_ARCHITECTURE,
+  type JobInfo,
+} from "../../domain/index.ts";
+import { cancelBuild, sendUploads } from "../../daemon/cli/templates/build-run.ts";
+import { prepareBuild } from "../dockerfile/prepare.ts";
+import { BuildProgress } from "../dockerfile/progress.ts";
+import type { ParentImage } from "../dockerfile/scope.ts";
+import { type TranslateOptions, translateDockerfile } from "../dockerfile/translate.ts";
+import { followLog } from "../api/job-lines.ts";
+import type { Engine } from "./engine.ts";
+import { DockerError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { publishImage } from "./images.ts";
+
+export type Parents = ReadonlyMap<string, ParentImage & { readonly template: string }>;
+
+interface ImageBuild {
+  readonly text: string;
+  readonly options: TranslateOptions;
+  readonly parents: Parents;
+  readonly context: Parameters<typeof prepareBuild>[1];
+  readonly names: readonly string[];
+  /** Adjusts what the Dockerfile says. */
+  readonly complete?: (request: BuildTemplateRequest) => BuildTemplateRequest;
+  readonly print?: (line: string) => void;
+}
+
+export const IMAGE_OPTIONS = {
+  architecture: DEFAULT_ARCHITECTURE,
+  isImage: true,
+  buildArgs: new Map<string, string>(),
+};
+
+/** Clients look for docker's sentence about a command that has failed. */
+function describeFailure(message: string, step: BuildStep | undefined): string {
+  const code = /the command ended with code (\d+)/.exec(message)?.[1];
+  return code === undefined || step?.type !== "run"
+    ? message
+    : `The command '${step.words.join(" ")}' returned a non-zero code: ${code}`;
+}
+
+/** @returns the template's id @throws DockerError */
+export async function buildImage(
+  engine: Engine,
+  call: Exchange,
+  {
+    text,
+    options,
+    parents,
+    context,
+    names,
+    complete = (request) => request,
+    print = () => undefined,
+  }: ImageBuild,
+): Promise<string> {
+  const { io, client, size } = engine;
+  const plan = translateDockerfile(text, { ...options, parents });
+  const stages = plan.stages.map((stage) => {
+    const parent = parents.get(stage.image ?? "");
+    return parent === undefined ? stage : { ...stage, image: undefined, template: parent.template };
+  });
+  const files = await prepareBuild({ ...plan, stages }, context);
+  for (const note of [...plan.notes, ...files.notes]) print(`note: ${note}`);
+  await sendUploads(io, client, files.uploads, false);
+
+  const body = complete({
+    as_image: true,
+    stages: files.stages,
+    cpu: size.cpus,
+    memory: size.memory,
+    image_changes: plan.image_changes,
+  });
+  const { job_id: jobId } = (await client.json("/v1/templates/build", {
+    method: "POST",
+    body,
+  })) as JobInfo;
+  const progress = new BuildProgress(files.stages, files.labels);
+  let lastStep: BuildStep | undefined;
+  const job = await followLog({ ...io, interrupted: call.signal }, client, {
+    jobId,
+    print(line) {
+      if (line.step !== undefined) lastStep = files.stages[line.step.stage]?.steps[line.step.index];
+      progress.read(line).forEach(print);
+    },
+  }).catch(async (error: unknown) => {
+    await cancelBuild(client, jobId);
+    throw error;
+  });
+  if (job.status === "FAILED")
+    throw new DockerError(500, describeFailure(job.error_message, lastStep));
+  await publishImage(engine, job.template_id, names);
+  return job.template_id;
+}

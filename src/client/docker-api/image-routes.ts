@@ -1,0 +1,183 @@
+/** Routes that pull, load, list, name and remove images. */
+import { createReadStream, createWriteStream } from "node:fs";
+import { join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { z } from "zod";
+import { type ImageInfo, type ImageInspection, labelFilter } from "../../domain/index.ts";
+import { openArchive } from "../../daemon/images/source/archive.ts";
+import { isSameName } from "../../formats/oci/reference.ts";
+import { createUpload } from "../dockerfile/archive.ts";
+import { sendUploads } from "../../daemon/cli/templates/build-run.ts";
+import { importImage } from "./commit-routes.ts";
+import type { Engine, EngineRoutes } from "./engine.ts";
+import { replaceError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { compileFilters, isTrue } from "./filters.ts";
+import { toDockerId, toImageId } from "./ids.ts";
+import {
+  convertImage,
+  getImage,
+  joinName,
+  listImages,
+  listTags,
+  loginSchema,
+  publishImage,
+  pullImage,
+  readJsonHeader,
+  removeImage,
+  shortName,
+  toDockerConfig,
+  withErrorLine,
+  withScratchFolder,
+} from "./images.ts";
+
+const manifestSchema = z.array(z.object({ RepoTags: z.array(z.string()).nullish() }));
+
+const describe = (image: ImageInfo) => ({
+  Id: toImageId(image.template_id),
+  RepoTags: listTags(image),
+  RepoDigests: image.source === undefined ? [] : [shortName(image.source)],
+  Size: image.size_bytes,
+  VirtualSize: image.size_bytes,
+});
+
+function matchesReference(image: ImageInfo, pattern: string): boolean {
+  const source = shortName(pattern)
+    .replaceAll(/[.+^$(){}|\\]/g, "\\$&")
+    .replaceAll("?", "[^/]")
+    .replaceAll("*", "[^/]*");
+  return listTags(image).some((name) => new RegExp(`^${source}(:[^/:]+)?$`).test(name));
+}
+
+async function pull(engine: Engine, call: Exchange): Promise<void> {
+  if (call.text("fromImage") === "")
+    return withScratchFolder((dir) => importImage(engine, call, dir));
+  const name = joinName(call.text("fromImage"), call.text("tag"));
+  const report = (line: object) => {
+    if (!call.hasResponded) call.begin();
+    return call.line(line);
+  };
+  const image = await pullImage(
+    engine,
+    call,
+    name,
+    loginSchema.parse(readJsonHeader(call, "x-registry-auth")),
+    (job) => {
+      const progressDetail = { current: job.pull_downloaded_bytes, total: job.pull_total_bytes };
+      void report({
+        status: "Downloading",
+        id: toDockerId(job.template_id).slice(0, 12),
+        progressDetail,
+      });
+    },
+  ).catch(
+    replaceError(
+      "image_not_found",
+      404,
+      `manifest for ${shortName(name)} not found: No such image`,
+    ),
+  );
+  const outcome = call.hasResponded ? "Downloaded newer image" : "Image is up to date";
+  if (image.source !== undefined)
+    await report({ status: `Digest: ${image.source.replace(/.*@/, "")}` });
+  await report({ status: `Status: ${outcome} for ${shortName(name)}` });
+}
+
+async function load(engine: Engine, call: Exchange, dir: string): Promise<void> {
+  const { io, client } = engine;
+  const path = join(dir, "image");
+  await pipeline(call.request, createWriteStream(path));
+  call.begin();
+  const archive = await openArchive(path, dir, call.signal);
+  const manifest = await archive
+    .find("manifest.json")
+    .then((file) => file.read())
+    .finally(() => archive.close());
+  const entries = manifestSchema.parse(JSON.parse(Buffer.from(manifest).toString()));
+  const upload = await createUpload(() => createReadStream(path));
+  await sendUploads(io, client, new Map([[upload.hash, upload]]), false);
+  for (const [index, { RepoTags }] of entries.entries()) {
+    const names = RepoTags ?? [];
+    const image = await convertImage(
+      engine,
+      call,
+      { image: `docker-archive:@${upload.hash}:@${index}` },
+      names,
+    );
+    for (const name of names) await call.line({ stream: `Loaded image: ${shortName(name)}\n` });
+    if (names.length === 0)
+      await call.line({ stream: `Loaded image ID: ${toImageId(image.template_id)}\n` });
+  }
+}
+
+export const imageRoutes: EngineRoutes = {
+  "POST /images/create": (engine, call) => withErrorLine(call, () => pull(engine, call)),
+  "POST /images/load": (engine, call) =>
+    withErrorLine(call, () => withScratchFolder((dir) => load(engine, call, dir))),
+  async "GET /images/json"({ client }, call) {
+    const fits = compileFilters<ImageInfo>(call, {
+      reference: matchesReference,
+      label: ({ config }, value) => labelFilter(value)(config.labels),
+      dangling: ({ names }, value) => (names.length === 0) === isTrue(value),
+    });
+    return (await listImages(client)).filter(fits).map((image) => ({
+      ...describe(image),
+      ParentId: "",
+      Created: Math.floor(Date.parse(image.created_at) / 1_000),
+      Labels: image.config.labels,
+      SharedSize: -1,
+      Containers: -1,
+    }));
+  },
+  async "GET /images/*/json"({ client }, _call, name) {
+    const image = await getImage(client, name);
+    const { config } = image;
+    return {
+      ...describe(image),
+      Parent: "",
+      Created: image.created_at,
+      Architecture: config.architecture,
+      Os: config.os,
+      Config: toDockerConfig(config),
+    };
+  },
+  /** An image is one file system here, without layers. */
+  async "GET /images/*/history"({ client }, _call, name) {
+    const image = await getImage(client, name);
+    const { Id, RepoTags: Tags, Size } = describe(image);
+    return [
+      {
+        Id,
+        Tags,
+        Size,
+        Created: Math.floor(Date.parse(image.created_at) / 1_000),
+        CreatedBy: "",
+        Comment: "",
+      },
+    ];
+  },
+  async "GET /distribution/*/json"({ client }, call, image) {
+    const body = { image, ...loginSchema.parse(readJsonHeader(call, "x-registry-auth")) };
+    const { digest, architecture } = (await client.json("/v1/images/inspect", {
+      method: "POST",
+      body,
+    })) as ImageInspection;
+    // The node reads only the first platform that the cluster runs.
+    return { Descriptor: { digest }, Platforms: [{ architecture, os: "linux" }] };
+  },
+  async "POST /images/*/tag"(engine, call, name) {
+    await publishImage(engine, (await getImage(engine.client, name)).template_id, [
+      joinName(call.text("repo"), call.text("tag")),
+    ]);
+    call.send(201);
+  },
+  async "DELETE /images/*"({ client }, call, text) {
+    const { template_id, names } = await getImage(client, text);
+    const name = names.find((one) => isSameName(one, text)) ?? template_id;
+    const conflict = (why: string) =>
+      `conflict: unable to delete ${text} (must be forced) - image is ${why}`;
+    return removeImage(client, name, call.flag("force"))
+      .catch(replaceError("template_in_use", 409, conflict("being used by a container")))
+      .catch(replaceError("name_ambiguous", 409, conflict("referenced in multiple repositories")));
+  },
+};

@@ -1,0 +1,178 @@
+/** Finds, converts and names images for the routes. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { z } from "zod";
+import {
+  type ImageInfo,
+  type ImageTemplate,
+  type JobInfo,
+  type RemovedImage,
+  isAppError,
+  splitLocalImage,
+  toDockerHealthCheck,
+} from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import { requireReady } from "../../daemon/cli/kit/context.ts";
+import { watchJob } from "../api/job-watch.ts";
+import { parsePlatform } from "../../daemon/cli/kit/platform-flag.ts";
+import type { Engine } from "./engine.ts";
+import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { findByShortId, fromDockerId, toImageId } from "./ids.ts";
+import { toKeys } from "./sandbox-request.ts";
+
+/** Polls for an image whose job another node has just ended. */
+const POLL = { times: 40, pauseMs: 250 };
+
+export const shortName = (reference: string): string =>
+  reference.replace(/^docker\.io\/(library\/)?/, "");
+
+export const findPlatform = (call: Exchange): string | undefined =>
+  call.text("platform") === "" ? undefined : parsePlatform(call.text("platform"));
+
+/** Returns a header that has JSON in base64. */
+export const readJsonHeader = (call: Exchange, name: string): unknown =>
+  JSON.parse(Buffer.from(String(call.request.headers[name] ?? ""), "base64").toString() || "{}") ??
+  {};
+
+export const loginSchema = z.record(z.string(), z.unknown()).transform((given) => {
+  const [username, password] = [
+    given["username"] ?? given["Username"],
+    given["password"] ?? given["Password"],
+  ];
+  return username && password ? { registry_username: username, registry_password: password } : {};
+});
+
+export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
+  ((await client.json("/v1/images", { query: { name } })) as { items: ImageInfo[] }).items;
+
+/** @param text a name, an id, or the beginning of an id */
+export async function findImage(client: Client, text: string): Promise<ImageInfo | undefined> {
+  const bare = text.replace(/^sha256:/, "");
+  const named = await listImages(client, fromDockerId("tpl", bare)).catch(
+    ignoreErrors("image_not_found", "invalid_image_reference"),
+  );
+  return (
+    named?.[0] ??
+    findByShortId(
+      bare,
+      () => listImages(client),
+      (one) => one.template_id,
+    )
+  );
+}
+
+export async function getImage(client: Client, text: string): Promise<ImageInfo> {
+  const image = await findImage(client, text);
+  if (image === undefined) throw new DockerError(404, `No such image: ${text}`);
+  return image;
+}
+
+/** Gives the template of an ended job its names. */
+export async function publishImage(
+  { io, client }: Engine,
+  templateId: string,
+  names: readonly string[],
+): Promise<ImageInfo> {
+  for (
+    let left = POLL.times;
+    left > 0 && (await findImage(client, templateId)) === undefined;
+    left--
+  )
+    await io.clock.sleep(POLL.pauseMs);
+  for (const name of names)
+    await client.json("/v1/images", { method: "PUT", body: { name, image: templateId } });
+  return getImage(client, templateId);
+}
+
+/** @param onJob is called only if the image needs a conversion */
+export async function convertImage(
+  engine: Engine,
+  call: Exchange,
+  request: { readonly image: string },
+  names: readonly string[],
+  onJob: (job: JobInfo) => void = () => undefined,
+): Promise<ImageInfo> {
+  const { io, client } = engine;
+  const { signal } = call;
+  const { template_id, job_id } = (await client.json("/v1/images/template", {
+    method: "POST",
+    body: { ...request, pull: "always", platform: findPlatform(call) },
+    signal,
+    silenceMs: 0,
+  })) as ImageTemplate;
+  if (job_id !== undefined)
+    requireReady(await watchJob(client, io, job_id, { onJob }, { signal, intervalMs: 1_000 }));
+  return publishImage(engine, template_id, names);
+}
+
+export const pullImage = (
+  engine: Engine,
+  call: Exchange,
+  image: string,
+  login: object,
+  onJob?: (job: JobInfo) => void,
+) =>
+  convertImage(
+    engine,
+    call,
+    { image, ...login },
+    image.includes("@") || splitLocalImage(image) ? [] : [image],
+    onJob,
+  ).catch(async (error: unknown) => {
+    // The role `use` may not contact a registry, and many clients pull before each run.
+    const isUse = isAppError(error, "forbidden") && error.meta["role_needed"] === "write";
+    const known = isUse ? await findImage(engine.client, image) : undefined;
+    if (known === undefined) throw error;
+    return known;
+  });
+
+/** After the head of the response, clients expect an error as its last line. */
+export async function withErrorLine(call: Exchange, work: () => Promise<void>): Promise<void> {
+  await work().catch((error: unknown) => {
+    if (!call.hasResponded) throw error;
+    const { message } = toDockerError(error);
+    return call.line({ errorDetail: { message }, error: message });
+  });
+}
+
+export async function withScratchFolder(work: (dir: string) => Promise<void>): Promise<void> {
+  const dir = await mkdtemp(join(tmpdir(), "templatecenter-docker-"));
+  await work(dir).finally(() => rm(dir, { recursive: true, force: true }).catch(() => undefined));
+}
+
+export function joinName(repository: string, tag: string): string {
+  if (tag === "") return repository;
+  return repository.replace(/(:[^/:@]+)?(@.*)?$/, "") + (tag.includes(":") ? "@" : ":") + tag;
+}
+
+export const listTags = ({ names }: ImageInfo): string[] =>
+  names.filter((name) => !name.includes("@")).map(shortName);
+
+export const toDockerConfig = (config: ImageInfo["config"]) => ({
+  Entrypoint: config.entrypoint,
+  Cmd: config.cmd,
+  Env: config.env,
+  User: config.user,
+  WorkingDir: config.working_dir,
+  Labels: config.labels,
+  ExposedPorts: toKeys(config.exposed_ports),
+  Volumes: toKeys(config.volumes),
+  StopSignal: config.stop_signal,
+  Shell: config.shell,
+  OnBuild: config.on_build,
+  Healthcheck: config.health_check && toDockerHealthCheck(config.health_check),
+});
+
+/** @param name one of its names, or its template's id */
+export async function removeImage(client: Client, name: string, force: boolean) {
+  const { untagged, deleted } = (await client.json("/v1/images", {
+    method: "DELETE",
+    query: { name, force },
+  })) as RemovedImage;
+  return [
+    ...untagged.map((one) => ({ Untagged: shortName(one) })),
+    ...(deleted === undefined ? [] : [{ Deleted: toImageId(deleted) }]),
+  ];
+}

@@ -1,0 +1,164 @@
+/** Routes that start, stop and remove containers, and wait for them. */
+import {
+  type SandboxInfo,
+  type StopSandboxRequest,
+  errorText,
+  findMainEnd,
+  isAppError,
+  isMainRunning,
+  toExitCode,
+} from "../../domain/index.ts";
+import { signalNumber } from "../sandboxes/signal-number.ts";
+import { deleteSandbox } from "../../daemon/cli/sandboxes/sandbox-stop.ts";
+import { relayProcess } from "./attachments.ts";
+import { unsupported } from "./container-config.ts";
+import { toContainerState } from "./container-views.ts";
+import type { Container } from "./containers.ts";
+import type { Engine, EngineRoutes } from "./engine.ts";
+import { DockerError, describeStartError, ignoreErrors } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { toGrace } from "./sandbox-request.ts";
+
+const SIGKILL = 9;
+/** A wait outlasts a move, and a restart of a daemon. */
+const WAIT_RETRY = { times: 60, pauseMs: 500 };
+
+async function start(
+  { client, containers, folders, ports, watch, waiting }: Engine,
+  container: Container,
+): Promise<void> {
+  const { id, path, sandbox, config, stored } = container;
+  const attachments = [...(waiting.get(id) ?? [])];
+  waiting.delete(id);
+  const endAll = () => attachments.forEach(({ call }) => call.end());
+  await watch.change(container, async () => {
+    try {
+      await ports.open(container);
+      if (sandbox.status === "STOPPED") await containers.boot(container);
+      folders.open(container);
+      const response = await client.open(`${path}/main`, { method: "POST", silenceMs: 0 });
+      if (attachments.length === 0) response.destroy();
+      else void relayProcess(client, { path, response }, attachments).then(endAll);
+    } catch (error) {
+      endAll();
+      // After `wrong_status`, another client has started it.
+      if (config.HostConfig.AutoRemove && !isAppError(error, "wrong_status"))
+        await deleteSandbox(client, sandbox.sandbox_id, true);
+      if (!isAppError(error) || !error.code.startsWith("command_")) throw error;
+      throw new DockerError(
+        400,
+        describeStartError(error.code, error.message, stored.main?.command[0]).text,
+      );
+    }
+  });
+}
+
+async function stop(
+  { containers, watch }: Engine,
+  container: Container,
+  request: StopSandboxRequest,
+): Promise<void> {
+  if (container.sandbox.status === "PAUSED") await containers.post(container, "resume");
+  await containers.post(container, "stop", request).catch(ignoreErrors("sandbox_not_found"));
+  await watch.refresh(container.sandbox.sandbox_id);
+}
+
+const readStop = (call: Exchange): StopSandboxRequest => ({
+  grace_s: call.text("t") === "" ? undefined : toGrace(Number(call.text("t"))),
+  signal: call.text("signal") === "" ? undefined : signalNumber(call.text("signal")),
+});
+
+async function wait(
+  { io, client, containers, watch }: Engine,
+  call: Exchange,
+  name: string,
+): Promise<void> {
+  const condition = call.text("condition") || "not-running";
+  if (!["not-running", "next-exit", "removed"].includes(condition))
+    throw new DockerError(400, `invalid condition: "${condition}"`);
+  const container = await containers.get(name);
+  let { sandbox } = container;
+  const findEndTime = () => findMainEnd(sandbox)?.at ?? "none";
+  const query = { after: findEndTime(), deleted: condition === "removed" };
+  const isOver = () =>
+    sandbox.status === "DELETED" ||
+    (!query.deleted && findEndTime() !== query.after) ||
+    (condition === "not-running" && !isMainRunning(sandbox));
+  call.begin();
+  for (let failures = 0; !isOver();) {
+    try {
+      sandbox = (await client.json(`${container.path}/wait`, {
+        query,
+        signal: call.signal,
+      })) as SandboxInfo;
+      failures = 0;
+    } catch (error) {
+      if (++failures > WAIT_RETRY.times)
+        return call.line({ StatusCode: -1, Error: { Message: errorText(error) } });
+      await io.clock.sleep(WAIT_RETRY.pauseMs, { signal: call.signal });
+    }
+  }
+  await watch.refresh(sandbox.sandbox_id);
+  const end = findMainEnd(sandbox);
+  await call.line({
+    StatusCode: end
+      ? toExitCode(end)
+      : toContainerState({ ...container, sandbox }, io.clock.now()).ExitCode,
+    Error: null,
+  });
+}
+
+export const lifecycleRoutes: EngineRoutes = {
+  "POST /containers/*/wait": wait,
+  async "POST /containers/*/start"(engine, call, name) {
+    const container = await engine.containers.get(name);
+    if (container.sandbox.status === "PAUSED")
+      throw new DockerError(409, "cannot start a paused container, try unpause instead");
+    return isMainRunning(container.sandbox) ? call.send(304) : start(engine, container);
+  },
+  async "POST /containers/*/stop"(engine, call, name) {
+    const container = await engine.containers.get(name);
+    return toContainerState(container, engine.io.clock.now()).Running
+      ? stop(engine, container, readStop(call))
+      : call.send(304);
+  },
+  async "POST /containers/*/restart"(engine, call, name) {
+    const container = await engine.containers.get(name);
+    if (isMainRunning(container.sandbox))
+      await stop(engine, container, { ...readStop(call), keep: true });
+    await start(engine, await engine.containers.get(container.id));
+  },
+  async "POST /containers/*/kill"(engine, call, name) {
+    const { signal = SIGKILL } = readStop(call);
+    const container = await engine.containers.get(name);
+    if (!toContainerState(container, engine.io.clock.now()).Running)
+      throw new DockerError(
+        409,
+        `cannot kill container: ${name}: container ${container.id} is not running`,
+      );
+    await (signal === SIGKILL
+      ? stop(engine, container, { signal })
+      : engine.containers.post(container, "signal", { signal }));
+  },
+  async "POST /containers/*/pause"({ containers, watch }, _call, name) {
+    const container = await containers.getRunning(name);
+    await watch.change(container, () => containers.post(container, "pause"));
+  },
+  async "POST /containers/*/unpause"({ containers, watch }, _call, name) {
+    const container = await containers.get(name);
+    if (container.sandbox.status !== "PAUSED")
+      throw new DockerError(409, `Container ${container.id} is not paused`);
+    await watch.change(container, () => containers.post(container, "resume"));
+  },
+  async "DELETE /containers/*"({ io, client, containers, watch }, call, name) {
+    if (call.flag("link")) throw unsupported("a link");
+    const container = await containers.get(name);
+    const { Running, Status } = toContainerState(container, io.clock.now());
+    if (Running && !call.flag("force"))
+      throw new DockerError(
+        409,
+        `cannot remove container "/${container.name}": container is ${Status}: stop the container before removing or force remove`,
+      );
+    await watch.change(container, () => deleteSandbox(client, container.sandbox.sandbox_id, true));
+  },
+};

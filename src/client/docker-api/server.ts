@@ -1,0 +1,160 @@
+/** Serves docker's Engine API on a Unix socket. Hono can't hand a connection over to its route. */
+import { once } from "node:events";
+import { lstat, rm } from "node:fs/promises";
+import { createServer, type Server } from "node:http";
+import { connect, type Socket } from "node:net";
+import { AppError, isAppError } from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import { plain } from "../../daemon/cli/kit/table.ts";
+import { archiveRoutes } from "./archive-routes.ts";
+import { buildRoutes } from "./build-routes.ts";
+import { commitRoutes } from "./commit-routes.ts";
+import { configRoutes } from "./config-routes.ts";
+import { unsupported } from "./container-config.ts";
+import { ContainerWatch } from "./container-watch.ts";
+import { Containers } from "./containers.ts";
+import type { Engine } from "./engine.ts";
+import { DockerError, toDockerError } from "./errors.ts";
+import { Exchange } from "./exchange.ts";
+import { createExecRoutes } from "./exec-routes.ts";
+import { exportRoutes } from "./export-routes.ts";
+import { imageRoutes } from "./image-routes.ts";
+import { lifecycleRoutes } from "./lifecycle-routes.ts";
+import { dockerNetworkRoutes } from "./network-routes.ts";
+import { outputRoutes } from "./output-routes.ts";
+import { pruneRoutes } from "./prune-routes.ts";
+import { PublishedPorts } from "./published-ports.ts";
+import { reportRoutes } from "./report-routes.ts";
+import { ServedFolders } from "./served-folders.ts";
+import { createSigner } from "./signatures.ts";
+import { volumeRoutes } from "./volume-routes.ts";
+
+const RETRY = { times: 8, pauseMs: 100 };
+
+function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
+  const table = {
+    ...reportRoutes,
+    ...lifecycleRoutes,
+    ...outputRoutes,
+    ...createExecRoutes(),
+    ...archiveRoutes,
+    ...imageRoutes,
+    ...buildRoutes,
+    ...volumeRoutes,
+    ...dockerNetworkRoutes,
+    ...commitRoutes,
+    ...exportRoutes,
+    ...pruneRoutes,
+    ...configRoutes,
+  };
+  const routes = Object.entries(table).map(([key, handle]) => ({
+    pattern: new RegExp(`^${key.replace("*", "(.+)")}$`),
+    handle,
+  }));
+  return async (call) => {
+    const line = `${call.request.method} ${call.url.pathname}`;
+    try {
+      const found = routes.find(({ pattern }) => pattern.test(line));
+      const advice = /^POST \/(session|grpc)/.test(line) ? ": set DOCKER_BUILDKIT=0" : "";
+      if (found === undefined) throw new DockerError(501, unsupported(line).message + advice);
+      const result = (await found.handle(
+        engine,
+        call,
+        decodeURIComponent(found.pattern.exec(line)?.[1] ?? ""),
+      )) as object | undefined;
+      if (!call.hasResponded) call.send(result === undefined ? 204 : 200, result);
+    } catch (error) {
+      const { status, message } = toDockerError(error);
+      if (call.hasResponded) {
+        if (!call.signal.aborted) engine.io.err(`warning: ${plain(`${line}: ${message}`)}\n`);
+        return call.cutOff();
+      }
+      call.send(status, { message });
+    }
+    call.end();
+  };
+}
+
+/** In a burst, a busy node may miss the search for its sandbox. The request was not sent then. */
+function withRetries({ io, client }: Pick<Engine, "io" | "client">): Client {
+  const retrying =
+    <T>(send: (...input: Parameters<Client["json"]>) => Promise<T>) =>
+    async (...[path, call]: Parameters<Client["json"]>) => {
+      for (let left = RETRY.times; ; left--) {
+        try {
+          return await send(path, call);
+        } catch (error) {
+          const wasNotSent = isAppError(error, "peer_unreachable") && "nodes" in error.meta;
+          if (left === 0 || !wasNotSent || call?.stream !== undefined) throw error;
+          await io.clock.sleep(RETRY.pauseMs);
+        }
+      }
+    };
+  return {
+    ...client,
+    json: retrying(client.json.bind(client)),
+    open: retrying(client.open.bind(client)),
+  };
+}
+
+/** Replaces only a socket on which nobody listens. @throws AppError config_invalid */
+async function listen(server: Server, path: string): Promise<void> {
+  if ((await lstat(path).catch(() => undefined))?.isSocket() === true) {
+    const probe = connect(path);
+    await once(probe, "connect").catch((error: unknown) =>
+      (error as NodeJS.ErrnoException).code === "ECONNREFUSED" ? rm(path) : undefined,
+    );
+    probe.destroy();
+  }
+  // A later chmod would leave a moment in which other users can connect.
+  const mask = process.umask(0o177);
+  server.listen(path);
+  process.umask(mask);
+  await once(server, "listening").catch((cause: unknown) => {
+    throw new AppError("config_invalid", `cannot listen on ${path}`, { cause });
+  });
+}
+
+/** Resolves when a signal ends the service. Containers keep running. */
+export async function serveEngine(
+  deps: Pick<Engine, "io" | "client" | "version" | "size">,
+  path: string,
+  onReady: () => void,
+): Promise<void> {
+  const { io } = deps;
+  const client = withRetries(deps);
+  const { project } = (await client.json("/v1/caller")) as { project?: string };
+  const containers = new Containers(io, client, project);
+  const sign = createSigner(io, path);
+  const ports = new PublishedPorts(io, client, sign);
+  const folders = new ServedFolders({ io, client, containers, sign });
+  const watch = new ContainerWatch({ io, folders, client, containers, ports });
+  const handle = createRouter({
+    ...deps,
+    client,
+    folders,
+    project,
+    containers,
+    sign,
+    ports,
+    watch,
+    waiting: new Map(),
+  });
+  const server = createServer(
+    { requestTimeout: 0, keepAliveTimeout: 0, maxHeaderSize: 1_048_576 },
+    (request, response) => void handle(new Exchange(request, response)),
+  );
+  server.on("upgrade", (request, socket: Socket, head) => {
+    if (head.length > 0) socket.unshift(head);
+    void handle(new Exchange(request, socket));
+  });
+  await listen(server, path);
+  try {
+    await watch.start();
+    const ended = new Promise((resolve) => io.catchSignals?.(resolve));
+    onReady();
+    await ended;
+  } finally {
+    server.close();
+  }
+}

@@ -1,0 +1,90 @@
+/** The plan of a build: a request for a template, before its files are packed. */
+import type { BuildStage, BuildStep, BuildTemplateRequest } from "../../domain/index.ts";
+
+/** Copies files of the context, or of the Dockerfile itself. */
+export interface ContextCopy {
+  readonly type: "context";
+  readonly at: string;
+  readonly line: number;
+  readonly sources: readonly string[];
+  /** Files whose content is written in the Dockerfile. */
+  readonly inline: readonly { readonly name: string; readonly content: string }[];
+  readonly exclude: readonly string[];
+  /** Keeps the folders of the sources' paths. */
+  readonly parents: boolean;
+  /** Archives among the sources are unpacked. */
+  readonly unpacks: boolean;
+  readonly to: string;
+  readonly partial?: boolean | undefined;
+  readonly owner?: string;
+  readonly mode?: string;
+  readonly chmod?: string;
+}
+
+export type PlannedStep = BuildStep | ContextCopy;
+
+export interface PlannedStage extends Omit<BuildStage, "steps"> {
+  readonly steps: PlannedStep[];
+  /** For each step the instruction that it belongs to. */
+  readonly labels: string[];
+  /** An image that only `--from` names, so its configuration does not matter. */
+  readonly isCopySource?: boolean;
+}
+
+export interface BuildPlan {
+  readonly stages: readonly PlannedStage[];
+  readonly image_changes: NonNullable<BuildTemplateRequest["image_changes"]>;
+  readonly probe?: NonNullable<BuildTemplateRequest["probe"]>;
+  /** Location of the HEALTHCHECK that the probe comes from. */
+  readonly probeAt?: string;
+  /** There is no command, or a shell or the like, which exits at once without a terminal. */
+  readonly idles: boolean;
+  /** Remarks for the author, with the line. */
+  readonly notes: readonly string[];
+}
+
+/** Collects the errors of a Dockerfile, so that all are reported at once. */
+export class Findings {
+  readonly file: string;
+  readonly problems: { line: number; text: string }[] = [];
+  readonly #notes = new Set<string>();
+
+  readonly #isImage: boolean;
+
+  constructor(file: string, isImage = false) {
+    this.#isImage = isImage;
+    this.file = file;
+  }
+
+  readonly refuse = (line: number, text: string): void => {
+    this.problems.push({ line, text });
+  };
+
+  readonly note = (line: number, text: string): void => {
+    this.#notes.add(`${this.location(line)}: ${text}`);
+  };
+
+  /** Adds a note that does not hold for the build of an image. */
+  readonly noteForTemplate = (line: number, text: string): void => {
+    if (!this.#isImage) this.note(line, text);
+  };
+
+  /** Adds a note that has no line number. */
+  readonly warn = (text: string): void => {
+    this.#notes.add(text);
+  };
+
+  get notes(): string[] {
+    return [...this.#notes];
+  }
+
+  location(line: number): string {
+    return `${this.file}:${line}`;
+  }
+
+  /** All problems, by line. */
+  get texts(): string[] {
+    const sorted = this.problems.toSorted((a, b) => a.line - b.line);
+    return [...new Set(sorted.map(({ line, text }) => `${this.location(line)}: ${text}`))];
+  }
+}

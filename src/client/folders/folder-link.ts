@@ -1,0 +1,128 @@
+/** Keeps a connection to a sandbox's mount, through pauses, moves and restarts. */
+import { once } from "node:events";
+import type { IncomingMessage } from "node:http";
+import { PassThrough, type Readable } from "node:stream";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  MessageReader,
+  type SandboxInfo,
+  backoffMs,
+  errorText,
+  isAppError,
+  toErrorCode,
+} from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import { plain } from "../../daemon/cli/kit/table.ts";
+import { sandboxPath } from "../api/sandbox-path.ts";
+import { FolderServer } from "./folder-server.ts";
+import { REQUEST_BYTES } from "./fuse-messages.ts";
+import type { HostFolder } from "./host-folder.ts";
+
+const RETRY = { firstMs: 100, maxMs: 1_000 };
+const BUFFER_BYTES = 1_048_576;
+/** A node that has just restarted may not know a sandbox's node yet. */
+const MAX_MISSES = 3;
+const FINAL: readonly string[] = [
+  "sandbox_not_found",
+  "not_found",
+  "unauthorized",
+  "forbidden",
+  "driver_unsupported",
+];
+
+export interface LinkDeps {
+  readonly io: CliIo;
+  readonly client: Client;
+  readonly sandbox: Pick<SandboxInfo, "sandbox_id" | "created_at">;
+  readonly signal: AbortSignal;
+}
+
+export const openDuplex = (
+  client: Client,
+  path: string,
+  query: Record<string, string | boolean | undefined>,
+  stream: Readable,
+  signal: AbortSignal,
+): Promise<IncomingMessage> =>
+  client.open(path, {
+    method: "POST",
+    query,
+    headers: { "content-type": "application/octet-stream" },
+    stream,
+    signal,
+    silenceMs: 0,
+  });
+
+/**
+ * Repeats a connection until the signal, or until the sandbox is gone.
+ * @param connect its signal ends with that connection
+ * @throws AppError for a refusal that lasts
+ */
+export async function keepConnected(
+  { io, client, sandbox, signal }: LinkDeps,
+  connect: (signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  for (let [failures, misses] = [0, 0]; !signal.aborted;) {
+    const [ended, began] = [new AbortController(), io.clock.monotonic()];
+    const end = () => ended.abort();
+    signal.addEventListener("abort", end);
+    try {
+      const { status, created_at } = (await client.json(sandboxPath(sandbox.sandbox_id), {
+        signal: ended.signal,
+      })) as SandboxInfo;
+      // Another sandbox may have got the id.
+      if (created_at !== sandbox.created_at) return;
+      if (status === "RUNNING") await connect(ended.signal);
+      misses = 0;
+    } catch (error) {
+      misses = FINAL.includes(toErrorCode(error)) ? misses + 1 : 0;
+      if (misses >= MAX_MISSES && isAppError(error, "sandbox_not_found")) return;
+      if (misses >= MAX_MISSES) throw error;
+    } finally {
+      signal.removeEventListener("abort", end);
+      end();
+    }
+    failures = io.clock.monotonic() - began > RETRY.maxMs ? 1 : failures + 1;
+    await io.clock.sleep(backoffMs(RETRY, failures), { signal }).catch(() => undefined);
+  }
+}
+
+/** Ends as `keepConnected` does. */
+export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<void> {
+  const server = new FolderServer(folder);
+  await keepConnected(deps, async (signal) => {
+    const responses = new PassThrough({ highWaterMark: BUFFER_BYTES }).on("error", () => undefined);
+    const requests = await openDuplex(
+      deps.client,
+      sandboxPath(deps.sandbox.sandbox_id, "folder"),
+      { path: folder.path },
+      responses,
+      signal,
+    );
+    const lost = new AbortController();
+    requests.socket.setNoDelay().once("close", () => lost.abort());
+    const sendNotices = (): void => {
+      if (!lost.signal.aborted && !responses.writableNeedDrain)
+        responses.write(server.takeNotices());
+    };
+    server.onNotice(sendNotices);
+    responses.on("drain", sendNotices);
+    sendNotices();
+    const reader = new MessageReader(REQUEST_BYTES);
+    for await (const bytes of requests) {
+      for (const request of reader.read(bytes as Buffer)) {
+        const response = await server.respond(request);
+        if (response !== undefined && !responses.write(response))
+          await once(responses, "drain", { signal: lost.signal });
+      }
+      // This process may serve other guests.
+      await nextTurn();
+    }
+  }).finally(() => server.close());
+}
+
+export const warnUnserved =
+  ({ io }: Pick<LinkDeps, "io">, path: string) =>
+  (error: unknown) =>
+    io.err(`warning: ${path} is not served: ${plain(errorText(error))}\n`);

@@ -1,0 +1,188 @@
+/** The sandboxes, snapshots and forwarded ports of one MCP server, which end with it. */
+import { once } from "node:events";
+import { type AddressInfo, type Server, createServer } from "node:net";
+import {
+  AppError,
+  type ForkedSandbox,
+  type SandboxInfo,
+  errorText,
+  isAppError,
+  parseSecretUse,
+} from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import type { CliContext } from "../../daemon/cli/kit/context.ts";
+import { sandboxPath } from "../api/sandbox-path.ts";
+import { allPages } from "../../daemon/cli/kit/template-args.ts";
+import { forwardSocket } from "../sandboxes/port-tunnel.ts";
+import { requestSandbox, toRequest } from "../../daemon/cli/sandboxes/run-command.ts";
+import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
+import { findRunTarget } from "../../daemon/cli/sandboxes/run-target.ts";
+
+/** Tools reach only sandboxes with this label, so an agent cannot harm the token's other work. */
+const LABEL = "templatecenter.mcp";
+/** The server renews this timeout, so its sandboxes also end after it was killed. */
+const TIMEOUT = { seconds: 600, renewedMs: 60_000 } as const;
+
+export interface McpFlags {
+  readonly image: string;
+  readonly keep?: boolean;
+}
+
+interface WantedSandbox {
+  readonly image?: string | undefined;
+  readonly cpus?: number | undefined;
+  readonly memory?: string | undefined;
+  readonly env?: Record<string, string> | undefined;
+  readonly secrets?: string[] | undefined;
+  readonly keep?: boolean | undefined;
+}
+
+export class McpSession {
+  readonly context: CliContext;
+  readonly client: Client;
+  readonly #flags: McpFlags;
+  readonly #sandboxes = new Set<string>();
+  readonly #snapshots = new Set<string>();
+  /** By sandbox id and port. */
+  readonly #listeners = new Map<string, Server>();
+  /** Requests that make something, whose results the end must also delete. */
+  readonly #creations = new Set<Promise<unknown>>();
+  #timer: { cancel(): void } | undefined;
+
+  constructor(context: CliContext, client: Client, flags: McpFlags) {
+    this.context = context;
+    this.client = client;
+    this.#flags = flags;
+    this.#renewTimeouts();
+  }
+
+  /** Returns the sandbox's id. @throws AppError sandbox_not_found, forbidden */
+  async find(idOrName: string): Promise<string> {
+    const { sandbox_id, labels } = (await this.client.json(sandboxPath(idOrName))) as SandboxInfo;
+    if (LABEL in labels) return sandbox_id;
+    throw new AppError(
+      "forbidden",
+      `sandbox ${idOrName} was not made for agents: it lacks the label ${LABEL}`,
+    );
+  }
+
+  async list() {
+    const all = await allPages<SandboxInfo>(this.client, "/v1/sandboxes", {
+      cluster: "true",
+      label: LABEL,
+    });
+    return all.map(({ sandbox_id, status, created_at }) => ({ sandbox_id, status, created_at }));
+  }
+
+  async create(
+    { image = this.#flags.image, keep = this.#flags.keep, ...wanted }: WantedSandbox,
+    signal: AbortSignal,
+  ): Promise<string> {
+    const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
+    const target = await findRunTarget(this.context, this.client, image, {
+      flags: { quiet: true },
+      size,
+    });
+    signal.throwIfAborted();
+    const egress = wanted.secrets?.length
+      ? { secrets: wanted.secrets.map(parseSecretUse) }
+      : undefined;
+    const request = toRequest(target, {
+      flags: {},
+      request: { template_id: image, ...size, env: wanted.env, egress, labels: { [LABEL]: "" } },
+    });
+    const start = (timeout_s?: number) =>
+      requestSandbox(
+        this.context.io,
+        this.client,
+        { ...request, timeout_s },
+        { isNew: target.image !== undefined, signal: NEVER_ABORTED },
+      );
+    return this.#track(async () => {
+      const { sandbox_id } = await start(keep ? undefined : TIMEOUT.seconds).catch(
+        (error: unknown) => {
+          // The project's limit then ends the sandbox even earlier.
+          if (isAppError(error, "quota_exceeded") && error.meta["quota"] === "max_lifetime_s")
+            return start();
+          throw error;
+        },
+      );
+      if (!keep) this.#sandboxes.add(sandbox_id);
+      return sandbox_id;
+    });
+  }
+
+  /** The copies end when their original does. */
+  fork = (id: string, count: number) =>
+    this.#track(async () => {
+      const { items } = (await this.#send("POST", sandboxPath(id, "fork"), { count })) as {
+        items: ForkedSandbox[];
+      };
+      const sandbox_ids = items.flatMap(({ sandbox }) => sandbox?.sandbox_id ?? []);
+      if (this.#sandboxes.has(id)) for (const copy of sandbox_ids) this.#sandboxes.add(copy);
+      return { sandbox_ids, errors: items.flatMap(({ error }) => error?.detail ?? []) };
+    });
+
+  snapshot = (id: string, keep = this.#flags.keep) =>
+    this.#track(async () => {
+      const { snapshot_id } = (await this.#send("POST", sandboxPath(id, "snapshots"), {})) as {
+        snapshot_id: string;
+      };
+      if (!keep) this.#snapshots.add(snapshot_id);
+      return { snapshot_id };
+    });
+
+  /** A tunnel works with any node, and needs neither a token in the URL nor a name in DNS. */
+  async forward(sandboxId: string, port: number): Promise<string> {
+    const key = `${sandboxId} ${port}`;
+    const server =
+      this.#listeners.get(key) ??
+      createServer(
+        { allowHalfOpen: true, noDelay: true },
+        (socket) => void forwardSocket(this.context.io, this.client, { sandboxId, port }, socket),
+      ).listen(0, "127.0.0.1");
+    this.#listeners.set(key, server);
+    if (!server.listening) await once(server, "listening");
+    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  }
+
+  async delete(id: string): Promise<void> {
+    await this.#send("DELETE", sandboxPath(id));
+    this.#sandboxes.delete(id);
+    for (const [key, server] of this.#listeners) {
+      if (key.startsWith(`${id} `) && this.#listeners.delete(key)) server.close();
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#timer?.cancel();
+    const warn = (error: unknown) => {
+      if (!isAppError(error, "sandbox_not_found"))
+        this.context.io.err(`warning: ${errorText(error)}\n`);
+    };
+    await Promise.allSettled(this.#creations);
+    await Promise.all([...this.#sandboxes].map((id) => this.delete(id).catch(warn)));
+    await Promise.all(
+      [...this.#snapshots].map((id) => this.#send("DELETE", `/v1/snapshots/${id}`).catch(warn)),
+    );
+  }
+
+  #send = (method: "POST" | "PUT" | "DELETE", path: string, body?: object) =>
+    this.client.json(path, { method, body, signal: NEVER_ABORTED, silenceMs: 0 });
+
+  #track<T>(create: () => Promise<T>): Promise<T> {
+    const creation: Promise<T> = create().finally(() => this.#creations.delete(creation));
+    this.#creations.add(creation);
+    return creation;
+  }
+
+  #renewTimeouts(): void {
+    this.#timer = this.context.io.clock.after(TIMEOUT.renewedMs, () => this.#renewTimeouts());
+    // After a failure, the next renewal is still in time.
+    void Promise.allSettled(
+      [...this.#sandboxes].map((id) =>
+        this.#send("PUT", sandboxPath(id, "timeout"), { timeout_s: TIMEOUT.seconds }),
+      ),
+    );
+  }
+}

@@ -1,0 +1,62 @@
+/** `docker-api`. Its server is loaded when it is needed. */
+import { resolve } from "node:path";
+import { Command, InvalidArgumentError } from "commander";
+import { shellWord } from "../../../domain/core.ts";
+import { MAX_SOCKET_BYTES } from "../../../system/socket-address.ts";
+import { startInBackground, withoutDetach } from "../kit/background.ts";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliContext } from "../kit/context.ts";
+import { type CliIo, ExitCode } from "../../../client/api/io.ts";
+import { mebibytes } from "../kit/quantities.ts";
+import { type SizeFlags, processors, toSizeFields } from "../sandboxes/sandbox-size.ts";
+
+/** The new process prints its `export` line when it is ready. @throws ExitCode */
+async function detach(io: CliIo, logPath: string): Promise<void> {
+  const { child, readLog } = await startInBackground(withoutDetach(), logPath, { isPrivate: true });
+  for await (const line of child.stdout ?? []) {
+    io.out(String(line));
+    return io.err(`its log is ${logPath}; stop it with: kill ${child.pid}\n`);
+  }
+  io.err(await readLog());
+  throw new ExitCode(1);
+}
+
+const SILENCE_MS = 600_000;
+
+/** docker's clients have their own time limits, and a burst of starts can take minutes. */
+const withPatience = (client: Client): Client => ({
+  ...client,
+  json: (path, call) => client.json(path, { silenceMs: SILENCE_MS, ...call }),
+});
+
+export function registerDockerApi(program: Command, context: CliContext): void {
+  program
+    .command("docker-api")
+    .description("serve docker's Engine API on this machine; each container is a sandbox")
+    .requiredOption("--socket <path>", "the Unix socket, which only this user may open")
+    .option("--detach", "continue in the background")
+    .option("--cpus <number>", "processors of containers and builds that choose none", processors)
+    .option("--memory <size>", "memory of containers and builds that choose none", mebibytes)
+    .action(async (flags: SizeFlags & { socket: string; detach?: boolean }, command: Command) => {
+      const { io } = context;
+      const path = resolve(flags.socket);
+      if (Buffer.byteLength(path) > MAX_SOCKET_BYTES)
+        throw new InvalidArgumentError(`the path of --socket may have ${MAX_SOCKET_BYTES} bytes.`);
+      if (flags.detach === true) return detach(io, `${path}.log`);
+      const { serveEngine } = await import("../../../client/docker-api/server.ts");
+      const onReady = () =>
+        io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
+      await context.withClient(command, (client) =>
+        serveEngine(
+          {
+            io,
+            client: withPatience(client),
+            version: program.version() ?? "",
+            size: toSizeFields(flags),
+          },
+          path,
+          onReady,
+        ),
+      );
+    });
+}

@@ -1,0 +1,425 @@
+/** Sends the build of a Dockerfile to the daemon, and follows it. */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { Readable } from "node:stream";
+import type { Command } from "commander";
+import {
+  AppError,
+  decodeText,
+  ERRORS,
+  errorText,
+  formatBytes,
+  type ErrorCode,
+} from "../../../domain/core.ts";
+import {
+  type BuildStage,
+  type BuildStep,
+  type BuildTemplateRequest,
+  type ImageInspection,
+  type JobInfo,
+  parseSecretUse,
+} from "../../../domain/index.ts";
+import { readTextFile } from "../../../system/text-file.ts";
+import type { Client } from "../../../client/api/client.ts";
+import { hintFor, Interrupted, type CliContext } from "../kit/context.ts";
+import { registryPassword } from "../kit/create-options.ts";
+import {
+  type NodeArchitectures,
+  OWN_ARCHITECTURE,
+  fetchArchitectures,
+} from "../../../client/api/node-architectures.ts";
+import type { Upload } from "../../../client/dockerfile/archive.ts";
+import {
+  inspectParentImages,
+  pinnedDigests,
+  type ParentImageDeps,
+} from "../../../client/dockerfile/parent-images.ts";
+import type { BuildPlan } from "../../../client/dockerfile/plan.ts";
+import { prepareBuild, type PreparedBuild } from "../../../client/dockerfile/prepare.ts";
+import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./build-display.ts";
+import { BuildProgress } from "../../../client/dockerfile/progress.ts";
+import { dependsOnPlatform, translateDockerfile } from "../../../client/dockerfile/translate.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+import { printJobResult, verifyName } from "../kit/job-result.ts";
+import { followLog } from "../../../client/api/job-lines.ts";
+import { readLabels } from "../kit/pair-files.ts";
+import { json, plain } from "../kit/table.ts";
+import { newKey } from "../kit/template-args.ts";
+
+export interface BuildFlags {
+  readonly file?: string;
+  readonly name?: string;
+  readonly tag?: string[];
+  readonly buildArg?: string[];
+  readonly secret?: string[];
+  readonly target?: string;
+  readonly platform?: string;
+  readonly cache: boolean;
+  readonly label?: string[];
+  readonly labelFile?: string[];
+  readonly cpu: number;
+  readonly memory: number;
+  readonly writableLayerSize?: string;
+  readonly expose?: number[];
+  readonly probe?: number | boolean;
+  readonly idle?: boolean;
+  readonly start?: string;
+  readonly ready?: string;
+  readonly node?: string[];
+  readonly registryUsername?: string;
+  readonly registryPasswordStdin?: boolean;
+  readonly registryPasswordFile?: string;
+  readonly check?: boolean;
+  readonly detach?: boolean;
+  readonly quiet?: boolean;
+  readonly progress?: string;
+  readonly json?: boolean;
+}
+
+export async function runBuild(
+  context: CliContext,
+  command: Command,
+  dir: string,
+  flags: BuildFlags,
+): Promise<void> {
+  const { io } = context;
+  const inspect: ParentImageDeps["inspect"] = (body) =>
+    context.withClient(command, async (client) => {
+      const call = { method: "POST" as const, body, silenceMs: 0 };
+      return (await client.json("/v1/images/inspect", call)) as ImageInspection;
+    });
+  const dockerfile = await readDockerfile(io, dir, flags);
+  const { platform } = flags;
+  // A check needs no daemon. For a build, a later request reports what is wrong with the daemon.
+  const architectures = platform
+    ? { preferred: [platform], all: [platform] }
+    : await context.withClient(command, fetchArchitectures).catch(() => OWN_ARCHITECTURE);
+  const isChosen = platform !== undefined || architectures.all.length > 1;
+  const [prepared, ...others] = await readForEach(io, architectures, (architecture) =>
+    readBuild(io, dir, flags, { ...dockerfile, architecture }, (image) =>
+      inspect(isChosen ? { ...image, platform: architecture } : image),
+    ),
+  );
+  printNotes(io, flags, prepared);
+  const isFixed = platform !== undefined || others.length > 0 || dependsOnPlatform(dockerfile.text);
+  const variants = others.map(
+    ({ architecture, files, plan }) =>
+      [
+        architecture,
+        { stages: withSecrets(files.stages, flags.secret), image_changes: plan.image_changes },
+      ] as const,
+  );
+  const body = {
+    ...(await buildRequest(io, flags, prepared)),
+    ...(isFixed && { platform: prepared.architecture }),
+    ...(others.length > 0 && { variants: Object.fromEntries(variants) }),
+  };
+  const { checkRequest } = await import("./build-check.ts");
+  checkRequest(body);
+  if (flags.check === true) {
+    io.out(json({ ...body, registry_password: undefined }));
+    return;
+  }
+  await context.withClient(command, async (client) => {
+    const { files } = prepared;
+    const uploads = new Map([prepared, ...others].flatMap((one) => [...one.files.uploads]));
+    await sendUploads(io, client, uploads, flags.quiet !== true && flags.json !== true);
+    const headers = { "idempotency-key": newKey() };
+    const call = { method: "POST" as const, body, headers };
+    const job = (await client.json("/v1/templates/build", call)) as JobInfo;
+    await showBuild(io, client, { job, files, flags });
+  });
+}
+
+interface ReadBuild {
+  readonly architecture: string;
+  readonly plan: BuildPlan;
+  readonly files: PreparedBuild;
+  readonly parents: ReadonlyMap<string, ImageInspection>;
+  readonly login: ParentImageDeps["login"];
+}
+
+/** Names of the Dockerfile that docker and buildah look for, in this order. */
+const FILE_NAMES = ["Dockerfile", "dockerfile", "Containerfile"] as const;
+
+async function readLogin(io: CliIo, flags: BuildFlags): Promise<ParentImageDeps["login"]> {
+  const registry_password = await registryPassword(io, flags);
+  const { registryUsername: registry_username } = flags;
+  return registry_username === undefined ? {} : { registry_username, registry_password };
+}
+
+/**
+ * Translates the Dockerfile for each preferred architecture, or else for an emulated one.
+ * @throws the first error, if the Dockerfile suits no architecture
+ */
+async function readForEach(
+  io: CliIo,
+  { preferred, all }: NodeArchitectures,
+  read: (architecture: string) => Promise<ReadBuild>,
+): Promise<[ReadBuild, ...ReadBuild[]]> {
+  const builds: ReadBuild[] = [];
+  const errors = new Map<string, unknown>();
+  for (const architecture of all) {
+    if (builds.length > 0 && !preferred.includes(architecture)) break;
+    await read(architecture).then(
+      (build) => builds.push(build),
+      (error: unknown) => errors.set(architecture, error),
+    );
+  }
+  const [first, ...others] = builds;
+  if (first === undefined) throw [...errors.values()][0];
+  for (const [architecture, error] of errors)
+    io.err(`warning: not built for ${architecture}: ${plain(errorText(error))}\n`);
+  return [first, ...others];
+}
+
+async function readDockerfile(io: CliIo, dir: string, flags: BuildFlags) {
+  const isTyped = flags.file === "-";
+  if (dir === "-") {
+    const advice = "-f - reads the Dockerfile from standard input, and a folder has its files";
+    throw new AppError("invalid_request", `- is no folder: ${advice}`);
+  }
+  if (isTyped && flags.registryPasswordStdin === true) {
+    const advice = "give the password with --registry-password-file";
+    throw new AppError("invalid_request", `standard input has the Dockerfile: ${advice}`);
+  }
+  const found = FILE_NAMES.find((one) => existsSync(join(dir, one))) ?? FILE_NAMES[0];
+  const path = flags.file ?? join(dir, found);
+  const name = "the file";
+  const text = isTyped
+    ? decodeText(Buffer.from(await io.readStdin()), "standard input")
+    : await readTextFile(path, name);
+  const file = isTyped ? "Dockerfile" : (flags.file ?? found);
+  return {
+    text,
+    file,
+    dockerfile: isTyped ? undefined : resolve(path),
+    login: await readLogin(io, flags),
+  };
+}
+
+/** @throws AppError invalid_request with everything that is wrong, by line; errors of images */
+async function readBuild(
+  io: CliIo,
+  dir: string,
+  flags: BuildFlags,
+  {
+    text,
+    file,
+    dockerfile,
+    login,
+    architecture,
+  }: Awaited<ReturnType<typeof readDockerfile>> & { architecture: string },
+  inspect: ParentImageDeps["inspect"],
+): Promise<ReadBuild> {
+  const options = {
+    file,
+    target: flags.target,
+    buildArgs: buildArguments(io, flags.buildArg),
+    architecture,
+  };
+  // A check also works without a daemon, or before the parent image is pushed.
+  const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
+  const onUnknown = flags.check === true ? warn : undefined;
+  const parents = await inspectParentImages(text, options, { dir, login, inspect, onUnknown });
+  const plan = translateDockerfile(text, { ...options, parents });
+
+  const files = await prepareBuild(plan, { dir, dockerfile, file });
+  return { architecture, plan, files, parents, login };
+}
+
+function printNotes(io: CliIo, { quiet }: BuildFlags, { plan, files }: ReadBuild): void {
+  if (quiet === true) return;
+  for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
+  for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
+}
+
+function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {
+  return new Map(
+    given.flatMap((text): [string, string][] => {
+      const at = text.indexOf("=");
+      if (at === 0) throw new AppError("invalid_request", `--build-arg ${text} has no name`);
+      const value = at < 0 ? io.env[text] : text.slice(at + 1);
+      return value === undefined ? [] : [[at < 0 ? text : text.slice(0, at), value]];
+    }),
+  );
+}
+
+function withSecrets(stages: BuildStage[], given: readonly string[] = []): BuildStage[] {
+  if (given.length === 0) return stages;
+  if (given.some((text) => /^(id|type)=/.test(text)))
+    throw new AppError(
+      "invalid_request",
+      "--secret takes NAME[=VARIABLE] of `templatecenter secret create`",
+    );
+  const add = (step: BuildStep) =>
+    step.type === "run"
+      ? { ...step, secrets: [...given.map(parseSecretUse), ...(step.secrets ?? [])] }
+      : step;
+  return stages.map((stage) => ({ ...stage, steps: stage.steps.map(add) }));
+}
+
+const MAX_PORTS = 64;
+
+async function buildRequest(
+  io: CliIo,
+  flags: BuildFlags,
+  { plan, files, parents, login }: ReadBuild,
+): Promise<BuildTemplateRequest> {
+  const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
+  const start = chooseStart(io, flags, plan);
+  const probe = chooseProbe(flags, plan, start);
+  if (probe !== undefined && probe === plan.probe && flags.quiet !== true) {
+    const what = `port ${probe.port}${probe.path ?? ""} must respond`;
+    const { probeAt: at = "" } = plan;
+    io.err(`note: ${at}: HEALTHCHECK is the readiness probe: ${what}; --no-probe leaves it out\n`);
+  }
+  return {
+    display_name: flags.name,
+    tags: flags.tag,
+    labels: await readLabels(flags),
+    stages: withSecrets(files.stages, flags.secret),
+    image_digests: pinnedDigests(
+      parents,
+      files.stages.map(({ image }) => image),
+    ),
+    image_changes: plan.image_changes,
+    start,
+    probe,
+    force: flags.cache ? undefined : true,
+    ...login,
+    writable_layer_size: flags.writableLayerSize,
+    cpu: `${flags.cpu}m`,
+    memory: `${flags.memory}Mi`,
+    exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
+    distribution_scope: flags.node,
+  };
+}
+
+/** Undefined where the image's own command is the main process. */
+function chooseStart(
+  io: CliIo,
+  { idle, start: command, ready, quiet }: BuildFlags,
+  plan: BuildPlan,
+): BuildTemplateRequest["start"] {
+  const isRequested = idle === true || command !== undefined || ready !== undefined;
+  if (!isRequested && !plan.idles) return undefined;
+  if (!isRequested && quiet !== true) {
+    const { entrypoint = [], cmd = [] } = plan.image_changes;
+    const isEmpty = entrypoint.length + cmd.length === 0;
+    const why = isEmpty ? "the image has no command" : "the image's command is a prompt";
+    io.err(`note: ${why}, so sandboxes idle\n`);
+  }
+  return { command, ready };
+}
+
+function chooseProbe(
+  { probe, expose = [] }: BuildFlags,
+  plan: BuildPlan,
+  start: BuildTemplateRequest["start"],
+): BuildPlan["probe"] {
+  if (probe === false) return undefined;
+  if (typeof probe === "number") return { port: probe };
+  // No server responds in a guest that only idles.
+  if (start !== undefined && start.command === undefined) return undefined;
+  const [first] = expose;
+  return plan.probe ?? (first === undefined ? undefined : { port: first });
+}
+
+/** Sends the uploads that no node has yet. */
+export async function sendUploads(
+  io: CliIo,
+  client: Client,
+  uploads: ReadonlyMap<string, Upload>,
+  isVerbose: boolean,
+): Promise<void> {
+  for (const { hash, sizeBytes, open } of uploads.values()) {
+    const path = `/v1/uploads/${hash}`;
+    const isKnown = await client.json(path).then(
+      () => true,
+      () => false,
+    );
+    if (isKnown) continue;
+    if (isVerbose) io.err(`sending ${formatBytes(sizeBytes)}\n`);
+    const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
+    await client.json(path, {
+      method: "PUT",
+      headers,
+      silenceMs: 0,
+      stream: Readable.from(open(), { objectMode: false }),
+    });
+  }
+}
+
+interface RunningBuild {
+  readonly job: JobInfo;
+  readonly files: PreparedBuild;
+  readonly flags: BuildFlags;
+}
+
+async function showBuild(io: CliIo, client: Client, running: RunningBuild): Promise<void> {
+  const { job, files, flags } = running;
+  const isSilent = flags.quiet === true || flags.json === true;
+  const given = flags.name ?? flags.tag?.[0];
+  const print = (one: JobInfo, name: string | undefined): void => {
+    if (flags.quiet === true) io.out(`${one.template_id}\n`);
+    else if (flags.json === true) io.out(json(one));
+    else printJobResult(io, one, name);
+  };
+  if (flags.detach === true) {
+    print(job, given);
+    if (!isSilent) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
+    return;
+  }
+  const progress = new BuildProgress(files.stages, files.labels);
+  const visible =
+    io.isTty && flags.progress !== "plain"
+      ? terminalDisplay(io, progress, job)
+      : plainDisplay(io, progress);
+  const display = isSilent ? SILENT_DISPLAY : visible;
+  const ended = await followLog(
+    io,
+    client,
+    {
+      jobId: job.job_id,
+      print: (line) => display.onLine(line),
+      onJob: (now) => display.onJob(now),
+    },
+    (error) => {
+      display.clear();
+      io.err(`warning: ${errorText(error)}; still trying\n`);
+    },
+  )
+    .finally(() => display.clear())
+    .catch(async (error: unknown) => {
+      if (!io.interrupted.aborted) throw error;
+      throw new Interrupted(await cancelBuild(client, job.job_id));
+    });
+  const name = io.isOutputTty === true ? await verifyName(client, ended, given) : undefined;
+  if (ended.status !== "FAILED" || flags.json === true) print(ended, name);
+  if (ended.status === "FAILED") throw failure(io, ended, !display.keepsOutput);
+}
+
+const CANCEL_MS = 10_000;
+
+/** Ctrl-C cancels the build, as it would a local one. Returns the message to print. */
+export async function cancelBuild(client: Client, jobId: string): Promise<string> {
+  const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
+  return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
+    () => "the build is being cancelled",
+    () => `the build may continue; cancel it with: templatecenter job cancel ${jobId}`,
+  );
+}
+
+/**
+ * Names the line of the Dockerfile. The end of the output is printed unless it was already shown.
+ */
+function failure(io: CliIo, job: JobInfo, printsOutput: boolean): AppError {
+  const [first = "", ...output] = (job.error_message ?? "").split("\n");
+  if (printsOutput) for (const line of output) io.err(`${plain(line)}\n`);
+  const code = job.error_code ?? "";
+  const known = code in ERRORS ? (code as ErrorCode) : "internal";
+  const hasEnded = first.includes("command ended") && first.includes("before it was ready");
+  const hint = hasEnded ? "if its sandboxes are for other commands, add --idle" : hintFor(job);
+  return new AppError(known, first.replace(/:$/, ""), { meta: { hint } });
+}

@@ -1,0 +1,98 @@
+/** Lists tar archives, and changes names and owners of their entries while streaming them. */
+import { AppError, type ArchiveChange, type ArchiveEntry } from "../domain/index.ts";
+import { decompress } from "./compression/decompress.ts";
+import { Dropped } from "./tar/dropped.ts";
+import { LAYER_LIMITS } from "./tar/limits.ts";
+import type { FileSink, TarEntry, TarHandler } from "./tar/tar-entry.ts";
+import { TarReader } from "./tar/tar-reader.ts";
+import { ARCHIVE_END, joinPieces, paddingFor, tarHeaders } from "./tar/tar-writer.ts";
+
+type Source = AsyncIterable<Uint8Array>;
+
+const PIECE_BYTES = 65_536;
+const ZEROS = Buffer.alloc(1_048_576);
+
+/** Reads a plain or compressed archive. Calls back after each piece. */
+async function* passThrough<T>(
+  source: Source,
+  entry: TarHandler["entry"],
+  taken: () => Iterable<T>,
+): AsyncGenerator<T> {
+  const reader = new TarReader({ dropped: new Dropped(), entry }, LAYER_LIMITS);
+  try {
+    for await (const bytes of decompress(source)) {
+      reader.write(bytes);
+      yield* taken();
+    }
+    reader.end();
+    yield* taken();
+  } catch (cause) {
+    if (!(cause instanceof AppError) || cause.code !== "image_refused") throw cause;
+    throw new AppError("invalid_request", "the archive cannot be read", { cause });
+  }
+}
+
+/** @throws AppError invalid_request when the source is not an archive, or is damaged */
+export async function listArchive(source: Source): Promise<readonly ArchiveEntry[]> {
+  const found: ArchiveEntry[] = [];
+  const note = ({ name, kind, linkName, mode, uid, gid, mtimeSeconds }: TarEntry) => {
+    found.push({ name, kind, linkName, mode, uid, gid, mtimeSeconds });
+    return undefined;
+  };
+  await passThrough(source, note, () => []).next();
+  return found;
+}
+
+/** Yields an archive with the changed entries. @throws AppError invalid_request */
+export async function* changeArchive(
+  source: Source,
+  change: ArchiveChange,
+): AsyncGenerator<Uint8Array> {
+  const pending: Buffer[] = [];
+  const sinkFor = (sizeBytes: number): FileSink => ({
+    write: (bytes) => void pending.push(Buffer.from(bytes)),
+    skip(bytes) {
+      for (let left = bytes; left > 0; left -= ZEROS.length) {
+        pending.push(left < ZEROS.length ? ZEROS.subarray(0, left) : ZEROS);
+      }
+    },
+    end: () => void pending.push(paddingFor(sizeBytes)),
+  });
+  let index = 0;
+  const add = (entry: TarEntry): FileSink | undefined => {
+    const changed = change(entry, index++);
+    if (changed === undefined) return undefined;
+    pending.push(...toHeaders(changed, entry));
+    return entry.kind === "file" ? sinkFor(entry.sizeBytes) : undefined;
+  };
+  yield* passThrough(source, add, () => joinPieces(pending.splice(0), PIECE_BYTES));
+  yield ARCHIVE_END;
+}
+
+const NO_DATA = { sizeBytes: 0, deviceMajor: 0, deviceMinor: 0 };
+
+const toHeaders = (
+  { name, kind, linkName, mode, uid, gid, mtimeSeconds }: ArchiveEntry,
+  { sizeBytes, deviceMajor, deviceMinor } = NO_DATA,
+): Buffer[] =>
+  tarHeaders({
+    name,
+    kind,
+    linkName,
+    mode,
+    uid,
+    gid,
+    mtimeSeconds,
+    sizeBytes,
+    deviceMajor,
+    deviceMinor,
+  });
+
+/** Yields an archive of entries that have no data. */
+export async function* writeArchive(entries: Iterable<ArchiveEntry>): AsyncGenerator<Uint8Array> {
+  function* headers(): Generator<Buffer> {
+    for (const entry of entries) yield* toHeaders(entry);
+  }
+  yield* joinPieces(headers(), PIECE_BYTES);
+  yield ARCHIVE_END;
+}
