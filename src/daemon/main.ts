@@ -11,7 +11,7 @@ import { formatError } from "./cli/kit/error-text.ts";
 import { catchSignals, openTerminal } from "./cli/kit/terminal.ts";
 import { registerLocal } from "./cli/host/local.ts";
 import { runCli } from "./cli/run.ts";
-import { plain } from "./cli/kit/table.ts";
+import { plain } from "../client/api/plain-text.ts";
 import { unexpectedText } from "./cli/kit/unexpected.ts";
 import { realClock } from "./host/effects/clock.ts";
 import { realRandom } from "./host/effects/random.ts";

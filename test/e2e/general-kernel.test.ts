@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
 import {
   kernelPackages,
   openPackages,

@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
 import { type SecretServer, openSecretServer } from "../support/secret-server.ts";

@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findBusybox } from "../../scripts/lib/demo-image.mjs";
 import { guestDir } from "../../scripts/lib/tools.mjs";
-import { HOST_ARCHITECTURE } from "../../src/daemon/host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";

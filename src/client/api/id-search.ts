@@ -1,7 +1,7 @@
 /** Searches the cluster for the id that begins with a text. */
 import { AppError, isAppError } from "../../domain/core.ts";
 import type { Client } from "./client.ts";
-import { allPages } from "../../daemon/cli/kit/template-args.ts";
+import { allPages } from "./pages.ts";
 
 export type IdKind = "sandbox" | "template" | "snapshot" | "artifact" | "job";
 

@@ -4,7 +4,7 @@ import type { JobInfo, JobLogLine, JobLogPage } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { watchJob } from "./job-watch.ts";
-import { plain } from "../../daemon/cli/kit/table.ts";
+import { plain } from "./plain-text.ts";
 
 export interface LogReading {
   readonly jobId: string;

@@ -14,7 +14,7 @@ import {
 import type { JobInfo, JobLogLine } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
-import { plain } from "../../daemon/cli/kit/table.ts";
+import { plain } from "./plain-text.ts";
 
 export interface WatchHandlers {
   onJob(job: JobInfo): void;

@@ -5,9 +5,9 @@ import {
   listArchitectures,
   listDecidingNodes,
 } from "../../domain/index.ts";
-import { HOST_ARCHITECTURE } from "../../daemon/host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 import type { Client } from "./client.ts";
-import { allPages } from "../../daemon/cli/kit/template-args.ts";
+import { allPages } from "./pages.ts";
 
 export interface NodeArchitectures {
   /** Templates get a variant for each of these. */

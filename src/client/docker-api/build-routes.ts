@@ -11,7 +11,7 @@ import { normalizedReference, parseReference } from "../../formats/oci/reference
 import type { ParentImage } from "../dockerfile/scope.ts";
 import { type TranslateOptions, dependsOnPlatform, listImages } from "../dockerfile/translate.ts";
 import { fetchFirstArchitecture } from "../api/node-architectures.ts";
-import { runTar } from "../../daemon/cli/sandboxes/sandbox-copy.ts";
+import { runTar } from "../../system/tar-program.ts";
 import { unsupported } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError } from "./errors.ts";

@@ -11,7 +11,7 @@ import {
   parseReference,
 } from "../../domain/index.ts";
 import { changeArchive } from "../../formats/archives.ts";
-import { requireReady } from "../../daemon/cli/kit/context.ts";
+import { requireReady } from "../api/job-follow.ts";
 import { watchJob } from "../api/job-watch.ts";
 import { containerConfigSchema, unsupported } from "./container-config.ts";
 import { inspectContainer } from "./container-views.ts";

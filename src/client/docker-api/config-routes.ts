@@ -2,7 +2,7 @@
 import { ANY_NODE } from "../../domain/index.ts";
 import { toGuestFolder } from "../folders/host-folder.ts";
 import { splitMounts } from "../../daemon/cli/sandboxes/mount-flag.ts";
-import { createMissingVolumes, requestSandbox } from "../../daemon/cli/sandboxes/run-command.ts";
+import { createMissingVolumes, requestSandbox } from "../sandboxes/creation.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
 import {
   type ContainerConfig,
@@ -19,7 +19,7 @@ import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { findPlatform, getImage } from "./images.ts";
-import { deleteSandbox } from "../../daemon/cli/sandboxes/sandbox-stop.ts";
+import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { listStartNetworks } from "./network-routes.ts";
 import {
   listMounts,

@@ -15,7 +15,7 @@ import {
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../../daemon/cli/kit/table.ts";
+import { plain } from "../api/plain-text.ts";
 import { type Container, Containers } from "./containers.ts";
 import { ignoreErrors } from "./errors.ts";
 import { PublishedPorts } from "./published-ports.ts";

@@ -4,7 +4,7 @@ import { z } from "zod";
 import { type SandboxConfig, type SandboxInfo, isMainRunning } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { allPages } from "../../daemon/cli/kit/template-args.ts";
+import { allPages } from "../api/pages.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
 import { containerConfigSchema } from "./container-config.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";

@@ -5,7 +5,7 @@ import {
   DEFAULT_ARCHITECTURE,
   type JobInfo,
 } from "../../domain/index.ts";
-import { cancelBuild, sendUploads } from "../../daemon/cli/templates/build-run.ts";
+import { cancelBuild, sendUploads } from "../dockerfile/build-calls.ts";
 import { prepareBuild } from "../dockerfile/prepare.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
 import type { ParentImage } from "../dockerfile/scope.ts";

@@ -7,7 +7,7 @@ import { type ImageInfo, type ImageInspection, labelFilter } from "../../domain/
 import { openArchive } from "../../daemon/images/source/archive.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { createUpload } from "../dockerfile/archive.ts";
-import { sendUploads } from "../../daemon/cli/templates/build-run.ts";
+import { sendUploads } from "../dockerfile/build-calls.ts";
 import { importImage } from "./commit-routes.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";

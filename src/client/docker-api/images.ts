@@ -13,9 +13,9 @@ import {
   toDockerHealthCheck,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
-import { requireReady } from "../../daemon/cli/kit/context.ts";
+import { requireReady } from "../api/job-follow.ts";
 import { watchJob } from "../api/job-watch.ts";
-import { parsePlatform } from "../../daemon/cli/kit/platform-flag.ts";
+import { parsePlatform } from "../sandboxes/platform.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";

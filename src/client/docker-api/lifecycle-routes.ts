@@ -9,7 +9,7 @@ import {
   toExitCode,
 } from "../../domain/index.ts";
 import { signalNumber } from "../sandboxes/signal-number.ts";
-import { deleteSandbox } from "../../daemon/cli/sandboxes/sandbox-stop.ts";
+import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { relayProcess } from "./attachments.ts";
 import { unsupported } from "./container-config.ts";
 import { toContainerState } from "./container-views.ts";

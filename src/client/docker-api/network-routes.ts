@@ -6,7 +6,7 @@ import {
   isMainRunning,
   labelFilter,
 } from "../../domain/index.ts";
-import { memberPath, networkPath } from "../../daemon/cli/sandboxes/network.ts";
+import { memberPath, networkPath } from "../api/sandbox-path.ts";
 import {
   type ContainerConfig,
   endpointSchema,

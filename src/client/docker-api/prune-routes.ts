@@ -1,6 +1,6 @@
 /** Routes that remove what is unused. Sandboxes and volumes that docker has not created stay. */
 import { type SandboxStats, labelFilter } from "../../domain/index.ts";
-import { deleteSandbox } from "../../daemon/cli/sandboxes/sandbox-stop.ts";
+import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { toContainerState } from "./container-views.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";

@@ -8,7 +8,7 @@ import {
 } from "../../domain/index.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { fetchFirstArchitecture } from "../api/node-architectures.ts";
-import { allPages } from "../../daemon/cli/kit/template-args.ts";
+import { allPages } from "../api/pages.ts";
 import { unsupported } from "./container-config.ts";
 import {
   inspectContainer,

@@ -5,7 +5,7 @@ import { createServer, type Server } from "node:http";
 import { connect, type Socket } from "node:net";
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
-import { plain } from "../../daemon/cli/kit/table.ts";
+import { plain } from "../api/plain-text.ts";
 import { archiveRoutes } from "./archive-routes.ts";
 import { buildRoutes } from "./build-routes.ts";
 import { commitRoutes } from "./commit-routes.ts";

@@ -8,9 +8,9 @@ import { KeyedLock, type SandboxInfo, type VolumeMount, wantsRestart } from "../
 import { type LinkDeps, keepConnected, openDuplex } from "../folders/folder-link.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { requestSandbox } from "../../daemon/cli/sandboxes/run-command.ts";
+import { requestSandbox } from "../sandboxes/creation.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
-import { deleteSandbox } from "../../daemon/cli/sandboxes/sandbox-stop.ts";
+import { deleteSandbox } from "../sandboxes/deletion.ts";
 
 /** Lists the volumes that others serve to a container. */
 export const SHARES_LABEL = "templatecenter.docker.shares";

@@ -13,7 +13,7 @@ import {
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../../daemon/cli/kit/table.ts";
+import { plain } from "../api/plain-text.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
 import { FolderServer } from "./folder-server.ts";
 import { REQUEST_BYTES } from "./fuse-messages.ts";

@@ -19,7 +19,7 @@ interface AgentCommand {
 }
 
 export async function runForAgent(
-  { context: { io }, client }: McpSession,
+  { io, client }: McpSession,
   sandboxId: string,
   wanted: AgentCommand,
   cancelled: AbortSignal,

@@ -10,13 +10,13 @@ import {
   parseSecretUse,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
-import type { CliContext } from "../../daemon/cli/kit/context.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
-import { allPages } from "../../daemon/cli/kit/template-args.ts";
+import { allPages } from "../api/pages.ts";
 import { forwardSocket } from "../sandboxes/port-tunnel.ts";
-import { requestSandbox, toRequest } from "../../daemon/cli/sandboxes/run-command.ts";
+import { requestSandbox, toRequest } from "../sandboxes/creation.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
-import { findRunTarget } from "../../daemon/cli/sandboxes/run-target.ts";
+import { findRunTarget } from "../sandboxes/run-target.ts";
+import type { CliIo } from "../api/io.ts";
 
 /** Tools reach only sandboxes with this label, so an agent cannot harm the token's other work. */
 const LABEL = "templatecenter.mcp";
@@ -38,7 +38,7 @@ interface WantedSandbox {
 }
 
 export class McpSession {
-  readonly context: CliContext;
+  readonly io: CliIo;
   readonly client: Client;
   readonly #flags: McpFlags;
   readonly #sandboxes = new Set<string>();
@@ -49,8 +49,8 @@ export class McpSession {
   readonly #creations = new Set<Promise<unknown>>();
   #timer: { cancel(): void } | undefined;
 
-  constructor(context: CliContext, client: Client, flags: McpFlags) {
-    this.context = context;
+  constructor(io: CliIo, client: Client, flags: McpFlags) {
+    this.io = io;
     this.client = client;
     this.#flags = flags;
     this.#renewTimeouts();
@@ -79,7 +79,7 @@ export class McpSession {
     signal: AbortSignal,
   ): Promise<string> {
     const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
-    const target = await findRunTarget(this.context, this.client, image, {
+    const target = await findRunTarget(this.io, this.client, image, {
       flags: { quiet: true },
       size,
     });
@@ -93,7 +93,7 @@ export class McpSession {
     });
     const start = (timeout_s?: number) =>
       requestSandbox(
-        this.context.io,
+        this.io,
         this.client,
         { ...request, timeout_s },
         { isNew: target.image !== undefined, signal: NEVER_ABORTED },
@@ -139,7 +139,7 @@ export class McpSession {
       this.#listeners.get(key) ??
       createServer(
         { allowHalfOpen: true, noDelay: true },
-        (socket) => void forwardSocket(this.context.io, this.client, { sandboxId, port }, socket),
+        (socket) => void forwardSocket(this.io, this.client, { sandboxId, port }, socket),
       ).listen(0, "127.0.0.1");
     this.#listeners.set(key, server);
     if (!server.listening) await once(server, "listening");
@@ -157,8 +157,7 @@ export class McpSession {
   async close(): Promise<void> {
     this.#timer?.cancel();
     const warn = (error: unknown) => {
-      if (!isAppError(error, "sandbox_not_found"))
-        this.context.io.err(`warning: ${errorText(error)}\n`);
+      if (!isAppError(error, "sandbox_not_found")) this.io.err(`warning: ${errorText(error)}\n`);
     };
     await Promise.allSettled(this.#creations);
     await Promise.all([...this.#sandboxes].map((id) => this.delete(id).catch(warn)));
@@ -177,7 +176,7 @@ export class McpSession {
   }
 
   #renewTimeouts(): void {
-    this.#timer = this.context.io.clock.after(TIMEOUT.renewedMs, () => this.#renewTimeouts());
+    this.#timer = this.io.clock.after(TIMEOUT.renewedMs, () => this.#renewTimeouts());
     // After a failure, the next renewal is still in time.
     void Promise.allSettled(
       [...this.#sandboxes].map((id) =>

@@ -7,7 +7,7 @@ import { AppError, errorText } from "../../domain/core.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../../daemon/cli/kit/table.ts";
+import { plain } from "../api/plain-text.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
 
 export interface ForwardedPort {

@@ -8,13 +8,14 @@ import { type TypedCommand, describeFieldErrors } from "./program/field-errors.t
 import { groupHelp } from "./program/help-groups.ts";
 import { keepNamedOptions } from "./program/named-options.ts";
 import { COMPLETE } from "./kit/completion.ts";
-import { createContext, Interrupted } from "./kit/context.ts";
+import { createContext } from "./kit/context.ts";
+import { Interrupted } from "../../client/api/job-follow.ts";
 import { formatError } from "./kit/error-text.ts";
 import { addExamples } from "./kit/examples.ts";
 import { expandIdArguments } from "./kit/id-prefixes.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
-import { plain } from "./kit/table.ts";
+import { plain } from "../../client/api/plain-text.ts";
 import { unexpectedText } from "./kit/unexpected.ts";
 
 const EXIT_FAILED = 1;

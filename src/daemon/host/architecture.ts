@@ -1,8 +1,7 @@
-/** This host's architecture, and the files that depend on an architecture. */
+/** The files and settings that depend on an architecture. */
 import { fileURLToPath } from "node:url";
-import { ARCHITECTURES, DEFAULT_ARCHITECTURE, parseArchitecture } from "../../domain/core.ts";
-
-export const HOST_ARCHITECTURE = parseArchitecture(process.arch) ?? process.arch;
+import { ARCHITECTURES, DEFAULT_ARCHITECTURE } from "../../domain/core.ts";
+import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 
 /** Finds a compiled program of `native`. Hosts of other architectures have no such file. */
 export function findProgram(name: string, architecture = HOST_ARCHITECTURE): string {

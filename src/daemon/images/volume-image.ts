@@ -5,7 +5,7 @@ import {
   BLOCK_BYTES as FS_BLOCK_BYTES,
   imageBytes,
   journalBlocks,
-} from "./ext4/layout.ts";
+} from "../../formats/ext4/layout.ts";
 import { Ext4Writer } from "./ext4/writer.ts";
 
 /**

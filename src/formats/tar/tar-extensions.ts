@@ -9,7 +9,7 @@ import type { LayerLimits } from "./limits.ts";
 import type { PaxHeader } from "./pax-header.ts";
 import type { SparseRegion } from "./sparse-map.ts";
 import type { TarHeader } from "./tar-header.ts";
-import { fitAttributes } from "../../daemon/images/ext4/xattr.ts";
+import { fitAttributes } from "../ext4/xattr.ts";
 import { readableName, imageError } from "../image-error.ts";
 import { parsePaxHeader, parsePaxNumber, parsePaxTime } from "./pax-header.ts";
 import { pairSparse } from "./sparse-map.ts";

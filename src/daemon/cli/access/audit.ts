@@ -4,7 +4,8 @@ import type { AuditEntry, AuditPage, AuditReport } from "../../../domain/index.t
 import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 const FOLLOW_MS = 1_000;
 const PAGE = 500;

@@ -4,7 +4,8 @@ import { durationText, formatBytes, parseSizeBytes } from "../../../domain/core.
 import type { Quota, QuotaStatus } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { mebibytes, wholeSeconds } from "../kit/quantities.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 const MIB = 1024 ** 2;
 const NONE = "none";

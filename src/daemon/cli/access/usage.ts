@@ -3,7 +3,8 @@ import { Option, type Command } from "commander";
 import { formatBytes, usageCsv } from "../../../domain/core.ts";
 import type { UsageReport } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 interface UsageFlags {
   readonly json?: boolean;

@@ -8,7 +8,8 @@ import {
 } from "../../../domain/core.ts";
 import type { StorageList } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** `storage`: how full the nodes' disks are. */
 export function registerStorage(program: Command, context: CliContext): void {

@@ -10,7 +10,8 @@ import type {
 import { readTextFile } from "../../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
-import { json, lines, plain, table } from "../kit/table.ts";
+import { json, lines, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 interface Flags {
   readonly json?: boolean;

@@ -5,7 +5,8 @@ import type { Client } from "../../../client/api/client.ts";
 import { collect } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { seconds } from "../kit/quantities.ts";
-import { newKey, templatePath } from "../kit/template-args.ts";
+import { newKey } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
 import { envelope, jobResponse, templateResponse } from "./responses.ts";
 import { assertReady, follow, jobDetails, watchJobLines } from "./jobs.ts";
 import {

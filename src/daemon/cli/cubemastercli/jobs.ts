@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import type { JobInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { Interrupted } from "../kit/context.ts";
+import { Interrupted } from "../../../client/api/job-follow.ts";
 import { watchJob } from "../../../client/api/job-watch.ts";
 import { seconds } from "../kit/quantities.ts";
 import { buildResponse, toBuildStatus, envelope, jobResponse, digestHex } from "./responses.ts";

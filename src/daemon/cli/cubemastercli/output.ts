@@ -1,6 +1,7 @@
 /** Writes results as `cubemastercli` did, or as this program does. */
 import type { CliIo } from "../../../client/api/io.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 export type Detail = readonly [name: string, value: string | number];
 

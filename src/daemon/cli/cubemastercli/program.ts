@@ -4,10 +4,11 @@
  */
 import { Command, CommanderError, InvalidArgumentError } from "commander";
 import { isAppError } from "../../../domain/core.ts";
-import { createContext, Interrupted } from "../kit/context.ts";
+import { createContext } from "../kit/context.ts";
+import { Interrupted } from "../../../client/api/job-follow.ts";
 import { formatError } from "../kit/error-text.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { plain } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { unexpectedText } from "../kit/unexpected.ts";
 import { registerBuildCommands, registerJobCommands } from "./jobs.ts";
 import { registerMaking } from "./creation.ts";

@@ -3,7 +3,8 @@ import type { Command } from "commander";
 import type { SnapshotInfo, SnapshotOperation, StorageList } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { seconds } from "../kit/quantities.ts";
-import { allPages, newKey } from "../kit/template-args.ts";
+import { newKey } from "../kit/template-args.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import {
   envelope,
   operationResponse,

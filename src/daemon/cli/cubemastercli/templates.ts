@@ -7,7 +7,8 @@ import type {
   SandboxRequest,
   TemplateInfo,
 } from "../../../domain/index.ts";
-import { allPages, templatePath } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import {
   envelope,
   networkText,

@@ -4,7 +4,8 @@ import type { SandboxPage } from "../../../domain/index.ts";
 import { withJson, type CliContext, type CommandTable } from "../kit/context.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
-import { addPullFlags, type ImageFlags } from "../sandboxes/run-flags.ts";
+import { addPullFlags } from "../sandboxes/run-flags.ts";
+import { type ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
 import { registerExec, registerLogs } from "../sandboxes/sandbox-exec.ts";
 import {
@@ -73,9 +74,9 @@ function registerPull(program: Command, context: CliContext): void {
     .argument("<image>", "as in docker pull, or a local image")
     .option("-q, --quiet", "print no progress")
     .action(async (image: string, flags: ImageFlags, command: Command) => {
-      const { prepareImage } = await import("../sandboxes/run-target.ts");
+      const { prepareImage } = await import("../../../client/sandboxes/run-target.ts");
       const { template_id } = await context.withClient(command, (client) =>
-        prepareImage(context, client, image, { flags: { ...flags, pull: "always" } }),
+        prepareImage(context.io, client, image, { flags: { ...flags, pull: "always" } }),
       );
       context.io.out(`${template_id}\n`);
     });

@@ -2,12 +2,12 @@
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { absoluteReference } from "../kit/create-options.ts";
-import { expandId } from "../kit/id-prefixes.ts";
+import { absoluteReference } from "../../../client/sandboxes/image-source.ts";
+import { expandId } from "../../../client/api/id-prefix.ts";
 import type { IdKind } from "../../../client/api/id-search.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { json } from "../kit/table.ts";
-import { allPages } from "../kit/template-args.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import { formatItems } from "../lists/format.ts";
 import { namedFields, type ListView } from "../lists/print.ts";
 import * as views from "../lists/views.ts";

@@ -3,7 +3,7 @@ import type { NodeFact } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
-import { allPages } from "../kit/template-args.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import { formatItems } from "../lists/format.ts";
 
 /** Has docker's fields. The server is the node that this client talks to. */

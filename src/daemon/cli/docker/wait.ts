@@ -3,7 +3,7 @@ import { isAppError, toExitCode } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
-import { plain } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 /** Time that a node gets to record a deletion, or to learn of a move. */

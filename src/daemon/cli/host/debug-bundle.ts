@@ -19,7 +19,7 @@ import { DEFAULT_FILE } from "./daemon.ts";
 import { collectFindings, findingsText } from "./doctor.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
-import { plain } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** A daemon that is silent for this long counts as down. */
 const SILENCE_MS = 45_000;

@@ -7,7 +7,7 @@ import { cannotCreate, createDataFolder } from "../../host/create-data-folder.ts
 import { commandDataDir } from "../../../system/data-folder.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
 import { createClient, findTarget } from "../../../client/api/client.ts";
-import { Interrupted } from "../kit/context.ts";
+import { Interrupted } from "../../../client/api/job-follow.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 
 const POLL_MS = 50;

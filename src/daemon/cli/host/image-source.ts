@@ -5,7 +5,7 @@ import type { RegistryCredentials } from "../../../domain/index.ts";
 import { environmentName, loadConfig, type Config } from "../../host/config.ts";
 import type { SourceOptions } from "../../images/source/source.ts";
 import { sourceOptions } from "../../start/secrets.ts";
-import { registryPassword } from "../kit/create-options.ts";
+import { registryPassword } from "../../../client/sandboxes/image-source.ts";
 import { DEFAULT_FILE } from "./daemon.ts";
 import { formatError } from "../kit/error-text.ts";
 import type { CliIo } from "../../../client/api/io.ts";

@@ -8,7 +8,8 @@ import { checkGuest, writeGuestRootfs } from "../../runtime/exec/check/guest-roo
 import { CHECKS, runChecks, type CheckResult } from "../../runtime/exec/check/run.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
-import { json, plain } from "../kit/table.ts";
+import { json } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 export interface CheckOptions {
   readonly rootfs?: string;

@@ -12,10 +12,12 @@ import {
 import { makeFolders } from "../../../storage/durable.ts";
 import { newSigner, type Signer } from "../../../gossip/index.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { followJob, hintFor, Interrupted, type CliContext } from "../kit/context.ts";
+import { type CliContext } from "../kit/context.ts";
+import { followJob, hintFor, Interrupted } from "../../../client/api/job-follow.ts";
 import { formatError } from "../kit/error-text.ts";
 import { ExitCode } from "../../../client/api/io.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { newKey } from "../kit/template-args.ts";
 import { downloadRootfs, type WantedFile } from "./download.ts";
 import {
@@ -272,7 +274,7 @@ async function takeAll(
 /** Waits until the nodes have booted the template, or could not. */
 async function ended({ context, client }: Run, result: Result): Promise<Result> {
   if (result.job_id === "") return result;
-  const job = await followJob(context, client, result.job_id, { quiet: true });
+  const job = await followJob(context.io, client, result.job_id, { quiet: true });
   if (job.status === "READY") {
     const note = [result.note, job.warning ?? ""].filter((text) => text !== "").join("; ");
     return { ...result, outcome: result.outcome === "rebuilding" ? "rebuilt" : "imported", note };

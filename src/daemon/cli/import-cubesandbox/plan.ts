@@ -9,7 +9,8 @@ import {
 } from "../../../domain/index.ts";
 import type { TemplateInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { allPages, templatePath } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import type { WantedFile } from "./download.ts";
 import {
   readArtifact,

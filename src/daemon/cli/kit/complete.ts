@@ -6,7 +6,7 @@ import type { Argument, Command, Option } from "commander";
 import { JOB_STATUSES, TEMPLATE_STATUSES, qualifiedName } from "../../../domain/core.ts";
 import { createClient, findTarget, type ConnectionOptions } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { plain } from "./table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** Tells the shell to complete names of files. */
 export const FILES = ":files";

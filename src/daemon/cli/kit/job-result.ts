@@ -4,7 +4,8 @@ import type { JobInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { distribution } from "../../../client/api/job-watch.ts";
-import { lines, plain } from "./table.ts";
+import { lines } from "./table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** A job as `name: value` lines. */
 export const jobLines = (job: JobInfo): string =>

@@ -1,11 +1,6 @@
 /** Text output: tables with fitting columns, `name: value` lines, sizes. */
 import { formatBytes } from "../../../domain/core.ts";
-
-// Control characters: terminals obey them, so texts from an image or a registry must not contain
-// any.
-const CONTROL = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f]/g;
-
-export const plain = (text: string): string => text.replaceAll(CONTROL, "").replaceAll("\n", " ");
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** Columns two spaces apart, as wide as their widest cell; an empty cell is shown as `-`. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {

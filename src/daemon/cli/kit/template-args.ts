@@ -1,16 +1,14 @@
 /** Shared by the commands on templates: the template's id, waiting for the job, lists in pages. */
 import { Option, type Command } from "commander";
 import { AppError, isTooDeep, JSON_LEVELS } from "../../../domain/core.ts";
-import type { JobInfo, Page } from "../../../domain/index.ts";
+import type { JobInfo } from "../../../domain/index.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { followJob, requireReady, withJson, type CliContext } from "./context.ts";
+import { withJson, type CliContext } from "./context.ts";
+import { followJob, requireReady } from "../../../client/api/job-follow.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { printJobResult, verifyName } from "./job-result.ts";
 import { json } from "./table.ts";
-
-export const templatePath = (id: string, rest = ""): string =>
-  `/v1/templates/${encodeURIComponent(id)}${rest}`;
 
 /**
  * A new idempotency key for each run of a command: the daemon acts once, even if the connection
@@ -70,28 +68,12 @@ export async function showJob(
     if (flags.json !== true) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
     return;
   }
-  const ended = await followJob(context, client, job.job_id, {
+  const ended = await followJob(context.io, client, job.job_id, {
     ...(flags.json === undefined ? {} : { quiet: flags.json }),
     ...(flags.interval === undefined ? {} : { intervalMs: Math.max(0.1, flags.interval) * 1_000 }),
   });
   print(ended, io.isOutputTty === true ? await verifyName(client, ended, flags.name) : undefined);
   requireReady(ended);
-}
-
-/** Fetches all pages of a list. */
-export async function allPages<T>(
-  client: Client,
-  path: string,
-  query: Record<string, string | number | undefined> = {},
-): Promise<T[]> {
-  const items: T[] = [];
-  let next_token: string | undefined;
-  do {
-    const page = (await client.json(path, { query: { ...query, next_token } })) as Page<T>;
-    items.push(...page.items);
-    next_token = page.next_token;
-  } while (next_token !== undefined);
-  return items;
 }
 
 /**

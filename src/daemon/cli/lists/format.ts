@@ -1,6 +1,7 @@
 /** `--format`: the part of Go's templates that is usual with docker. */
 import { AppError } from "../../../domain/core.ts";
-import { plain, table } from "../kit/table.ts";
+import { table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** Values by the capitalised names that docker's users know. */
 export type NamedFields<T> = Readonly<Record<string, (item: T) => unknown>>;

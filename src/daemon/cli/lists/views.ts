@@ -18,7 +18,8 @@ import type {
 } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { splitPair } from "../kit/pair-files.ts";
-import { allPages, templatePath } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import { portsText, usedText, usersText } from "./cells.ts";
 import type { ListView } from "./print.ts";
 

@@ -12,7 +12,7 @@ export function registerMcp(program: Command, context: CliContext): void {
     .action(async (flags: McpFlags, command: Command) => {
       const { serveMcp } = await import("../../../client/mcp/server.ts");
       await context.withClient(command, (client) =>
-        serveMcp(context, client, flags, program.version() ?? ""),
+        serveMcp(context.io, client, flags, program.version() ?? ""),
       );
     });
 }

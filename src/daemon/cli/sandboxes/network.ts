@@ -6,8 +6,8 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
-import { deleteSandbox } from "./sandbox-stop.ts";
+import { networkPath, memberPath } from "../../../client/api/sandbox-path.ts";
+import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
 
 const EXAMPLES = `
 Examples:
@@ -15,10 +15,6 @@ Examples:
   templatecenter run -d --network shop --network-alias db redis:8
   templatecenter network fork shop --count 3
 `;
-
-export const networkPath = (name: string): string => `/v1/networks/${encodeURIComponent(name)}`;
-export const memberPath = (sandbox: string, network: string): string =>
-  `${sandboxPath(sandbox, "networks")}/${encodeURIComponent(network)}`;
 
 const nameLine = ({ project, name }: NetworkRecord): string => `${qualifiedName(project, name)}\n`;
 

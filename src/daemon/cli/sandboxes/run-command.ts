@@ -7,32 +7,35 @@ import {
   hasRestartPolicy,
   toExitCode,
 } from "../../../domain/core.ts";
-import type { RunSandboxRequest, SandboxInfo } from "../../../domain/index.ts";
+import type { SandboxInfo } from "../../../domain/index.ts";
 import type { LinkDeps } from "../../../client/folders/folder-link.ts";
 import type { HostFolder } from "../../../client/folders/host-folder.ts";
 import { mountInBackground } from "./sandbox-mount.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
-import { json, plain } from "../kit/table.ts";
+import { json } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { catchSignals } from "./catch-signals.ts";
 import {
   NEVER_ABORTED,
   runProcess,
   toProcessFields,
 } from "../../../client/sandboxes/process-stream.ts";
-import type { CommandFlags, ImageFlags } from "./run-flags.ts";
-import { findRunTarget, type RunTarget } from "./run-target.ts";
+import type { CommandFlags } from "./run-flags.ts";
+import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
+import { findRunTarget, type RunTarget } from "../../../client/sandboxes/run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { sandboxPath } from "../../../client/api/sandbox-path.ts";
+import {
+  POLL,
+  createMissingVolumes,
+  toRequest,
+  requestSandbox,
+} from "../../../client/sandboxes/creation.ts";
+import type { StartRequest } from "../../../client/sandboxes/creation.ts";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
-/** Polls for what another node has just done. */
-const POLL = { times: 20, pauseMs: 250 } as const;
-
-/** A start request whose values the daemon has yet to check. */
-type StartRequest = Pick<RunSandboxRequest, "template_id" | "ports" | "volumes" | "node"> &
-  Readonly<Record<string, unknown>>;
 
 export interface Run {
   readonly request: StartRequest;
@@ -65,72 +68,6 @@ export function chooseCommand(
   }
   if ((flags.user ?? flags.workdir) === undefined) return [];
   throw new AppError("invalid_request", "--user and --workdir need a command after the template");
-}
-
-export async function createMissingVolumes(
-  client: Client,
-  { volumes = [], node }: StartRequest,
-  getLabels?: (name: string) => Record<string, string>,
-) {
-  let home = node;
-  const missing: string[] = [];
-  for (const { name } of volumes) {
-    try {
-      const found = await client.json(`/v1/volumes/${encodeURIComponent(name)}`);
-      home = (found as { node_id: string }).node_id;
-    } catch (error) {
-      if (!isAppError(error, "volume_not_found")) throw error;
-      missing.push(name);
-    }
-  }
-  for (const name of missing) {
-    try {
-      const made = await client.json("/v1/volumes", {
-        method: "POST",
-        body: { name, node: home, labels: getLabels?.(name) },
-      });
-      home = (made as { node_id: string }).node_id;
-    } catch (error) {
-      if (!isAppError(error, "volume_already_exists")) throw error;
-    }
-  }
-}
-
-export function toRequest(
-  { templateId, image }: RunTarget,
-  { request, flags }: Pick<Run, "request" | "flags">,
-): StartRequest {
-  const chosen = request.ports ?? [];
-  const others = (flags.publishAll === true ? (image?.exposed_ports ?? []) : [])
-    .filter((port) => !chosen.some((one) => one.port === port))
-    .map((port) => ({ port }));
-  return {
-    ...request,
-    template_id: templateId,
-    ...(image === undefined ? {} : { idle: true }),
-    ...(others.length === 0 ? {} : { ports: [...chosen, ...others] }),
-    ...(image?.has_size === true
-      ? { cpus: undefined, memory: undefined }
-      : { cpus: request["cpus"] ?? image?.cpus, memory: request["memory"] ?? image?.memory }),
-  };
-}
-
-/** The node may learn of a new template's replicas a moment after the end of its job. */
-export async function requestSandbox(
-  { clock }: CliIo,
-  client: Client,
-  body: StartRequest,
-  { isNew, signal }: { isNew: boolean; signal: AbortSignal },
-): Promise<SandboxInfo> {
-  for (let left = isNew ? POLL.times : 0; ; left--) {
-    try {
-      const call = { method: "POST", body, signal, silenceMs: 0 } as const;
-      return (await client.json("/v1/sandboxes", call)) as SandboxInfo;
-    } catch (error) {
-      if (left === 0 || !isAppError(error, "template_has_no_ready_replica")) throw error;
-      await clock.sleep(POLL.pauseMs, { signal });
-    }
-  }
 }
 
 /** Returns the sandbox if the connection to its command was lost because it has ended. */
@@ -225,7 +162,7 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   }
   const { template_id: typed, cpus, memory } = run.request;
   const target = takesImages
-    ? await findRunTarget(context, client, typed, { flags, size: { cpus, memory } })
+    ? await findRunTarget(context.io, client, typed, { flags, size: { cpus, memory } })
     : { templateId: typed };
   const command = chooseCommand(target.image, run);
   const isAttached = command.length > 0 && !detach;

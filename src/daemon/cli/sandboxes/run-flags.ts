@@ -14,16 +14,6 @@ export interface CommandFlags extends ProcessFlags {
   readonly json?: boolean;
 }
 
-export interface ImageFlags {
-  readonly entrypoint?: string;
-  readonly publishAll?: boolean;
-  readonly pull?: string;
-  readonly platform?: string;
-  readonly writableLayerSize?: string;
-  readonly registryUsername?: string;
-  readonly registryPasswordFile?: string;
-}
-
 /** Reads `PORT`, `HOST_PORT:PORT` or `127.0.0.1:[HOST_PORT]:PORT`, each also with `/tcp`. */
 function publishedPort(text: string, before: PublishedPorts = []): PublishedPorts {
   const [, address = "127.0.0.1", host = "", guest] =

@@ -4,7 +4,7 @@ import type { BatchEvent } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { readJsonLines } from "../../../client/api/json-lines.ts";
-import { plain } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 /** @throws AppError with the code of the first failure, unless all sandboxes have started */
 export async function runBatch(

@@ -1,18 +1,18 @@
 /** `sandbox cp`: files and folders between this machine and sandboxes, like docker cp. */
-import { spawn } from "node:child_process";
 import { existsSync, createReadStream, type Stats } from "node:fs";
 import { open as openFile, stat } from "node:fs/promises";
 import { basename, dirname, join, posix, resolve } from "node:path";
-import { Readable, type Writable } from "node:stream";
+import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
-import { expandId } from "../kit/id-prefixes.ts";
+import { expandId } from "../../../client/api/id-prefix.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { makeFolders } from "../../../storage/durable.ts";
+import { runTar } from "../../../system/tar-program.ts";
 
 const BYTES = { "content-type": "application/octet-stream" };
 
@@ -174,32 +174,4 @@ async function receive(
     output.resume();
     return pipeline(archive, input);
   });
-}
-
-interface TarStreams {
-  readonly input: Writable;
-  readonly output: Readable;
-}
-
-/**
- * Uses this machine's tar, which also refuses names that lead out of the target.
- * @throws AppError internal when it cannot be run or fails
- */
-export async function runTar(
-  args: string[],
-  use: (streams: TarStreams) => Promise<unknown>,
-): Promise<void> {
-  const child = spawn("tar", args, { stdio: ["pipe", "pipe", "inherit"] });
-  const done = new Promise<void>((resolve, reject) => {
-    child.once("error", (cause) =>
-      reject(new AppError("internal", "the program tar cannot be run", { cause })),
-    );
-    child.once("close", (code) => {
-      if (code === 0) resolve();
-      else reject(new AppError("internal", `tar exited with code ${code}`));
-    });
-  });
-  done.catch(() => undefined);
-  await use({ input: child.stdin, output: child.stdout });
-  await done;
 }

@@ -7,8 +7,9 @@ import type { CliContext } from "../kit/context.ts";
 import { ExitCode } from "../../../client/api/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { signalNumber } from "../../../client/sandboxes/signal-number.ts";
-import { plain } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { sandboxPath } from "../../../client/api/sandbox-path.ts";
+import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
 const CONCURRENCY = 8;
@@ -111,13 +112,6 @@ export function registerDockerStart(program: Command, context: CliContext): void
           await post(client, sandbox_id, "start", { idle });
       }),
     );
-}
-
-/** With `force`, a sandbox that is gone already is no error. */
-export async function deleteSandbox(client: Client, id: string, force = false): Promise<void> {
-  await client.json(sandboxPath(id), { method: "DELETE" }).catch((error: unknown) => {
-    if (!force || !isAppError(error, "sandbox_not_found")) throw error;
-  });
 }
 
 export function registerDockerRemove(program: Command, context: CliContext): void {

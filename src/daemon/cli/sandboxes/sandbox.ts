@@ -19,7 +19,8 @@ import {
   registerEgress,
   toEgress,
 } from "./sandbox-egress.ts";
-import { deleteSandbox, registerStop } from "./sandbox-stop.ts";
+import { registerStop } from "./sandbox-stop.ts";
+import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
 import { registerCopy } from "./sandbox-copy.ts";
 import {
   readLabels,

@@ -2,7 +2,7 @@
 import type { JobInfo, JobLogLine } from "../../../domain/index.ts";
 import { wantsColor, type CliIo } from "../../../client/api/io.ts";
 import { CLEAR_LINE, progressBar } from "../../../client/api/job-watch.ts";
-import { plain } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import type { BuildProgress } from "../../../client/dockerfile/progress.ts";
 
 export interface BuildDisplay {

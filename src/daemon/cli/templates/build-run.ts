@@ -1,16 +1,8 @@
 /** Sends the build of a Dockerfile to the daemon, and follows it. */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { Readable } from "node:stream";
 import type { Command } from "commander";
-import {
-  AppError,
-  decodeText,
-  ERRORS,
-  errorText,
-  formatBytes,
-  type ErrorCode,
-} from "../../../domain/core.ts";
+import { AppError, decodeText, ERRORS, errorText, type ErrorCode } from "../../../domain/core.ts";
 import {
   type BuildStage,
   type BuildStep,
@@ -21,14 +13,14 @@ import {
 } from "../../../domain/index.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { hintFor, Interrupted, type CliContext } from "../kit/context.ts";
-import { registryPassword } from "../kit/create-options.ts";
+import { type CliContext } from "../kit/context.ts";
+import { hintFor, Interrupted } from "../../../client/api/job-follow.ts";
+import { registryPassword } from "../../../client/sandboxes/image-source.ts";
 import {
   type NodeArchitectures,
   OWN_ARCHITECTURE,
   fetchArchitectures,
 } from "../../../client/api/node-architectures.ts";
-import type { Upload } from "../../../client/dockerfile/archive.ts";
 import {
   inspectParentImages,
   pinnedDigests,
@@ -43,8 +35,10 @@ import type { CliIo } from "../../../client/api/io.ts";
 import { printJobResult, verifyName } from "../kit/job-result.ts";
 import { followLog } from "../../../client/api/job-lines.ts";
 import { readLabels } from "../kit/pair-files.ts";
-import { json, plain } from "../kit/table.ts";
+import { json } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { newKey } from "../kit/template-args.ts";
+import { sendUploads, cancelBuild } from "../../../client/dockerfile/build-calls.ts";
 
 export interface BuildFlags {
   readonly file?: string;
@@ -326,31 +320,6 @@ function chooseProbe(
   return plan.probe ?? (first === undefined ? undefined : { port: first });
 }
 
-/** Sends the uploads that no node has yet. */
-export async function sendUploads(
-  io: CliIo,
-  client: Client,
-  uploads: ReadonlyMap<string, Upload>,
-  isVerbose: boolean,
-): Promise<void> {
-  for (const { hash, sizeBytes, open } of uploads.values()) {
-    const path = `/v1/uploads/${hash}`;
-    const isKnown = await client.json(path).then(
-      () => true,
-      () => false,
-    );
-    if (isKnown) continue;
-    if (isVerbose) io.err(`sending ${formatBytes(sizeBytes)}\n`);
-    const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
-    await client.json(path, {
-      method: "PUT",
-      headers,
-      silenceMs: 0,
-      stream: Readable.from(open(), { objectMode: false }),
-    });
-  }
-}
-
 interface RunningBuild {
   readonly job: JobInfo;
   readonly files: PreparedBuild;
@@ -398,17 +367,6 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
   const name = io.isOutputTty === true ? await verifyName(client, ended, given) : undefined;
   if (ended.status !== "FAILED" || flags.json === true) print(ended, name);
   if (ended.status === "FAILED") throw failure(io, ended, !display.keepsOutput);
-}
-
-const CANCEL_MS = 10_000;
-
-/** Ctrl-C cancels the build, as it would a local one. Returns the message to print. */
-export async function cancelBuild(client: Client, jobId: string): Promise<string> {
-  const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
-  return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
-    () => "the build is being cancelled",
-    () => `the build may continue; cancel it with: templatecenter job cancel ${jobId}`,
-  );
 }
 
 /**

@@ -8,12 +8,14 @@ import { getArchitecture, AppError } from "../../../domain/core.ts";
 import type { Imported, TemplateInfo } from "../../../domain/index.ts";
 import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { followJob, requireReady } from "../../../client/api/job-follow.ts";
 import { withOnDemand } from "../kit/create-options.ts";
 import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { json, lines } from "../kit/table.ts";
-import { templatePath, withWait } from "../kit/template-args.ts";
+import { withWait } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
 
 const EXAMPLES = `
 Examples:
@@ -140,7 +142,7 @@ export function registerImport(program: Command, context: CliContext): void {
         const isWaiting = flags.detach !== true && (flags.wait === true || context.io.isTty);
         if (done.outcome === "accepted" && isWaiting) {
           const quiet = flags.json === true;
-          requireReady(await followJob(context, client, done.job_id, { quiet }));
+          requireReady(await followJob(context.io, client, done.job_id, { quiet }));
         }
         context.io.out(flags.json === true ? json(done) : importedText(done));
       }),

@@ -2,11 +2,13 @@ import type { Command } from "commander";
 import { reachedPercent } from "../../../domain/core.ts";
 import type { JobInfo, JobLogLine, Page } from "../../../domain/index.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
-import { hintFor, withJson, type CliContext } from "../kit/context.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { hintFor } from "../../../client/api/job-follow.ts";
 import { followLog, logReader } from "../../../client/api/job-lines.ts";
 import { jobLines } from "../kit/job-result.ts";
 import { watchJob } from "../../../client/api/job-watch.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 const path = (id: string, rest = ""): string => `/v1/jobs/${encodeURIComponent(id)}${rest}`;
 

@@ -8,7 +8,8 @@ import { ownerLines } from "../kit/owner-text.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { registerDurable } from "./durable.ts";
 import { registerSleepAfter } from "./sleep.ts";
-import { allPages, templatePath } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
+import { allPages } from "../../../client/api/pages.ts";
 
 const tagPath = (name: string, rest = ""): string => `/v1/tags/${encodeURIComponent(name)}${rest}`;
 

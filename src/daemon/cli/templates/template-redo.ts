@@ -3,16 +3,16 @@ import type { Command } from "commander";
 import type { JobInfo, RedoRequest } from "../../../domain/index.ts";
 import { collect, type CliContext } from "../kit/context.ts";
 import { seconds } from "../kit/quantities.ts";
-import { registryPassword } from "../kit/create-options.ts";
+import { registryPassword } from "../../../client/sandboxes/image-source.ts";
 import {
   requireTemplateId,
   newKey,
   showJob,
-  templatePath,
   withId,
   withWait,
   type WaitFlags,
 } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
 
 interface RedoFlags extends WaitFlags {
   readonly templateId?: string;

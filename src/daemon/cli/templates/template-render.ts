@@ -2,7 +2,8 @@ import type { Command } from "commander";
 import type { RenderedRequest, SandboxRequest } from "../../../domain/index.ts";
 import type { CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
-import { requireTemplateId, readRequest, templatePath, withId } from "../kit/template-args.ts";
+import { requireTemplateId, readRequest, withId } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
 
 interface Flags {
   json?: boolean;

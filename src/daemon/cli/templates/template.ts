@@ -16,25 +16,27 @@ import type {
 import { registerExport } from "./bundle.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
-import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { followJob, requireReady } from "../../../client/api/job-follow.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines, printJobResult } from "../kit/job-result.ts";
 import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
 import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
-import { diskText, json, lines, plain, table } from "../kit/table.ts";
+import { diskText, json, lines, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
-  allPages,
   requireTemplateId,
   newKey,
   showJob,
-  templatePath,
   withId,
   withWait,
   type WaitFlags,
 } from "../kit/template-args.ts";
+import { templatePath } from "../../../client/api/sandbox-path.ts";
+import { allPages } from "../../../client/api/pages.ts";
 import { registerTemplateEdits } from "./tag.ts";
 import { registerBuild } from "./template-build.ts";
 import { registerCommit } from "./template-commit.ts";
@@ -373,7 +375,7 @@ function registerWatch(group: Command, context: CliContext): void {
     .option("--interval <seconds>", "pause between polls when there is no event stream", seconds, 2)
     .action(async (id: string | undefined, flags: JobFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const job = await followJob(context, client, await findJobId(client, id, flags), {
+        const job = await followJob(context.io, client, await findJobId(client, id, flags), {
           quiet: flags.json,
           intervalMs: Math.max(0.1, flags.interval ?? 2) * 1_000,
         });

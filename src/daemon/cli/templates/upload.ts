@@ -5,7 +5,8 @@ import type { UploadList } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { json, plain, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../../client/api/plain-text.ts";
 
 interface Flags {
   readonly project?: string;

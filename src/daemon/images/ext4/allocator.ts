@@ -4,7 +4,12 @@
  * file's path decides whether it begins a new run. So an inserted or larger file moves only the
  * rest of its run, and all later chunks equal those of the previous version.
  */
-import { BLOCKS_PER_GROUP, CHUNK_BLOCKS, RESERVED_BLOCKS, hasSuperblock } from "./layout.ts";
+import {
+  BLOCKS_PER_GROUP,
+  CHUNK_BLOCKS,
+  RESERVED_BLOCKS,
+  hasSuperblock,
+} from "../../../formats/ext4/layout.ts";
 
 export interface Extent {
   /** First block of the file, first block of the image, number of blocks. */

@@ -5,7 +5,7 @@
 import assert from "node:assert";
 import { crc32c } from "../../../domain/core.ts";
 import { halfMd4 } from "./half-md4.ts";
-import { BLOCK_BYTES } from "./layout.ts";
+import { BLOCK_BYTES } from "../../../formats/ext4/layout.ts";
 
 const TAIL_BYTES = 12;
 const SPACE = BLOCK_BYTES - TAIL_BYTES;

@@ -4,7 +4,7 @@
  */
 import { crc32c } from "../../../domain/core.ts";
 import type { Extent } from "./allocator.ts";
-import { BLOCK_BYTES } from "./layout.ts";
+import { BLOCK_BYTES } from "../../../formats/ext4/layout.ts";
 
 const MAGIC = 0xf30a;
 const ENTRY_BYTES = 12;

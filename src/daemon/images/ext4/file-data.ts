@@ -4,7 +4,7 @@ import type { FileWriter } from "../rootfs-tree.ts";
 import type { Allocator, Extent } from "./allocator.ts";
 import type { ChunkSink } from "./chunk-sink.ts";
 import { joinExtents } from "./extents.ts";
-import { BLOCK_BYTES } from "./layout.ts";
+import { BLOCK_BYTES } from "../../../formats/ext4/layout.ts";
 import type { Ext4Node } from "./node.ts";
 
 export class FileData implements FileWriter {

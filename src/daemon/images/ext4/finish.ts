@@ -21,7 +21,7 @@ import {
   imageBytes,
   journalBlocks,
   type Geometry,
-} from "./layout.ts";
+} from "../../../formats/ext4/layout.ts";
 import { Ext4Node, directoryEntries } from "./node.ts";
 import {
   computeChecksumSeed,
@@ -32,7 +32,7 @@ import {
   type FilesystemIdentity,
   type GroupState,
 } from "./superblock.ts";
-import { attributeBlock, parseAttributes, splitAttributes } from "./xattr.ts";
+import { attributeBlock, parseAttributes, splitAttributes } from "../../../formats/ext4/xattr.ts";
 
 export interface FinishInput {
   readonly root: Ext4Node;

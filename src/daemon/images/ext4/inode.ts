@@ -1,8 +1,8 @@
 /** Encodes inodes of 256 bytes (ext4 "Index Nodes"). */
 import type { NodeKind, NodeMetadata } from "../rootfs-tree.ts";
 import { crc32c, crc32cWords } from "../../../domain/core.ts";
-import { ATTRIBUTES_START, EXTRA_BYTES, INODE_BYTES } from "./layout.ts";
-import { writeInodeAttributes, type Attribute } from "./xattr.ts";
+import { ATTRIBUTES_START, EXTRA_BYTES, INODE_BYTES } from "../../../formats/ext4/layout.ts";
+import { writeInodeAttributes, type Attribute } from "../../../formats/ext4/xattr.ts";
 
 const FORMAT: Readonly<Record<NodeKind, number>> = {
   fifo: 0x1000,

@@ -12,7 +12,7 @@ import {
   JOURNAL_INODE,
   hasSuperblock,
   type Geometry,
-} from "./layout.ts";
+} from "../../../formats/ext4/layout.ts";
 
 /** has_journal, ext_attr, dir_index. */
 const COMPATIBLE = 0x4 | 0x8 | 0x20;

@@ -14,7 +14,7 @@ import { Allocator, hashName } from "./allocator.ts";
 import { ChunkSink } from "./chunk-sink.ts";
 import { FileData } from "./file-data.ts";
 import { finishImage } from "./finish.ts";
-import { BLOCK_BYTES, blocksFor } from "./layout.ts";
+import { BLOCK_BYTES, blocksFor } from "../../../formats/ext4/layout.ts";
 import { Ext4Node, directoryEntries } from "./node.ts";
 
 export interface Ext4Options {

@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
-import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 
 /** Enough to download 35 MB over a slow line, or to unpack it on a slow disk. */
 const COMMAND_TIMEOUT_MS = 10 * 60_000;

@@ -4,7 +4,8 @@
  */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { HOST_ARCHITECTURE, findProgram } from "../../host/architecture.ts";
+import { findProgram } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 
 /** Name of the virtio-serial port between host and agent. */
 export const AGENT_PORT = "templatecenter.agent";

@@ -19,7 +19,8 @@ import {
   shellWord,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { HOST_ARCHITECTURE, toGuestDir } from "../../host/architecture.ts";
+import { toGuestDir } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
 import { type WithPackages, kernelPackages, openPackages, unpackPackages } from "./distribution.ts";

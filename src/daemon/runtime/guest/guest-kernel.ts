@@ -8,7 +8,7 @@ import { basename, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { execa } from "execa";
 import { errorText } from "../../../domain/index.ts";
-import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { GUEST_MODULES } from "./guest-init.ts";
 import { collectInLoadOrder, collectOptionalModules, type KernelModule } from "./guest-modules.ts";
 import { decodeZstd, readKernelHeader, unpackImage, type KernelHeader } from "./kernel-image.ts";

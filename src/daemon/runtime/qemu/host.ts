@@ -15,7 +15,7 @@ import {
   describeArchitecture,
   errorText,
 } from "../../../domain/index.ts";
-import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";

@@ -5,7 +5,7 @@ import {
   EMULATION_HINT,
   describeUnrun,
 } from "../../../domain/index.ts";
-import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { type FoundQemu, type HostDeps, QemuHost, type TriedQemu, findQemu } from "./host.ts";
 
 export interface HostsDeps extends Omit<HostDeps, "architecture"> {

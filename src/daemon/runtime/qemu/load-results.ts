@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import { KeyedLock, toQemuRelease, type Log } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
-import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { toResultFile } from "./trial.ts";
 
 const FILE = "qemu-loads.json";

@@ -11,7 +11,7 @@ import { finished } from "node:stream";
 import { z } from "zod";
 import type { Clock, Log } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
-import { HOST_ARCHITECTURE } from "../../host/architecture.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
 import { getMinMemoryMib } from "../guest/kernel-memory.ts";

@@ -5,7 +5,7 @@ import {
   computeGeometry,
   hasSuperblock,
   imageBytes,
-} from "../../../../../src/daemon/images/ext4/layout.ts";
+} from "../../../../../src/formats/ext4/layout.ts";
 
 const MIB = 1024 ** 2;
 

@@ -1,13 +1,13 @@
 /** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
-import { AppError, isAppError, splitLocalImage } from "../../../domain/core.ts";
-import type { ImageTemplate, TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "../../../client/api/client.ts";
-import { followJob, requireReady, type CliContext } from "../kit/context.ts";
-import { absoluteReference, registryPassword } from "../kit/create-options.ts";
-import { expandId } from "../kit/id-prefixes.ts";
-import { plain } from "../kit/table.ts";
-import { templatePath } from "../kit/template-args.ts";
-import type { ImageFlags } from "./run-flags.ts";
+import { AppError, isAppError, splitLocalImage } from "../../domain/core.ts";
+import type { ImageTemplate, TemplateInfo } from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import { followJob, requireReady } from "../api/job-follow.ts";
+import { absoluteReference, registryPassword } from "./image-source.ts";
+import { expandId } from "../api/id-prefix.ts";
+import { plain } from "../api/plain-text.ts";
+import { templatePath } from "../api/sandbox-path.ts";
+import type { CliIo } from "../api/io.ts";
 
 export interface RunTarget {
   readonly templateId: string;
@@ -26,12 +26,11 @@ interface WantedImage {
  * @throws AppError of the image's source, or of the conversion; `Interrupted`
  */
 export async function prepareImage(
-  context: CliContext,
+  io: CliIo,
   client: Client,
   reference: string,
   { flags, size }: WantedImage,
 ): Promise<ImageTemplate> {
-  const { io } = context;
   const { registryUsername: registry_username } = flags;
   const password = await registryPassword(io, flags);
   const body = {
@@ -48,13 +47,13 @@ export async function prepareImage(
   if (image.job_id === undefined) return image;
   const { quiet = false } = flags;
   if (!quiet) io.err(`converting ${plain(reference)}; later runs reuse its template\n`);
-  requireReady(await followJob(context, client, image.job_id, { quiet, isAside: true }));
+  requireReady(await followJob(io, client, image.job_id, { quiet, isAside: true }));
   return image;
 }
 
 /** @throws AppError as `prepareImage`; template_not_found for an id */
 export async function findRunTarget(
-  context: CliContext,
+  io: CliIo,
   client: Client,
   typed: string,
   wanted: WantedImage,
@@ -70,7 +69,7 @@ export async function findRunTarget(
     if (!isAppError(error, "template_not_found")) throw error;
   }
   try {
-    const image = await prepareImage(context, client, typed, wanted);
+    const image = await prepareImage(io, client, typed, wanted);
     return { templateId: image.template_id, image };
   } catch (error) {
     if (!isAppError(error) || !mayBeTemplate || /[./]/.test(typed)) throw error;
@@ -78,4 +77,14 @@ export async function findRunTarget(
     const meta = { hint: "list the templates: templatecenter images", ...error.meta };
     throw new AppError(error.code, text, { meta });
   }
+}
+
+export interface ImageFlags {
+  readonly entrypoint?: string;
+  readonly publishAll?: boolean;
+  readonly pull?: string;
+  readonly platform?: string;
+  readonly writableLayerSize?: string;
+  readonly registryUsername?: string;
+  readonly registryPasswordFile?: string;
 }

@@ -2,7 +2,7 @@
  * Encodes extended attributes, in the inode's free space and in a separate block (ext4 "Extended
  * Attributes").
  */
-import { AppError, crc32c } from "../../../domain/core.ts";
+import { AppError, crc32c } from "../../domain/core.ts";
 import { INODE_ATTRIBUTE_BYTES, BLOCK_BYTES } from "./layout.ts";
 
 const MAGIC = 0xea020000;

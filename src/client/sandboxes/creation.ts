@@ -1,0 +1,80 @@
+/** Requests a new sandbox. */
+import { isAppError } from "../../domain/core.ts";
+import type { RunSandboxRequest, SandboxInfo } from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import type { ImageFlags } from "./run-target.ts";
+import type { RunTarget } from "./run-target.ts";
+
+/** Polls for what another node has just done. */
+export const POLL = { times: 20, pauseMs: 250 } as const;
+
+/** A start request whose values the daemon has yet to check. */
+export type StartRequest = Pick<RunSandboxRequest, "template_id" | "ports" | "volumes" | "node"> &
+  Readonly<Record<string, unknown>>;
+
+export async function createMissingVolumes(
+  client: Client,
+  { volumes = [], node }: StartRequest,
+  getLabels?: (name: string) => Record<string, string>,
+) {
+  let home = node;
+  const missing: string[] = [];
+  for (const { name } of volumes) {
+    try {
+      const found = await client.json(`/v1/volumes/${encodeURIComponent(name)}`);
+      home = (found as { node_id: string }).node_id;
+    } catch (error) {
+      if (!isAppError(error, "volume_not_found")) throw error;
+      missing.push(name);
+    }
+  }
+  for (const name of missing) {
+    try {
+      const made = await client.json("/v1/volumes", {
+        method: "POST",
+        body: { name, node: home, labels: getLabels?.(name) },
+      });
+      home = (made as { node_id: string }).node_id;
+    } catch (error) {
+      if (!isAppError(error, "volume_already_exists")) throw error;
+    }
+  }
+}
+
+export function toRequest(
+  { templateId, image }: RunTarget,
+  { request, flags }: { request: StartRequest; flags: ImageFlags },
+): StartRequest {
+  const chosen = request.ports ?? [];
+  const others = (flags.publishAll === true ? (image?.exposed_ports ?? []) : [])
+    .filter((port) => !chosen.some((one) => one.port === port))
+    .map((port) => ({ port }));
+  return {
+    ...request,
+    template_id: templateId,
+    ...(image === undefined ? {} : { idle: true }),
+    ...(others.length === 0 ? {} : { ports: [...chosen, ...others] }),
+    ...(image?.has_size === true
+      ? { cpus: undefined, memory: undefined }
+      : { cpus: request["cpus"] ?? image?.cpus, memory: request["memory"] ?? image?.memory }),
+  };
+}
+
+/** The node may learn of a new template's replicas a moment after the end of its job. */
+export async function requestSandbox(
+  { clock }: CliIo,
+  client: Client,
+  body: StartRequest,
+  { isNew, signal }: { isNew: boolean; signal: AbortSignal },
+): Promise<SandboxInfo> {
+  for (let left = isNew ? POLL.times : 0; ; left--) {
+    try {
+      const call = { method: "POST", body, signal, silenceMs: 0 } as const;
+      return (await client.json("/v1/sandboxes", call)) as SandboxInfo;
+    } catch (error) {
+      if (left === 0 || !isAppError(error, "template_has_no_ready_replica")) throw error;
+      await clock.sleep(POLL.pauseMs, { signal });
+    }
+  }
+}
