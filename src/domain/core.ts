@@ -52,3 +52,4 @@ export * from "./records/template.ts";
 export * from "./sandbox/restart-policy.ts";
 export * from "./guest/docker-health.ts";
 export * from "./sandbox/main-state.ts";
+export * from "./access/owner-labels.ts";

@@ -244,3 +244,4 @@ export * from "./guest/guest-trust.ts";
 export * from "./service/secret-service.ts";
 export * from "./template/variants.ts";
 export * from "./template/variant-request.ts";
+export * from "./access/owner-labels.ts";

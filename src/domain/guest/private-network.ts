@@ -1,5 +1,6 @@
 /** Private networks between the sandboxes of a project: their records, addresses and names. */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
 import { qualifiedName } from "../access/ownership.ts";
 import { AppError } from "../base/errors.ts";
 import { withoutUndefined } from "../base/fields.ts";
@@ -60,6 +61,7 @@ export const createNetworkSchema = z.strictObject({
     .boolean()
     .optional()
     .describe("a sandbox that starts only in such networks has no way out"),
+  owner: managingClientSchema.optional(),
   labels: stringMapSchema
     .refine((labels) => JSON.stringify(labels).length <= 8_192, "must have at most 8 KiB")
     .optional(),
@@ -95,6 +97,7 @@ export const networkRecordSchema = z.looseObject({
   subnet: z.cidrv4(),
   internal: z.boolean(),
   labels: z.record(z.string(), z.string()),
+  owner: managingClientSchema.optional(),
   members: z.array(memberSchema).describe("newest first"),
   forked_from: z.string().optional(),
   created_at: z.string(),

@@ -1,5 +1,6 @@
 /** Volumes: named folders of a node that outlive its sandboxes. */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
 import { qualifiedName } from "../access/ownership.ts";
 import { AppError } from "../base/errors.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
@@ -94,6 +95,7 @@ export const createVolumeSchema = z.strictObject({
       "must have at most 8192 characters as JSON",
     )
     .optional(),
+  owner: managingClientSchema.optional(),
   from: z
     .string()
     .regex(/^([a-z0-9-]{1,63}\/)?[\w.-]{1,96}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
@@ -150,6 +152,7 @@ export const volumeSchema = z.looseObject({
   created_at: z.string(),
   created_by: z.string().optional(),
   labels: stringMapSchema.optional(),
+  owner: managingClientSchema.optional(),
   move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
   snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
   copies: z.number().int().optional().describe("nodes that should hold it; absent if 1"),

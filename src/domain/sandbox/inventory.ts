@@ -7,6 +7,8 @@
  * reading them, and after a downgrade they withdraw their own, which nothing would update.
  */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
+import { readOwner } from "../access/owner-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
 import type { RefsFact } from "../cluster/cluster.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
@@ -35,6 +37,8 @@ const sandboxFields = z.object({
   cpu_count: z.number().int().optional(),
   memory_mib: z.number().int().optional(),
   labels: stringMapSchema.optional(),
+  owner: managingClientSchema.optional(),
+  purpose: z.string().optional(),
   end: sandboxEndSchema.optional().catch(undefined),
   main: mainStateSchema.optional().catch(undefined),
   move_count: z.number().int().optional(),
@@ -49,6 +53,7 @@ const volumeFields = z.object({
   size_bytes: z.number().nonnegative(),
   created_at: z.string(),
   created_by: z.string().optional(),
+  owner: managingClientSchema.optional(),
   move_count: z.number().int().optional(),
   copies: z.number().int().optional(),
   snapshots: z.array(z.object(volumeSnapshotSchema.shape).omit({ created_by: true })).optional(),
@@ -66,17 +71,26 @@ export const inventoryItemSchema = z.union([
 export const isSandboxSummary = (item: InventoryItem): item is SandboxSummary =>
   "sandbox_id" in item;
 
+/** An object of 0.3.0 has its owner only in its labels, which a summary may lack. */
+function ownerField(object: Pick<VolumeInfo, "owner" | "labels">) {
+  const owner = readOwner(object);
+  return owner && { owner };
+}
+
 export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
   const characters = Object.entries(info.labels).flat().join("").length;
   const hasLabels = characters > 0 && characters <= MAX_LABEL_CHARACTERS;
   const { labels, ...others } = info;
-  return Object.assign(sandboxFields.parse(hasLabels ? info : others), { node_id: info.node_id });
+  return Object.assign(sandboxFields.parse(hasLabels ? info : others), ownerField(info), {
+    node_id: info.node_id,
+  });
 }
 
 export const summarizeVolume = (
-  volume: z.input<typeof volumeFields>,
+  volume: z.input<typeof volumeFields> & Pick<VolumeInfo, "labels">,
   nodeId: string,
-): VolumeSummary => Object.assign(volumeFields.parse(volume), { node_id: nodeId });
+): VolumeSummary =>
+  Object.assign(volumeFields.parse(volume), ownerField(volume), { node_id: nodeId });
 
 export function toInventoryFact(item: InventoryItem): RefsFact {
   // The fact's owner is the node.

@@ -1,4 +1,5 @@
 /** Selects and orders sandboxes for lists. */
+import { ownerFilter } from "../access/owner-labels.ts";
 import { AppError } from "../base/errors.ts";
 import { labelFilter } from "../base/labels.ts";
 import { LIMITS } from "../base/limits.ts";
@@ -13,6 +14,8 @@ export interface SandboxFilter {
   readonly statuses?: readonly string[];
   /** Each is `KEY` or `KEY=VALUE`, and all must fit. */
   readonly labels?: readonly string[];
+  /** `CLIENT` or `CLIENT:ID`. */
+  readonly owner?: string;
   /** Id of the template or snapshot that they run on. */
   readonly template?: string;
   readonly name?: string;
@@ -83,6 +86,7 @@ export function sandboxMatcher(
 ): (one: SandboxSummary & Pick<SandboxInfo, "variant_of">) => boolean {
   const { statuses, labels = [], template, name, project, started_after: after } = filter;
   const hasLabels = labels.map(labelFilter);
+  const hasOwner = ownerFilter(filter.owner);
   const since = after === undefined ? -Infinity : Date.parse(after);
   const direction = toDirection(filter);
   const last = filter.next_token === undefined ? undefined : parsePosition(filter.next_token);
@@ -94,6 +98,7 @@ export function sandboxMatcher(
         [one.template_id, one.snapshot_id, one.variant_of].includes(template)) &&
       (name === undefined || one.name === name) &&
       (project === undefined || one.project === project) &&
+      hasOwner(one) &&
       hasLabels.every((has) => has(one.labels));
     if (!fits) return false;
     const position = toPosition(one);

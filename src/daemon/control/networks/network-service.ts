@@ -12,6 +12,7 @@ import {
   splitName,
   timestampNow,
   withoutUndefined,
+  completeOwner,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { Environments } from "./environments.ts";
@@ -98,7 +99,9 @@ async function fork(deps: NetworkServiceDeps, key: string, count: number, contex
           ...network,
           ...describeNew(deps, context),
           name: `${network.name.slice(0, 119)}-${suffix}`,
+          // Compose would take a copy with its labels for the original.
           labels: {},
+          owner: undefined,
           forked_from: network.name,
           members: network.members.flatMap((member) => {
             const copy = copies.get(member.sandbox_id)?.[index];
@@ -130,7 +133,7 @@ export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
   return {
     list: () => [...records.list("network")],
     get: (key) => readNetwork(deps, key),
-    create: ({ name, subnet, internal = false, labels = {} }, context) =>
+    create: ({ name, subnet, internal = false, labels = {}, owner }, context) =>
       creations.run(context.caller?.project ?? "", async () => {
         const project = context.caller?.project;
         assertFits(deps, project, 1);
@@ -140,7 +143,7 @@ export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
           project,
           subnet: subnet ?? chooseSubnet(name, listOwn(deps, project)),
           internal,
-          labels,
+          ...completeOwner({ labels, owner }),
           members: [],
         });
       }),

@@ -21,6 +21,7 @@ import {
   type SandboxInfo,
   type SandboxPage,
   type SandboxSummary,
+  ownerFilter,
 } from "../../../domain/index.ts";
 import type { Members } from "../../../gossip/index.ts";
 import type { Inventory } from "../inventory/inventory.ts";
@@ -78,7 +79,8 @@ async function readNode(
   const items: SandboxInfo[] = [];
   for (let request: SandboxFilter = { ...filter, limit }; ;) {
     const { items: more, next_token } = await pageOf(nodeId, request);
-    items.push(...more);
+    // A member with 0.3.0 ignores the filter's owner.
+    items.push(...more.filter(ownerFilter(filter.owner)));
     if (next_token === undefined || items.length >= count) return items;
     request = { ...request, next_token };
   }

@@ -80,6 +80,7 @@ export const sandboxProtocol = defineProtocol({
           all: z.boolean().optional(),
           statuses: z.array(z.enum(SANDBOX_STATUSES)).optional(),
           labels: z.array(z.string().max(8_192)).max(1_000).optional(),
+          owner: z.string().max(512).optional(),
           template: word.optional(),
           name: word.optional(),
           started_after: word.optional(),

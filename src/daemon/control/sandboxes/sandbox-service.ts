@@ -25,6 +25,7 @@ import {
   withSize,
   withStartNetwork,
   withoutUndefined,
+  completeOwner,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
@@ -115,7 +116,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const defaults = deps.defaults(chosen.template_id, context.caller?.project);
       const unlessBooted = deps.startsFromImage(chosen.template_id) ? "image" : undefined;
       const input: RunInput = {
-        request,
+        request: completeOwner(request),
         from: request.boot === true ? "disk" : unlessBooted,
         templateId: chosen.template_id,
         variantOf: deps.findVariantOf(

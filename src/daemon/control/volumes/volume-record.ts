@@ -6,6 +6,7 @@ import {
   stringMapSchema,
   volumeKey,
   volumeNameSchema,
+  managingClientSchema,
 } from "../../../domain/index.ts";
 
 const text = z.string().max(1_024);
@@ -25,6 +26,7 @@ export const recordSchema = z.object({
   created_at: text,
   created_by: text.optional(),
   labels: stringMapSchema.optional(),
+  owner: managingClientSchema.optional(),
   move_count: count.optional(),
   /** Nodes that should hold it, with this one. Absent if 1. */
   copies: count.min(2).optional(),

@@ -22,6 +22,7 @@ import {
   toUnreachableVolume,
   volumeKey,
   withoutMoved,
+  completeOwner,
 } from "../../../domain/index.ts";
 import { withSpace } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
@@ -64,7 +65,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     all: readonly SandboxInfo[] = sandboxes.list(),
   ): Promise<VolumeInfo> =>
     volumes.copies.withCheckpoint({
-      ...volume,
+      ...completeOwner(volume),
       node_id: self,
       used_bytes: await volumes.usedBytes(volumeKey(volume)),
       used_by: volumeUsers(all, volumeKey(volume)),
@@ -159,7 +160,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async create({ name, from, copies, labels, ...request }, { actor, caller }) {
+    async create({ name, from, copies, labels, owner, ...request }, { actor, caller }) {
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
       const source = from === undefined ? undefined : findSource(caller?.project, from);
@@ -172,7 +173,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("invalid_request", what);
       }
       const make = () =>
-        volumes.create(key, size_bytes, actor, { from: source?.image, copies, labels });
+        volumes.create(key, size_bytes, actor, { from: source?.image, copies, labels, owner });
       const hooks = volumes.copies.of({ copies });
       hooks?.assertPossible();
       if (volumes.copies.listLost(key).length > 0) {

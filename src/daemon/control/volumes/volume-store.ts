@@ -21,6 +21,7 @@ import {
   splitName,
   timestampNow,
   volumeKey,
+  completeOwner,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
@@ -207,7 +208,12 @@ export class Volumes {
     name: string,
     sizeBytes: number,
     by: string,
-    { from, copies = 1, labels }: Pick<CreateVolumeRequest, "from" | "copies" | "labels"> = {},
+    {
+      from,
+      copies = 1,
+      labels,
+      owner,
+    }: Pick<CreateVolumeRequest, "from" | "copies" | "labels" | "owner"> = {},
   ): Promise<StoredVolume> {
     const { clock } = this.#deps;
     const images = this.images;
@@ -221,7 +227,7 @@ export class Volumes {
         size_bytes: sizeBytes,
         created_at,
         created_by: by,
-        ...(labels && { labels }),
+        ...completeOwner({ ...(labels && { labels }), ...(owner && { owner }) }),
       };
       const made = withCopies({ ...splitName(name), ...record }, copies);
       await this.#removeSnapshots(name);

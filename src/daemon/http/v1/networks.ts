@@ -1,9 +1,12 @@
 /** Routes for private networks between sandboxes. */
+import { z } from "zod";
 import {
   createNetworkSchema,
   forkNetworkSchema,
   joinNetworkSchema,
   networkRecordSchema,
+  ownerFilter,
+  ownerFilterSchema,
 } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
@@ -46,9 +49,11 @@ const list = route(
     role: "read",
     ...local,
     summary: "The private networks, by name",
+    query: z.strictObject({ owner: ownerFilterSchema }),
     responses: { 200: { description: "the networks", schema: listSchema(Network) } },
   },
-  ({ services }) => json({ items: services.networks.list() }),
+  ({ services }, _c, { query }) =>
+    json({ items: services.networks.list().filter(ownerFilter(query.owner)) }),
 );
 
 const info = route(

@@ -11,6 +11,7 @@ import {
   resizeSandboxSchema,
   sandboxSettingsSchema,
   stopSandboxSchema,
+  ownerFilterSchema,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { mayChange } from "../middleware/auth.ts";
@@ -78,6 +79,7 @@ const listQuery = z.strictObject({
     .optional()
     .describe("one or more, separated by commas"),
   label: z.string().max(4_608).optional().describe("KEY or KEY=VALUE; repeat it for more"),
+  owner: ownerFilterSchema,
   template: word.optional().describe("id of the template or snapshot that they run on"),
   name: word.optional(),
   project: word.optional().describe("only those that this project owns"),

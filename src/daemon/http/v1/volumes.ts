@@ -7,6 +7,8 @@ import {
   rollbackVolumeSchema,
   volumeCopiesSchema,
   volumeSnapshotSchema,
+  ownerFilter,
+  ownerFilterSchema,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
@@ -45,9 +47,13 @@ const list = route(
     ownership: "none",
     summary: "The volumes of all nodes, by name; those of nodes in `unanswered` are `unreachable`",
     tag,
+    query: z.strictObject({ owner: ownerFilterSchema }),
     responses: { 200: { description: "the volumes", schema: VolumeListed } },
   },
-  async ({ services }) => json(await services.volumes.list()),
+  async ({ services }, _c, { query }) => {
+    const all = await services.volumes.list();
+    return json({ ...all, items: all.items.filter(ownerFilter(query.owner)) });
+  },
 );
 
 const info = route(

@@ -1,0 +1,74 @@
+/**
+ * Reads an object's `owner`, and repeats the owner in a label. Release 0.3.0 refuses the field in
+ * requests and drops it from volumes, but keeps labels. Scripts also filter by the released labels.
+ */
+import { withoutFields } from "../base/fields.ts";
+import type { ManagingClient } from "./managing-client.ts";
+
+type Labels = Readonly<Record<string, string>>;
+
+interface Owned {
+  readonly owner?: ManagingClient | undefined;
+  readonly labels?: Labels | undefined;
+}
+
+/** The labels of 0.3.0, by client. They do not tell a client's instances apart. */
+const RELEASED_LABELS = new Map([
+  ["docker", "templatecenter.docker"],
+  ["mcp", "templatecenter.mcp"],
+]);
+/** Has the text of each owner that a released label cannot express. */
+const OWNER_LABEL = "templatecenter.owner";
+
+/** `CLIENT` or `CLIENT:ID`. */
+const OWNER_PATTERN = /^([\w.-]{1,64})(?::([\s\S]{1,256}))?$/;
+
+function parseOwner(text = ""): ManagingClient | undefined {
+  const [, client, id] = OWNER_PATTERN.exec(text) ?? [];
+  if (client === undefined) return undefined;
+  return id === undefined ? { client } : { client, id };
+}
+
+/** Returns the owner of a sandbox, a volume or a network, whichever release has stored it. */
+export function readOwner({ owner, labels = {} }: Owned): ManagingClient | undefined {
+  const named = owner ?? parseOwner(labels[OWNER_LABEL]);
+  if (named !== undefined) return named;
+  for (const [client, label] of RELEASED_LABELS) if (label in labels) return { client };
+  return undefined;
+}
+
+/** Makes a test for `CLIENT`, which fits all instances, or `CLIENT:ID`. Undefined fits everything. */
+export function ownerFilter(text: string | undefined): (object: Owned) => boolean {
+  if (text === undefined) return () => true;
+  const wanted = parseOwner(text);
+  return (object) => {
+    const owner = readOwner(object);
+    if (owner === undefined || owner.client !== wanted?.client) return false;
+    return wanted.id === undefined || wanted.id === owner.id;
+  };
+}
+
+/** Returns the labels that a user has chosen. */
+export const withoutOwnerLabels = (labels: Labels = {}): Record<string, string> =>
+  Object.fromEntries(
+    Object.entries(labels).filter(
+      ([key]) => key !== OWNER_LABEL && ![...RELEASED_LABELS.values()].includes(key),
+    ),
+  );
+
+/** Gives an object that has an owner in either form both the field and the labels. */
+export function completeOwner<T extends Owned>(object: T): T {
+  const owner = readOwner(object);
+  if (owner === undefined) return object;
+  const { client, id } = owner;
+  const released = RELEASED_LABELS.get(client);
+  const labels = { ...(released !== undefined && { [released]: "" }), ...object.labels };
+  const implied = readOwner({ labels });
+  if (implied?.client !== client || implied.id !== id)
+    labels[OWNER_LABEL] = id === undefined ? client : `${client}:${id}`;
+  return { ...object, owner, labels };
+}
+
+/** Returns the form of a request that a member with 0.3.0 accepts as well. */
+export const withOwnerInLabels = <T extends Owned>(request: T): T =>
+  withoutFields<Owned>(completeOwner(request), "owner") as T;
