@@ -37,7 +37,7 @@ export function readOwner({ owner, labels = {} }: Owned): ManagingClient | undef
   return undefined;
 }
 
-/** Makes a test for `CLIENT`, which fits all instances, or `CLIENT:ID`. Undefined fits everything. */
+/** Makes a test for `CLIENT`, which fits all instances, or `CLIENT:ID`. Undefined fits all. */
 export function ownerFilter(text: string | undefined): (object: Owned) => boolean {
   if (text === undefined) return () => true;
   const wanted = parseOwner(text);
@@ -56,19 +56,28 @@ export const withoutOwnerLabels = (labels: Labels = {}): Record<string, string> 
     ),
   );
 
-/** Gives an object that has an owner in either form both the field and the labels. */
+const formatOwner = ({ client, id }: ManagingClient): string =>
+  id === undefined ? client : `${client}:${id}`;
+
+/**
+ * Gives an object with an owner both the field and the labels. An object with only a released label
+ * stays unchanged, which shows that a client of 0.3.0 has created it.
+ */
 export function completeOwner<T extends Owned>(object: T): T {
-  const owner = readOwner(object);
+  const { [OWNER_LABEL]: text, ...others } = object.labels ?? {};
+  const owner = object.owner ?? parseOwner(text);
   if (owner === undefined) return object;
-  const { client, id } = owner;
-  const released = RELEASED_LABELS.get(client);
-  const labels = { ...(released !== undefined && { [released]: "" }), ...object.labels };
-  const implied = readOwner({ labels });
-  if (implied?.client !== client || implied.id !== id)
-    labels[OWNER_LABEL] = id === undefined ? client : `${client}:${id}`;
+  const released = RELEASED_LABELS.get(owner.client);
+  const labels = { ...(released !== undefined && { [released]: "" }), ...others };
+  if (readOwner({ labels })?.client !== formatOwner(owner))
+    labels[OWNER_LABEL] = formatOwner(owner);
   return { ...object, owner, labels };
 }
 
-/** Returns the form of a request that a member with 0.3.0 accepts as well. */
-export const withOwnerInLabels = <T extends Owned>(request: T): T =>
-  withoutFields<Owned>(completeOwner(request), "owner") as T;
+/** Returns the form of a request that 0.3.0 accepts as well. `completeOwner` restores the field. */
+export function withOwnerInLabels<T extends Owned>(request: T): T {
+  const { owner, labels } = completeOwner(request);
+  if (owner === undefined) return request;
+  const labeled = { ...request, labels: { ...labels, [OWNER_LABEL]: formatOwner(owner) } };
+  return withoutFields<Owned>(labeled, "owner") as T;
+}

@@ -73,6 +73,12 @@ export const volumeMountsSchema = z
 
 const sizeSchema = z.number().int().min(VOLUME_BYTES.min).max(VOLUME_BYTES.max);
 
+const clientDataSchema = z
+  .string()
+  .max(8_192)
+  .optional()
+  .describe("kept for the client; not for secrets");
+
 const MAX_VOLUME_COPIES = 5;
 const copiesSchema = z
   .number()
@@ -96,6 +102,7 @@ export const createVolumeSchema = z.strictObject({
     )
     .optional(),
   owner: managingClientSchema.optional(),
+  client_data: clientDataSchema,
   from: z
     .string()
     .regex(/^([a-z0-9-]{1,63}\/)?[\w.-]{1,96}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
@@ -153,6 +160,7 @@ export const volumeSchema = z.looseObject({
   created_by: z.string().optional(),
   labels: stringMapSchema.optional(),
   owner: managingClientSchema.optional(),
+  client_data: clientDataSchema,
   move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
   snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
   copies: z.number().int().optional().describe("nodes that should hold it; absent if 1"),

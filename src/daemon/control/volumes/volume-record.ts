@@ -27,6 +27,7 @@ export const recordSchema = z.object({
   created_by: text.optional(),
   labels: stringMapSchema.optional(),
   owner: managingClientSchema.optional(),
+  client_data: z.string().optional(),
   move_count: count.optional(),
   /** Nodes that should hold it, with this one. Absent if 1. */
   copies: count.min(2).optional(),

@@ -160,7 +160,10 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async create({ name, from, copies, labels, owner, ...request }, { actor, caller }) {
+    async create(
+      { name, from, copies, labels, owner, client_data, ...request },
+      { actor, caller },
+    ) {
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
       const source = from === undefined ? undefined : findSource(caller?.project, from);
@@ -173,7 +176,13 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("invalid_request", what);
       }
       const make = () =>
-        volumes.create(key, size_bytes, actor, { from: source?.image, copies, labels, owner });
+        volumes.create(key, size_bytes, actor, {
+          from: source?.image,
+          copies,
+          labels,
+          owner,
+          client_data,
+        });
       const hooks = volumes.copies.of({ copies });
       hooks?.assertPossible();
       if (volumes.copies.listLost(key).length > 0) {

@@ -22,6 +22,7 @@ import {
   timestampNow,
   volumeKey,
   completeOwner,
+  withoutUndefined,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
@@ -211,9 +212,8 @@ export class Volumes {
     {
       from,
       copies = 1,
-      labels,
-      owner,
-    }: Pick<CreateVolumeRequest, "from" | "copies" | "labels" | "owner"> = {},
+      ...fields
+    }: Pick<CreateVolumeRequest, "from" | "copies" | "labels" | "owner" | "client_data"> = {},
   ): Promise<StoredVolume> {
     const { clock } = this.#deps;
     const images = this.images;
@@ -227,7 +227,7 @@ export class Volumes {
         size_bytes: sizeBytes,
         created_at,
         created_by: by,
-        ...completeOwner({ ...(labels && { labels }), ...(owner && { owner }) }),
+        ...completeOwner(withoutUndefined(fields)),
       };
       const made = withCopies({ ...splitName(name), ...record }, copies);
       await this.#removeSnapshots(name);

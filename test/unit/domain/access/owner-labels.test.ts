@@ -37,7 +37,8 @@ test("released labels are written as before, and are read whatever their value",
     "templatecenter.mcp": "",
   });
   const labels = { "templatecenter.mcp": "yes" };
-  expect(completeOwner({ labels })).toEqual({ labels, owner: { client: "mcp" } });
+  expect(completeOwner({ labels })).toEqual({ labels });
+  expect(readOwner({ labels })).toEqual({ client: "mcp" });
   expect(readOwner({ labels: { "templatecenter.owner": "not a client" } })).toBeUndefined();
 });
 
