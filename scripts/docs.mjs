@@ -1,8 +1,9 @@
-// Writes the generated files: openapi.json, the example configuration, and most pages of
-// docs/reference. `--check` changes nothing and exits with 1 when a file is outdated.
+// Writes the generated files: openapi.json, the client's types, the example configuration, and most
+// pages of docs/reference. `--check` changes nothing and exits with 1 when a file is outdated.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { apiTypes } from "./docs/api-types.mjs";
 import { commandsPage } from "./docs/commands.mjs";
 import { load } from "./docs/page.mjs";
 import { alertsPage, apiPage, configurationPage, errorsPage, statesPage } from "./docs/tables.mjs";
@@ -27,6 +28,7 @@ const api = openApiDocument(version);
 const alerts = readFileSync(join(root, "monitoring/alerts.yml"), "utf8");
 const files = {
   "openapi.json": `${JSON.stringify(api, null, 1)}\n`,
+  "src/client/api/schema.ts": apiTypes(api, Object.keys(domain.ERRORS)),
   "systemd/config.toml": exampleConfig(),
   "docs/reference/alerts.md": alertsPage(alerts),
   "docs/reference/api.md": apiPage(api),

@@ -11,7 +11,7 @@ import {
   type RequestOptions,
 } from "node:http";
 import { join } from "node:path";
-import { pipeline, type Readable } from "node:stream";
+import { pipeline } from "node:stream";
 import {
   AppError,
   ERRORS,
@@ -25,6 +25,14 @@ import { readTextFile } from "../../system/text-file.ts";
 import type { CliIo } from "./io.ts";
 import type { OverloadRetry } from "./retry.ts";
 import { startCommand } from "./start-hint.ts";
+import type {
+  CallOptions,
+  JsonRoute,
+  LineOf,
+  RequestArguments,
+  ResponseOf,
+  Route,
+} from "./route-types.ts";
 
 export interface Target {
   /** `http://host:port`; a placeholder host when the connection is a unix socket. */
@@ -43,22 +51,30 @@ export interface ConnectionOptions {
   readonly tokenFile?: string;
 }
 
-interface Call {
-  readonly method?: "GET" | "POST" | "PUT" | "DELETE";
+/** A request to any route. */
+interface Call extends CallOptions {
+  readonly method?: string;
+  readonly params?: Readonly<Record<string, string | number>>;
   readonly query?: Readonly<
     Record<string, string | number | boolean | readonly string[] | undefined>
   >;
   readonly body?: unknown;
   /** A body that is streamed instead of `body`; the headers give its type. */
-  readonly stream?: Readable;
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly signal?: AbortSignal | undefined;
-  /** Milliseconds without a byte after which the call fails; 0: never. */
-  readonly silenceMs?: number;
+  readonly stream?: AsyncIterable<Uint8Array>;
 }
+
+/** `line` has no value: it gives `readJsonLines` the type of the lines. */
+export type StreamedResponse<Line> = IncomingMessage & { readonly line?: Line };
 
 export interface Client {
   readonly target: Target;
+  /** @throws AppError from the daemon's response, or daemon_unreachable */
+  call<R extends JsonRoute>(route: R, ...request: RequestArguments<R>): Promise<ResponseOf<R>>;
+  /** Returns the response as a stream, for downloads and events. @throws AppError as `call` */
+  stream<R extends Route>(
+    route: R,
+    ...request: RequestArguments<R>
+  ): Promise<StreamedResponse<LineOf<R>>>;
   /** @throws AppError from the daemon's response, or daemon_unreachable */
   json(path: string, call?: Call): Promise<unknown>;
   /**
@@ -141,8 +157,10 @@ export function createClient(
     const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
     return open(path, call, waitedMs + (await retry(failure, call.signal ?? interrupted)));
   };
-  return {
+  const client: Client = {
     target,
+    call: async (route, ...[call]) => (await client.json(...fillRoute(route, call))) as never,
+    stream: async (route, ...[call]) => open(...fillRoute(route, call)),
     open,
     async json(path, given) {
       const call = { ...given, signal: given?.signal ?? interrupted };
@@ -156,7 +174,21 @@ export function createClient(
     },
     close: () => agent?.destroy(),
   };
+  return client;
 }
+
+function fillRoute(route: Route, call: Call = {}): [string, Call] {
+  const [method, path = ""] = route.split(" ");
+  const fill = (_: string, name: string) => encodeURIComponent(call.params?.[name] ?? "");
+  return [path.replaceAll(/\{(\w+)\}/g, fill), { ...call, method }];
+}
+
+/** Returns a client whose `call` has these options, unless a request has its own. */
+export const withCallOptions = (client: Client, options: CallOptions): Client => ({
+  ...client,
+  call: (route, ...[call]) => client.call(route, ...([{ ...options, ...call }] as never)),
+  json: (path, call) => client.json(path, { ...options, ...call }),
+});
 
 /** Uses events, because the stream's iterator takes longer to load than a response to read. */
 const readBody = (response: IncomingMessage): Promise<string> =>

@@ -1,5 +1,7 @@
 /** Reads a response that has one JSON value a line. */
-export async function* readJsonLines<T>(response: AsyncIterable<unknown>): AsyncGenerator<T> {
+export async function* readJsonLines<T>(
+  response: AsyncIterable<unknown> & { readonly line?: T },
+): AsyncGenerator<T> {
   // A character may be split between two chunks.
   const decoder = new TextDecoder();
   let rest = "";

@@ -1,6 +1,7 @@
 /** Lists that the API returns in pages. */
 import type { Page } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
+import type { CallOptions, ItemOf, ListRoute, RequestArguments } from "./route-types.ts";
 
 /** Fetches all pages of a list. */
 export async function allPages<T>(
@@ -12,6 +13,24 @@ export async function allPages<T>(
   let next_token: string | undefined;
   do {
     const page = (await client.json(path, { query: { ...query, next_token } })) as Page<T>;
+    items.push(...page.items);
+    next_token = page.next_token;
+  } while (next_token !== undefined);
+  return items;
+}
+
+/** Fetches all pages of a list. */
+export async function listAll<R extends ListRoute>(
+  client: Client,
+  route: R,
+  ...[request]: RequestArguments<R>
+): Promise<ItemOf<R>[]> {
+  const { query }: CallOptions & { query?: object } = request ?? {};
+  const items: ItemOf<R>[] = [];
+  let next_token: string | undefined;
+  do {
+    const next = [{ ...request, query: { ...query, next_token } }] as never;
+    const page: { items: ItemOf<R>[]; next_token?: string } = await client.call(route, ...next);
     items.push(...page.items);
     next_token = page.next_token;
   } while (next_token !== undefined);

@@ -4,11 +4,11 @@ import { Command, InvalidArgumentError } from "commander";
 import { shellWord } from "../../../domain/core.ts";
 import { MAX_SOCKET_BYTES } from "../../../system/socket-address.ts";
 import { startInBackground, withoutDetach } from "../kit/background.ts";
-import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { type CliIo, ExitCode } from "../../../client/api/io.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { type SizeFlags, processors, toSizeFields } from "../sandboxes/sandbox-size.ts";
+import { withCallOptions } from "../../../client/api/client.ts";
 
 /** The new process prints its `export` line when it is ready. @throws ExitCode */
 async function detach(io: CliIo, logPath: string): Promise<void> {
@@ -21,13 +21,8 @@ async function detach(io: CliIo, logPath: string): Promise<void> {
   throw new ExitCode(1);
 }
 
-const SILENCE_MS = 600_000;
-
 /** docker's clients have their own time limits, and a burst of starts can take minutes. */
-const withPatience = (client: Client): Client => ({
-  ...client,
-  json: (path, call) => client.json(path, { silenceMs: SILENCE_MS, ...call }),
-});
+const SILENCE_MS = 600_000;
 
 export function registerDockerApi(program: Command, context: CliContext): void {
   program
@@ -50,7 +45,7 @@ export function registerDockerApi(program: Command, context: CliContext): void {
         serveEngine(
           {
             io,
-            client: withPatience(client),
+            client: withCallOptions(client, { silenceMs: SILENCE_MS }),
             version: program.version() ?? "",
             size: toSizeFields(flags),
           },

@@ -41,23 +41,29 @@ export function withWaitNotices(io: CliIo, client: Client): Client {
   if (!io.isTty) return client;
   const said = new Set<string>();
   let streams = 0;
-  const describe =
-    (path: string, method = "GET") =>
-    () => {
-      const subject =
-        SUBJECTS.find(([pattern]) => pattern.test(`${method} ${path}`))?.[1] ??
-        `the daemon at ${client.target.name}`;
-      if (streams > 0 || said.has(subject)) return undefined;
-      said.add(subject);
-      return subject;
-    };
+  const describe = (route: string) => () => {
+    const subject =
+      SUBJECTS.find(([pattern]) => pattern.test(route))?.[1] ??
+      `the daemon at ${client.target.name}`;
+    if (streams > 0 || said.has(subject)) return undefined;
+    said.add(subject);
+    return subject;
+  };
   return {
     ...client,
-    json: (path, call) => withWaitNotice(io, describe(path, call?.method), client.json(path, call)),
+    call: (route, ...request) =>
+      withWaitNotice(io, describe(route), client.call(route, ...request)),
+    async stream(route, ...request) {
+      const response = await withWaitNotice(io, describe(route), client.stream(route, ...request));
+      streams++;
+      return response.once("close", () => streams--);
+    },
+    json: (path, call) =>
+      withWaitNotice(io, describe(`${call?.method ?? "GET"} ${path}`), client.json(path, call)),
     async open(path, call) {
       const response = await withWaitNotice(
         io,
-        describe(path, call?.method),
+        describe(`${call?.method ?? "GET"} ${path}`),
         client.open(path, call),
       );
       streams++;

@@ -1,0 +1,7514 @@
+/** The types of the API. `npm run docs` writes this file from the routes' schemas. */
+
+export interface Routes {
+  /** Create a template from a prepared request and an existing root filesystem */
+  "POST /v1/templates": {
+    request: {
+      body: CreateTemplateRequest;
+    };
+    response: Template;
+  };
+  /** Templates and snapshots of sandboxes, newest first */
+  "GET /v1/templates": {
+    request: {
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+        /** one of PENDING, CREATING, READY, PARTIALLY_READY, FAILED, DELETING, RUNNING */
+        status?: string | undefined;
+        /** KEY or KEY=VALUE */
+        label?: string | undefined;
+        /** part of the id, name or image */
+        text?: string | undefined;
+        /** only those that this project owns */
+        project?: string | undefined;
+        /** without it, both are listed */
+        kind?: "template" | "snapshot" | undefined;
+      };
+    };
+    response: {
+      items: Array<Template>;
+      next_token?: string;
+    };
+  };
+  /** Create a template from an OCI image. Responds with the job */
+  "POST /v1/templates/from-image": {
+    request: {
+      body: CreateFromImageRequest;
+    };
+    response: Job;
+  };
+  /** Create a template from an image or template and steps. Responds with the job */
+  "POST /v1/templates/build": {
+    request: {
+      body: BuildTemplateRequest;
+    };
+    response: Job;
+  };
+  /** Create a template from a running sandbox. Responds with the job */
+  "POST /v1/templates/commit": {
+    request: {
+      body: CommitTemplateRequest;
+    };
+    response: Job;
+  };
+  /** Make replicas again. Existing ones stay in service until the new ones are ready */
+  "POST /v1/templates/{id}/redo": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: RedoTemplateRequest;
+    };
+    response: Job;
+  };
+  /** One template, by id or display name, with its replicas */
+  "GET /v1/templates/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        include_request?: boolean | undefined;
+      };
+    };
+    response: (Template) & ({
+      create_request?: SandboxRequest;
+    });
+  };
+  /** Delete a template and its replicas */
+  "DELETE /v1/templates/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        force?: boolean | undefined;
+      };
+    };
+    response: {
+      template_id: string;
+    };
+  };
+  /** The stored create request, with a fresh request id */
+  "GET /v1/templates/{id}/request": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: SandboxRequest;
+  };
+  /** The request that a sandbox would be started with, without starting it */
+  "POST /v1/templates/{id}/render": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: SandboxRequest;
+    };
+    response: RenderedRequest;
+  };
+  /** The template's replicas, by node */
+  "GET /v1/templates/{id}/replicas": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<Replica>;
+    };
+  };
+  /** Whether the id belongs to a template or a snapshot */
+  "GET /v1/templates/{id}/kind": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      template_id: string;
+      kind: "template" | "snapshot";
+    };
+  };
+  /** Upload a tar archive, plain or compressed, from which steps of a build copy files */
+  "PUT /v1/uploads/{sha256}": {
+    request: {
+      params: {
+        sha256: string;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+    response: {
+      sha256: string;
+      size_bytes: number;
+    };
+  };
+  /** Whether a node has the upload, so that it need not be sent again */
+  "GET /v1/uploads/{sha256}": {
+    request: {
+      params: {
+        sha256: string;
+      };
+    };
+    response: {
+      sha256: string;
+    };
+  };
+  /** Delete an upload on all nodes, unless an active build needs it */
+  "DELETE /v1/uploads/{sha256}": {
+    request: {
+      params: {
+        sha256: string;
+      };
+      query?: {
+        /** the project that has uploaded it; default: that of the token */
+        project?: string | undefined;
+      };
+    };
+    response: {
+      unanswered: Array<{
+        node_id: string;
+        reason: string;
+      }>;
+    };
+  };
+  /** The uploads on all nodes */
+  "GET /v1/uploads": {
+    request: {
+      query?: {
+        /** only the uploads of this project */
+        project?: string | undefined;
+      };
+    };
+    response: {
+      /** largest first */
+      items: Array<{
+        /** the name under which it was uploaded */
+        sha256: string;
+        /** the project in whose disk quota it counts */
+        project?: string;
+        size_bytes: number;
+        /** the nodes that have it */
+        nodes: Array<string>;
+        /** when it is deleted, unless it is used before */
+        expires_at: string;
+        /** active jobs that build with it */
+        used_by: Array<string>;
+      }>;
+      unanswered: Array<{
+        node_id: string;
+        reason: string;
+      }>;
+    };
+  };
+  /** The uploaded archive, if it is on this node */
+  "GET /v1/uploads/{sha256}/content": {
+    request: {
+      params: {
+        sha256: string;
+      };
+    };
+  };
+  /** Read the configuration of an image, without its layers */
+  "POST /v1/images/inspect": {
+    request: {
+      body: InspectImageRequest;
+    };
+    response: ImageInspection;
+  };
+  /** Find the template in which commands of an image run, or create it with the role write. It expires when unused */
+  "POST /v1/images/template": {
+    request: {
+      body: ImageTemplateRequest;
+    };
+    response: ImageTemplate;
+  };
+  /** The caller's converted and built images, newest first, or only the image of one name */
+  "GET /v1/images": {
+    request: {
+      query?: {
+        /** a reference such as debian:13, or a template's id */
+        name?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Image>;
+    };
+  };
+  /** Give an image a further name, which another image may have had */
+  "PUT /v1/images": {
+    request: {
+      body: NameImageRequest;
+    };
+    response: Image;
+  };
+  /** Remove a name of an image, and with the last name its template */
+  "DELETE /v1/images": {
+    request: {
+      query: {
+        /** a reference such as debian:13, or a template's id */
+        name: string;
+        /** also all names of an id, and the names of an image that has sandboxes */
+        force?: boolean | undefined;
+      };
+    };
+    response: RemovedImage;
+  };
+  /** Tags by name, each with its history */
+  "GET /v1/tags": {
+    request: {
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Tag>;
+      next_token?: string;
+    };
+  };
+  /** A tag's template, and its previous ones */
+  "GET /v1/tags/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: Tag;
+  };
+  /** Create a tag, or move it to another template, optionally only if it points to a given one */
+  "PUT /v1/tags/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: PromoteTagRequest;
+    };
+    response: Tag;
+  };
+  /** Delete a tag. Its template stays */
+  "DELETE /v1/tags/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Move a tag back to its previous template */
+  "POST /v1/tags/{name}/rollback": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: RollbackTagRequest;
+    };
+    response: Tag;
+  };
+  /** Set a template's name, which can be used instead of its id, or remove it */
+  "PUT /v1/templates/{id}/alias": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        alias?: string | null | undefined;
+      };
+    };
+    response: Template;
+  };
+  /** Set labels, and remove those that are null */
+  "PUT /v1/templates/{id}/labels": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: LabelTemplateRequest;
+    };
+    response: Template;
+  };
+  /** Protect a template from deletion, even a forced one, or end the protection */
+  "PUT /v1/templates/{id}/protection": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        protected: boolean;
+      };
+    };
+    response: Template;
+  };
+  /** Let all projects run a template, or take that back */
+  "PUT /v1/templates/{id}/sharing": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        shared: boolean;
+      };
+    };
+    response: Template;
+  };
+  /** Set the idle time after which a template's new sandboxes sleep */
+  "PUT /v1/templates/{id}/sleep": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
+        sleep_after_s: number | null;
+      };
+    };
+    response: Template;
+  };
+  /** Set whether a template's new sandboxes outlive their node */
+  "PUT /v1/templates/{id}/durable": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        /** default of durable for new sandboxes; null: no default */
+        durable?: boolean | null | undefined;
+        /** default of checkpoint_every_s for new durable sandboxes; null: no default */
+        checkpoint_every_s?: number | null | undefined;
+      };
+    };
+    response: Template;
+  };
+  /** Protect a snapshot from deletion, or end the protection */
+  "PUT /v1/snapshots/{id}/protection": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        protected: boolean;
+      };
+    };
+    response: Snapshot;
+  };
+  /** Jobs, newest first */
+  "GET /v1/jobs": {
+    request: {
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+        /** one of PENDING, RUNNING, READY, FAILED */
+        status?: string | undefined;
+        /** only of this template, by id or name */
+        template_id?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Job>;
+      next_token?: string;
+    };
+  };
+  /** One job with its progress */
+  "GET /v1/jobs/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: Job;
+  };
+  /** Stream of the job's events: snapshot, then job, progress and log, and finally end */
+  "GET /v1/jobs/{id}/events": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+  };
+  /** The job's log lines from all nodes that worked on it, oldest first */
+  "GET /v1/jobs/{id}/log": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** the `read_to` of the previous page, or a line's sequence */
+        after?: string | undefined;
+        limit?: number | undefined;
+        /** only the lines that this node keeps, by its id or address */
+        node?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<JobLogLine>;
+      /** how far each node's lines were read; pass it as `after` to continue */
+      read_to: string;
+      /** nodes that may have more lines but did not respond */
+      unanswered: Array<{
+        node_id: string;
+        reason: string;
+      }>;
+    };
+  };
+  /** Cancel the job. It ends FAILED */
+  "POST /v1/jobs/{id}/cancel": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: Job;
+  };
+  /** Root filesystem artifacts by id: all of them, or one page */
+  "GET /v1/artifacts": {
+    request: {
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Artifact>;
+      next_token?: string;
+    };
+  };
+  /** One artifact */
+  "GET /v1/artifacts/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        include_token?: boolean | undefined;
+      };
+    };
+    response: (Artifact) & ({
+      download_token?: string;
+      [field: string]: unknown;
+    });
+  };
+  /** The packages in the artifact, as an SPDX 2.3 document */
+  "GET /v1/artifacts/{id}/packages": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: Packages;
+  };
+  /** The artifact's bytes. Supports HEAD, one byte range and conditions on the ETag */
+  "GET /v1/artifacts/{id}/content": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        token?: string | undefined;
+      };
+    };
+  };
+  /** Export a template as one signed file. Needs a token if tokens are configured */
+  "GET /v1/templates/{id}/export": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+  };
+  /** Export a snapshot as one signed file, from a node that has it */
+  "GET /v1/snapshots/{id}/export": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+  };
+  /** Import a bundle. Nothing of it is visible until all of it has been verified */
+  "POST /v1/import": {
+    request: {
+      query?: {
+        /** import under this id instead of its own */
+        template_id?: string | undefined;
+        /** import under a new id */
+        new_id?: boolean | undefined;
+        display_name?: string | undefined;
+        /** nodes that may have it, separated by commas */
+        distribution_scope?: string | undefined;
+        /** only some nodes hold the template's image whole */
+        on_demand?: boolean | undefined;
+        /** with on_demand: nodes that hold the image whole */
+        copies?: number | undefined;
+        /** peer ids of additional trusted keys, besides the members' */
+        trust?: string | undefined;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+    response: Imported;
+  };
+  /** Download the cluster's records and this node's settings as one file */
+  "POST /v1/backup": {
+    request: {
+      query?: {
+        /** files to include; irreplaceable: those that no registry's image can rebuild */
+        files?: "none" | "irreplaceable" | "all" | undefined;
+      };
+    };
+  };
+  /** Restore a backup. Nothing changes until all of it has been verified */
+  "POST /v1/restore": {
+    request: {
+      query?: {
+        /** add what is missing, although there are templates already */
+        merge?: boolean | undefined;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+    response: Restored;
+  };
+  /** Show how far this node's last restore has come */
+  "GET /v1/restore": {
+    request: unknown;
+    response: RestoreProgress;
+  };
+  /** Show whether the S3 bucket works, and what it does not have yet */
+  "GET /v1/bucket": {
+    request: unknown;
+    response: Bucket;
+  };
+  /** Let the data be collected that only another cluster, such as a lost one, has used */
+  "DELETE /v1/bucket/clusters/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** also while this cluster has pending uploads */
+        accept_data_loss?: boolean | undefined;
+      };
+    };
+    response: Bucket;
+  };
+  /** Remove unreferenced artifacts whose grace period is over, now */
+  "POST /v1/gc": {
+    request: {
+      query?: {
+        dry_run?: boolean | undefined;
+        /** remove only this entry of a dry run, permanently and despite any reason to keep it */
+        remove?: string | undefined;
+      };
+    };
+    response: GcReport;
+  };
+  /** The reasons why an artifact is kept: all references on all nodes */
+  "GET /v1/artifacts/{id}/why": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: ArtifactWhy;
+  };
+  /** The users of a template or snapshot, and the reasons why it is not ready on a node */
+  "GET /v1/templates/{id}/why": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: TemplateWhy;
+  };
+  /** Keep an artifact that is about to be removed. Possible until its copies are gone */
+  "POST /v1/artifacts/{id}/undelete": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: Artifact;
+  };
+  /** Apply the retention policy now, or only list what it would delete */
+  "POST /v1/retention": {
+    request: {
+      query?: {
+        dry_run?: boolean | undefined;
+        /** replaces the configured value */
+        keep_last?: number | undefined;
+        /** replaces the configured value, for example 720h */
+        unused_ttl?: string | undefined;
+      };
+    };
+    response: RetentionReport;
+  };
+  /** Templates by nodes: whether each replica matches the versions on its node */
+  "GET /v1/compat": {
+    request: {
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+        /** only templates with this overall status */
+        status?: "OK" | "STALE" | "UNKNOWN" | "MISSING" | undefined;
+        /** only this template, by id or name */
+        template_id?: string | undefined;
+      };
+    };
+    response: CompatMatrix;
+  };
+  /** Replicas that would be stale if every node had these versions */
+  "GET /v1/compat/preview": {
+    request: {
+      query?: {
+        guest_image?: string | undefined;
+        agent?: string | undefined;
+        kernel?: string | undefined;
+        /** other versions that the driver reports: qemu_version=10.0,machine=microvm */
+        extra?: string | undefined;
+      };
+    };
+    response: CompatPreview;
+  };
+  /** Scan the replicas of nodes again, one node after the other, until one fails */
+  "POST /v1/compat/rescan": {
+    request: {
+      body: RescanCompatRequest;
+    };
+    response: CompatScan;
+  };
+  /** Assume that replicas of unknown versions were made with the current versions of their nodes */
+  "POST /v1/templates/{id}/compat/adopt": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: AdoptedCompat;
+  };
+  /** Progress of the automatic replacement of stale replicas */
+  "GET /v1/compat/resnapshot": {
+    request: unknown;
+    response: Resnapshot;
+  };
+  /** Continue after a failure. Does nothing if it has not stopped */
+  "POST /v1/compat/resnapshot/resume": {
+    request: unknown;
+    response: Resnapshot;
+  };
+  /** Find the template or snapshot, node, replica and effective request for a sandbox request */
+  "POST /v1/resolve": {
+    request: {
+      body: SandboxRequest;
+    };
+    response: ResolveResult;
+  };
+  /** Start a sandbox from a template's snapshot: on this node if it can, unless `node` says otherwise */
+  "POST /v1/sandboxes": {
+    request: {
+      body: RunSandboxRequest;
+    };
+    response: Sandbox;
+  };
+  /** Sandboxes of this node or the cluster, newest first; all of them unless a limit is given */
+  "GET /v1/sandboxes": {
+    request: {
+      query?: {
+        /** includes those that were deleted within the last day, with the reason of their end */
+        all?: boolean | undefined;
+        /** those of all nodes; those of the nodes in `unanswered` are `unreachable` */
+        cluster?: boolean | undefined;
+        /** those of this member, whichever node is asked */
+        node?: string | undefined;
+        /** one or more, separated by commas */
+        status?: string | undefined;
+        /** KEY or KEY=VALUE; repeat it for more */
+        label?: string | ReadonlyArray<string> | undefined;
+        /** only those whose `owner` is this CLIENT or CLIENT:ID */
+        owner?: string | undefined;
+        /** id of the template or snapshot that they run on */
+        template?: string | undefined;
+        name?: string | undefined;
+        /** only those that this project owns */
+        project?: string | undefined;
+        started_after?: string | undefined;
+        /** which come first; newest by default */
+        order?: "newest" | "oldest" | undefined;
+        limit?: number | undefined;
+        next_token?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Sandbox>;
+      next_token?: string;
+      unanswered?: Array<{
+        node_id: string;
+        reason: string;
+      }>;
+    };
+  };
+  /** One sandbox, by its id or name */
+  "GET /v1/sandboxes/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** includes those that were deleted within the last day, with the reason of their end */
+        all?: boolean | undefined;
+      };
+    };
+    response: Sandbox;
+  };
+  /** End a sandbox */
+  "DELETE /v1/sandboxes/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: undefined;
+  };
+  /** What a sandbox uses: processors, memory, disk and network */
+  "GET /v1/sandboxes/{id}/stats": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: SandboxStats;
+  };
+  /** Change when a sandbox ends */
+  "PUT /v1/sandboxes/{id}/timeout": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: SandboxTimeoutRequest;
+    };
+    response: Sandbox;
+  };
+  /** Save a sandbox, by default with its memory, and end its process */
+  "POST /v1/sandboxes/{id}/pause": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: PauseSandboxRequest;
+    };
+    response: Sandbox;
+  };
+  /** Let a paused sandbox continue, or give a running one more time */
+  "POST /v1/sandboxes/{id}/resume": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: ResumeSandboxRequest;
+    };
+    response: Sandbox;
+  };
+  /** Boot a stopped sandbox from its disk, or start the pending main command of a running one */
+  "POST /v1/sandboxes/{id}/start": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: StartSandboxRequest;
+    };
+    response: Sandbox;
+  };
+  /** Change the processors of a running sandbox, or give it more memory */
+  "POST /v1/sandboxes/{id}/resize": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: ResizeSandboxRequest;
+    };
+    response: Sandbox;
+  };
+  /** Start copies of a running sandbox, with its memory and disk */
+  "POST /v1/sandboxes/{id}/fork": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: ForkSandboxRequest;
+    };
+    response: {
+      items: Array<ForkedSandbox>;
+    };
+  };
+  /** Replace the rules for what a running sandbox may reach */
+  "PUT /v1/sandboxes/{id}/network": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: NetworkConfig;
+    };
+    response: Sandbox;
+  };
+  /** End a sandbox's processes, and keep its disk */
+  "POST /v1/sandboxes/{id}/stop": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: StopSandboxRequest;
+    };
+    response: Sandbox;
+  };
+  /** Rename a sandbox, or change its restart policy */
+  "PUT /v1/sandboxes/{id}/settings": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: SandboxSettings;
+    };
+    response: Sandbox;
+  };
+  /** Replace the HTTP rules and the upstream proxy of a running sandbox */
+  "PUT /v1/sandboxes/{id}/egress": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: EgressRules;
+    };
+    response: Sandbox;
+  };
+  /** The sandbox's latest requests to hosts with a secret or an HTTP rule */
+  "GET /v1/sandboxes/{id}/requests": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<LoggedRequest>;
+    };
+  };
+  /** Start many sandboxes over the cluster, and stream each result. If none starts, the response is the first error */
+  "POST /v1/sandbox-batches": {
+    request: {
+      body: RunBatchRequest;
+    };
+    line: BatchEvent;
+  };
+  /** Run a command in a sandbox, and stream its output */
+  "POST /v1/sandboxes/{id}/processes": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: StartProcessRequest;
+    };
+    line: ProcessEvent;
+  };
+  /** Processes that were started in a sandbox by this API */
+  "GET /v1/sandboxes/{id}/processes": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<Process>;
+    };
+  };
+  /** Stream the output of a running process, from now on */
+  "GET /v1/sandboxes/{id}/processes/{pid}/output": {
+    request: {
+      params: {
+        id: string;
+        pid: number;
+      };
+    };
+    line: ProcessEvent;
+  };
+  /** Send the body to a process as input, while it arrives */
+  "POST /v1/sandboxes/{id}/processes/{pid}/input": {
+    request: {
+      params: {
+        id: string;
+        pid: number;
+      };
+      query?: {
+        /** ends the input after the body */
+        end?: boolean | undefined;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+    response: undefined;
+  };
+  /** Send a signal to a process, or change the size of its terminal */
+  "PUT /v1/sandboxes/{id}/processes/{pid}": {
+    request: {
+      params: {
+        id: string;
+        pid: number;
+      };
+      body: ChangeProcessRequest;
+    };
+    response: undefined;
+  };
+  /** Read a file of a sandbox, or a file or folder as a tar archive */
+  "GET /v1/sandboxes/{id}/files": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        path: string;
+        /** gives a tar archive, whose names begin with the path's last part */
+        archive?: boolean | undefined;
+      };
+    };
+  };
+  /** Write a file of a sandbox, or unpack a tar archive into an existing folder */
+  "PUT /v1/sandboxes/{id}/files": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        path: string;
+        /** the body is a tar archive, and the path a folder */
+        archive?: boolean | undefined;
+        /** creates the folder for the archive */
+        create?: boolean | undefined;
+        /** keeps the owners of the archive; root owns all by default */
+        owners?: boolean | undefined;
+        /** owner of a new file; root by default */
+        user?: string | undefined;
+        /** octal mode of a single file; by default a new file gets 644, and others keep theirs */
+        mode?: string | undefined;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+    response: undefined;
+  };
+  /** Remove a file of a sandbox, or a folder with everything in it */
+  "DELETE /v1/sandboxes/{id}/files": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        path: string;
+      };
+    };
+    response: undefined;
+  };
+  /** One file or folder of a sandbox */
+  "GET /v1/sandboxes/{id}/files/info": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        path: string;
+      };
+    };
+    response: SandboxFile;
+  };
+  /** The files and folders in a folder of a sandbox */
+  "GET /v1/sandboxes/{id}/files/list": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        path: string;
+      };
+    };
+    response: {
+      items: Array<SandboxFile>;
+    };
+  };
+  /** All processes of a sandbox, whoever has started them */
+  "GET /v1/sandboxes/{id}/top": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<ProcessRow>;
+    };
+  };
+  /** Start the pending main command of a running sandbox, and stream its output */
+  "POST /v1/sandboxes/{id}/main": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    line: ProcessEvent;
+  };
+  /** Send a signal to a sandbox's main command */
+  "POST /v1/sandboxes/{id}/signal": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: SignalSandboxRequest;
+    };
+    response: undefined;
+  };
+  /** Wait until a sandbox is STOPPED or DELETED */
+  "GET /v1/sandboxes/{id}/wait": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** default: 30 */
+        timeout_s?: number | undefined;
+        /** waits for its deletion */
+        deleted?: boolean | undefined;
+        /** waits until its main command has another end than the one of this time, or any for `none` */
+        after?: string | undefined;
+      };
+    };
+    response: Sandbox;
+  };
+  /** The variables, main command and options of a sandbox, and its last health checks */
+  "GET /v1/sandboxes/{id}/config": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: SandboxConfig;
+  };
+  /** Connect to a TCP port of a sandbox: both bodies stream at the same time */
+  "POST /v1/sandboxes/{id}/ports/{port}": {
+    request: {
+      params: {
+        id: string;
+        port: number;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+  };
+  /** What a sandbox's command has written, and messages of its kernel */
+  "GET /v1/sandboxes/{id}/log": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** streams what comes later, too */
+        follow?: boolean | undefined;
+        /** begins with this many last lines */
+        tail?: number | undefined;
+        /** gives one event a line, with the source and time of the bytes */
+        events?: boolean | undefined;
+      };
+    };
+  };
+  /** Create a volume, empty or from a snapshot: on this node unless `node` or `from` says otherwise */
+  "POST /v1/volumes": {
+    request: {
+      body: CreateVolumeRequest;
+    };
+    response: Volume;
+  };
+  /** The volumes of all nodes, by name; those of nodes in `unanswered` are `unreachable` */
+  "GET /v1/volumes": {
+    request: {
+      query?: {
+        /** only those whose `owner` is this CLIENT or CLIENT:ID */
+        owner?: string | undefined;
+      };
+    };
+    response: VolumeList;
+  };
+  /** One volume of any node, and the sandboxes that have it */
+  "GET /v1/volumes/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: Volume;
+  };
+  /** Delete a volume with everything in it, and its snapshots */
+  "DELETE /v1/volumes/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Grow a volume, also while sandboxes have it */
+  "POST /v1/volumes/{name}/resize": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: ResizeVolumeRequest;
+    };
+    response: Volume;
+  };
+  /** Keep a volume on a number of nodes. Responds when another one has its present state */
+  "PUT /v1/volumes/{name}/copies": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: VolumeCopiesRequest;
+    };
+    response: Volume;
+  };
+  /** Give a volume of a lost node to another node, as of its last copy */
+  "POST /v1/volumes/{name}/recover": {
+    request: {
+      params: {
+        name: string;
+      };
+      body?: {
+        /** also from a checkpoint after which it has run on; make sure that its old node is off */
+        accept_data_loss?: boolean | undefined;
+      };
+    };
+    response: Volume;
+  };
+  /** Take a snapshot of a volume, also while a sandbox writes to it */
+  "POST /v1/volumes/{name}/snapshots": {
+    request: {
+      params: {
+        name: string;
+      };
+      body?: CreateVolumeSnapshotRequest;
+    };
+    response: VolumeSnapshot;
+  };
+  /** The snapshots of a volume, oldest first */
+  "GET /v1/volumes/{name}/snapshots": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: VolumeSnapshotList;
+  };
+  /** Delete a snapshot of a volume */
+  "DELETE /v1/volumes/{name}/snapshots/{snapshot}": {
+    request: {
+      params: {
+        name: string;
+        snapshot: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Return a volume that no sandbox has to a snapshot; its size and snapshots stay */
+  "POST /v1/volumes/{name}/rollback": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: RollbackVolumeRequest;
+    };
+    response: Volume;
+  };
+  /** Create a private network in the caller's project */
+  "POST /v1/networks": {
+    request: {
+      body: CreateNetworkRequest;
+    };
+    response: Network;
+  };
+  /** The private networks, by name */
+  "GET /v1/networks": {
+    request: {
+      query?: {
+        /** only those whose `owner` is this CLIENT or CLIENT:ID */
+        owner?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Network>;
+    };
+  };
+  /** One network, with the addresses and names of its members */
+  "GET /v1/networks/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: Network;
+  };
+  /** Delete a network that has no sandboxes */
+  "DELETE /v1/networks/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Pause the sandboxes of a network, and of the networks that they connect it to */
+  "POST /v1/networks/{name}/pause": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Resume the sandboxes of a network, and of the networks that they connect it to */
+  "POST /v1/networks/{name}/resume": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Copy a network and those connected to it, with their running sandboxes and open connections */
+  "POST /v1/networks/{name}/fork": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: ForkNetworkRequest;
+    };
+    response: {
+      items: Array<Network>;
+    };
+  };
+  /** Add a sandbox to a network of its project, or replace its aliases there */
+  "PUT /v1/sandboxes/{id}/networks/{network}": {
+    request: {
+      params: {
+        id: string;
+        network: string;
+      };
+      body: JoinNetworkRequest;
+    };
+    response: Network;
+  };
+  /** Take a sandbox out of a network */
+  "DELETE /v1/sandboxes/{id}/networks/{network}": {
+    request: {
+      params: {
+        id: string;
+        network: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Create a secret in the caller's project */
+  "POST /v1/secrets": {
+    request: {
+      body: CreateSecretRequest;
+    };
+    response: Secret;
+  };
+  /** The secrets, by name */
+  "GET /v1/secrets": {
+    request: unknown;
+    response: {
+      items: Array<Secret>;
+    };
+  };
+  /** One secret */
+  "GET /v1/secrets/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: Secret;
+  };
+  /** Set a new value, which running sandboxes use within seconds */
+  "PUT /v1/secrets/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: UpdateSecretRequest;
+    };
+    response: Secret;
+  };
+  /** Delete a secret, also for the sandboxes that use it */
+  "DELETE /v1/secrets/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Serve one of the sandbox's `guest.folders`: the request's body has the FUSE responses */
+  "POST /v1/sandboxes/{id}/folder": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        path: string;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+  };
+  /** Let a sandbox respond to FUSE requests from one of its volumes, for the `folder` of another */
+  "POST /v1/sandboxes/{id}/volume-server": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        volume: string;
+        read_only?: boolean | undefined;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+  };
+  /** Move a sandbox to another node, with its processes, files and volumes */
+  "POST /v1/sandboxes/{id}/move": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: Move;
+    };
+    response: MovedSandbox;
+  };
+  /** Give a durable sandbox of a lost node to another node, as of its last checkpoint */
+  "POST /v1/sandboxes/{id}/recover": {
+    request: {
+      params: {
+        id: string;
+      };
+      body?: {
+        /** also from a checkpoint after which it has run on; make sure that its old node is off */
+        accept_data_loss?: boolean | undefined;
+      };
+    };
+    response: RecoveredSandbox;
+  };
+  /** Move a volume that no sandbox has to another node */
+  "POST /v1/volumes/{name}/move": {
+    request: {
+      params: {
+        name: string;
+      };
+      body?: Move;
+    };
+    response: MovedVolume;
+  };
+  /** Sandboxes that use a snapshot or template now, from all nodes: all, or one page */
+  "GET /v1/snapshots/{id}/runtime-refs": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<RuntimeRef>;
+      next_token?: string;
+      /** number of all refs */
+      count: number;
+      /** nodes that did not respond; their refs count as in use */
+      unanswered: Array<{
+        node_id: string;
+        reason: string;
+      }>;
+    };
+  };
+  /** The newest active ref of a sandbox, from any node */
+  "GET /v1/runtime-refs": {
+    request: {
+      query: {
+        sandbox_id: string;
+      };
+    };
+    response: RuntimeRef;
+  };
+  /** Register that a sandbox of another runtime uses a snapshot */
+  "POST /v1/runtime-refs": {
+    request: {
+      body: AcquireRuntimeRefRequest;
+    };
+    response: RuntimeRef;
+  };
+  /** Release all refs of a sandbox. It is no error if there are none */
+  "DELETE /v1/runtime-refs": {
+    request: {
+      query: {
+        sandbox_id: string;
+        reason?: string | undefined;
+      };
+    };
+    response: {
+      released: number;
+    };
+  };
+  /** Report the sandboxes that another runtime has on this node, or why it can't list them */
+  "PUT /v1/nodes/self/runtime-refs": {
+    request: {
+      body: ObservedRuntimeRefs;
+    };
+    response: undefined;
+  };
+  /** Snapshot a running sandbox. Responds when the snapshot is READY */
+  "POST /v1/sandboxes/{id}/snapshots": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: CreateSnapshotRequest;
+    };
+    response: SnapshotOperation;
+  };
+  /** Roll a running sandbox back to one of its own snapshots */
+  "POST /v1/sandboxes/{id}/rollback": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: RollbackRequest;
+    };
+    response: SnapshotOperation;
+  };
+  /** Snapshots of sandboxes, newest first */
+  "GET /v1/snapshots": {
+    request: {
+      query?: {
+        /** only the snapshot with this id or tag */
+        snapshot_id?: string | undefined;
+        /** only snapshots of this sandbox */
+        sandbox_id?: string | undefined;
+        /** only snapshots with this display name */
+        name?: string | undefined;
+        /** only those that this project owns */
+        project?: string | undefined;
+        /** one of PENDING, CREATING, READY, PARTIALLY_READY, FAILED, DELETING; DELETING snapshots are hidden by default */
+        status?: string | undefined;
+        /** 20 by default, 100 at most */
+        limit?: number | undefined;
+        next_token?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Snapshot>;
+      next_token?: string;
+    };
+  };
+  /** One snapshot, with its replicas and users */
+  "GET /v1/snapshots/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        include_request?: boolean | undefined;
+      };
+    };
+    response: Snapshot;
+  };
+  /** Delete an unused snapshot. Responds when it is deleted */
+  "DELETE /v1/snapshots/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        request_id?: string | undefined;
+      };
+    };
+    response: SnapshotOperation;
+  };
+  /** Nodes that can start a sandbox from the snapshot */
+  "GET /v1/snapshots/{id}/nodes": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<string>;
+    };
+  };
+  /** Deliver a snapshot to other nodes. Responds when they can start a sandbox from it */
+  "POST /v1/snapshots/{id}/nodes": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: DeliverSnapshotRequest;
+    };
+    response: SnapshotOperation;
+  };
+  /** Keep a snapshot on a number of nodes. Responds when they have it, or as many as can */
+  "PUT /v1/snapshots/{id}/copies": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: SnapshotCopiesRequest;
+    };
+    response: SnapshotCopies;
+  };
+  /** One operation on a snapshot */
+  "GET /v1/snapshot-operations/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: SnapshotOperation;
+  };
+  /** Ancestry of templates, and of the snapshots of their sandboxes */
+  "GET /v1/lineage": {
+    request: {
+      query?: {
+        /** only the tree with this template or snapshot, by id or name */
+        id?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<LineageEntry>;
+    };
+  };
+  /** Known nodes by id: all of them, or one page */
+  "GET /v1/nodes": {
+    request: {
+      query?: {
+        limit?: number | undefined;
+        next_token?: string | undefined;
+      };
+    };
+    response: {
+      items: Array<Node>;
+      next_token?: string;
+    };
+  };
+  /** The node that receives the request */
+  "GET /v1/nodes/self": {
+    request: unknown;
+    response: Node;
+  };
+  /** One node, by id or address */
+  "GET /v1/nodes/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: Node;
+  };
+  /** Remove a member from the cluster, whether it is up or not */
+  "DELETE /v1/nodes/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a template that no image can make again */
+        accept_data_loss?: boolean | undefined;
+      };
+    };
+    response: undefined;
+  };
+  /** What the cluster, a node or a project has used lately. A project's token gets only its own */
+  "GET /v1/history": {
+    request: {
+      query?: {
+        /** hour (default), with a point every 30 s, or day, with one every 10 min */
+        range?: "hour" | "day" | undefined;
+        /** only this node; default: the sum of all nodes */
+        node?: string | undefined;
+        /** only this project's running sandboxes; default: whole hosts */
+        project?: string | undefined;
+      };
+    };
+    response: History;
+  };
+  /** What each node uses now */
+  "GET /v1/history/latest": {
+    request: unknown;
+    response: NodeUseList;
+  };
+  /** What a sandbox has used of its hosts lately */
+  "GET /v1/sandboxes/{id}/history": {
+    request: {
+      params: {
+        id: string;
+      };
+      query?: {
+        /** hour (default), with a point every 30 s, or day, with one every 10 min */
+        range?: "hour" | "day" | undefined;
+      };
+    };
+    response: History;
+  };
+  /** The storage of every node. Nodes with an old or unknown state are queried first */
+  "GET /v1/storage": {
+    request: {
+      query?: {
+        /** query all nodes */
+        refresh?: boolean | undefined;
+      };
+    };
+    response: StorageList;
+  };
+  /** Members, quorum, leaders and gossip health, as this node sees them */
+  "GET /v1/cluster": {
+    request: unknown;
+    response: Cluster;
+  };
+  /** The last invalid messages from other nodes, newest first */
+  "GET /v1/cluster/refused": {
+    request: unknown;
+    response: {
+      items: Array<RefusedMessage>;
+    };
+  };
+  /** Create a join token. A node outside of a cluster becomes a cluster of one */
+  "POST /v1/cluster/join-tokens": {
+    request: {
+      body: CreateJoinTokenRequest;
+    };
+    response: CreatedJoinToken;
+  };
+  /** Revoke a join token */
+  "DELETE /v1/cluster/join-tokens/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Let this node join the cluster that created the token. The node restarts */
+  "POST /v1/cluster/join": {
+    request: {
+      body: JoinRequest;
+    };
+    response: Cluster;
+  };
+  /** Connect this node to a member whose address has changed. Both then exchange the addresses of the other members */
+  "POST /v1/cluster/connect": {
+    request: {
+      body: ConnectRequest;
+    };
+    response: Connected;
+  };
+  /** Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only its snapshots of sandboxes. With `force` it leaves even without a quorum, and keeps everything */
+  "POST /v1/cluster/leave": {
+    request: {
+      query?: {
+        force?: boolean | undefined;
+        /** continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a template that no image can make again */
+        accept_data_loss?: boolean | undefined;
+      };
+    };
+    response: undefined;
+  };
+  /** Drain a node: it leads no jobs and gets no new templates, sandboxes or volumes. Or end the draining */
+  "POST /v1/nodes/{id}/drain": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: {
+        /** true by default */
+        drained?: boolean | undefined;
+        /** the node moves its sandboxes and volumes away; its contents have the progress */
+        move?: boolean | undefined;
+      };
+    };
+    response: undefined;
+  };
+  /** The sandboxes and volumes of a node, also of one that is down */
+  "GET /v1/nodes/{id}/contents": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: NodeContents;
+  };
+  /** Artifacts that are being distributed, and the share that each node has */
+  "GET /v1/swarms": {
+    request: unknown;
+    response: {
+      items: Array<Swarm>;
+    };
+  };
+  /** The distribution of one artifact */
+  "GET /v1/artifacts/{id}/swarm": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<Swarm>;
+    };
+  };
+  /** Access tokens with their roles, newest first, without their secrets */
+  "GET /v1/tokens": {
+    request: unknown;
+    response: AccessTokenList;
+  };
+  /** Create an access token. From the first one on, requests over TCP need a token at every node */
+  "POST /v1/tokens": {
+    request: {
+      body: CreateAccessTokenRequest;
+    };
+    response: CreatedAccessToken;
+  };
+  /** Delete all access tokens, so that everything is as before the first one */
+  "DELETE /v1/tokens": {
+    request: unknown;
+    response: undefined;
+  };
+  /** The name, role and project of the caller */
+  "GET /v1/caller": {
+    request: unknown;
+    response: Caller;
+  };
+  /** Revoke an access token, by its id or name */
+  "DELETE /v1/tokens/{id}": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Projects by name. A project's token gets only its own */
+  "GET /v1/projects": {
+    request: unknown;
+    response: ProjectList;
+  };
+  /** Create a project */
+  "POST /v1/projects": {
+    request: {
+      body: CreateProjectRequest;
+    };
+    response: Project;
+  };
+  /** One project with its settings */
+  "GET /v1/projects/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: Project;
+  };
+  /** Change the settings of a project. Those that the request lacks stay */
+  "PUT /v1/projects/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: ChangeProjectRequest;
+    };
+    response: Project;
+  };
+  /** Delete a project that owns nothing. Its name can't be used again */
+  "DELETE /v1/projects/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** A project's limits, and how much of each it uses on all nodes */
+  "GET /v1/projects/{name}/quota": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: ProjectQuota;
+  };
+  /** What projects have consumed on all nodes. A project's token gets only its own */
+  "GET /v1/usage": {
+    request: {
+      query?: {
+        /** only this project, which may be deleted */
+        project?: string | undefined;
+        /** an age such as 2h or 7d, or a date; default: the start of the month */
+        since?: string | undefined;
+        /** an age or a date; default: now */
+        until?: string | undefined;
+        /** one row for each of these, in UTC; default: total */
+        period?: "total" | "month" | "day" | "hour" | undefined;
+        format?: "json" | "csv" | undefined;
+      };
+    };
+    response: UsageReport;
+  };
+  /** Who did what, from where and at which node: all changes, rejected requests and sign-ins */
+  "GET /v1/audit": {
+    request: {
+      query?: {
+        /** an age such as 2h or 7d, or a date */
+        since?: string | undefined;
+        /** the same */
+        until?: string | undefined;
+        /** part of the caller's name */
+        actor?: string | undefined;
+        /** part of the action, such as DELETE or /v1/templates */
+        action?: string | undefined;
+        /** part of the id of what was changed, or of the name that was typed */
+        subject?: string | undefined;
+        /** part of the result: ok or an error code */
+        result?: string | undefined;
+        /** only this node's rows; self: the node that receives the request */
+        node?: string | undefined;
+        limit?: number | undefined;
+        next_token?: string | undefined;
+        /** read_to of an earlier response: returns the rows written since */
+        after?: string | undefined;
+      };
+    };
+    response: AuditPage;
+  };
+  /** Check every node's audit trail for changed and missing rows */
+  "GET /v1/audit/verification": {
+    request: {
+      query?: {
+        /** only this node's rows; self: the node that receives the request */
+        node?: string | undefined;
+      };
+    };
+    response: AuditReport;
+  };
+  /** Stream of changes. Begins with hello or resync, then sends one event per change */
+  "GET /v1/events": {
+    request: {
+      query?: {
+        /** event types, separated by commas */
+        types?: string | undefined;
+        /** as Last-Event-ID */
+        since?: string | undefined;
+      };
+    };
+  };
+  /** Webhooks with their waiting events and their last failure, without their secrets */
+  "GET /v1/webhooks": {
+    request: unknown;
+    response: WebhookList;
+  };
+  /** Create a webhook for the whole cluster, or for the caller's project. It receives events from now on */
+  "POST /v1/webhooks": {
+    request: {
+      body: CreateWebhookRequest;
+    };
+    response: CreatedWebhook;
+  };
+  /** One webhook with its latest failures, from all nodes */
+  "GET /v1/webhooks/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: WebhookInfo;
+  };
+  /** Change the given settings of a webhook. Waiting events stay, and are tried at once */
+  "PUT /v1/webhooks/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+      body: ChangeWebhookRequest;
+    };
+    response: Webhook;
+  };
+  /** Delete a webhook, and the events that wait for it */
+  "DELETE /v1/webhooks/{name}": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Send the event webhook.test from this node, once */
+  "POST /v1/webhooks/{name}/test": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: WebhookTest;
+  };
+  /** Retry the waiting events now, without their backoff */
+  "POST /v1/webhooks/{name}/retry": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: undefined;
+  };
+  /** Whether the process responds */
+  "GET /healthz": {
+    request: {
+      query?: {
+        /** also lists the checks; a bare `?verbose` responds with text */
+        verbose?: boolean | undefined;
+      };
+    };
+    response: {
+      status: "ok" | "unavailable";
+      checks?: Array<{
+        name: string;
+        ok: boolean;
+        detail: string;
+      }>;
+    };
+  };
+  /** Whether the node can take requests */
+  "GET /readyz": {
+    request: {
+      query?: {
+        /** also lists the checks; a bare `?verbose` responds with text */
+        verbose?: boolean | undefined;
+      };
+    };
+    response: {
+      status: "ok" | "unavailable";
+      checks?: Array<{
+        name: string;
+        ok: boolean;
+        detail: string;
+      }>;
+    };
+  };
+  /** Metrics in Prometheus' text format */
+  "GET /metrics": {
+    request: unknown;
+  };
+  /** Check this node and its cluster, with a fix for each problem */
+  "GET /v1/doctor": {
+    request: unknown;
+    response: {
+      items: Array<Finding>;
+    };
+  };
+  /** This node's state and recent log for a bug report, without secrets */
+  "GET /v1/debug": {
+    request: {
+      query?: {
+        /** include what guests printed, which may be secret */
+        guest_output?: boolean | undefined;
+      };
+    };
+    response: {
+      files: Record<string, string>;
+      missing: Array<string>;
+    };
+  };
+  /** This document */
+  "GET /v1/openapi.json": {
+    request: unknown;
+    response: {
+      openapi: string;
+      [field: string]: unknown;
+    };
+  };
+}
+
+export type ErrorCode =
+  | "invalid_request"
+  | "invalid_image_reference"
+  | "unauthorized"
+  | "forbidden"
+  | "host_not_allowed"
+  | "not_found"
+  | "method_not_allowed"
+  | "template_not_found"
+  | "template_id_required"
+  | "template_has_no_ready_replica"
+  | "template_stale_needs_redo"
+  | "template_already_exists"
+  | "no_failed_template_replicas"
+  | "redo_not_allowed"
+  | "template_attempt_in_progress"
+  | "tag_not_found"
+  | "tag_moved"
+  | "tag_has_no_history"
+  | "name_taken"
+  | "template_protected"
+  | "template_in_use"
+  | "no_template_nodes"
+  | "node_not_found"
+  | "job_not_found"
+  | "job_not_active"
+  | "job_cancelled"
+  | "job_deadline_exceeded"
+  | "job_interrupted"
+  | "artifact_not_found"
+  | "artifact_not_ready"
+  | "artifact_token_invalid"
+  | "artifact_source_missing"
+  | "provenance_invalid"
+  | "packages_unknown"
+  | "artifact_corrupt"
+  | "backup_invalid"
+  | "bundle_invalid"
+  | "bundle_untrusted"
+  | "bundle_conflict"
+  | "sandbox_not_found"
+  | "sandbox_already_exists"
+  | "move_in_progress"
+  | "move_failed"
+  | "not_durable"
+  | "sandbox_has_volumes"
+  | "size_unavailable"
+  | "volume_not_found"
+  | "volume_already_exists"
+  | "name_ambiguous"
+  | "volume_in_use"
+  | "volume_busy"
+  | "volume_damaged"
+  | "volume_elsewhere"
+  | "network_not_found"
+  | "network_already_exists"
+  | "network_in_use"
+  | "network_conflict"
+  | "secret_not_found"
+  | "secret_already_exists"
+  | "secret_key_missing"
+  | "no_capacity"
+  | "sandbox_unavailable"
+  | "host_port_in_use"
+  | "port_closed"
+  | "command_not_found"
+  | "command_not_executable"
+  | "file_not_found"
+  | "file_failed"
+  | "snapshot_not_found"
+  | "snapshot_deleting"
+  | "snapshot_in_use"
+  | "snapshot_incompatible"
+  | "snapshot_not_delivered"
+  | "snapshot_foreign"
+  | "snapshot_operation_not_found"
+  | "snapshot_operation_in_progress"
+  | "request_id_conflict"
+  | "runtime_ref_not_found"
+  | "build_step_failed"
+  | "upload_not_found"
+  | "upload_in_use"
+  | "image_not_found"
+  | "image_refused"
+  | "image_digest_mismatch"
+  | "image_too_large"
+  | "image_platform_missing"
+  | "image_not_allowed"
+  | "image_digest_required"
+  | "image_unsigned"
+  | "image_signature_invalid"
+  | "registry_unauthorized"
+  | "registry_unavailable"
+  | "ca_invalid"
+  | "envd_missing"
+  | "disk_space_low"
+  | "storage_not_writable"
+  | "catalog_locked"
+  | "catalog_unavailable"
+  | "catalog_degraded"
+  | "catalog_corrupt"
+  | "catalog_too_new"
+  | "idempotency_mismatch"
+  | "idempotency_in_progress"
+  | "idempotency_answer_dropped"
+  | "wrong_status"
+  | "driver_unavailable"
+  | "driver_failed"
+  | "driver_unsupported"
+  | "guest_assets_missing"
+  | "guest_boot_failed"
+  | "guest_probe_failed"
+  | "snapshot_failed"
+  | "restore_failed"
+  | "config_invalid"
+  | "daemon_unreachable"
+  | "daemon_draining"
+  | "quota_exceeded"
+  | "too_many_requests"
+  | "no_quorum"
+  | "voter_restored"
+  | "not_leader"
+  | "leadership_lost"
+  | "fenced"
+  | "upgrade_incomplete"
+  | "not_clustered"
+  | "already_clustered"
+  | "data_would_be_lost"
+  | "node_has_templates"
+  | "join_token_invalid"
+  | "join_token_expired"
+  | "join_token_used"
+  | "join_token_revoked"
+  | "join_token_not_found"
+  | "access_token_not_found"
+  | "access_token_name_taken"
+  | "project_not_found"
+  | "project_name_taken"
+  | "project_in_use"
+  | "address_not_allowed"
+  | "webhook_not_found"
+  | "webhook_name_taken"
+  | "cluster_mismatch"
+  | "node_name_taken"
+  | "clock_skew"
+  | "not_a_member"
+  | "node_removed"
+  | "identity_copied"
+  | "peer_unreachable"
+  | "wire_invalid"
+  | "chunk_mismatch"
+  | "fetch_failed"
+  | "bucket_unavailable"
+  | "payload_too_large"
+  | "unsupported_media_type"
+  | "range_not_satisfiable"
+  | "internal";
+
+export type AccessTokenList = {
+  items: Array<{
+    token_id: string;
+    name: string;
+    role: "read" | "use" | "write" | "admin";
+    /** the token sees only what this project owns */
+    project?: string;
+    templates?: Array<string>;
+    created_at: string;
+    created_by: string;
+    expires_at?: string;
+    revoked_at?: string;
+    revoked_by?: string;
+    last_used_at?: string;
+    state: "active" | "expired" | "revoked";
+    [field: string]: unknown;
+  }>;
+  /** requests over TCP need a token, also for reading; true since the first token */
+  required: boolean;
+};
+
+export type AcquireRuntimeRefRequest = {
+  snapshot_id: string;
+  sandbox_id: string;
+  node_id?: string | undefined;
+  binding_type?: string | undefined;
+  sandbox_gen?: number | undefined;
+  attached_at?: string | undefined;
+};
+
+export type AdoptedCompat = {
+  template_id: string;
+  /** replicas that took over the versions of their node */
+  updated: number;
+  /** nodes of these replicas */
+  nodes: Array<string>;
+};
+
+export type Artifact = {
+  artifact_id: string;
+  template_spec_fingerprint: string;
+  build_key: string;
+  source_image_ref: string;
+  source_image_digest: string;
+  digest: string;
+  ext4_size_bytes: number;
+  data_bytes: number;
+  entries: number;
+  writable_layer_size: string;
+  image_config?: {
+    architecture: string;
+    os: string;
+    entrypoint: Array<string>;
+    cmd: Array<string>;
+    env: Array<string>;
+    working_dir: string;
+    user: string;
+    exposed_ports: Array<string>;
+    labels: Record<string, string>;
+    start?: {
+      command?: string;
+      /** repeated until it exits with 0 */
+      ready?: string;
+      [field: string]: unknown;
+    };
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: Array<string>;
+      /** default: 30 s */
+      interval_ms?: number;
+      /** default: 30 s */
+      timeout_ms?: number;
+      /** failures do not count for this long */
+      start_period_ms?: number;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number;
+    };
+    stop_signal?: string;
+    volumes?: Array<string>;
+    shell?: Array<string>;
+    on_build?: Array<string>;
+    [field: string]: unknown;
+  };
+  status: "PENDING" | "BUILDING" | "READY" | "FAILED" | "CLEANUP_PENDING" | "ORPHANED";
+  last_error: string;
+  gc_deadline: number;
+  unreferenced_at?: string;
+  contested?: boolean;
+  cleaned_by?: Array<string>;
+  cube_egress_ca_baked: boolean;
+  cube_egress_ca_fingerprint: string;
+  cube_egress_ca_targets_written: number;
+  builder?: {
+    node_id: string;
+    template_id: string;
+    epoch: number;
+  };
+  built_on?: string;
+  /** a file of this template's booted guest, kept until its other nodes have fetched it */
+  base_of?: {
+    template_id: string;
+    generation: number;
+  };
+  /** absent if an earlier release made it */
+  provenance?: {
+    /** the image as it was named; of a committed sandbox: its template's */
+    image_ref: string;
+    /** blank for a committed sandbox */
+    image_digest: string;
+    artifact_digest: string;
+    /** program and version */
+    builder: string;
+    node_id: string;
+    built_at: string;
+    /** what else determined the bytes */
+    options: Record<string, string>;
+    /** SHA-256 of the list of packages */
+    packages_digest?: string;
+    /** peer id of the node's key; it contains the public key */
+    key: string;
+    /** Ed25519, in base64 */
+    signature: string;
+    [field: string]: unknown;
+  };
+  created_at: string;
+  updated_at: string;
+  holders: Array<string>;
+  /** what it takes on the disk of the responding node, if it is there */
+  disk_bytes?: number;
+  /** who signed the provenance; only when a single artifact is requested */
+  provenance_status?: "unknown" | "member" | "foreign" | "invalid";
+  [field: string]: unknown;
+};
+
+export type ArtifactWhy = {
+  artifact_id: string;
+  status: "PENDING" | "BUILDING" | "READY" | "FAILED" | "CLEANUP_PENDING" | "ORPHANED";
+  why: string;
+  references: Array<{
+    kind: "template" | "snapshot" | "job";
+    id: string;
+    status: string;
+    why: string;
+  }>;
+  unreferenced_at?: string;
+  kept_until: string;
+  nodes: Array<{
+    node_id: string;
+    is_member: boolean;
+    healthy: boolean;
+    holding: "complete" | "partial" | "none";
+    size_bytes: number;
+    is_removing: boolean;
+    replicas: Array<string>;
+    runtime_ref_count: number;
+    sandboxes: Array<string>;
+  }>;
+};
+
+export type AuditPage = {
+  /** newest first; with `after`, oldest first */
+  items: Array<{
+    /** node that handled the request */
+    node_id: string;
+    sequence: number;
+    at: string;
+    /** socket, token:NAME, page:SESSION, anonymous */
+    actor: string;
+    /** method and route, such as DELETE /v1/templates/{id} */
+    action: string;
+    subject: string;
+    /** ok, or the error's code */
+    result: string;
+    request_id: string;
+    /** from: address of the caller; via: node that passed the request on; name: the subject as it was typed; … */
+    details?: Record<string, unknown>;
+    [field: string]: unknown;
+  }>;
+  /** there may be older rows, even if items is short */
+  next_token?: string;
+  /** pass it as `after` for what comes later */
+  read_to: string;
+  /** nodes whose rows are missing here */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type AuditReport = {
+  intact: boolean;
+  nodes: Array<{
+    intact: boolean;
+    /** sequence of the last row */
+    rows?: number;
+    /** rows from before the chain, which proves nothing of them */
+    unchained?: number;
+    head?: string;
+    /** first row that is wrong or missing */
+    sequence?: number;
+    reason?: string;
+    node_id: string;
+    /** earlier states of its trail that other nodes had recorded */
+    witnessed: number;
+    [field: string]: unknown;
+  }>;
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type BatchEvent = {
+  sandbox?: Sandbox;
+  error?: {
+    code: string;
+    detail: string;
+  };
+  /** of the sandbox or error, from 1; results come as they happen */
+  index?: number;
+  /** the last line */
+  done?: {
+    started: number;
+    failed: number;
+  };
+};
+
+export type Bucket = {
+  /** with the prefix; blank if the responding node has no bucket */
+  url: string;
+  /** identifies the key without revealing it; blank if it is unknown */
+  key_id: string;
+  /** why the bucket cannot be used; the rest is then empty */
+  problem?: string;
+  /** images, snapshots and checkpoints in use that the bucket has */
+  stored_count: number;
+  pending_count: number;
+  /** what is not in the bucket yet; at most 1000 */
+  pending: Array<{
+    kind: "image" | "snapshot" | "checkpoint";
+    /** for an image, a template or snapshot that uses it */
+    id: string;
+    reason: string;
+  }>;
+  /** clusters with the same key, such as a lost one, whose data stays until released */
+  other_clusters: Array<{
+    id: string;
+    entry_count: number;
+  }>;
+};
+
+export type BuildTemplateRequest = {
+  request_id?: string | undefined;
+  display_name?: string | undefined;
+  /** promoted to the template when it is READY */
+  tags?: ReadonlyArray<string> | undefined;
+  labels?: Record<string, string> | undefined;
+  stages: ReadonlyArray<{
+    name?: string | undefined;
+    image?: string | undefined;
+    template?: string | undefined;
+    /** name or number of an earlier stage */
+    stage?: string | undefined;
+    at?: string | undefined;
+    steps: ReadonlyArray<{
+      at?: string | undefined;
+      force?: boolean | undefined;
+      partial?: boolean | undefined;
+      type: "run";
+      /** program and arguments, not expanded */
+      words: ReadonlyArray<string>;
+      /** instead of the stage's user */
+      user?: string | undefined;
+      /** standard input of the program */
+      input?: string | undefined;
+      /** the program gets their placeholders */
+      secrets?: ReadonlyArray<{
+        name: string;
+        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        variable?: string | undefined;
+      }> | undefined;
+    } | {
+      at?: string | undefined;
+      force?: boolean | undefined;
+      partial?: boolean | undefined;
+      type: "env";
+      values: ReadonlyArray<readonly [string, string]>;
+    } | {
+      at?: string | undefined;
+      force?: boolean | undefined;
+      partial?: boolean | undefined;
+      type: "arguments";
+      values: ReadonlyArray<readonly [string, string]>;
+    } | {
+      at?: string | undefined;
+      force?: boolean | undefined;
+      partial?: boolean | undefined;
+      type: "workdir";
+      path: string;
+    } | {
+      at?: string | undefined;
+      force?: boolean | undefined;
+      partial?: boolean | undefined;
+      type: "user";
+      name: string;
+      /** creates the user, with a home and all rights of sudo, if there is none */
+      create?: boolean | undefined;
+    } | {
+      at?: string | undefined;
+      force?: boolean | undefined;
+      partial?: boolean | undefined;
+      type: "copy";
+      upload?: string | undefined;
+      /** name or number of an earlier stage */
+      stage?: string | undefined;
+      /** paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names */
+      sources: ReadonlyArray<string>;
+      /** a folder if it ends in a slash, is one, or there are several sources */
+      to: string;
+      /** user or user:group; the stage's user by default */
+      owner?: string | undefined;
+      /** without `owner`: entries keep theirs from the archive or stage */
+      keep_owner?: boolean | undefined;
+      /** paths to leave out, relative to each source, as in .dockerignore */
+      exclude?: ReadonlyArray<string> | undefined;
+      mode?: string | undefined;
+      /** instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX` */
+      chmod?: string | undefined;
+      /** with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders */
+      parents?: boolean | undefined;
+      /** with `upload`: another upload with the modification time of each entry, in seconds, as a big-endian float of 8 bytes. It is no part of the build cache's key */
+      times?: string | undefined;
+    }>;
+  }>;
+  /** by the `image` of a stage: the digest to pull from its registry, whatever its tag is */
+  image_digests?: Record<string, string> | undefined;
+  image_changes?: {
+    /** null removes that of the parent */
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: ReadonlyArray<string>;
+      /** default: 30 s */
+      interval_ms?: number | undefined;
+      /** default: 30 s */
+      timeout_ms?: number | undefined;
+      /** failures do not count for this long */
+      start_period_ms?: number | undefined;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number | undefined;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number | undefined;
+    } | null | undefined;
+    stop_signal?: string | undefined;
+    volumes?: ReadonlyArray<string> | undefined;
+    shell?: ReadonlyArray<string> | undefined;
+    on_build?: ReadonlyArray<string> | undefined;
+    entrypoint?: ReadonlyArray<string> | undefined;
+    cmd?: ReadonlyArray<string> | undefined;
+    exposed_ports?: ReadonlyArray<number> | undefined;
+    labels?: Record<string, string> | undefined;
+  } | undefined;
+  /** only this architecture and those of variants; default: those of the nodes */
+  platform?: string | undefined;
+  /** with platform: the steps for other architectures */
+  variants?: {
+    amd64?: {
+      stages: ReadonlyArray<{
+        name?: string | undefined;
+        image?: string | undefined;
+        template?: string | undefined;
+        /** name or number of an earlier stage */
+        stage?: string | undefined;
+        at?: string | undefined;
+        steps: ReadonlyArray<{
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "run";
+          /** program and arguments, not expanded */
+          words: ReadonlyArray<string>;
+          /** instead of the stage's user */
+          user?: string | undefined;
+          /** standard input of the program */
+          input?: string | undefined;
+          /** the program gets their placeholders */
+          secrets?: ReadonlyArray<{
+            name: string;
+            /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+            variable?: string | undefined;
+          }> | undefined;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "env";
+          values: ReadonlyArray<readonly [string, string]>;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "arguments";
+          values: ReadonlyArray<readonly [string, string]>;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "workdir";
+          path: string;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "user";
+          name: string;
+          /** creates the user, with a home and all rights of sudo, if there is none */
+          create?: boolean | undefined;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "copy";
+          upload?: string | undefined;
+          /** name or number of an earlier stage */
+          stage?: string | undefined;
+          /** paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names */
+          sources: ReadonlyArray<string>;
+          /** a folder if it ends in a slash, is one, or there are several sources */
+          to: string;
+          /** user or user:group; the stage's user by default */
+          owner?: string | undefined;
+          /** without `owner`: entries keep theirs from the archive or stage */
+          keep_owner?: boolean | undefined;
+          /** paths to leave out, relative to each source, as in .dockerignore */
+          exclude?: ReadonlyArray<string> | undefined;
+          mode?: string | undefined;
+          /** instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX` */
+          chmod?: string | undefined;
+          /** with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders */
+          parents?: boolean | undefined;
+          /** with `upload`: another upload with the modification time of each entry, in seconds, as a big-endian float of 8 bytes. It is no part of the build cache's key */
+          times?: string | undefined;
+        }>;
+      }>;
+      image_changes?: {
+        /** null removes that of the parent */
+        health_check?: {
+          /** exits with 0 if all is well */
+          command: ReadonlyArray<string>;
+          /** default: 30 s */
+          interval_ms?: number | undefined;
+          /** default: 30 s */
+          timeout_ms?: number | undefined;
+          /** failures do not count for this long */
+          start_period_ms?: number | undefined;
+          /** within the start period; default: 5 s */
+          start_interval_ms?: number | undefined;
+          /** failures in a row that make it unhealthy; default: 3 */
+          retries?: number | undefined;
+        } | null | undefined;
+        stop_signal?: string | undefined;
+        volumes?: ReadonlyArray<string> | undefined;
+        shell?: ReadonlyArray<string> | undefined;
+        on_build?: ReadonlyArray<string> | undefined;
+        entrypoint?: ReadonlyArray<string> | undefined;
+        cmd?: ReadonlyArray<string> | undefined;
+        exposed_ports?: ReadonlyArray<number> | undefined;
+        labels?: Record<string, string> | undefined;
+      } | undefined;
+    } | undefined;
+    arm64?: {
+      stages: ReadonlyArray<{
+        name?: string | undefined;
+        image?: string | undefined;
+        template?: string | undefined;
+        /** name or number of an earlier stage */
+        stage?: string | undefined;
+        at?: string | undefined;
+        steps: ReadonlyArray<{
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "run";
+          /** program and arguments, not expanded */
+          words: ReadonlyArray<string>;
+          /** instead of the stage's user */
+          user?: string | undefined;
+          /** standard input of the program */
+          input?: string | undefined;
+          /** the program gets their placeholders */
+          secrets?: ReadonlyArray<{
+            name: string;
+            /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+            variable?: string | undefined;
+          }> | undefined;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "env";
+          values: ReadonlyArray<readonly [string, string]>;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "arguments";
+          values: ReadonlyArray<readonly [string, string]>;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "workdir";
+          path: string;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "user";
+          name: string;
+          /** creates the user, with a home and all rights of sudo, if there is none */
+          create?: boolean | undefined;
+        } | {
+          at?: string | undefined;
+          force?: boolean | undefined;
+          partial?: boolean | undefined;
+          type: "copy";
+          upload?: string | undefined;
+          /** name or number of an earlier stage */
+          stage?: string | undefined;
+          /** paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names */
+          sources: ReadonlyArray<string>;
+          /** a folder if it ends in a slash, is one, or there are several sources */
+          to: string;
+          /** user or user:group; the stage's user by default */
+          owner?: string | undefined;
+          /** without `owner`: entries keep theirs from the archive or stage */
+          keep_owner?: boolean | undefined;
+          /** paths to leave out, relative to each source, as in .dockerignore */
+          exclude?: ReadonlyArray<string> | undefined;
+          mode?: string | undefined;
+          /** instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX` */
+          chmod?: string | undefined;
+          /** with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders */
+          parents?: boolean | undefined;
+          /** with `upload`: another upload with the modification time of each entry, in seconds, as a big-endian float of 8 bytes. It is no part of the build cache's key */
+          times?: string | undefined;
+        }>;
+      }>;
+      image_changes?: {
+        /** null removes that of the parent */
+        health_check?: {
+          /** exits with 0 if all is well */
+          command: ReadonlyArray<string>;
+          /** default: 30 s */
+          interval_ms?: number | undefined;
+          /** default: 30 s */
+          timeout_ms?: number | undefined;
+          /** failures do not count for this long */
+          start_period_ms?: number | undefined;
+          /** within the start period; default: 5 s */
+          start_interval_ms?: number | undefined;
+          /** failures in a row that make it unhealthy; default: 3 */
+          retries?: number | undefined;
+        } | null | undefined;
+        stop_signal?: string | undefined;
+        volumes?: ReadonlyArray<string> | undefined;
+        shell?: ReadonlyArray<string> | undefined;
+        on_build?: ReadonlyArray<string> | undefined;
+        entrypoint?: ReadonlyArray<string> | undefined;
+        cmd?: ReadonlyArray<string> | undefined;
+        exposed_ports?: ReadonlyArray<number> | undefined;
+        labels?: Record<string, string> | undefined;
+      } | undefined;
+    } | undefined;
+  } | undefined;
+  start?: {
+    command?: string | undefined;
+    /** run every 2 seconds until it exits with 0; then the snapshot is taken */
+    ready?: string | undefined;
+  } | undefined;
+  /** must respond over HTTP before the snapshot; any response without `path` */
+  probe?: {
+    port: number;
+    path?: string | undefined;
+    timeout_ms?: number | undefined;
+    failure_threshold?: number | undefined;
+  } | undefined;
+  /** runs every step again */
+  force?: boolean | undefined;
+  /** makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name */
+  as_image?: boolean | undefined;
+  /** for images from the first image's registry */
+  registry_username?: string | undefined;
+  registry_password?: string | undefined;
+  /** 10Gi by default */
+  writable_layer_size?: string | undefined;
+  /** of the build and of sandboxes; 2000m by default */
+  cpu?: string | undefined;
+  /** of the build and of sandboxes; 2000Mi by default */
+  memory?: string | undefined;
+  exposed_ports?: ReadonlyArray<number> | undefined;
+  cube_network_config?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
+  distribution_scope?: ReadonlyArray<string> | undefined;
+};
+
+export type Caller = {
+  actor: string;
+  role: string;
+  project?: string;
+};
+
+export type ChangeProcessRequest = {
+  /** sent to the process and its group */
+  signal?: number | undefined;
+  /** the terminal's new size */
+  terminal?: {
+    columns: number;
+    rows: number;
+  } | undefined;
+};
+
+export type ChangeProjectRequest = {
+  /** sandboxes that run at once in the cluster; null: no limit */
+  max_sandboxes?: number | null | undefined;
+  /** sum of the memory sizes of its running sandboxes; null: no limit */
+  max_memory_mib?: number | null | undefined;
+  /** sum of the processors of its running sandboxes; null: no limit */
+  max_cpus?: number | null | undefined;
+  /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+  max_disk_bytes?: number | null | undefined;
+  /** time that one sandbox may run, over all its resumes; null: no limit */
+  max_lifetime_s?: number | null | undefined;
+  /** time after which a paused sandbox is deleted; null: no limit */
+  max_paused_s?: number | null | undefined;
+  /** private networks; null: no limit */
+  max_networks?: number | null | undefined;
+  /** starts, copies and resumes within any 60 seconds; null: no limit */
+  max_starts_per_minute?: number | null | undefined;
+  /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
+  sleep_after_s?: number | null | undefined;
+  /** default of durable for new sandboxes; null: no default */
+  durable?: boolean | null | undefined;
+  /** default of checkpoint_every_s for new durable sandboxes; null: no default */
+  checkpoint_every_s?: number | null | undefined;
+  /** folders of the hosts below which its tokens may name images; default: none */
+  image_paths?: ReadonlyArray<string> | undefined;
+  /** loopback and private addresses that its registries and webhooks may have: HOST, HOST:PORT or CIDR; default: none */
+  private_addresses?: ReadonlyArray<string> | undefined;
+  /** registries for which its pulls use the nodes' saved logins; default: none */
+  registry_logins?: ReadonlyArray<string> | undefined;
+};
+
+export type ChangeWebhookRequest = {
+  /** receives the events; only its origin is shown again, as the rest may be secret */
+  url?: string | undefined;
+  /** types of events, or groups such as sandbox.*; default: all */
+  events?: ReadonlyArray<string> | undefined;
+  /** signs the events; default: a new one */
+  secret?: string | undefined;
+  /** attempts until an event is dropped; default: 36, a day */
+  attempts?: number | undefined;
+};
+
+export type Cluster = {
+  clustered: boolean;
+  cluster_id: string;
+  node_id: string;
+  peer_id: string;
+  addresses: Array<string>;
+  state_hash: string;
+  quorum: {
+    available: boolean;
+    note: string;
+    number: number;
+    voters: Array<string>;
+    alive: Array<string>;
+    changing: boolean;
+  };
+  members: Array<{
+    node_id: string;
+    peer_id: string;
+    addresses: Array<string>;
+    joined_at: string;
+    drained: boolean;
+    self: boolean;
+    voter: boolean;
+    liveness: "alive" | "suspect" | "dead";
+    liveness_since: string;
+    connected: boolean;
+    wanted: number;
+    ready: number;
+    coverage_pct: number;
+    warm: boolean;
+    in_sync: boolean | null;
+    compared_at?: string;
+    lag_ms?: number;
+    leads: number;
+    version: string;
+    [field: string]: unknown;
+  }>;
+  guests?: {
+    groups: Array<{
+      /** nodes that can take each other's new guests */
+      nodes: Array<string>;
+      /** nodes that cannot take those guests; all others can */
+      refused_by: Array<{
+        nodes: Array<string>;
+        reason: string;
+      }>;
+    }>;
+    /** the model with the most features that all have */
+    best_guest_cpu?: string;
+  };
+  leaders: Array<{
+    template_id: string;
+    node_id: string;
+    epoch: number;
+    since: string;
+    valid: boolean;
+  }>;
+  sessions: Array<{
+    node_id: string;
+    incarnation: number;
+    beat: number;
+    term_ms: number;
+    ended: boolean;
+    [field: string]: unknown;
+  }>;
+  divergence: Array<{
+    node_id: string;
+    since: string;
+    count: number;
+    entries: Array<{
+      owner: string;
+      kind: string;
+      id: string;
+      here: number;
+      there: number;
+    }>;
+  }>;
+  warnings: Array<{
+    code: string;
+    node_id: string;
+    detail: string;
+    advice: string;
+    since: string;
+  }>;
+  tokens: Array<{
+    token_id: string;
+    created_at: string;
+    expires_at: string;
+    uses_left: number;
+    revoked_at?: string;
+    [field: string]: unknown;
+  }>;
+  messages: Record<string, number>;
+};
+
+export type CommitTemplateRequest = {
+  request_id?: string | undefined;
+  sandbox_id: string;
+  /** name that can be used instead of the id; it belongs to the newest successful build */
+  display_name?: string | undefined;
+  labels?: Record<string, string> | undefined;
+  distribution_scope?: ReadonlyArray<string> | undefined;
+  /** create request of the template's sandboxes; overrides this sandbox's request */
+  create_request?: {
+    request_id?: string | undefined;
+    template_id?: string | undefined;
+    preferred_node_id?: string | undefined;
+    instance_type?: string | undefined;
+    network_type?: string | undefined;
+    /** of the guest; absent in a template: amd64 */
+    architecture?: string | undefined;
+    runtime_handler?: string | undefined;
+    namespace?: string | undefined;
+    annotations?: Record<string, string> | undefined;
+    labels?: Record<string, string> | undefined;
+    distribution_scope?: ReadonlyArray<string> | undefined;
+    limits?: {
+      /** processor time; 1000 is one processor. Needs cgroups on the node */
+      cpu_millis?: number | undefined;
+      /** bytes read and written in a second, on its disk and its volumes together */
+      disk_bytes_per_s?: number | undefined;
+      /** read and write requests in a second, on its disk and its volumes together */
+      disk_iops?: number | undefined;
+      /** bytes in a second through its network card, in each direction */
+      network_bytes_per_s?: number | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    volumes?: ReadonlyArray<{
+      name: string;
+      [field: string]: unknown;
+    }> | undefined;
+    containers?: ReadonlyArray<{
+      name?: string | undefined;
+      image?: {
+        image?: string | undefined;
+        annotations?: Record<string, string> | undefined;
+        [field: string]: unknown;
+      } | undefined;
+      command?: ReadonlyArray<string> | undefined;
+      args?: ReadonlyArray<string> | undefined;
+      envs?: ReadonlyArray<{
+        key: string;
+        value: string;
+      }> | undefined;
+      working_dir?: string | undefined;
+      resources?: {
+        cpu?: string | undefined;
+        mem?: string | undefined;
+        [field: string]: unknown;
+      } | undefined;
+      probe?: {
+        port: number;
+        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        path?: string | undefined;
+        /** 30000 by default */
+        timeout_ms?: number | undefined;
+        /** 500 by default */
+        period_ms?: number | undefined;
+        /** 1 by default */
+        success_threshold?: number | undefined;
+        /** 60 by default */
+        failure_threshold?: number | undefined;
+      } | undefined;
+      start?: {
+        command?: string | undefined;
+        /** repeated until it exits with 0 */
+        ready?: string | undefined;
+        [field: string]: unknown;
+      } | undefined;
+      security_context?: Record<string, unknown> | undefined;
+      r_limit?: {
+        no_file?: number | undefined;
+        [field: string]: unknown;
+      } | undefined;
+      [field: string]: unknown;
+    } | null> | undefined;
+    /** in snapshots: as their sandbox was started */
+    disk_sync?: boolean | undefined;
+    /** in snapshots: as their sandbox was started */
+    guest?: {
+      /** default: the sandbox's id */
+      hostname?: string | undefined;
+      /** added to /etc/hosts */
+      hosts?: ReadonlyArray<{
+        name: string;
+        address: string;
+      }> | undefined;
+      /** name servers, which the network rules must allow */
+      dns?: ReadonlyArray<string> | undefined;
+      dns_search?: ReadonlyArray<string> | undefined;
+      dns_options?: ReadonlyArray<string> | undefined;
+      /** folders in the guest's memory */
+      tmpfs?: ReadonlyArray<{
+        path: string;
+        /** as for mount; default: noexec,nosuid,nodev */
+        options?: string | undefined;
+      }> | undefined;
+      /** size of /dev/shm; default: half of the memory */
+      shm_bytes?: number | undefined;
+      /** mounts the root file system read-only */
+      read_only?: boolean | undefined;
+      /** created if missing, and writable in spite of read_only */
+      writable_folders?: ReadonlyArray<string> | undefined;
+      /** served by a client through `folder`; the main command waits for them */
+      folders?: ReadonlyArray<{
+        path: string;
+        is_file?: boolean | undefined;
+        read_only?: boolean | undefined;
+      }> | undefined;
+      /** an empty volume gets the files and owner of its folder in the image */
+      fill_volumes?: boolean | undefined;
+      /** of commands; -1: no limit */
+      ulimits?: ReadonlyArray<{
+        name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+        soft: number;
+        hard: number;
+      }> | undefined;
+      /** processes and threads of all commands */
+      pids_limit?: number | undefined;
+      /** further groups of commands, by name or number */
+      groups?: ReadonlyArray<string> | undefined;
+      sysctls?: Record<string, string> | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    /** in snapshots: as their sandbox was started */
+    client_data?: string | undefined;
+    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    egress?: {
+      /** the first rule that matches decides; a request without a match is allowed */
+      rules?: ReadonlyArray<{
+        /** for the request log; default: its position */
+        name?: string | undefined;
+        action: "allow" | "deny";
+        /** default: all hosts */
+        host?: string | undefined;
+        scheme?: "http" | "https" | undefined;
+        methods?: ReadonlyArray<string> | undefined;
+        path?: string | undefined;
+        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        headers?: Record<string, string> | undefined;
+        /** removed from responses, as secrets are */
+        hidden_values?: ReadonlyArray<string> | undefined;
+      }> | undefined;
+      /** takes all TCP connections that the network rules allow */
+      proxy?: {
+        url: string;
+        /** connects to the proxy by TLS, as https:// does */
+        tls?: {
+          ca?: string | undefined;
+          server_name?: string | undefined;
+        } | undefined;
+      } | undefined;
+      /** the project that owns it */
+      project?: string | undefined;
+      secrets: ReadonlyArray<{
+        name: string;
+        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        variable?: string | undefined;
+        placeholder: string;
+      }>;
+      ports: ReadonlyArray<number>;
+      certificate?: string | undefined;
+      encrypted?: {
+        key_id: string;
+        data: string;
+      } | undefined;
+      is_changeable?: boolean | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    /** in snapshots: the main command that was started in their sandbox */
+    main_command?: {
+      /** the program and its arguments */
+      command: ReadonlyArray<string>;
+      /** name or number, optionally with :group; the template's by default */
+      user?: string | undefined;
+      /** the template's by default */
+      working_dir?: string | undefined;
+      /** whether input follows; without it there is none */
+      stdin?: boolean | undefined;
+      /** runs it in a terminal of this size */
+      terminal?: {
+        columns: number;
+        rows: number;
+      } | undefined;
+      /** begins a stop; default: SIGTERM */
+      stop_signal?: number | undefined;
+      /** default of grace_s in a stop */
+      stop_grace_s?: number | undefined;
+      health_check?: {
+        /** exits with 0 if all is well */
+        command: ReadonlyArray<string>;
+        /** default: 30 s */
+        interval_ms?: number | undefined;
+        /** default: 30 s */
+        timeout_ms?: number | undefined;
+        /** failures do not count for this long */
+        start_period_ms?: number | undefined;
+        /** within the start period; default: 5 s */
+        start_interval_ms?: number | undefined;
+        /** failures in a row that make it unhealthy; default: 3 */
+        retries?: number | undefined;
+      } | undefined;
+      /** replaces `command` if that is too long for its field */
+      long?: {
+        command: ReadonlyArray<string>;
+        [field: string]: unknown;
+      } | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    cube_network_config?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean | undefined;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: ReadonlyArray<string> | undefined;
+      /** addresses and networks that can't be reached */
+      deny_out?: ReadonlyArray<string> | undefined;
+    } | undefined;
+    /** rules of earlier templates, each set of which must allow a destination as well */
+    inherited_network?: ReadonlyArray<{
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean | undefined;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: ReadonlyArray<string> | undefined;
+      /** addresses and networks that can't be reached */
+      deny_out?: ReadonlyArray<string> | undefined;
+    }> | undefined;
+    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    network_narrowed?: boolean | undefined;
+    [field: string]: unknown;
+  } | undefined;
+  /** accepted and ignored: clients poll the job instead */
+  wait?: boolean | undefined;
+};
+
+export type CompatMatrix = {
+  summary: {
+    stale_templates: number;
+    /** stale snapshots of sandboxes, which cannot be rebuilt; absent when there are none */
+    stale_snapshots?: number;
+    stale_replicas: number;
+    /** nodes with a stale replica */
+    affected_nodes: number;
+    missing_replicas: number;
+    unknown_replicas: number;
+  };
+  templates: Array<{
+    template_id: string;
+    instance_type: string;
+    kind: "template" | "snapshot";
+    display_name: string;
+    /** sandbox that the snapshot was taken of; a rebuild would lose its memory */
+    origin_sandbox_id: string;
+    overall: "OK" | "STALE" | "UNKNOWN" | "MISSING";
+    nodes: Array<{
+      node_id: string;
+      node_ip: string;
+      healthy: boolean;
+      compat_status: "OK" | "STALE" | "UNKNOWN" | "MISSING";
+      compat_policy: "STRICT" | "GUEST_ONLY";
+      bound_guest_image_version: string;
+      current_guest_image_version: string;
+      bound_agent_version: string;
+      current_agent_version: string;
+      bound_kernel_version: string;
+      current_kernel_version: string;
+      deltas: Array<{
+        /** guest_image, agent, kernel, or the name of a version that the driver reports */
+        component: string;
+        bound: string;
+        current: string;
+        /** this difference alone makes the replica stale */
+        is_stale: boolean;
+      }>;
+    }>;
+  }>;
+  next_token?: string;
+};
+
+export type CompatPreview = {
+  /** blank: each node keeps its current version */
+  guest_image_version: string;
+  agent_version: string;
+  kernel_version: string;
+  versions_extra: Record<string, string>;
+  summary: {
+    /** templates with a replica that would become stale */
+    templates: number;
+    replicas: number;
+    nodes: number;
+    /** templates that could no longer start on any node */
+    unusable_templates: number;
+    /** replicas that are stale now and would stay stale */
+    already_stale: number;
+    /** replicas that are stale now and would become usable again */
+    healed: number;
+    /** replicas whose versions are not known */
+    unknown: number;
+  };
+  templates: Array<{
+    template_id: string;
+    display_name: string;
+    /** nodes on which it would become stale */
+    nodes: Array<string>;
+    is_unusable: boolean;
+  }>;
+  nodes: Array<{
+    node_id: string;
+    replicas: number;
+  }>;
+  notes: Array<string>;
+};
+
+export type CompatScan = {
+  nodes: Array<{
+    node_id: string;
+    /** false: the node is down, so nothing could be written there */
+    healthy: boolean;
+    /** READY replicas that were checked */
+    scanned: number;
+    /** replicas whose status changed */
+    changed: number;
+    stale: number;
+    unknown: number;
+  }>;
+};
+
+export type ConnectRequest = {
+  /** address of any other member: host, host:port (7331 when left out), [ipv6]:port, multiaddr */
+  address: string;
+};
+
+export type Connected = {
+  node_id: string;
+};
+
+export type CreateAccessTokenRequest = {
+  /** name in lists and in the audit trail */
+  name?: string | undefined;
+  /** read < use < write < admin */
+  role: "read" | "use" | "write" | "admin";
+  /** limits the token to what this project owns */
+  project?: string | undefined;
+  /** for the role use: templates that it may run, by id, name or tag; default: all */
+  templates?: ReadonlyArray<string> | undefined;
+  /** seconds until it expires; default: never */
+  ttl_seconds?: number | undefined;
+  /** makes a token in the form that E2B's SDKs accept */
+  e2b?: boolean | undefined;
+};
+
+export type CreateFromImageRequest = {
+  request_id?: string | undefined;
+  source_image_ref: string;
+  registry_username?: string | undefined;
+  registry_password?: string | undefined;
+  /** accepted and ignored: the template always gets a new id */
+  template_id?: string | undefined;
+  /** name that can be used instead of the id; it belongs to the newest successful build */
+  display_name?: string | undefined;
+  instance_type?: string | undefined;
+  network_type?: string | undefined;
+  cube_network_config?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
+  writable_layer_size: string;
+  exposed_ports?: ReadonlyArray<number> | undefined;
+  distribution_scope?: ReadonlyArray<string> | undefined;
+  /** only this architecture, such as linux/arm64; default: those of the nodes */
+  platform?: string | undefined;
+  /** only some nodes hold the image whole; the others fetch what their sandboxes read */
+  on_demand?: boolean | undefined;
+  /** with on_demand: nodes that hold the image whole; default 2 */
+  copies?: number | undefined;
+  /** delete the template after it has had no sandbox on any node for this many seconds */
+  expire_after_s?: number | undefined;
+  container_overrides?: {
+    command?: ReadonlyArray<string> | undefined;
+    args?: ReadonlyArray<string> | undefined;
+    working_dir?: string | undefined;
+    envs?: ReadonlyArray<{
+      key: string;
+      value: string;
+    }> | undefined;
+    dns_config?: {
+      servers?: ReadonlyArray<string> | undefined;
+      searches?: ReadonlyArray<string> | undefined;
+      options?: ReadonlyArray<string> | undefined;
+    } | undefined;
+    resources?: {
+      cpu?: string | undefined;
+      mem?: string | undefined;
+      limit?: Record<string, string> | undefined;
+    } | undefined;
+    security_context?: Record<string, unknown> | undefined;
+    probe?: {
+      port: number;
+      /** must respond with a status from 200 to 399; if absent, any response is enough */
+      path?: string | undefined;
+      /** 30000 by default */
+      timeout_ms?: number | undefined;
+      /** 500 by default */
+      period_ms?: number | undefined;
+      /** 1 by default */
+      success_threshold?: number | undefined;
+      /** 60 by default */
+      failure_threshold?: number | undefined;
+    } | undefined;
+    annotations?: Record<string, string> | undefined;
+    volume_mounts?: ReadonlyArray<{
+      name: string;
+      mount_path: string;
+      read_only?: boolean | undefined;
+    }> | undefined;
+    r_limit?: {
+      no_file: number;
+    } | undefined;
+  } | undefined;
+  labels?: Record<string, string> | undefined;
+  /** accepted and ignored: clients poll the job instead */
+  wait?: boolean | undefined;
+  with_cube_ca?: boolean | undefined;
+  enable_ivshmem?: boolean | undefined;
+};
+
+export type CreateJoinTokenRequest = {
+  /** 3600 by default */
+  ttl_seconds?: number | undefined;
+  /** 1 by default */
+  uses?: number | undefined;
+};
+
+export type CreateNetworkRequest = {
+  name: string;
+  /** default: a free /24 of 10.88.0.0/13 */
+  subnet?: string | undefined;
+  /** a sandbox that starts only in such networks has no way out */
+  internal?: boolean | undefined;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string | undefined;
+  } | undefined;
+  labels?: Record<string, string> | undefined;
+};
+
+export type CreateProjectRequest = {
+  /** sandboxes that run at once in the cluster; null: no limit */
+  max_sandboxes?: number | null | undefined;
+  /** sum of the memory sizes of its running sandboxes; null: no limit */
+  max_memory_mib?: number | null | undefined;
+  /** sum of the processors of its running sandboxes; null: no limit */
+  max_cpus?: number | null | undefined;
+  /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+  max_disk_bytes?: number | null | undefined;
+  /** time that one sandbox may run, over all its resumes; null: no limit */
+  max_lifetime_s?: number | null | undefined;
+  /** time after which a paused sandbox is deleted; null: no limit */
+  max_paused_s?: number | null | undefined;
+  /** private networks; null: no limit */
+  max_networks?: number | null | undefined;
+  /** starts, copies and resumes within any 60 seconds; null: no limit */
+  max_starts_per_minute?: number | null | undefined;
+  /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
+  sleep_after_s?: number | null | undefined;
+  /** default of durable for new sandboxes; null: no default */
+  durable?: boolean | null | undefined;
+  /** default of checkpoint_every_s for new durable sandboxes; null: no default */
+  checkpoint_every_s?: number | null | undefined;
+  /** folders of the hosts below which its tokens may name images; default: none */
+  image_paths?: ReadonlyArray<string> | undefined;
+  /** loopback and private addresses that its registries and webhooks may have: HOST, HOST:PORT or CIDR; default: none */
+  private_addresses?: ReadonlyArray<string> | undefined;
+  /** registries for which its pulls use the nodes' saved logins; default: none */
+  registry_logins?: ReadonlyArray<string> | undefined;
+  name: string;
+};
+
+export type CreateSecretRequest = {
+  name: string;
+  value: string;
+  /** the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret */
+  hosts: ReadonlyArray<string>;
+  labels?: Record<string, string> | undefined;
+};
+
+export type CreateSnapshotRequest = {
+  request_id?: string | undefined;
+  display_name?: string | undefined;
+  /** filesystem leaves out the memory, so its sandboxes have none of the processes */
+  mode?: "full" | "filesystem" | undefined;
+  /** nodes that hold it, with the sandbox's own; a copy that is lost is replaced */
+  copies?: number | undefined;
+};
+
+export type CreateTemplateRequest = {
+  request_id?: string | undefined;
+  template_id?: string | undefined;
+  preferred_node_id?: string | undefined;
+  instance_type?: string | undefined;
+  network_type?: string | undefined;
+  /** of the guest; absent in a template: amd64 */
+  architecture?: string | undefined;
+  runtime_handler?: string | undefined;
+  namespace?: string | undefined;
+  annotations?: Record<string, string> | undefined;
+  labels?: Record<string, string> | undefined;
+  distribution_scope?: ReadonlyArray<string> | undefined;
+  limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number | undefined;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number | undefined;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number | undefined;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number | undefined;
+    [field: string]: unknown;
+  } | undefined;
+  volumes?: ReadonlyArray<{
+    name: string;
+    [field: string]: unknown;
+  }> | undefined;
+  containers?: ReadonlyArray<{
+    name?: string | undefined;
+    image?: {
+      image?: string | undefined;
+      annotations?: Record<string, string> | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    command?: ReadonlyArray<string> | undefined;
+    args?: ReadonlyArray<string> | undefined;
+    envs?: ReadonlyArray<{
+      key: string;
+      value: string;
+    }> | undefined;
+    working_dir?: string | undefined;
+    resources?: {
+      cpu?: string | undefined;
+      mem?: string | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    probe?: {
+      port: number;
+      /** must respond with a status from 200 to 399; if absent, any response is enough */
+      path?: string | undefined;
+      /** 30000 by default */
+      timeout_ms?: number | undefined;
+      /** 500 by default */
+      period_ms?: number | undefined;
+      /** 1 by default */
+      success_threshold?: number | undefined;
+      /** 60 by default */
+      failure_threshold?: number | undefined;
+    } | undefined;
+    start?: {
+      command?: string | undefined;
+      /** repeated until it exits with 0 */
+      ready?: string | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    security_context?: Record<string, unknown> | undefined;
+    r_limit?: {
+      no_file?: number | undefined;
+      [field: string]: unknown;
+    } | undefined;
+    [field: string]: unknown;
+  } | null> | undefined;
+  /** in snapshots: as their sandbox was started */
+  disk_sync?: boolean | undefined;
+  /** in snapshots: as their sandbox was started */
+  guest?: {
+    /** default: the sandbox's id */
+    hostname?: string | undefined;
+    /** added to /etc/hosts */
+    hosts?: ReadonlyArray<{
+      name: string;
+      address: string;
+    }> | undefined;
+    /** name servers, which the network rules must allow */
+    dns?: ReadonlyArray<string> | undefined;
+    dns_search?: ReadonlyArray<string> | undefined;
+    dns_options?: ReadonlyArray<string> | undefined;
+    /** folders in the guest's memory */
+    tmpfs?: ReadonlyArray<{
+      path: string;
+      /** as for mount; default: noexec,nosuid,nodev */
+      options?: string | undefined;
+    }> | undefined;
+    /** size of /dev/shm; default: half of the memory */
+    shm_bytes?: number | undefined;
+    /** mounts the root file system read-only */
+    read_only?: boolean | undefined;
+    /** created if missing, and writable in spite of read_only */
+    writable_folders?: ReadonlyArray<string> | undefined;
+    /** served by a client through `folder`; the main command waits for them */
+    folders?: ReadonlyArray<{
+      path: string;
+      is_file?: boolean | undefined;
+      read_only?: boolean | undefined;
+    }> | undefined;
+    /** an empty volume gets the files and owner of its folder in the image */
+    fill_volumes?: boolean | undefined;
+    /** of commands; -1: no limit */
+    ulimits?: ReadonlyArray<{
+      name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+      soft: number;
+      hard: number;
+    }> | undefined;
+    /** processes and threads of all commands */
+    pids_limit?: number | undefined;
+    /** further groups of commands, by name or number */
+    groups?: ReadonlyArray<string> | undefined;
+    sysctls?: Record<string, string> | undefined;
+    [field: string]: unknown;
+  } | undefined;
+  /** in snapshots: as their sandbox was started */
+  client_data?: string | undefined;
+  /** in snapshots: the secrets and HTTP rules of their sandbox */
+  egress?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: ReadonlyArray<{
+      /** for the request log; default: its position */
+      name?: string | undefined;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string | undefined;
+      scheme?: "http" | "https" | undefined;
+      methods?: ReadonlyArray<string> | undefined;
+      path?: string | undefined;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string> | undefined;
+      /** removed from responses, as secrets are */
+      hidden_values?: ReadonlyArray<string> | undefined;
+    }> | undefined;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string | undefined;
+        server_name?: string | undefined;
+      } | undefined;
+    } | undefined;
+    /** the project that owns it */
+    project?: string | undefined;
+    secrets: ReadonlyArray<{
+      name: string;
+      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      variable?: string | undefined;
+      placeholder: string;
+    }>;
+    ports: ReadonlyArray<number>;
+    certificate?: string | undefined;
+    encrypted?: {
+      key_id: string;
+      data: string;
+    } | undefined;
+    is_changeable?: boolean | undefined;
+    [field: string]: unknown;
+  } | undefined;
+  /** in snapshots: the main command that was started in their sandbox */
+  main_command?: {
+    /** the program and its arguments */
+    command: ReadonlyArray<string>;
+    /** name or number, optionally with :group; the template's by default */
+    user?: string | undefined;
+    /** the template's by default */
+    working_dir?: string | undefined;
+    /** whether input follows; without it there is none */
+    stdin?: boolean | undefined;
+    /** runs it in a terminal of this size */
+    terminal?: {
+      columns: number;
+      rows: number;
+    } | undefined;
+    /** begins a stop; default: SIGTERM */
+    stop_signal?: number | undefined;
+    /** default of grace_s in a stop */
+    stop_grace_s?: number | undefined;
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: ReadonlyArray<string>;
+      /** default: 30 s */
+      interval_ms?: number | undefined;
+      /** default: 30 s */
+      timeout_ms?: number | undefined;
+      /** failures do not count for this long */
+      start_period_ms?: number | undefined;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number | undefined;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number | undefined;
+    } | undefined;
+    /** replaces `command` if that is too long for its field */
+    long?: {
+      command: ReadonlyArray<string>;
+      [field: string]: unknown;
+    } | undefined;
+    [field: string]: unknown;
+  } | undefined;
+  cube_network_config?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
+  /** rules of earlier templates, each set of which must allow a destination as well */
+  inherited_network?: ReadonlyArray<{
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  }> | undefined;
+  /** the role use has chosen cube_network_config, and may change it in this sandbox */
+  network_narrowed?: boolean | undefined;
+  /** name that can be used instead of the id */
+  display_name?: string | undefined;
+  [field: string]: unknown;
+};
+
+export type CreateVolumeRequest = {
+  name: string;
+  /** maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
+  size_bytes?: number | undefined;
+  /** nodes that hold it, with its own; with more than 1 it outlives its node */
+  copies?: number | undefined;
+  labels?: Record<string, string> | undefined;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string | undefined;
+  } | undefined;
+  /** VOLUME:SNAPSHOT whose files it begins with, on that volume's node; the snapshot's size is then the default and the minimum */
+  from?: string | undefined;
+  /** id of its node, or self; any: the node with the most free disk space. Default: the node that gets the request, or another one if that node takes no volumes */
+  node?: string | undefined;
+};
+
+export type CreateVolumeSnapshotRequest = {
+  /** unique within the volume; default: snapshot-N */
+  name?: string | undefined;
+};
+
+export type CreateWebhookRequest = {
+  /** receives the events; only its origin is shown again, as the rest may be secret */
+  url: string;
+  /** types of events, or groups such as sandbox.*; default: all */
+  events?: ReadonlyArray<string> | undefined;
+  /** signs the events; default: a new one */
+  secret?: string | undefined;
+  /** attempts until an event is dropped; default: 36, a day */
+  attempts?: number | undefined;
+  name: string;
+};
+
+export type CreatedAccessToken = {
+  token_id: string;
+  name: string;
+  role: "read" | "use" | "write" | "admin";
+  /** the token sees only what this project owns */
+  project?: string;
+  templates?: Array<string>;
+  created_at: string;
+  created_by: string;
+  expires_at?: string;
+  revoked_at?: string;
+  revoked_by?: string;
+  last_used_at?: string;
+  state: "active" | "expired" | "revoked";
+  /** the secret, shown only here */
+  token: string;
+  /** effects of the cluster's first token */
+  note?: string;
+  [field: string]: unknown;
+};
+
+export type CreatedJoinToken = {
+  token_id: string;
+  token: string;
+  expires_at: string;
+  uses_left: number;
+};
+
+export type CreatedWebhook = {
+  /** operators see that of a project as PROJECT/NAME */
+  name: string;
+  /** the project that owns it */
+  project?: string;
+  events: Array<string>;
+  attempts: number;
+  created_at: string;
+  created_by: string;
+  /** protocol, host and port of its address */
+  origin: string;
+  /** shown only here, and only if the request had none */
+  secret?: string;
+};
+
+export type DeliverSnapshotRequest = {
+  request_id?: string | undefined;
+  /** ids or addresses of nodes, or ALL: every node that can run the snapshot */
+  nodes: "ALL" | ReadonlyArray<string>;
+  /** also to nodes that can only boot it from its disk */
+  boot?: boolean | undefined;
+};
+
+export type EgressRules = {
+  /** the first rule that matches decides; a request without a match is allowed */
+  rules?: ReadonlyArray<{
+    /** for the request log; default: its position */
+    name?: string | undefined;
+    action: "allow" | "deny";
+    /** default: all hosts */
+    host?: string | undefined;
+    scheme?: "http" | "https" | undefined;
+    methods?: ReadonlyArray<string> | undefined;
+    path?: string | undefined;
+    /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+    headers?: Record<string, string> | undefined;
+    /** removed from responses, as secrets are */
+    hidden_values?: ReadonlyArray<string> | undefined;
+  }> | undefined;
+  /** takes all TCP connections that the network rules allow */
+  proxy?: {
+    url: string;
+    /** connects to the proxy by TLS, as https:// does */
+    tls?: {
+      ca?: string | undefined;
+      server_name?: string | undefined;
+    } | undefined;
+  } | undefined;
+};
+
+export type Finding = {
+  /** what was checked, such as disk or quorum; may occur several times */
+  check: string;
+  result: "ok" | "warn" | "fail";
+  detail: string;
+  /** how to fix it */
+  fix?: string;
+};
+
+export type ForkNetworkRequest = {
+  /** default: 1 */
+  count?: number | undefined;
+};
+
+export type ForkSandboxRequest = {
+  /** number of copies; default 1 */
+  count?: number | undefined;
+  /** of each copy; that of the sandbox by default */
+  timeout_s?: number | undefined;
+  /** added to those of the sandbox */
+  labels?: Record<string, string> | undefined;
+};
+
+export type ForkedSandbox = {
+  sandbox?: Sandbox;
+  error?: {
+    code: string;
+    detail: string;
+  };
+};
+
+export type GcReport = {
+  dry_run: boolean;
+  in_touch: boolean;
+  held_back?: string;
+  items: Array<{
+    artifact_id: string;
+    status: "PENDING" | "BUILDING" | "READY" | "FAILED" | "CLEANUP_PENDING" | "ORPHANED";
+    step: "none" | "grace" | "renew" | "orphan" | "release" | "lost" | "forget";
+    why: string;
+    due_at: string;
+    nodes: Array<{
+      node_id: string;
+      bytes: number;
+    }>;
+    error?: string;
+  }>;
+  nodes: Array<{
+    node_id: string;
+    artifacts: number;
+    bytes: number;
+  }>;
+  bytes: number;
+  orphans: Array<{
+    node_id: string;
+    folder: string;
+    name: string;
+    bytes: number;
+    changed_at: string;
+    due_at: string;
+    kept?: string;
+    removed: boolean;
+    error?: string;
+  }>;
+  unusable?: Array<{
+    node_id: string;
+    what: string;
+    name: string;
+    reason: string;
+    advice: string;
+  }>;
+  evictions: Array<{
+    node_id: string;
+    artifact_id: string;
+    bytes: number;
+    kind: "unreferenced" | "spare";
+    why: string;
+  }>;
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type History = {
+  /** start of the range, in seconds since the epoch */
+  since: number;
+  /** start of the current point */
+  until: number;
+  /** time that each point covers */
+  step_s: number;
+  /** oldest first; times without a reading have none */
+  points: Array<{
+    /** running sandboxes */
+    sandboxes: number | null;
+    /** busy processors */
+    cpus_used: number | null;
+    /** processors of the hosts, or of the sandboxes */
+    cpus_total: number | null;
+    /** on the hosts; memory that sandboxes share is divided among them */
+    memory_used_bytes: number | null;
+    /** memory of the hosts, or sizes of the sandboxes */
+    memory_total_bytes: number | null;
+    /** of the hosts' data disks, or by the running sandboxes' own files */
+    disk_used_bytes: number | null;
+    /** size of the hosts' data disks; null for projects and sandboxes */
+    disk_total_bytes: number | null;
+    /** start of the point's time, in seconds since the epoch */
+    at: number;
+  }>;
+  /** nodes that are left out, because they did not respond */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type Image = {
+  template_id: string;
+  /** normalised references that mean it */
+  names: Array<string>;
+  /** REPOSITORY@DIGEST, if it has come from a registry */
+  source?: string;
+  created_at: string;
+  /** of its files */
+  size_bytes: number;
+  /** without variables if the caller may not run it */
+  config: {
+    architecture: string;
+    os: string;
+    entrypoint: Array<string>;
+    cmd: Array<string>;
+    env: Array<string>;
+    working_dir: string;
+    user: string;
+    exposed_ports: Array<string>;
+    labels: Record<string, string>;
+    start?: {
+      command?: string;
+      /** repeated until it exits with 0 */
+      ready?: string;
+      [field: string]: unknown;
+    };
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: Array<string>;
+      /** default: 30 s */
+      interval_ms?: number;
+      /** default: 30 s */
+      timeout_ms?: number;
+      /** failures do not count for this long */
+      start_period_ms?: number;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number;
+    };
+    stop_signal?: string;
+    volumes?: Array<string>;
+    shell?: Array<string>;
+    on_build?: Array<string>;
+    [field: string]: unknown;
+  };
+};
+
+export type ImageInspection = {
+  /** normalised */
+  reference: string;
+  /** of what the reference names; for `image_digests` of a build */
+  digest: string;
+  architecture?: string;
+  env: Array<string>;
+  user: string;
+  working_dir: string;
+  entrypoint: Array<string>;
+  cmd: Array<string>;
+  /** as in the image: `80/tcp` */
+  exposed_ports?: Array<string>;
+  /** of `SHELL`; empty if the image has none */
+  shell: Array<string>;
+  /** instructions of `ONBUILD` */
+  on_build: Array<string>;
+};
+
+export type ImageTemplate = {
+  template_id: string;
+  /** the job to wait for; absent if the template is ready */
+  job_id?: string;
+  /** no node can choose a size at the start, so the template has cpus and memory */
+  has_size?: boolean;
+  /** the project's default, if the template has another */
+  cpus?: string;
+  /** the project's default, if the template has another */
+  memory?: string;
+  /** of the image */
+  entrypoint: Array<string>;
+  /** of the image */
+  cmd: Array<string>;
+  /** TCP ports that the image declares */
+  exposed_ports: Array<number>;
+};
+
+export type ImageTemplateRequest = {
+  /** a reference; docker-archive:@SHA256 is an upload */
+  image: string;
+  /** such as linux/arm64; default: the first of the nodes that the image has */
+  platform?: string | undefined;
+  registry_username?: string | undefined;
+  registry_password?: string | undefined;
+  /** when to look the image up at its source. Default: missing for images of a registry, always for local ones, except with the role use. An unchanged image keeps its template */
+  pull?: "missing" | "always" | "never" | undefined;
+  /** default: 10Gi */
+  writable_layer_size?: string | undefined;
+  /** of the sandbox that is to start, such as 2 */
+  cpus?: string | undefined;
+  /** of the sandbox that is to start, such as 512Mi */
+  memory?: string | undefined;
+};
+
+export type Imported = {
+  template_id: string;
+  kind: "template" | "snapshot";
+  artifact_id: string;
+  outcome: "accepted" | "imported" | "present";
+  job_id: string;
+  signed_by: {
+    node_id: string;
+    cluster_id: string;
+    key: string;
+  };
+};
+
+export type InspectImageRequest = {
+  /** a reference; docker-archive:@SHA256 is an upload */
+  image: string;
+  /** such as linux/arm64; default: the first of the nodes that the image has */
+  platform?: string | undefined;
+  registry_username?: string | undefined;
+  registry_password?: string | undefined;
+};
+
+export type Job = {
+  job_id: string;
+  template_id: string;
+  request_id: string;
+  /** the project that owns it */
+  project?: string;
+  resource_type: "template" | "snapshot";
+  resource_id: string;
+  attempt_no: number;
+  retry_of_job_id?: string;
+  operation: "CREATE" | "REDO" | "COMMIT" | "LEGACY" | "IMPORT" | "SNAPSHOT_CREATE" | "SNAPSHOT_ROLLBACK" | "SNAPSHOT_DELETE" | "SNAPSHOT_DELIVER" | "BUILD";
+  redo_mode?: string;
+  redo_scope?: Array<string>;
+  resume_phase?: "PULLING" | "UNPACKING" | "BUILDING_EXT4" | "GENERATING_JSON" | "DISTRIBUTING" | "CREATING_TEMPLATE" | "SNAPSHOTTING" | "REGISTERING" | "READY" | "ROLLBACK_PREPARING" | "ROLLBACK_DRIVING" | "ROLLBACK_RECOVERING" | "DELETING";
+  memory_only?: boolean;
+  of_template?: boolean;
+  retried_by?: string;
+  target_nodes?: Array<string>;
+  generation?: number;
+  artifact_id?: string;
+  artifact_ids?: Array<string>;
+  artifact_released?: boolean;
+  artifact_fresh?: boolean;
+  artifact_bytes?: number;
+  platform?: string;
+  architecture?: string;
+  /** it makes a variant of this template */
+  variant_of?: string;
+  template_spec_fingerprint?: string;
+  source_image_ref?: string;
+  source_image_digest?: string;
+  source_index_digest?: string;
+  writable_layer_size?: string;
+  instance_type: string;
+  network_type?: string;
+  status: "PENDING" | "RUNNING" | "READY" | "FAILED";
+  phase: "PULLING" | "UNPACKING" | "BUILDING_EXT4" | "GENERATING_JSON" | "DISTRIBUTING" | "CREATING_TEMPLATE" | "SNAPSHOTTING" | "REGISTERING" | "READY" | "ROLLBACK_PREPARING" | "ROLLBACK_DRIVING" | "ROLLBACK_RECOVERING" | "DELETING";
+  progress: number;
+  error_message: string;
+  error_code?: string;
+  warning?: string;
+  expected_node_count: number;
+  ready_node_count: number;
+  failed_node_count: number;
+  template_status?: string;
+  artifact_status?: string;
+  sandbox_id?: string;
+  node_id?: string;
+  display_name?: string;
+  asked_nodes?: Array<string>;
+  skipped_nodes?: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+  snapshot_mode?: string;
+  snapshot_copies?: number;
+  sandbox_gen?: number;
+  from_id?: string;
+  commit?: Record<string, unknown>;
+  import_scope?: Array<string>;
+  import_copies?: number;
+  cancel_requested?: boolean;
+  cancelled_by?: string;
+  submitted_to?: string;
+  worked_by?: string;
+  epoch?: number;
+  workers?: Array<string>;
+  no_room_on?: Array<string>;
+  /** its OpenTelemetry trace, if it has one */
+  trace_id?: string;
+  runs: number;
+  phases: Array<{
+    phase: "PULLING" | "UNPACKING" | "BUILDING_EXT4" | "GENERATING_JSON" | "DISTRIBUTING" | "CREATING_TEMPLATE" | "SNAPSHOTTING" | "REGISTERING" | "READY" | "ROLLBACK_PREPARING" | "ROLLBACK_DRIVING" | "ROLLBACK_RECOVERING" | "DELETING";
+    started_at: string;
+    ended_at?: string;
+  }>;
+  deadline_at: string;
+  created_at: string;
+  updated_at: string;
+  ended_at?: string;
+  pull_total_bytes: number;
+  pull_downloaded_bytes: number;
+  pull_total_layers: number;
+  pull_completed_layers: number;
+  pull_speed_bps: number;
+  written_bytes: number;
+  entries: number;
+  phase_ratio: number;
+  note: string;
+  artifact_digest: string;
+  [field: string]: unknown;
+};
+
+export type JobLogLine = {
+  sequence: number;
+  at: string;
+  level: "debug" | "info" | "warn" | "error";
+  message: string;
+  /** the step of a build that the line announces */
+  step?: {
+    /** position in the build's stages, from 0 */
+    stage: number;
+    /** position in the stage's steps, from 0 */
+    index: number;
+    /** `cached` also applies to all earlier steps of the stage */
+    state: "started" | "cached";
+  };
+};
+
+export type JoinNetworkRequest = {
+  /** besides the sandbox's name and host name */
+  aliases?: ReadonlyArray<string> | undefined;
+  /** default: the first free address */
+  address?: string | undefined;
+};
+
+export type JoinRequest = {
+  token: string;
+  /** false by default */
+  discard?: boolean | undefined;
+  /** with discard: also drop templates that cannot be rebuilt from an image; false by default */
+  accept_data_loss?: boolean | undefined;
+};
+
+export type LabelTemplateRequest = {
+  labels: Record<string, string | null>;
+  /** remove all labels that are not in this request */
+  replace?: boolean | undefined;
+};
+
+export type LineageEntry = {
+  id: string;
+  parent_id: string;
+  depth: number;
+  kind: "template" | "snapshot" | "gone";
+  status: string;
+  display_name: string;
+  origin_sandbox_id: string;
+  created_at: string;
+};
+
+export type LoggedRequest = {
+  time: string;
+  host: string;
+  method: string;
+  /** without the query */
+  path: string;
+  /** 0 without a response */
+  status: number;
+  sent_bytes: number;
+  received_bytes: number;
+  rule?: string;
+  /** names of the secrets that were added */
+  secrets: Array<string>;
+  /** why the proxy has refused the request, or could not pass it on */
+  error?: string;
+};
+
+export type Move = {
+  /** id of the node to move to; default, or any: the least loaded node that fits */
+  node?: string | undefined;
+};
+
+export type MovedSandbox = {
+  from_node_id: string;
+  /** of its own files on the wire, without the image */
+  sent_bytes: number;
+  /** the part of sent_bytes that went while it could not be used */
+  final_bytes: number;
+  /** how long its guest did not run; 0 if it was not running */
+  stopped_ms: number;
+  total_ms: number;
+  sandbox: Sandbox;
+};
+
+export type MovedVolume = {
+  from_node_id: string;
+  /** of its own files on the wire, without the image */
+  sent_bytes: number;
+  /** the part of sent_bytes that went while it could not be used */
+  final_bytes: number;
+  /** how long its guest did not run; 0 if it was not running */
+  stopped_ms: number;
+  total_ms: number;
+  volume: Volume;
+};
+
+export type NameImageRequest = {
+  /** REPOSITORY[:TAG] */
+  name: string;
+  /** a reference such as debian:13, or a template's id */
+  image: string;
+};
+
+export type Network = {
+  network_id: string;
+  name: string;
+  project?: string;
+  subnet: string;
+  internal: boolean;
+  labels: Record<string, string>;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string;
+  };
+  /** newest first */
+  members: Array<{
+    sandbox_id: string;
+    /** of the sandbox, whose id a later sandbox may get */
+    created_at: string;
+    node_id: string;
+    move_count?: number;
+    name?: string;
+    hostname?: string;
+    aliases: Array<string>;
+    address: string;
+    [field: string]: unknown;
+  }>;
+  forked_from?: string;
+  created_at: string;
+  created_by: string;
+  token_id?: string;
+  [field: string]: unknown;
+};
+
+export type NetworkConfig = {
+  /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+  allow_internet_access?: boolean | undefined;
+  /** addresses, networks and domains that may be reached, whatever deny_out says */
+  allow_out?: ReadonlyArray<string> | undefined;
+  /** addresses and networks that can't be reached */
+  deny_out?: ReadonlyArray<string> | undefined;
+};
+
+export type Node = {
+  node_id: string;
+  node_ip: string;
+  address: string;
+  instance_type: string;
+  version: string;
+  started_at: string;
+  healthy: boolean;
+  drained: boolean;
+  warm?: boolean;
+  /** its setting node_labels, by which requests choose nodes */
+  labels?: Record<string, string>;
+  /** of its guests, the preferred one first; absent: amd64 */
+  architectures?: Array<string>;
+  /** qemu, rootfs or exec */
+  driver: string;
+  /** what the driver can do, such as pause or build_steps; absent on nodes of 0.1.0 */
+  driver_capabilities?: Array<string>;
+  driver_detail: string;
+  /** why the driver does not respond; absent while it does */
+  driver_error?: string;
+  /** what it enforces on its VMs */
+  isolation?: {
+    /** version of Landlock, which limits a VM's files; 0: none */
+    landlock: number;
+    /** whether a VM's sockets, signals and system calls are limited */
+    seccomp: boolean;
+    /** those that apply to each VM: cpu, io, memory, pids */
+    cgroup_controllers: Array<string>;
+    /** its VMs' processes may connect by TCP, and its API needs no token there */
+    reaches_open_api?: boolean;
+    /** the host does not let its guests ping */
+    lacks_ping?: boolean;
+    /** why VMs get no cgroups */
+    cgroup_problem?: string;
+    [field: string]: unknown;
+  };
+  guest_image_version: string;
+  agent_version: string;
+  /** guest image and agent version; only set by earlier releases */
+  guest_versions?: {
+    guest_image_version: string;
+    agent_version: string;
+  };
+  kernel_version: string;
+  versions_extra: Record<string, string>;
+  /** what it can give to saved guests */
+  guest_support?: {
+    /** the processor features that it can give, encoded; absent during its trial boot */
+    cpu_features?: string;
+    /** the values of guest_cpu that it can run, beginning with the most features */
+    cpu_models: Array<string>;
+    /** releases of QEMU, such as 7.2, whose saved guests have failed its trial loads */
+    unloadable_qemu: Array<string>;
+    /** for each of its architectures after the first */
+    other_machines?: Array<{
+      versions_extra: Record<string, string>;
+      guest_support: {
+        /** the processor features that it can give, encoded; absent during its trial boot */
+        cpu_features?: string;
+        /** the values of guest_cpu that it can run, beginning with the most features */
+        cpu_models: Array<string>;
+        /** releases of QEMU, such as 7.2, whose saved guests have failed its trial loads */
+        unloadable_qemu: Array<string>;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    }>;
+    [field: string]: unknown;
+  };
+  resnapshot_interval_ms?: number;
+  wire?: {
+    min: number;
+    max: number;
+  };
+  /** what its release can do beyond 0.2.0, such as idle_timeouts */
+  features?: Array<string>;
+  /** level of the records it reads; absent: 1 */
+  record_level?: number;
+  /** when the certificate for HTTPS expires */
+  certificate_ends_at?: string;
+  cpu_count: number;
+  memory_bytes: number;
+  storage: {
+    usage_pct: number;
+    inode_usage_pct?: number;
+    total_bytes: number;
+    free_bytes: number;
+    mode: "healthy" | "warn" | "reject" | "delete_only" | "unknown";
+    last_error: string;
+    write_error?: string;
+    last_updated_at: number;
+    volume_count?: number;
+    snapshot_count?: number;
+    build_cache_bytes?: number;
+    /** absent while it is empty */
+    chunk_store?: {
+      /** space that the cached chunks take */
+      bytes: number;
+      limit_bytes: number;
+      /** images that the node can start on demand */
+      images: number;
+      /** guests whose chunks do not arrive */
+      waiting_guests: number;
+      /** why guests wait, if that is known */
+      problem?: string;
+    };
+    /** space that only users can free; absent on nodes of earlier releases */
+    held_by?: {
+      paused_sandboxes: {
+        count: number;
+        bytes: number;
+      };
+      stopped_sandboxes: {
+        count: number;
+        bytes: number;
+      };
+      volumes: {
+        count: number;
+        bytes: number;
+      };
+    };
+    /** what takes the most space besides templates; absent on nodes of earlier releases */
+    largest?: {
+      objects: Array<{
+        /** sandbox, snapshot, volume, checkpoint, build, build_cache or uploads */
+        kind: string;
+        /** absent for build_cache and uploads, which are sums */
+        id?: string;
+        project?: string;
+        bytes: number;
+      }>;
+      projects: Array<{
+        project: string;
+        bytes: number;
+      }>;
+    };
+  };
+  /** absent without bucket_url */
+  bucket?: {
+    /** blank until the bucket has accepted the node's key */
+    key_id: string;
+    /** uploads that the node has yet to make */
+    pending_count: number;
+    /** why the node cannot use the bucket */
+    problem?: string;
+    /** why an upload or the collection fails */
+    error?: string;
+    [field: string]: unknown;
+  };
+  retention?: {
+    keep_last: number;
+    unused_ttl_ms: number;
+  };
+  retention_rule?: {
+    keep_last: number;
+    unused_ttl_ms: number;
+    grace_ms: number;
+    [field: string]: unknown;
+  };
+  /** end of its audit trail some time ago, for other nodes to record */
+  audit_head?: {
+    sequence: number;
+    hash: string;
+    at: string;
+  };
+  /** addresses for other members, until the cluster's record has them */
+  p2p_addresses?: Array<string>;
+  [field: string]: unknown;
+};
+
+export type NodeContents = {
+  node_id: string;
+  /** the node itself knows that it is drained, if it responds */
+  drained: boolean;
+  /** if not, the lists are what the cluster last heard */
+  responds: boolean;
+  /** starts, other creations, and handovers of on-demand images under way */
+  pending: number;
+  /** progress of a drain with move; absent without one, and after a restart of the node */
+  evacuation?: {
+    is_active: boolean;
+    /** sandboxes and free volumes that have left, and snapshots that were copied */
+    moved: number;
+    sent_bytes: number;
+    moving: Array<{
+      kind: "sandbox" | "volume" | "snapshot";
+      /** id of a sandbox or snapshot, or qualified name of a volume */
+      id: string;
+    }>;
+    /** what could not be moved, and why */
+    failed: Array<{
+      kind: "sandbox" | "volume" | "snapshot";
+      /** id of a sandbox or snapshot, or qualified name of a volume */
+      id: string;
+      code: string;
+      reason: string;
+    }>;
+  };
+  sandboxes: Array<{
+    sandbox_id: string;
+    name?: string;
+    project?: string;
+    template_id: string;
+    status: "STARTING" | "RUNNING" | "PAUSED" | "STOPPED" | "DELETED";
+    created_at: string;
+    started_by?: string;
+    end_at?: string;
+    /** another holder has its present state */
+    is_copied?: boolean;
+  }>;
+  volumes: Array<{
+    name: string;
+    project?: string;
+    size_bytes: number;
+    created_at: string;
+    /** another holder has its present state */
+    is_copied?: boolean;
+  }>;
+};
+
+export type NodeUseList = {
+  items: Array<{
+    /** running sandboxes */
+    sandboxes: number | null;
+    /** busy processors */
+    cpus_used: number | null;
+    /** processors of the hosts, or of the sandboxes */
+    cpus_total: number | null;
+    /** on the hosts; memory that sandboxes share is divided among them */
+    memory_used_bytes: number | null;
+    /** memory of the hosts, or sizes of the sandboxes */
+    memory_total_bytes: number | null;
+    /** of the hosts' data disks, or by the running sandboxes' own files */
+    disk_used_bytes: number | null;
+    /** size of the hosts' data disks; null for projects and sandboxes */
+    disk_total_bytes: number | null;
+    node_id: string;
+  }>;
+  /** nodes that are left out, because they did not respond */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type ObservedRuntimeRefs = {
+  observed: ReadonlyArray<{
+    snapshot_id: string;
+    sandbox_id: string;
+    binding_type?: string | undefined;
+    sandbox_gen?: number | undefined;
+    attached_at?: string | undefined;
+  }>;
+} | {
+  error: string;
+};
+
+export type Packages = {
+  spdxVersion: "SPDX-2.3";
+  SPDXID: string;
+  name: string;
+  documentNamespace: string;
+  /** what could not be listed */
+  comment?: string;
+  creationInfo: {
+    created: string;
+    creators: Array<string>;
+    [field: string]: unknown;
+  };
+  packages: Array<{
+    SPDXID: string;
+    name: string;
+    versionInfo: string;
+    /** names the source package */
+    sourceInfo?: string;
+    externalRefs?: Array<{
+      referenceType: string;
+      referenceLocator: string;
+      [field: string]: unknown;
+    }>;
+    [field: string]: unknown;
+  }>;
+  relationships: Array<{
+    relationshipType: string;
+    [field: string]: unknown;
+  }>;
+  [field: string]: unknown;
+};
+
+export type PauseSandboxRequest = {
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  mode?: "full" | "filesystem" | undefined;
+};
+
+export type Problem = {
+  type: string;
+  title: string;
+  status: number;
+  detail: string;
+  code: string;
+  retryable: boolean;
+  /** the request id */
+  instance?: string;
+  /** the invalid fields; pointer is an RFC 6901 JSON pointer */
+  errors?: Array<{
+    pointer: string;
+    detail: string;
+  }>;
+  [field: string]: unknown;
+};
+
+export type Process = {
+  pid: number;
+  command: Array<string>;
+  /** present for the main command: whether it reads input, and has a terminal */
+  main?: {
+    stdin: boolean;
+    terminal: boolean;
+  };
+};
+
+export type ProcessEvent = {
+  started?: {
+    pid: number;
+  };
+  stdout?: string;
+  stderr?: string;
+  exited?: {
+    code: number;
+    /** 0 if it exited normally */
+    signal: number;
+  };
+  error?: {
+    code: string;
+    detail: string;
+  };
+};
+
+export type ProcessRow = {
+  pid: number;
+  parent_pid: number;
+  user: string;
+  command: string;
+};
+
+export type Project = {
+  name: string;
+  /** sandboxes that run at once in the cluster; null: no limit */
+  max_sandboxes?: number | null;
+  /** sum of the memory sizes of its running sandboxes; null: no limit */
+  max_memory_mib?: number | null;
+  /** sum of the processors of its running sandboxes; null: no limit */
+  max_cpus?: number | null;
+  /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+  max_disk_bytes?: number | null;
+  /** time that one sandbox may run, over all its resumes; null: no limit */
+  max_lifetime_s?: number | null;
+  /** time after which a paused sandbox is deleted; null: no limit */
+  max_paused_s?: number | null;
+  /** private networks; null: no limit */
+  max_networks?: number | null;
+  /** starts, copies and resumes within any 60 seconds; null: no limit */
+  max_starts_per_minute?: number | null;
+  /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
+  sleep_after_s?: number | null;
+  /** default of durable for new sandboxes; null: no default */
+  durable?: boolean | null;
+  /** default of checkpoint_every_s for new durable sandboxes; null: no default */
+  checkpoint_every_s?: number | null;
+  /** folders of the hosts below which its tokens may name images; default: none */
+  image_paths?: Array<string>;
+  /** loopback and private addresses that its registries and webhooks may have: HOST, HOST:PORT or CIDR; default: none */
+  private_addresses?: Array<string>;
+  /** registries for which its pulls use the nodes' saved logins; default: none */
+  registry_logins?: Array<string>;
+  created_at: string;
+  created_by: string;
+  [field: string]: unknown;
+};
+
+export type ProjectList = {
+  items: Array<Project>;
+};
+
+export type ProjectQuota = {
+  project: string;
+  limits: {
+    /** sandboxes that run at once in the cluster; null: no limit */
+    max_sandboxes?: number | null;
+    /** sum of the memory sizes of its running sandboxes; null: no limit */
+    max_memory_mib?: number | null;
+    /** sum of the processors of its running sandboxes; null: no limit */
+    max_cpus?: number | null;
+    /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+    max_disk_bytes?: number | null;
+    /** time that one sandbox may run, over all its resumes; null: no limit */
+    max_lifetime_s?: number | null;
+    /** time after which a paused sandbox is deleted; null: no limit */
+    max_paused_s?: number | null;
+    /** private networks; null: no limit */
+    max_networks?: number | null;
+    /** starts, copies and resumes within any 60 seconds; null: no limit */
+    max_starts_per_minute?: number | null;
+  };
+  used: {
+    sandboxes: number;
+    memory_mib: number;
+    cpus: number;
+    disk_bytes: number;
+    starts_per_minute: number;
+  };
+  /** bytes of disk_bytes by kind; the rest is reserved for operations in progress */
+  disk: {
+    sandboxes: number;
+    snapshots: number;
+    volumes: number;
+    templates: number;
+    checkpoints: number;
+    uploads: number;
+    /** guests of builds, and cached steps */
+    builds: number;
+  };
+  /** nodes that did not respond; they count with their last known sandboxes and volumes */
+  unanswered: Array<string>;
+};
+
+export type PromoteTagRequest = {
+  /** template id or name */
+  template_id: string;
+  /** move the tag only if it points to this template; null: only create it */
+  expected_template_id?: string | null | undefined;
+};
+
+export type RecoveredSandbox = {
+  sandbox_id: string;
+  /** its new node */
+  node_id: string;
+  /** when the checkpoint was taken */
+  checkpoint_at: string;
+  checkpoint_age_s: number;
+};
+
+export type RedoTemplateRequest = {
+  request_id?: string | undefined;
+  /** absent: derived from distribution_scope and failed_only */
+  redo_mode?: "ALL" | "NODES" | "FAILED_ONLY" | "FAILED_NODES" | undefined;
+  /** node ids or addresses */
+  distribution_scope?: ReadonlyArray<string> | undefined;
+  failed_only?: boolean | undefined;
+  /** keep the root filesystem; fail if it would have to be rebuilt */
+  memory_only?: boolean | undefined;
+  registry_username?: string | undefined;
+  registry_password?: string | undefined;
+  /** accepted and ignored: clients poll the job instead */
+  wait?: boolean | undefined;
+};
+
+export type RefusedMessage = {
+  at: string;
+  count: number;
+  peer_id: string;
+  node_id: string;
+  channel: string;
+  reason: string;
+  size_bytes: number;
+  content: string;
+};
+
+export type RemovedImage = {
+  untagged: Array<string>;
+  /** the template; absent if it has other names, or sandboxes */
+  deleted?: string;
+};
+
+export type RenderedRequest = {
+  template_id: string;
+  kind: "template" | "snapshot";
+  api_request: {
+    request_id?: string;
+    template_id?: string;
+    preferred_node_id?: string;
+    instance_type?: string;
+    network_type?: string;
+    /** of the guest; absent in a template: amd64 */
+    architecture?: string;
+    runtime_handler?: string;
+    namespace?: string;
+    annotations?: Record<string, string>;
+    labels?: Record<string, string>;
+    distribution_scope?: Array<string>;
+    limits?: {
+      /** processor time; 1000 is one processor. Needs cgroups on the node */
+      cpu_millis?: number;
+      /** bytes read and written in a second, on its disk and its volumes together */
+      disk_bytes_per_s?: number;
+      /** read and write requests in a second, on its disk and its volumes together */
+      disk_iops?: number;
+      /** bytes in a second through its network card, in each direction */
+      network_bytes_per_s?: number;
+      [field: string]: unknown;
+    };
+    volumes?: Array<{
+      name: string;
+      [field: string]: unknown;
+    }>;
+    containers?: Array<{
+      name?: string;
+      image?: {
+        image?: string;
+        annotations?: Record<string, string>;
+        [field: string]: unknown;
+      };
+      command?: Array<string>;
+      args?: Array<string>;
+      envs?: Array<{
+        key: string;
+        value: string;
+      }>;
+      working_dir?: string;
+      resources?: {
+        cpu?: string;
+        mem?: string;
+        [field: string]: unknown;
+      };
+      probe?: {
+        port: number;
+        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        path?: string;
+        timeout_ms: number;
+        period_ms: number;
+        success_threshold: number;
+        failure_threshold: number;
+      };
+      start?: {
+        command?: string;
+        /** repeated until it exits with 0 */
+        ready?: string;
+        [field: string]: unknown;
+      };
+      security_context?: Record<string, unknown>;
+      r_limit?: {
+        no_file?: number;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    } | null>;
+    /** in snapshots: as their sandbox was started */
+    disk_sync?: boolean;
+    /** in snapshots: as their sandbox was started */
+    guest?: {
+      /** default: the sandbox's id */
+      hostname?: string;
+      /** added to /etc/hosts */
+      hosts?: Array<{
+        name: string;
+        address: string;
+      }>;
+      /** name servers, which the network rules must allow */
+      dns?: Array<string>;
+      dns_search?: Array<string>;
+      dns_options?: Array<string>;
+      /** folders in the guest's memory */
+      tmpfs?: Array<{
+        path: string;
+        /** as for mount; default: noexec,nosuid,nodev */
+        options?: string;
+      }>;
+      /** size of /dev/shm; default: half of the memory */
+      shm_bytes?: number;
+      /** mounts the root file system read-only */
+      read_only?: boolean;
+      /** created if missing, and writable in spite of read_only */
+      writable_folders?: Array<string>;
+      /** served by a client through `folder`; the main command waits for them */
+      folders?: Array<{
+        path: string;
+        is_file?: boolean;
+        read_only?: boolean;
+      }>;
+      /** an empty volume gets the files and owner of its folder in the image */
+      fill_volumes?: boolean;
+      /** of commands; -1: no limit */
+      ulimits?: Array<{
+        name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+        soft: number;
+        hard: number;
+      }>;
+      /** processes and threads of all commands */
+      pids_limit?: number;
+      /** further groups of commands, by name or number */
+      groups?: Array<string>;
+      sysctls?: Record<string, string>;
+      [field: string]: unknown;
+    };
+    /** in snapshots: as their sandbox was started */
+    client_data?: string;
+    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    egress?: {
+      /** the first rule that matches decides; a request without a match is allowed */
+      rules?: Array<{
+        /** for the request log; default: its position */
+        name?: string;
+        action: "allow" | "deny";
+        /** default: all hosts */
+        host?: string;
+        scheme?: "http" | "https";
+        methods?: Array<string>;
+        path?: string;
+        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        headers?: Record<string, string>;
+        /** removed from responses, as secrets are */
+        hidden_values?: Array<string>;
+      }>;
+      /** takes all TCP connections that the network rules allow */
+      proxy?: {
+        url: string;
+        /** connects to the proxy by TLS, as https:// does */
+        tls?: {
+          ca?: string;
+          server_name?: string;
+        };
+      };
+      /** the project that owns it */
+      project?: string;
+      secrets: Array<{
+        name: string;
+        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        variable?: string;
+        placeholder: string;
+      }>;
+      ports: Array<number>;
+      certificate?: string;
+      encrypted?: {
+        key_id: string;
+        data: string;
+      };
+      is_changeable?: boolean;
+      [field: string]: unknown;
+    };
+    /** in snapshots: the main command that was started in their sandbox */
+    main_command?: {
+      /** the program and its arguments */
+      command: Array<string>;
+      /** name or number, optionally with :group; the template's by default */
+      user?: string;
+      /** the template's by default */
+      working_dir?: string;
+      /** whether input follows; without it there is none */
+      stdin?: boolean;
+      /** runs it in a terminal of this size */
+      terminal?: {
+        columns: number;
+        rows: number;
+      };
+      /** begins a stop; default: SIGTERM */
+      stop_signal?: number;
+      /** default of grace_s in a stop */
+      stop_grace_s?: number;
+      health_check?: {
+        /** exits with 0 if all is well */
+        command: Array<string>;
+        /** default: 30 s */
+        interval_ms?: number;
+        /** default: 30 s */
+        timeout_ms?: number;
+        /** failures do not count for this long */
+        start_period_ms?: number;
+        /** within the start period; default: 5 s */
+        start_interval_ms?: number;
+        /** failures in a row that make it unhealthy; default: 3 */
+        retries?: number;
+      };
+      /** replaces `command` if that is too long for its field */
+      long?: {
+        command: Array<string>;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    };
+    cube_network_config?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
+    /** rules of earlier templates, each set of which must allow a destination as well */
+    inherited_network?: Array<{
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    }>;
+    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    network_narrowed?: boolean;
+    [field: string]: unknown;
+  };
+  merged_request: {
+    request_id?: string;
+    template_id?: string;
+    preferred_node_id?: string;
+    instance_type?: string;
+    network_type?: string;
+    /** of the guest; absent in a template: amd64 */
+    architecture?: string;
+    runtime_handler?: string;
+    namespace?: string;
+    annotations?: Record<string, string>;
+    labels?: Record<string, string>;
+    distribution_scope?: Array<string>;
+    limits?: {
+      /** processor time; 1000 is one processor. Needs cgroups on the node */
+      cpu_millis?: number;
+      /** bytes read and written in a second, on its disk and its volumes together */
+      disk_bytes_per_s?: number;
+      /** read and write requests in a second, on its disk and its volumes together */
+      disk_iops?: number;
+      /** bytes in a second through its network card, in each direction */
+      network_bytes_per_s?: number;
+      [field: string]: unknown;
+    };
+    volumes?: Array<{
+      name: string;
+      [field: string]: unknown;
+    }>;
+    containers?: Array<{
+      name?: string;
+      image?: {
+        image?: string;
+        annotations?: Record<string, string>;
+        [field: string]: unknown;
+      };
+      command?: Array<string>;
+      args?: Array<string>;
+      envs?: Array<{
+        key: string;
+        value: string;
+      }>;
+      working_dir?: string;
+      resources?: {
+        cpu?: string;
+        mem?: string;
+        [field: string]: unknown;
+      };
+      probe?: {
+        port: number;
+        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        path?: string;
+        timeout_ms: number;
+        period_ms: number;
+        success_threshold: number;
+        failure_threshold: number;
+      };
+      start?: {
+        command?: string;
+        /** repeated until it exits with 0 */
+        ready?: string;
+        [field: string]: unknown;
+      };
+      security_context?: Record<string, unknown>;
+      r_limit?: {
+        no_file?: number;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    } | null>;
+    /** in snapshots: as their sandbox was started */
+    disk_sync?: boolean;
+    /** in snapshots: as their sandbox was started */
+    guest?: {
+      /** default: the sandbox's id */
+      hostname?: string;
+      /** added to /etc/hosts */
+      hosts?: Array<{
+        name: string;
+        address: string;
+      }>;
+      /** name servers, which the network rules must allow */
+      dns?: Array<string>;
+      dns_search?: Array<string>;
+      dns_options?: Array<string>;
+      /** folders in the guest's memory */
+      tmpfs?: Array<{
+        path: string;
+        /** as for mount; default: noexec,nosuid,nodev */
+        options?: string;
+      }>;
+      /** size of /dev/shm; default: half of the memory */
+      shm_bytes?: number;
+      /** mounts the root file system read-only */
+      read_only?: boolean;
+      /** created if missing, and writable in spite of read_only */
+      writable_folders?: Array<string>;
+      /** served by a client through `folder`; the main command waits for them */
+      folders?: Array<{
+        path: string;
+        is_file?: boolean;
+        read_only?: boolean;
+      }>;
+      /** an empty volume gets the files and owner of its folder in the image */
+      fill_volumes?: boolean;
+      /** of commands; -1: no limit */
+      ulimits?: Array<{
+        name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+        soft: number;
+        hard: number;
+      }>;
+      /** processes and threads of all commands */
+      pids_limit?: number;
+      /** further groups of commands, by name or number */
+      groups?: Array<string>;
+      sysctls?: Record<string, string>;
+      [field: string]: unknown;
+    };
+    /** in snapshots: as their sandbox was started */
+    client_data?: string;
+    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    egress?: {
+      /** the first rule that matches decides; a request without a match is allowed */
+      rules?: Array<{
+        /** for the request log; default: its position */
+        name?: string;
+        action: "allow" | "deny";
+        /** default: all hosts */
+        host?: string;
+        scheme?: "http" | "https";
+        methods?: Array<string>;
+        path?: string;
+        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        headers?: Record<string, string>;
+        /** removed from responses, as secrets are */
+        hidden_values?: Array<string>;
+      }>;
+      /** takes all TCP connections that the network rules allow */
+      proxy?: {
+        url: string;
+        /** connects to the proxy by TLS, as https:// does */
+        tls?: {
+          ca?: string;
+          server_name?: string;
+        };
+      };
+      /** the project that owns it */
+      project?: string;
+      secrets: Array<{
+        name: string;
+        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        variable?: string;
+        placeholder: string;
+      }>;
+      ports: Array<number>;
+      certificate?: string;
+      encrypted?: {
+        key_id: string;
+        data: string;
+      };
+      is_changeable?: boolean;
+      [field: string]: unknown;
+    };
+    /** in snapshots: the main command that was started in their sandbox */
+    main_command?: {
+      /** the program and its arguments */
+      command: Array<string>;
+      /** name or number, optionally with :group; the template's by default */
+      user?: string;
+      /** the template's by default */
+      working_dir?: string;
+      /** whether input follows; without it there is none */
+      stdin?: boolean;
+      /** runs it in a terminal of this size */
+      terminal?: {
+        columns: number;
+        rows: number;
+      };
+      /** begins a stop; default: SIGTERM */
+      stop_signal?: number;
+      /** default of grace_s in a stop */
+      stop_grace_s?: number;
+      health_check?: {
+        /** exits with 0 if all is well */
+        command: Array<string>;
+        /** default: 30 s */
+        interval_ms?: number;
+        /** default: 30 s */
+        timeout_ms?: number;
+        /** failures do not count for this long */
+        start_period_ms?: number;
+        /** within the start period; default: 5 s */
+        start_interval_ms?: number;
+        /** failures in a row that make it unhealthy; default: 3 */
+        retries?: number;
+      };
+      /** replaces `command` if that is too long for its field */
+      long?: {
+        command: Array<string>;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    };
+    cube_network_config?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
+    /** rules of earlier templates, each set of which must allow a destination as well */
+    inherited_network?: Array<{
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    }>;
+    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    network_narrowed?: boolean;
+    [field: string]: unknown;
+  };
+  host_request: {
+    command: Array<string>;
+    args: Array<string>;
+    env: Array<string>;
+    working_dir: string;
+    user?: string;
+    cpu_millis: number;
+    memory_mib: number;
+    exposed_ports: Array<number>;
+    /** it reaches nothing outside itself */
+    isolated: boolean;
+    /** the node's mode, which the rules only narrow */
+    guest_network?: string;
+    /** rules that are enforced; these win */
+    allow_out?: Array<string>;
+    /** 0.0.0.0/0 names all destinations */
+    deny_out?: Array<string>;
+    /** rules that are not enforced, and why */
+    network_warning?: string;
+    probe_port?: number;
+    [field: string]: unknown;
+  };
+};
+
+export type Replica = {
+  node_id: string;
+  node_ip: string;
+  instance_type?: string;
+  spec?: string;
+  /** PENDING: it is being fetched or booted */
+  status: "READY" | "PENDING" | "FAILED";
+  phase: "PENDING" | "DISTRIBUTING" | "DISTRIBUTED" | "SNAPSHOTTING" | "READY" | "FAILED" | "CLEANING";
+  artifact_id?: string;
+  last_job_id?: string;
+  generation?: number;
+  last_error_phase?: string;
+  cleanup_required?: boolean;
+  error_code?: string;
+  error_message?: string;
+  /** the replica's files exist but cannot be used now */
+  kept?: boolean;
+  /** made without the whole image on its node, which fetches what sandboxes read */
+  on_demand?: boolean;
+  guest_image_version?: string;
+  agent_version?: string;
+  kernel_version?: string;
+  versions_extra?: Record<string, string>;
+  compat_status?: "OK" | "STALE" | "UNKNOWN" | "MISSING";
+  compat_policy?: "STRICT" | "GUEST_ONLY";
+  compat_checked_unix?: number;
+  redo?: {
+    generation: number;
+    phase: "PENDING" | "DISTRIBUTING" | "DISTRIBUTED" | "SNAPSHOTTING" | "READY" | "FAILED" | "CLEANING";
+    job_id?: string;
+    last_error_phase?: string;
+    error_code?: string;
+    error_message?: string;
+    [field: string]: unknown;
+  };
+  timings?: Record<string, number>;
+  [field: string]: unknown;
+};
+
+export type RescanCompatRequest = {
+  /** [] by default */
+  node_ids?: ReadonlyArray<string> | undefined;
+  /** every healthy node; false by default */
+  all_nodes?: boolean | undefined;
+};
+
+export type ResizeSandboxRequest = {
+  /** processors, such as 2 or "1500m"; more or fewer */
+  cpus?: number | string | undefined;
+  /** such as 512Mi or 2g; not less than it has */
+  memory?: string | undefined;
+};
+
+export type ResizeVolumeRequest = {
+  /** new maximum size; a volume cannot shrink */
+  size_bytes: number;
+};
+
+export type Resnapshot = {
+  /** off: no node has resnapshot_interval set; stopped: a rebuild failed */
+  state: "off" | "idle" | "waiting" | "running" | "stopped";
+  current?: {
+    template_id: string;
+    node_id: string;
+    request_id: string;
+    started_at: string;
+    job_id?: string;
+  };
+  failure?: {
+    template_id: string;
+    node_id: string;
+    request_id: string;
+    started_at: string;
+    failed_at: string;
+    error: string;
+    job_id?: string;
+  };
+  next?: {
+    template_id: string;
+    node_id: string;
+    not_before: string;
+  };
+  /** stale replicas that will be rebuilt */
+  pending: number;
+  done: number;
+  failed: number;
+};
+
+export type ResolveResult = {
+  template_id: string;
+  kind: "template" | "snapshot";
+  node_id: string;
+  replica: Replica;
+  request: {
+    request_id?: string;
+    template_id?: string;
+    preferred_node_id?: string;
+    instance_type?: string;
+    network_type?: string;
+    /** of the guest; absent in a template: amd64 */
+    architecture?: string;
+    runtime_handler?: string;
+    namespace?: string;
+    annotations?: Record<string, string>;
+    labels?: Record<string, string>;
+    distribution_scope?: Array<string>;
+    limits?: {
+      /** processor time; 1000 is one processor. Needs cgroups on the node */
+      cpu_millis?: number;
+      /** bytes read and written in a second, on its disk and its volumes together */
+      disk_bytes_per_s?: number;
+      /** read and write requests in a second, on its disk and its volumes together */
+      disk_iops?: number;
+      /** bytes in a second through its network card, in each direction */
+      network_bytes_per_s?: number;
+      [field: string]: unknown;
+    };
+    volumes?: Array<{
+      name: string;
+      [field: string]: unknown;
+    }>;
+    containers?: Array<{
+      name?: string;
+      image?: {
+        image?: string;
+        annotations?: Record<string, string>;
+        [field: string]: unknown;
+      };
+      command?: Array<string>;
+      args?: Array<string>;
+      envs?: Array<{
+        key: string;
+        value: string;
+      }>;
+      working_dir?: string;
+      resources?: {
+        cpu?: string;
+        mem?: string;
+        [field: string]: unknown;
+      };
+      probe?: {
+        port: number;
+        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        path?: string;
+        timeout_ms: number;
+        period_ms: number;
+        success_threshold: number;
+        failure_threshold: number;
+      };
+      start?: {
+        command?: string;
+        /** repeated until it exits with 0 */
+        ready?: string;
+        [field: string]: unknown;
+      };
+      security_context?: Record<string, unknown>;
+      r_limit?: {
+        no_file?: number;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    } | null>;
+    /** in snapshots: as their sandbox was started */
+    disk_sync?: boolean;
+    /** in snapshots: as their sandbox was started */
+    guest?: {
+      /** default: the sandbox's id */
+      hostname?: string;
+      /** added to /etc/hosts */
+      hosts?: Array<{
+        name: string;
+        address: string;
+      }>;
+      /** name servers, which the network rules must allow */
+      dns?: Array<string>;
+      dns_search?: Array<string>;
+      dns_options?: Array<string>;
+      /** folders in the guest's memory */
+      tmpfs?: Array<{
+        path: string;
+        /** as for mount; default: noexec,nosuid,nodev */
+        options?: string;
+      }>;
+      /** size of /dev/shm; default: half of the memory */
+      shm_bytes?: number;
+      /** mounts the root file system read-only */
+      read_only?: boolean;
+      /** created if missing, and writable in spite of read_only */
+      writable_folders?: Array<string>;
+      /** served by a client through `folder`; the main command waits for them */
+      folders?: Array<{
+        path: string;
+        is_file?: boolean;
+        read_only?: boolean;
+      }>;
+      /** an empty volume gets the files and owner of its folder in the image */
+      fill_volumes?: boolean;
+      /** of commands; -1: no limit */
+      ulimits?: Array<{
+        name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+        soft: number;
+        hard: number;
+      }>;
+      /** processes and threads of all commands */
+      pids_limit?: number;
+      /** further groups of commands, by name or number */
+      groups?: Array<string>;
+      sysctls?: Record<string, string>;
+      [field: string]: unknown;
+    };
+    /** in snapshots: as their sandbox was started */
+    client_data?: string;
+    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    egress?: {
+      /** the first rule that matches decides; a request without a match is allowed */
+      rules?: Array<{
+        /** for the request log; default: its position */
+        name?: string;
+        action: "allow" | "deny";
+        /** default: all hosts */
+        host?: string;
+        scheme?: "http" | "https";
+        methods?: Array<string>;
+        path?: string;
+        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        headers?: Record<string, string>;
+        /** removed from responses, as secrets are */
+        hidden_values?: Array<string>;
+      }>;
+      /** takes all TCP connections that the network rules allow */
+      proxy?: {
+        url: string;
+        /** connects to the proxy by TLS, as https:// does */
+        tls?: {
+          ca?: string;
+          server_name?: string;
+        };
+      };
+      /** the project that owns it */
+      project?: string;
+      secrets: Array<{
+        name: string;
+        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        variable?: string;
+        placeholder: string;
+      }>;
+      ports: Array<number>;
+      certificate?: string;
+      encrypted?: {
+        key_id: string;
+        data: string;
+      };
+      is_changeable?: boolean;
+      [field: string]: unknown;
+    };
+    /** in snapshots: the main command that was started in their sandbox */
+    main_command?: {
+      /** the program and its arguments */
+      command: Array<string>;
+      /** name or number, optionally with :group; the template's by default */
+      user?: string;
+      /** the template's by default */
+      working_dir?: string;
+      /** whether input follows; without it there is none */
+      stdin?: boolean;
+      /** runs it in a terminal of this size */
+      terminal?: {
+        columns: number;
+        rows: number;
+      };
+      /** begins a stop; default: SIGTERM */
+      stop_signal?: number;
+      /** default of grace_s in a stop */
+      stop_grace_s?: number;
+      health_check?: {
+        /** exits with 0 if all is well */
+        command: Array<string>;
+        /** default: 30 s */
+        interval_ms?: number;
+        /** default: 30 s */
+        timeout_ms?: number;
+        /** failures do not count for this long */
+        start_period_ms?: number;
+        /** within the start period; default: 5 s */
+        start_interval_ms?: number;
+        /** failures in a row that make it unhealthy; default: 3 */
+        retries?: number;
+      };
+      /** replaces `command` if that is too long for its field */
+      long?: {
+        command: Array<string>;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    };
+    cube_network_config?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
+    /** rules of earlier templates, each set of which must allow a destination as well */
+    inherited_network?: Array<{
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    }>;
+    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    network_narrowed?: boolean;
+    [field: string]: unknown;
+  };
+};
+
+export type RestoreProgress = {
+  /** templates and snapshots of this node's last restore that can be used */
+  ready: number;
+  waiting: number;
+  failed: Array<{
+    template_id: string;
+    reason: string;
+  }>;
+};
+
+export type Restored = {
+  /** templates that were added; the other numbers count likewise */
+  templates: number;
+  snapshots: number;
+  tags: number;
+  tokens: number;
+  warnings: Array<string>;
+};
+
+export type ResumeSandboxRequest = {
+  /** boots a paused sandbox from its disk, without its memory */
+  boot?: boolean | undefined;
+  /** seconds from now; never moves the end of a running sandbox to an earlier time */
+  timeout_s?: number | undefined;
+};
+
+export type RetentionReport = {
+  dry_run: boolean;
+  in_touch: boolean;
+  held_back?: string;
+  policy: {
+    keep_last: number;
+    unused_ttl_ms: number;
+  };
+  grace_ms?: number;
+  items: Array<{
+    template_id: string;
+    status: string;
+    line: string;
+    created_at: string;
+    last_used_at: string;
+    reason: "superseded" | "unused";
+    kept_by: string;
+    announced_at?: string;
+    due_at?: string;
+    deleted: boolean;
+    error?: string;
+  }>;
+};
+
+export type RollbackRequest = {
+  snapshot_id: string;
+  request_id?: string | undefined;
+};
+
+export type RollbackTagRequest = {
+  /** roll back only if the tag points to this template */
+  expected_template_id?: string | undefined;
+};
+
+export type RollbackVolumeRequest = {
+  /** name of one of the volume's snapshots */
+  snapshot: string;
+};
+
+export type RunBatchRequest = {
+  template_id: string;
+  labels?: Record<string, string> | undefined;
+  /** environment of commands that are started in it, added to the template's */
+  env?: Record<string, string> | undefined;
+  /** what it may reach, instead of the template's rules; the role use only narrows them */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
+  /** secrets, HTTP rules and an upstream proxy for its outgoing requests */
+  egress?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: ReadonlyArray<{
+      /** for the request log; default: its position */
+      name?: string | undefined;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string | undefined;
+      scheme?: "http" | "https" | undefined;
+      methods?: ReadonlyArray<string> | undefined;
+      path?: string | undefined;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string> | undefined;
+      /** removed from responses, as secrets are */
+      hidden_values?: ReadonlyArray<string> | undefined;
+    }> | undefined;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string | undefined;
+        server_name?: string | undefined;
+      } | undefined;
+    } | undefined;
+    secrets?: ReadonlyArray<{
+      name: string;
+      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      variable?: string | undefined;
+    }> | undefined;
+  } | undefined;
+  /** everybody who reaches a node may use its ports, without a token */
+  public_ports?: boolean | undefined;
+  /** Host header of requests to its ports; ${PORT} stands for the port */
+  request_host?: string | undefined;
+  /** ports that speak HTTPS; their certificates are not checked */
+  https_ports?: ReadonlyArray<number> | undefined;
+  /** ports that its node forwards from 127.0.0.1, besides those of the template */
+  ports?: ReadonlyArray<{
+    port: number;
+    /** needs the role write, without a project; default: a free port */
+    host_port?: number | undefined;
+  }> | undefined;
+  /** volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read */
+  volumes?: ReadonlyArray<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    /** many sandboxes can read a volume at once, if none has it to write */
+    read_only?: boolean | undefined;
+  }> | undefined;
+  /** volumes that other sandboxes may use at the same time; not together with `volumes` */
+  mounts?: ReadonlyArray<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    read_only?: boolean | undefined;
+    /** an empty volume gets the files, owner and mode that the image has at the path */
+    fill?: boolean | undefined;
+    /** the volume is deleted with the sandbox, by delete_when or on request */
+    anonymous?: boolean | undefined;
+    /** creates the volume on the sandbox's node, unless the volume exists */
+    create?: {
+      labels?: Record<string, string> | undefined;
+      /** maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
+      size_bytes?: number | undefined;
+    } | undefined;
+  }> | undefined;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string | undefined;
+  } | undefined;
+  /** processors, such as 2 or "1500m"; default: as its template */
+  cpus?: number | string | undefined;
+  /** such as 512Mi or 2g; default: as its template */
+  memory?: string | undefined;
+  /** a resize must be able to reach this many processors */
+  max_cpus?: number | string | undefined;
+  /** a resize must be able to reach this much memory */
+  max_memory?: string | undefined;
+  /** leaves out the template's command, unless that runs in its snapshot already */
+  idle?: boolean | undefined;
+  /** boots from the disk of the snapshot or template, also where its memory cannot run */
+  boot?: boolean | undefined;
+  /** such as linux/arm64; default: the one that the chosen node prefers */
+  platform?: string | undefined;
+  /** false: its syncs return at once, and a power cut may damage its disk */
+  disk_sync?: boolean | undefined;
+  /** hard limits, which its forks, snapshots and commits keep; default: none */
+  limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number | undefined;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number | undefined;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number | undefined;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number | undefined;
+  } | undefined;
+  /** id of the only node that may start them, or self */
+  node?: string | undefined;
+  /** labels that its node must have */
+  node_labels?: Record<string, string> | undefined;
+  /** private networks of its project, which it joins */
+  networks?: ReadonlyArray<{
+    /** besides the sandbox's name and host name */
+    aliases?: ReadonlyArray<string> | undefined;
+    /** default: the first free address */
+    address?: string | undefined;
+    name: string;
+  }> | undefined;
+  /** its main command, which is pending until a request to `start` or `main` */
+  main?: {
+    /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+    command: ReadonlyArray<string>;
+    /** name or number, optionally with :group; the template's by default */
+    user?: string | undefined;
+    /** the template's by default */
+    working_dir?: string | undefined;
+    /** whether input follows; without it there is none */
+    stdin?: boolean | undefined;
+    /** runs it in a terminal of this size */
+    terminal?: {
+      columns: number;
+      rows: number;
+    } | undefined;
+    /** begins a stop; default: SIGTERM */
+    stop_signal?: number | undefined;
+    /** default of grace_s in a stop */
+    stop_grace_s?: number | undefined;
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: ReadonlyArray<string>;
+      /** default: 30 s */
+      interval_ms?: number | undefined;
+      /** default: 30 s */
+      timeout_ms?: number | undefined;
+      /** failures do not count for this long */
+      start_period_ms?: number | undefined;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number | undefined;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number | undefined;
+    } | undefined;
+  } | undefined;
+  /** names, mounts and limits inside it */
+  guest?: {
+    /** default: the sandbox's id */
+    hostname?: string | undefined;
+    /** added to /etc/hosts */
+    hosts?: ReadonlyArray<{
+      name: string;
+      address: string;
+    }> | undefined;
+    /** name servers, which the network rules must allow */
+    dns?: ReadonlyArray<string> | undefined;
+    dns_search?: ReadonlyArray<string> | undefined;
+    dns_options?: ReadonlyArray<string> | undefined;
+    /** folders in the guest's memory */
+    tmpfs?: ReadonlyArray<{
+      path: string;
+      /** as for mount; default: noexec,nosuid,nodev */
+      options?: string | undefined;
+    }> | undefined;
+    /** size of /dev/shm; default: half of the memory */
+    shm_bytes?: number | undefined;
+    /** mounts the root file system read-only */
+    read_only?: boolean | undefined;
+    /** created if missing, and writable in spite of read_only */
+    writable_folders?: ReadonlyArray<string> | undefined;
+    /** served by a client through `folder`; the main command waits for them */
+    folders?: ReadonlyArray<{
+      path: string;
+      is_file?: boolean | undefined;
+      read_only?: boolean | undefined;
+    }> | undefined;
+    /** an empty volume gets the files and owner of its folder in the image */
+    fill_volumes?: boolean | undefined;
+    /** of commands; -1: no limit */
+    ulimits?: ReadonlyArray<{
+      name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+      soft: number;
+      hard: number;
+    }> | undefined;
+    /** processes and threads of all commands */
+    pids_limit?: number | undefined;
+    /** further groups of commands, by name or number */
+    groups?: ReadonlyArray<string> | undefined;
+    sysctls?: Record<string, string> | undefined;
+  } | undefined;
+  /** kept for the client, which reads it from `config`; not for secrets */
+  client_data?: string | undefined;
+  /** the sandboxes are called NAME-1, NAME-2, … */
+  name?: string | undefined;
+  /** seconds after which the sandbox ends; default: no timeout */
+  timeout_s?: number | undefined;
+  /** it also times out after so many seconds without use of its processes, files or ports */
+  idle_timeout_s?: number | undefined;
+  /** delete (default), or pause, which keeps memory and disk; stop is the older name of delete */
+  on_timeout?: "delete" | "pause" | "stop" | undefined;
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  timeout_pause_mode?: "full" | "filesystem" | undefined;
+  /** stopped: it is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
+  delete_when?: "stopped" | "detached" | undefined;
+  /** when its node starts it again after it has stopped, as in docker; default: no */
+  restart?: string | undefined;
+  /** resumes it when it is paused and somebody uses its processes, files or ports */
+  auto_resume?: boolean | undefined;
+  /** its timeout from such a resume on; default: timeout_s */
+  auto_resume_timeout_s?: number | undefined;
+  /** idle seconds after which its process ends until its next use, while it stays RUNNING; 0: never; default: the setting of its template, else of its project, else never */
+  sleep_after_s?: number | undefined;
+  /** another node gets a copy of each pause, from which it continues if its node is lost; default: the setting of its template, else of its project, else false */
+  durable?: boolean | undefined;
+  /** makes it durable, and also copies it at this interval while it runs; 0: never */
+  checkpoint_every_s?: number | undefined;
+  /** number of sandboxes */
+  count: number;
+};
+
+export type RunSandboxRequest = {
+  template_id: string;
+  sandbox_id?: string | undefined;
+  labels?: Record<string, string> | undefined;
+  /** environment of commands that are started in it, added to the template's */
+  env?: Record<string, string> | undefined;
+  /** what it may reach, instead of the template's rules; the role use only narrows them */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
+  /** secrets, HTTP rules and an upstream proxy for its outgoing requests */
+  egress?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: ReadonlyArray<{
+      /** for the request log; default: its position */
+      name?: string | undefined;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string | undefined;
+      scheme?: "http" | "https" | undefined;
+      methods?: ReadonlyArray<string> | undefined;
+      path?: string | undefined;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string> | undefined;
+      /** removed from responses, as secrets are */
+      hidden_values?: ReadonlyArray<string> | undefined;
+    }> | undefined;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string | undefined;
+        server_name?: string | undefined;
+      } | undefined;
+    } | undefined;
+    secrets?: ReadonlyArray<{
+      name: string;
+      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      variable?: string | undefined;
+    }> | undefined;
+  } | undefined;
+  /** everybody who reaches a node may use its ports, without a token */
+  public_ports?: boolean | undefined;
+  /** Host header of requests to its ports; ${PORT} stands for the port */
+  request_host?: string | undefined;
+  /** ports that speak HTTPS; their certificates are not checked */
+  https_ports?: ReadonlyArray<number> | undefined;
+  /** ports that its node forwards from 127.0.0.1, besides those of the template */
+  ports?: ReadonlyArray<{
+    port: number;
+    /** needs the role write, without a project; default: a free port */
+    host_port?: number | undefined;
+  }> | undefined;
+  /** volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read */
+  volumes?: ReadonlyArray<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    /** many sandboxes can read a volume at once, if none has it to write */
+    read_only?: boolean | undefined;
+  }> | undefined;
+  /** volumes that other sandboxes may use at the same time; not together with `volumes` */
+  mounts?: ReadonlyArray<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    read_only?: boolean | undefined;
+    /** an empty volume gets the files, owner and mode that the image has at the path */
+    fill?: boolean | undefined;
+    /** the volume is deleted with the sandbox, by delete_when or on request */
+    anonymous?: boolean | undefined;
+    /** creates the volume on the sandbox's node, unless the volume exists */
+    create?: {
+      labels?: Record<string, string> | undefined;
+      /** maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
+      size_bytes?: number | undefined;
+    } | undefined;
+  }> | undefined;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string | undefined;
+  } | undefined;
+  /** processors, such as 2 or "1500m"; default: as its template */
+  cpus?: number | string | undefined;
+  /** such as 512Mi or 2g; default: as its template */
+  memory?: string | undefined;
+  /** a resize must be able to reach this many processors */
+  max_cpus?: number | string | undefined;
+  /** a resize must be able to reach this much memory */
+  max_memory?: string | undefined;
+  /** leaves out the template's command, unless that runs in its snapshot already */
+  idle?: boolean | undefined;
+  /** boots from the disk of the snapshot or template, also where its memory cannot run */
+  boot?: boolean | undefined;
+  /** such as linux/arm64; default: the one that the chosen node prefers */
+  platform?: string | undefined;
+  /** false: its syncs return at once, and a power cut may damage its disk */
+  disk_sync?: boolean | undefined;
+  /** hard limits, which its forks, snapshots and commits keep; default: none */
+  limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number | undefined;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number | undefined;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number | undefined;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number | undefined;
+  } | undefined;
+  /** id of the only node that may start it, or self; any: the scheduler chooses. Default: the node that gets the request, or another one if that node cannot start it */
+  node?: string | undefined;
+  /** labels that its node must have */
+  node_labels?: Record<string, string> | undefined;
+  /** private networks of its project, which it joins */
+  networks?: ReadonlyArray<{
+    /** besides the sandbox's name and host name */
+    aliases?: ReadonlyArray<string> | undefined;
+    /** default: the first free address */
+    address?: string | undefined;
+    name: string;
+  }> | undefined;
+  /** its main command, which is pending until a request to `start` or `main` */
+  main?: {
+    /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+    command: ReadonlyArray<string>;
+    /** name or number, optionally with :group; the template's by default */
+    user?: string | undefined;
+    /** the template's by default */
+    working_dir?: string | undefined;
+    /** whether input follows; without it there is none */
+    stdin?: boolean | undefined;
+    /** runs it in a terminal of this size */
+    terminal?: {
+      columns: number;
+      rows: number;
+    } | undefined;
+    /** begins a stop; default: SIGTERM */
+    stop_signal?: number | undefined;
+    /** default of grace_s in a stop */
+    stop_grace_s?: number | undefined;
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: ReadonlyArray<string>;
+      /** default: 30 s */
+      interval_ms?: number | undefined;
+      /** default: 30 s */
+      timeout_ms?: number | undefined;
+      /** failures do not count for this long */
+      start_period_ms?: number | undefined;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number | undefined;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number | undefined;
+    } | undefined;
+  } | undefined;
+  /** names, mounts and limits inside it */
+  guest?: {
+    /** default: the sandbox's id */
+    hostname?: string | undefined;
+    /** added to /etc/hosts */
+    hosts?: ReadonlyArray<{
+      name: string;
+      address: string;
+    }> | undefined;
+    /** name servers, which the network rules must allow */
+    dns?: ReadonlyArray<string> | undefined;
+    dns_search?: ReadonlyArray<string> | undefined;
+    dns_options?: ReadonlyArray<string> | undefined;
+    /** folders in the guest's memory */
+    tmpfs?: ReadonlyArray<{
+      path: string;
+      /** as for mount; default: noexec,nosuid,nodev */
+      options?: string | undefined;
+    }> | undefined;
+    /** size of /dev/shm; default: half of the memory */
+    shm_bytes?: number | undefined;
+    /** mounts the root file system read-only */
+    read_only?: boolean | undefined;
+    /** created if missing, and writable in spite of read_only */
+    writable_folders?: ReadonlyArray<string> | undefined;
+    /** served by a client through `folder`; the main command waits for them */
+    folders?: ReadonlyArray<{
+      path: string;
+      is_file?: boolean | undefined;
+      read_only?: boolean | undefined;
+    }> | undefined;
+    /** an empty volume gets the files and owner of its folder in the image */
+    fill_volumes?: boolean | undefined;
+    /** of commands; -1: no limit */
+    ulimits?: ReadonlyArray<{
+      name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+      soft: number;
+      hard: number;
+    }> | undefined;
+    /** processes and threads of all commands */
+    pids_limit?: number | undefined;
+    /** further groups of commands, by name or number */
+    groups?: ReadonlyArray<string> | undefined;
+    sysctls?: Record<string, string> | undefined;
+  } | undefined;
+  /** kept for the client, which reads it from `config`; not for secrets */
+  client_data?: string | undefined;
+  /** can be used instead of the id; no other sandbox of the cluster may have it */
+  name?: string | undefined;
+  /** seconds after which the sandbox ends; default: no timeout */
+  timeout_s?: number | undefined;
+  /** it also times out after so many seconds without use of its processes, files or ports */
+  idle_timeout_s?: number | undefined;
+  /** delete (default), or pause, which keeps memory and disk; stop is the older name of delete */
+  on_timeout?: "delete" | "pause" | "stop" | undefined;
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  timeout_pause_mode?: "full" | "filesystem" | undefined;
+  /** stopped: it is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
+  delete_when?: "stopped" | "detached" | undefined;
+  /** when its node starts it again after it has stopped, as in docker; default: no */
+  restart?: string | undefined;
+  /** resumes it when it is paused and somebody uses its processes, files or ports */
+  auto_resume?: boolean | undefined;
+  /** its timeout from such a resume on; default: timeout_s */
+  auto_resume_timeout_s?: number | undefined;
+  /** idle seconds after which its process ends until its next use, while it stays RUNNING; 0: never; default: the setting of its template, else of its project, else never */
+  sleep_after_s?: number | undefined;
+  /** another node gets a copy of each pause, from which it continues if its node is lost; default: the setting of its template, else of its project, else false */
+  durable?: boolean | undefined;
+  /** makes it durable, and also copies it at this interval while it runs; 0: never */
+  checkpoint_every_s?: number | undefined;
+};
+
+export type RuntimeRef = {
+  id: number;
+  snapshot_id: string;
+  sandbox_id: string;
+  node_id: string;
+  node_ip: string;
+  binding_type: string;
+  sandbox_gen: number;
+  status: "ACTIVE" | "RELEASED";
+  release_reason?: string;
+  attached_at: string;
+  released_at?: string;
+  last_seen_at: string;
+  last_error: string;
+  source: "driver" | "runtime";
+  [field: string]: unknown;
+};
+
+export type Sandbox = {
+  sandbox_id: string;
+  name?: string;
+  /** the project that owns it */
+  project?: string;
+  template_id: string;
+  generation?: number;
+  snapshot_id?: string;
+  /** the sandbox that it is a copy of */
+  forked_from?: string;
+  node_id: string;
+  /** the node that had it before its last move */
+  moved_from?: string;
+  /** how often it has moved; absent if never */
+  move_count?: number;
+  /** labels that its start has asked of its node; they also limit its moves */
+  node_labels?: Record<string, string>;
+  status: "STARTING" | "RUNNING" | "PAUSED" | "STOPPED" | "DELETED";
+  /** the problem, if the sandbox exists but cannot be used */
+  note?: string;
+  /** in lists: its node does not respond, and the status is the last known one */
+  unreachable?: boolean;
+  /** what it may reach; absent without rules */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  };
+  /** its secrets, HTTP rules and upstream proxy, without values */
+  egress?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: Array<{
+      /** for the request log; default: its position */
+      name?: string;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string;
+      scheme?: "http" | "https";
+      methods?: Array<string>;
+      path?: string;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string>;
+      /** removed from responses, as secrets are */
+      hidden_values?: Array<string>;
+    }>;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string;
+        server_name?: string;
+      };
+    };
+    secrets?: Array<{
+      name: string;
+      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      variable?: string;
+    }>;
+  };
+  /** rules of its template that hold as well, because the role use cannot lift them */
+  inherited_network?: Array<{
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  }>;
+  /** the disks of its last start */
+  volumes?: Array<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    /** many sandboxes can read a volume at once, if none has it to write */
+    read_only?: boolean;
+  }>;
+  /** volumes that it may share with others */
+  mounts?: Array<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    read_only?: boolean;
+    /** an empty volume gets the files, owner and mode that the image has at the path */
+    fill?: boolean;
+    /** the volume is deleted with the sandbox, by delete_when or on request */
+    anonymous?: boolean;
+  }>;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string;
+  };
+  /** present for a temporary guest of the daemon: volume or image */
+  purpose?: string;
+  /** a problem of a sandbox that can be used */
+  warning?: string;
+  /** why it ended */
+  end?: {
+    reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
+    exit_code?: number;
+    /** the signal that killed its command */
+    signal?: number;
+    detail?: string;
+    /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+    exceeded?: string;
+    at: string;
+    [field: string]: unknown;
+  };
+  /** present if a client has given it a main command */
+  main?: {
+    /** it has not been started since the sandbox's last boot */
+    pending?: boolean;
+    /** its last start */
+    started_at?: string;
+    /** how it ended before the sandbox's last boot */
+    earlier_end?: {
+      reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
+      exit_code?: number;
+      /** the signal that killed its command */
+      signal?: number;
+      detail?: string;
+      /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+      exceeded?: string;
+      at: string;
+      [field: string]: unknown;
+    };
+    /** why it could not be started */
+    error?: {
+      code: string;
+      detail: string;
+    };
+    /** present if it has a health check */
+    health?: "starting" | "healthy" | "unhealthy";
+    [field: string]: unknown;
+  };
+  /** absent: amd64 */
+  architecture?: string;
+  /** the template of which template_id is a variant */
+  variant_of?: string;
+  /** it was started with main, guest or client_data */
+  has_config?: boolean;
+  pid?: number;
+  ports: Record<string, {
+    host: string;
+    port: number;
+  }>;
+  labels: Record<string, string>;
+  timings: Record<string, number>;
+  created_at: string;
+  /** caller that started it, as in the audit trail */
+  started_by?: string;
+  /** access token that started it */
+  token_id?: string;
+  /** its OpenTelemetry trace, if it has one */
+  trace_id?: string;
+  timeout_s?: number;
+  /** when its timeout expires; absent while it is paused */
+  end_at?: string;
+  idle_timeout_s?: number;
+  /** when its idle timeout expires unless it is used; present while it is RUNNING */
+  idle_end_at?: string;
+  /** absent or stop: it is deleted */
+  on_timeout?: "stop" | "pause";
+  auto_resume?: boolean;
+  auto_resume_timeout_s?: number;
+  delete_when?: "stopped" | "detached";
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  timeout_pause_mode?: "full" | "filesystem";
+  /** its restart policy */
+  restart?: string;
+  /** restarts by its policy since its last start on request */
+  restart_count?: number;
+  /** time of the last of these restarts */
+  restarted_at?: string;
+  /** why its node could not restart or resume it */
+  restart_error?: string;
+  /** a stop holds back its restart policy */
+  stop_requested?: boolean;
+  /** its last stop holds back delete_when */
+  stop_keeps?: boolean;
+  /** it was paused for its host's shutdown, and resumes by itself */
+  shutdown_pause?: {
+    /** when its timeout expires after the resume */
+    end_at?: string;
+    /** failed attempts to resume it */
+    failures?: number;
+  };
+  paused_at?: string;
+  /** idle seconds after which it sleeps */
+  sleep_after_s?: number;
+  /** present while it sleeps: it is RUNNING without a process, and any use wakes it */
+  asleep_since?: string;
+  /** it outlives its node */
+  durable?: boolean;
+  checkpoint_every_s?: number;
+  /** the latest copy of a durable sandbox outside its node */
+  checkpoint?: {
+    taken_at: string;
+    /** it has not run since, so no work would be lost */
+    is_current: boolean;
+    holders: Array<string>;
+    /** what it counts in a quota */
+    size_bytes?: number;
+  };
+  /** its node was lost, and it continues from a checkpoint; until its next pause */
+  recovered?: {
+    at: string;
+    /** when the checkpoint was taken */
+    checkpoint_at: string;
+    /** it may have run on after the checkpoint */
+    may_lack_work: boolean;
+  };
+  /** it is what a returned node had of that sandbox, which another node has taken over */
+  stale_copy_of?: string;
+  /** present if its project's max_lifetime_s has set end_at: the end by its timeout, or null */
+  requested_end_at?: string | null;
+  /** when its project's max_paused_s deletes it */
+  paused_until?: string;
+  /** in a project: its last start or resume */
+  running_since?: string;
+  /** in a project: how long it has run before that */
+  ran_s?: number;
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  pause_mode?: "full" | "filesystem";
+  /** time of its last rollback */
+  rolled_back_at?: string;
+  /** everybody who reaches a node may use its ports, without a token */
+  public_ports?: boolean;
+  /** Host header of requests to its ports; ${PORT} stands for the port */
+  request_host?: string;
+  /** ports that speak HTTPS; their certificates are not checked */
+  https_ports?: Array<number>;
+  /** opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it */
+  traffic_token?: string;
+  /** X-Access-Token of envd's protocol at port 49983; for callers who may work in it */
+  envd_token?: string;
+  cpu_count?: number;
+  /** its hard limits */
+  limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  memory_mib?: number;
+  /** most processors that a resize can give it */
+  max_cpu_count?: number;
+  /** most memory that a resize can give it */
+  max_memory_mib?: number;
+  /** by how much its clock was ahead of its host's before the last correction */
+  clock_offset_ms?: number;
+  [field: string]: unknown;
+};
+
+export type SandboxConfig = {
+  /** `KEY=VALUE`, with those of the template; the last of a key counts */
+  env: Array<string>;
+  main?: {
+    /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+    command: Array<string>;
+    /** name or number, optionally with :group; the template's by default */
+    user?: string;
+    /** the template's by default */
+    working_dir?: string;
+    /** whether input follows; without it there is none */
+    stdin?: boolean;
+    /** runs it in a terminal of this size */
+    terminal?: {
+      columns: number;
+      rows: number;
+    };
+    /** begins a stop; default: SIGTERM */
+    stop_signal?: number;
+    /** default of grace_s in a stop */
+    stop_grace_s?: number;
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: Array<string>;
+      /** default: 30 s */
+      interval_ms?: number;
+      /** default: 30 s */
+      timeout_ms?: number;
+      /** failures do not count for this long */
+      start_period_ms?: number;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number;
+    };
+  };
+  guest?: {
+    /** default: the sandbox's id */
+    hostname?: string;
+    /** added to /etc/hosts */
+    hosts?: Array<{
+      name: string;
+      address: string;
+    }>;
+    /** name servers, which the network rules must allow */
+    dns?: Array<string>;
+    dns_search?: Array<string>;
+    dns_options?: Array<string>;
+    /** folders in the guest's memory */
+    tmpfs?: Array<{
+      path: string;
+      /** as for mount; default: noexec,nosuid,nodev */
+      options?: string;
+    }>;
+    /** size of /dev/shm; default: half of the memory */
+    shm_bytes?: number;
+    /** mounts the root file system read-only */
+    read_only?: boolean;
+    /** created if missing, and writable in spite of read_only */
+    writable_folders?: Array<string>;
+    /** served by a client through `folder`; the main command waits for them */
+    folders?: Array<{
+      path: string;
+      is_file?: boolean;
+      read_only?: boolean;
+    }>;
+    /** an empty volume gets the files and owner of its folder in the image */
+    fill_volumes?: boolean;
+    /** of commands; -1: no limit */
+    ulimits?: Array<{
+      name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+      soft: number;
+      hard: number;
+    }>;
+    /** processes and threads of all commands */
+    pids_limit?: number;
+    /** further groups of commands, by name or number */
+    groups?: Array<string>;
+    sysctls?: Record<string, string>;
+  };
+  client_data?: string;
+  health?: {
+    /** failed checks in a row */
+    failures: number;
+    /** the last five since its node's daemon has started */
+    checks: Array<{
+      started_at: string;
+      ended_at: string;
+      /** -1 if it did not start, or took too long */
+      exit_code: number;
+      output: string;
+    }>;
+  };
+  networks?: Array<{
+    network_id: string;
+    name: string;
+    subnet: string;
+    internal: boolean;
+    address: string;
+    aliases: Array<string>;
+  }>;
+};
+
+export type SandboxFile = {
+  name: string;
+  path: string;
+  /** of a link, the type of its target */
+  type: "file" | "folder" | "other";
+  size_bytes: number;
+  /** permission bits */
+  mode: number;
+  uid: number;
+  gid: number;
+  modified_at: string;
+  /** of a symbolic link */
+  target?: string;
+  /** permission bits of a link's target, if that exists */
+  target_mode?: number;
+};
+
+export type SandboxRequest = {
+  request_id?: string;
+  template_id?: string;
+  preferred_node_id?: string;
+  instance_type?: string;
+  network_type?: string;
+  /** of the guest; absent in a template: amd64 */
+  architecture?: string;
+  runtime_handler?: string;
+  namespace?: string;
+  annotations?: Record<string, string>;
+  labels?: Record<string, string>;
+  distribution_scope?: Array<string>;
+  limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  volumes?: Array<{
+    name: string;
+    [field: string]: unknown;
+  }>;
+  containers?: Array<{
+    name?: string;
+    image?: {
+      image?: string;
+      annotations?: Record<string, string>;
+      [field: string]: unknown;
+    };
+    command?: Array<string>;
+    args?: Array<string>;
+    envs?: Array<{
+      key: string;
+      value: string;
+    }>;
+    working_dir?: string;
+    resources?: {
+      cpu?: string;
+      mem?: string;
+      [field: string]: unknown;
+    };
+    probe?: {
+      port: number;
+      /** must respond with a status from 200 to 399; if absent, any response is enough */
+      path?: string;
+      /** 30000 by default */
+      timeout_ms?: number;
+      /** 500 by default */
+      period_ms?: number;
+      /** 1 by default */
+      success_threshold?: number;
+      /** 60 by default */
+      failure_threshold?: number;
+    };
+    start?: {
+      command?: string;
+      /** repeated until it exits with 0 */
+      ready?: string;
+      [field: string]: unknown;
+    };
+    security_context?: Record<string, unknown>;
+    r_limit?: {
+      no_file?: number;
+      [field: string]: unknown;
+    };
+    [field: string]: unknown;
+  } | null>;
+  /** in snapshots: as their sandbox was started */
+  disk_sync?: boolean;
+  /** in snapshots: as their sandbox was started */
+  guest?: {
+    /** default: the sandbox's id */
+    hostname?: string;
+    /** added to /etc/hosts */
+    hosts?: Array<{
+      name: string;
+      address: string;
+    }>;
+    /** name servers, which the network rules must allow */
+    dns?: Array<string>;
+    dns_search?: Array<string>;
+    dns_options?: Array<string>;
+    /** folders in the guest's memory */
+    tmpfs?: Array<{
+      path: string;
+      /** as for mount; default: noexec,nosuid,nodev */
+      options?: string;
+    }>;
+    /** size of /dev/shm; default: half of the memory */
+    shm_bytes?: number;
+    /** mounts the root file system read-only */
+    read_only?: boolean;
+    /** created if missing, and writable in spite of read_only */
+    writable_folders?: Array<string>;
+    /** served by a client through `folder`; the main command waits for them */
+    folders?: Array<{
+      path: string;
+      is_file?: boolean;
+      read_only?: boolean;
+    }>;
+    /** an empty volume gets the files and owner of its folder in the image */
+    fill_volumes?: boolean;
+    /** of commands; -1: no limit */
+    ulimits?: Array<{
+      name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+      soft: number;
+      hard: number;
+    }>;
+    /** processes and threads of all commands */
+    pids_limit?: number;
+    /** further groups of commands, by name or number */
+    groups?: Array<string>;
+    sysctls?: Record<string, string>;
+    [field: string]: unknown;
+  };
+  /** in snapshots: as their sandbox was started */
+  client_data?: string;
+  /** in snapshots: the secrets and HTTP rules of their sandbox */
+  egress?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: Array<{
+      /** for the request log; default: its position */
+      name?: string;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string;
+      scheme?: "http" | "https";
+      methods?: Array<string>;
+      path?: string;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string>;
+      /** removed from responses, as secrets are */
+      hidden_values?: Array<string>;
+    }>;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string;
+        server_name?: string;
+      };
+    };
+    /** the project that owns it */
+    project?: string;
+    secrets: Array<{
+      name: string;
+      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      variable?: string;
+      placeholder: string;
+    }>;
+    ports: Array<number>;
+    certificate?: string;
+    encrypted?: {
+      key_id: string;
+      data: string;
+    };
+    is_changeable?: boolean;
+    [field: string]: unknown;
+  };
+  /** in snapshots: the main command that was started in their sandbox */
+  main_command?: {
+    /** the program and its arguments */
+    command: Array<string>;
+    /** name or number, optionally with :group; the template's by default */
+    user?: string;
+    /** the template's by default */
+    working_dir?: string;
+    /** whether input follows; without it there is none */
+    stdin?: boolean;
+    /** runs it in a terminal of this size */
+    terminal?: {
+      columns: number;
+      rows: number;
+    };
+    /** begins a stop; default: SIGTERM */
+    stop_signal?: number;
+    /** default of grace_s in a stop */
+    stop_grace_s?: number;
+    health_check?: {
+      /** exits with 0 if all is well */
+      command: Array<string>;
+      /** default: 30 s */
+      interval_ms?: number;
+      /** default: 30 s */
+      timeout_ms?: number;
+      /** failures do not count for this long */
+      start_period_ms?: number;
+      /** within the start period; default: 5 s */
+      start_interval_ms?: number;
+      /** failures in a row that make it unhealthy; default: 3 */
+      retries?: number;
+    };
+    /** replaces `command` if that is too long for its field */
+    long?: {
+      command: Array<string>;
+      [field: string]: unknown;
+    };
+    [field: string]: unknown;
+  };
+  cube_network_config?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  };
+  /** rules of earlier templates, each set of which must allow a destination as well */
+  inherited_network?: Array<{
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  }>;
+  /** the role use has chosen cube_network_config, and may change it in this sandbox */
+  network_narrowed?: boolean;
+  [field: string]: unknown;
+};
+
+export type SandboxSettings = {
+  /** can be used instead of the id; no other sandbox of the cluster may have it */
+  name?: string | undefined;
+  /** when its node starts it again after it has stopped, as in docker; default: no */
+  restart?: string | undefined;
+  /** kept for the client, which reads it from `config`; not for secrets */
+  client_data?: string | undefined;
+};
+
+export type SandboxStats = {
+  sandbox_id: string;
+  at: string;
+  cpu_count: number;
+  /** of all of its processors, since a moment before */
+  cpu_used_pct?: number;
+  /** processor time on the host since it began to run */
+  cpu_ms?: number;
+  /** memory on the host; what several sandboxes share is divided among them */
+  memory_host_bytes?: number;
+  /** as seen in the sandbox, like the following fields */
+  memory_total_bytes: number;
+  memory_used_bytes?: number;
+  memory_cache_bytes?: number;
+  disk_total_bytes?: number;
+  disk_used_bytes?: number;
+  /** its own files on the host */
+  disk_host_bytes?: number;
+  network_received_bytes?: number;
+  network_sent_bytes?: number;
+};
+
+export type SandboxTimeoutRequest = {
+  /** seconds from now; null: no timeout */
+  timeout_s: number | null;
+  /** never moves the end to an earlier time */
+  extend_only?: boolean | undefined;
+  /** sets an idle timeout, which each use restarts, instead of a fixed end */
+  idle?: boolean | undefined;
+};
+
+export type Secret = {
+  secret_id: string;
+  name: string;
+  /** the project that owns it */
+  project?: string;
+  hosts: Array<string>;
+  labels: Record<string, string>;
+  version: number;
+  created_at: string;
+  updated_at: string;
+};
+
+export type SignalSandboxRequest = {
+  /** its number in Linux */
+  signal: number;
+};
+
+export type Snapshot = {
+  snapshot_id: string;
+  instance_type: string;
+  version: string;
+  status: string;
+  display_name: string;
+  /** the project that owns it */
+  project?: string;
+  /** access token that started the sandbox */
+  origin_token_id?: string;
+  origin_sandbox_id: string;
+  origin_node_id: string;
+  parent_id: string;
+  storage_backend: string;
+  retain: boolean;
+  protected: boolean;
+  rootfs_size_bytes_at_snapshot: number;
+  last_error: string;
+  created_at: string;
+  updated_at: string;
+  runtime_ref_count: number;
+  runtime_ref_sandboxes: Array<string>;
+  /** nodes that should hold it; absent if not set */
+  copies?: number;
+  replicas: Array<Replica>;
+  create_request?: {
+    request_id?: string;
+    template_id?: string;
+    preferred_node_id?: string;
+    instance_type?: string;
+    network_type?: string;
+    /** of the guest; absent in a template: amd64 */
+    architecture?: string;
+    runtime_handler?: string;
+    namespace?: string;
+    annotations?: Record<string, string>;
+    labels?: Record<string, string>;
+    distribution_scope?: Array<string>;
+    limits?: {
+      /** processor time; 1000 is one processor. Needs cgroups on the node */
+      cpu_millis?: number;
+      /** bytes read and written in a second, on its disk and its volumes together */
+      disk_bytes_per_s?: number;
+      /** read and write requests in a second, on its disk and its volumes together */
+      disk_iops?: number;
+      /** bytes in a second through its network card, in each direction */
+      network_bytes_per_s?: number;
+      [field: string]: unknown;
+    };
+    volumes?: Array<{
+      name: string;
+      [field: string]: unknown;
+    }>;
+    containers?: Array<{
+      name?: string;
+      image?: {
+        image?: string;
+        annotations?: Record<string, string>;
+        [field: string]: unknown;
+      };
+      command?: Array<string>;
+      args?: Array<string>;
+      envs?: Array<{
+        key: string;
+        value: string;
+      }>;
+      working_dir?: string;
+      resources?: {
+        cpu?: string;
+        mem?: string;
+        [field: string]: unknown;
+      };
+      probe?: {
+        port: number;
+        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        path?: string;
+        timeout_ms: number;
+        period_ms: number;
+        success_threshold: number;
+        failure_threshold: number;
+      };
+      start?: {
+        command?: string;
+        /** repeated until it exits with 0 */
+        ready?: string;
+        [field: string]: unknown;
+      };
+      security_context?: Record<string, unknown>;
+      r_limit?: {
+        no_file?: number;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    } | null>;
+    /** in snapshots: as their sandbox was started */
+    disk_sync?: boolean;
+    /** in snapshots: as their sandbox was started */
+    guest?: {
+      /** default: the sandbox's id */
+      hostname?: string;
+      /** added to /etc/hosts */
+      hosts?: Array<{
+        name: string;
+        address: string;
+      }>;
+      /** name servers, which the network rules must allow */
+      dns?: Array<string>;
+      dns_search?: Array<string>;
+      dns_options?: Array<string>;
+      /** folders in the guest's memory */
+      tmpfs?: Array<{
+        path: string;
+        /** as for mount; default: noexec,nosuid,nodev */
+        options?: string;
+      }>;
+      /** size of /dev/shm; default: half of the memory */
+      shm_bytes?: number;
+      /** mounts the root file system read-only */
+      read_only?: boolean;
+      /** created if missing, and writable in spite of read_only */
+      writable_folders?: Array<string>;
+      /** served by a client through `folder`; the main command waits for them */
+      folders?: Array<{
+        path: string;
+        is_file?: boolean;
+        read_only?: boolean;
+      }>;
+      /** an empty volume gets the files and owner of its folder in the image */
+      fill_volumes?: boolean;
+      /** of commands; -1: no limit */
+      ulimits?: Array<{
+        name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+        soft: number;
+        hard: number;
+      }>;
+      /** processes and threads of all commands */
+      pids_limit?: number;
+      /** further groups of commands, by name or number */
+      groups?: Array<string>;
+      sysctls?: Record<string, string>;
+      [field: string]: unknown;
+    };
+    /** in snapshots: as their sandbox was started */
+    client_data?: string;
+    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    egress?: {
+      /** the first rule that matches decides; a request without a match is allowed */
+      rules?: Array<{
+        /** for the request log; default: its position */
+        name?: string;
+        action: "allow" | "deny";
+        /** default: all hosts */
+        host?: string;
+        scheme?: "http" | "https";
+        methods?: Array<string>;
+        path?: string;
+        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        headers?: Record<string, string>;
+        /** removed from responses, as secrets are */
+        hidden_values?: Array<string>;
+      }>;
+      /** takes all TCP connections that the network rules allow */
+      proxy?: {
+        url: string;
+        /** connects to the proxy by TLS, as https:// does */
+        tls?: {
+          ca?: string;
+          server_name?: string;
+        };
+      };
+      /** the project that owns it */
+      project?: string;
+      secrets: Array<{
+        name: string;
+        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        variable?: string;
+        placeholder: string;
+      }>;
+      ports: Array<number>;
+      certificate?: string;
+      encrypted?: {
+        key_id: string;
+        data: string;
+      };
+      is_changeable?: boolean;
+      [field: string]: unknown;
+    };
+    /** in snapshots: the main command that was started in their sandbox */
+    main_command?: {
+      /** the program and its arguments */
+      command: Array<string>;
+      /** name or number, optionally with :group; the template's by default */
+      user?: string;
+      /** the template's by default */
+      working_dir?: string;
+      /** whether input follows; without it there is none */
+      stdin?: boolean;
+      /** runs it in a terminal of this size */
+      terminal?: {
+        columns: number;
+        rows: number;
+      };
+      /** begins a stop; default: SIGTERM */
+      stop_signal?: number;
+      /** default of grace_s in a stop */
+      stop_grace_s?: number;
+      health_check?: {
+        /** exits with 0 if all is well */
+        command: Array<string>;
+        /** default: 30 s */
+        interval_ms?: number;
+        /** default: 30 s */
+        timeout_ms?: number;
+        /** failures do not count for this long */
+        start_period_ms?: number;
+        /** within the start period; default: 5 s */
+        start_interval_ms?: number;
+        /** failures in a row that make it unhealthy; default: 3 */
+        retries?: number;
+      };
+      /** replaces `command` if that is too long for its field */
+      long?: {
+        command: Array<string>;
+        [field: string]: unknown;
+      };
+      [field: string]: unknown;
+    };
+    cube_network_config?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
+    /** rules of earlier templates, each set of which must allow a destination as well */
+    inherited_network?: Array<{
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    }>;
+    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    network_narrowed?: boolean;
+    [field: string]: unknown;
+  };
+};
+
+export type SnapshotCopies = {
+  nodes: Array<string>;
+  skipped: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type SnapshotCopiesRequest = {
+  /** nodes that hold it; those that have it beyond that keep it */
+  copies: number;
+};
+
+export type SnapshotOperation = {
+  operation_id: string;
+  snapshot_id: string;
+  sandbox_id: string;
+  request_id: string;
+  operation: "CREATE" | "ROLLBACK" | "DELETE" | "DELIVER";
+  status: "PENDING" | "RUNNING" | "READY" | "FAILED";
+  phase: string;
+  progress: number;
+  error_message: string;
+  attempt_no: number;
+  retry_of_job_id: string;
+  resource_type: string;
+  resource_id: string;
+  nodes?: Array<string>;
+  skipped?: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type StartProcessRequest = {
+  /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+  command: ReadonlyArray<string>;
+  /** added to the sandbox's environment */
+  env?: Record<string, string> | undefined;
+  /** name or number, optionally with :group; the template's by default */
+  user?: string | undefined;
+  /** the template's by default */
+  working_dir?: string | undefined;
+  /** whether input follows; without it there is none */
+  stdin?: boolean | undefined;
+  /** runs it in a terminal of this size */
+  terminal?: {
+    columns: number;
+    rows: number;
+  } | undefined;
+  /** makes it the sandbox's main command: its output also goes to the log, the sandbox stops when it exits, and a start of the stopped sandbox runs it again. Its environment, user and folder become the defaults of later commands; a missing folder is created */
+  main?: boolean | undefined;
+};
+
+export type StartSandboxRequest = {
+  /** seconds from now; default: the timeout that it was first started with */
+  timeout_s?: number | undefined;
+  /** leaves out the sandbox's own command and its probe */
+  idle?: boolean | undefined;
+};
+
+export type StopSandboxRequest = {
+  /** seconds between SIGTERM to its main command and the end of all processes; default 10 */
+  grace_s?: number | undefined;
+  /** in place of SIGTERM, or of the main command's stop_signal */
+  signal?: number | undefined;
+  /** keeps it in spite of delete_when, for another start */
+  keep?: boolean | undefined;
+};
+
+export type StorageList = {
+  items: Array<{
+    usage_pct: number;
+    inode_usage_pct?: number;
+    total_bytes: number;
+    free_bytes: number;
+    mode: "healthy" | "warn" | "reject" | "delete_only" | "unknown";
+    last_error: string;
+    write_error?: string;
+    last_updated_at: number;
+    volume_count?: number;
+    snapshot_count?: number;
+    build_cache_bytes?: number;
+    /** absent while it is empty */
+    chunk_store?: {
+      /** space that the cached chunks take */
+      bytes: number;
+      limit_bytes: number;
+      /** images that the node can start on demand */
+      images: number;
+      /** guests whose chunks do not arrive */
+      waiting_guests: number;
+      /** why guests wait, if that is known */
+      problem?: string;
+    };
+    /** space that only users can free; absent on nodes of earlier releases */
+    held_by?: {
+      paused_sandboxes: {
+        count: number;
+        bytes: number;
+      };
+      stopped_sandboxes: {
+        count: number;
+        bytes: number;
+      };
+      volumes: {
+        count: number;
+        bytes: number;
+      };
+    };
+    /** what takes the most space besides templates; absent on nodes of earlier releases */
+    largest?: {
+      objects: Array<{
+        /** sandbox, snapshot, volume, checkpoint, build, build_cache or uploads */
+        kind: string;
+        /** absent for build_cache and uploads, which are sums */
+        id?: string;
+        project?: string;
+        bytes: number;
+      }>;
+      projects: Array<{
+        project: string;
+        bytes: number;
+      }>;
+    };
+    node_id: string;
+    node_ip: string;
+    healthy: boolean;
+    writable: boolean;
+  }>;
+  error?: string;
+};
+
+export type Swarm = {
+  artifact_id: string;
+  digest: string;
+  size_bytes: number;
+  chunk_count: number;
+  nodes: Array<{
+    node_id: string;
+    have_chunks: number;
+    complete: boolean;
+    reused_chunks: number;
+    sources: Record<string, number>;
+    sent_bytes: number;
+    down_bps: number;
+    up_bps: number;
+  }>;
+};
+
+export type Tag = {
+  name: string;
+  template_id: string;
+  /** the name of an image that the tag stands for */
+  image?: string;
+  history: Array<{
+    change_id: string;
+    template_id: string;
+    rollback?: boolean;
+    actor: string;
+    at: string;
+    asked_at: string;
+    [field: string]: unknown;
+  }>;
+  created_at: string;
+  updated_at: string;
+  [field: string]: unknown;
+};
+
+export type Template = {
+  template_id: string;
+  instance_type: string;
+  version: string;
+  status: string;
+  kind: "template" | "snapshot";
+  display_name: string;
+  /** the project that owns it */
+  project?: string;
+  /** all projects may run it; default: only if it is a template without a project */
+  shared?: boolean;
+  labels: Record<string, string>;
+  protected: boolean;
+  /** default of sleep_after_s for its sandboxes */
+  sleep_after_s?: number;
+  /** default of durable for its sandboxes */
+  durable?: boolean;
+  /** default for its durable sandboxes */
+  checkpoint_every_s?: number;
+  last_error: string;
+  warning: string;
+  /** retention will delete it, not before due_at, unless it is used, tagged or protected */
+  retention?: {
+    reason: string;
+    announced_at: string;
+    due_at: string;
+  };
+  origin_sandbox_id: string;
+  parent_id: string;
+  created_at: string;
+  updated_at: string;
+  image_info: string;
+  job_id: string;
+  artifact_id: string;
+  /** of its artifact and replicas; absent: amd64 */
+  architecture?: string;
+  /** its other architectures, each with an artifact and replicas under its own id */
+  variants?: Array<{
+    template_id?: string;
+    job_id?: string;
+    /** why the template lacks this architecture, until a redo */
+    error?: string;
+    architecture: string;
+    status: string;
+    [field: string]: unknown;
+  }>;
+  /** the template whose name, tags and settings it has */
+  variant_of?: string;
+  artifact_digest: string;
+  /** size of the root filesystem, with its free space */
+  artifact_size_bytes: number;
+  /** what the root filesystem takes on the disk of the responding node, if it is there */
+  artifact_disk_bytes?: number;
+  replicas: Array<Replica>;
+  desired_nodes: Array<string>;
+  /** desired_nodes hold the image whole; the others fetch what their sandboxes read */
+  on_demand?: boolean;
+  /** with on_demand: nodes that should hold the image whole */
+  copies?: number;
+  /** it is deleted after it has had no sandbox on any node for this many seconds */
+  expire_after_s?: number;
+  cube_egress_ca_baked: boolean;
+  cube_egress_ca_fingerprint: string;
+  cube_egress_ca_targets_written: number;
+};
+
+export type TemplateWhy = {
+  template_id: string;
+  kind: "template" | "snapshot";
+  status: string;
+  last_error: string;
+  artifact_id: string;
+  artifact_status: string;
+  references: Array<{
+    kind: "job" | "sandbox";
+    id: string;
+    node_id: string;
+  }>;
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+  nodes: Array<{
+    node_id: string;
+    ready: boolean;
+    why: string;
+    phase: string;
+    error_message: string;
+    healthy: boolean;
+    drained: boolean;
+    in_scope: boolean;
+    wanted: boolean;
+    driver: string;
+    compat_status: string;
+    storage_mode: string;
+    free_bytes: number;
+    holds_artifact: boolean;
+  }>;
+};
+
+export type UpdateSecretRequest = {
+  value: string;
+  /** the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret */
+  hosts?: ReadonlyArray<string> | undefined;
+  labels?: Record<string, string> | undefined;
+};
+
+export type UsageReport = {
+  /** the requested time, rounded down to a whole hour */
+  since: string;
+  /** the requested time, rounded up to a whole hour */
+  until: string;
+  period: "total" | "month" | "day" | "hour";
+  /** by period, then by project; none without any usage */
+  items: Array<{
+    /** blank for what belongs to no project */
+    project: string;
+    period_start: string;
+    /** time that its sandboxes have run */
+    sandbox_seconds: number;
+    /** that time, multiplied by each sandbox's processors */
+    cpu_seconds: number;
+    /** that time, multiplied by each sandbox's memory size */
+    memory_mib_seconds: number;
+    /** what counts for max_disk_bytes, multiplied by how long it was kept */
+    disk_mib_seconds: number;
+    /** received by its sandboxes over their network */
+    network_in_bytes: number;
+    /** sent by its sandboxes over their network */
+    network_out_bytes: number;
+    /** sent to its sandboxes through the daemon: commands, files and ports */
+    api_in_bytes: number;
+    /** received from its sandboxes through the daemon */
+    api_out_bytes: number;
+  }>;
+  /** nodes whose usage is missing, or only known from another node's copy */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type Volume = {
+  name: string;
+  /** the project that owns it */
+  project?: string;
+  /** the node on which sandboxes can use it */
+  node_id: string;
+  size_bytes: number;
+  /** space that it takes on the node's disk */
+  used_bytes: number;
+  created_at: string;
+  created_by?: string;
+  labels?: Record<string, string>;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string;
+  };
+  /** how often it has moved; absent if never */
+  move_count?: number;
+  /** oldest first; absent if none */
+  snapshots?: Array<VolumeSnapshot>;
+  /** nodes that should hold it; absent if 1 */
+  copies?: number;
+  /** its latest copy outside its node */
+  checkpoint?: {
+    taken_at: string;
+    /** no sandbox has had it to write since */
+    is_current: boolean;
+    holders: Array<string>;
+  };
+  /** its node does not respond; its use is not known */
+  unreachable?: boolean;
+  /** sandboxes that have it, also paused ones */
+  used_by: Array<{
+    sandbox_id: string;
+    read_only: boolean;
+    [field: string]: unknown;
+  }>;
+  [field: string]: unknown;
+};
+
+export type VolumeCopiesRequest = {
+  /** nodes that hold it, with its own; with more than 1 it outlives its node */
+  copies: number;
+};
+
+export type VolumeList = {
+  items: Array<Volume>;
+  unanswered?: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type VolumeSnapshot = {
+  name: string;
+  /** the volume's size at that time */
+  size_bytes: number;
+  /** space that it takes, and counts in a quota */
+  used_bytes: number;
+  created_at: string;
+  created_by?: string;
+  [field: string]: unknown;
+};
+
+export type VolumeSnapshotList = {
+  items: Array<VolumeSnapshot>;
+};
+
+export type Webhook = {
+  /** operators see that of a project as PROJECT/NAME */
+  name: string;
+  /** the project that owns it */
+  project?: string;
+  events: Array<string>;
+  attempts: number;
+  created_at: string;
+  created_by: string;
+  /** protocol, host and port of its address */
+  origin: string;
+};
+
+export type WebhookInfo = {
+  /** operators see that of a project as PROJECT/NAME */
+  name: string;
+  /** the project that owns it */
+  project?: string;
+  events: Array<string>;
+  attempts: number;
+  created_at: string;
+  created_by: string;
+  /** protocol, host and port of its address */
+  origin: string;
+  /** events that wait */
+  pending: number;
+  /** subjects whose next event has failed at least once */
+  failing: number;
+  /** events that were given up */
+  dropped: number;
+  oldest_pending_at?: string;
+  last_delivered_at?: string;
+  /** the latest failures, newest first */
+  failures: Array<{
+    event_id: string;
+    type: string;
+    subject: string;
+    state: "retrying" | "dropped";
+    attempts: number;
+    error: string;
+    node_id: string;
+    at: string;
+    next_attempt_at?: string;
+  }>;
+  /** nodes whose sandbox events and dropped events are not counted */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type WebhookList = {
+  items: Array<{
+    /** operators see that of a project as PROJECT/NAME */
+    name: string;
+    /** the project that owns it */
+    project?: string;
+    events: Array<string>;
+    attempts: number;
+    created_at: string;
+    created_by: string;
+    /** protocol, host and port of its address */
+    origin: string;
+    /** events that wait */
+    pending: number;
+    /** subjects whose next event has failed at least once */
+    failing: number;
+    /** events that were given up */
+    dropped: number;
+    oldest_pending_at?: string;
+    last_delivered_at?: string;
+    /** the latest failures, newest first */
+    failures: Array<{
+      event_id: string;
+      type: string;
+      subject: string;
+      state: "retrying" | "dropped";
+      attempts: number;
+      error: string;
+      node_id: string;
+      at: string;
+      next_attempt_at?: string;
+    }>;
+  }>;
+  /** nodes whose sandbox events and dropped events are not counted */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type WebhookTest = {
+  event_id: string;
+  node_id: string;
+  delivered: boolean;
+  error?: string;
+  duration_ms: number;
+};
