@@ -493,6 +493,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       getImage: missingImage,
       nameImage: async () => missingImage(),
       removeImage: async () => missingImage(),
+      ensureEmptyImage: async () => aJob().template_id,
       reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
       async create(request, context) {
         enter("createTemplate", request, context);

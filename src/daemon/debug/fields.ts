@@ -9,6 +9,7 @@ const toSet = (text: string): ReadonlySet<string> => new Set(text.trim().split(/
 
 /** Ids, times and words that this program chooses, and names of nodes and templates. */
 const PLAIN = toSet(`
+  purpose
   job_id retry_of_job_id template_id snapshot_id sandbox_id artifact_id resource_id parent_id
   origin_sandbox_id last_job_id forked_from trace_id cluster_id node_id peer_id token_id
   node peer owner submitted_to worked_by workers no_room_on target_nodes desired_nodes voters alive

@@ -158,6 +158,7 @@ export function createControl(
     collection,
     cancelJob,
     inspectImage,
+    isAvailable: (artifact) => artifacts.isAvailable(artifact),
     checkReference: (reference) => checkReference(reference, policy),
     normalizeReference: (reference) => normalizedReference(parseReference(reference)),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),

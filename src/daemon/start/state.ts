@@ -68,6 +68,7 @@ import { isolatesGuests, markNewDataFolder } from "./guest-network.ts";
 import { migrate } from "./migrations/migrate.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
+import { createCatchUp } from "../control/records/catch-up.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -371,6 +372,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     leases: createLeases(leadership, clock, log),
     isUp: (nodeId) => liveness.isUp(nodeId),
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
+    catchUp: createCatchUp(cluster, clock),
     isolateGuests: isolatesGuests(config),
   };
   const jobRpc = createJobRpc(node);

@@ -193,7 +193,8 @@ export const buildTemplateSchema = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      "makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name",
+      "makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name. " +
+        "An unchanged build on templates gets an ended job with the same template",
     ),
   registry_username: shortTextSchema
     .optional()

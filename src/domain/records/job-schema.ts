@@ -5,6 +5,7 @@ import { JOB_OPERATIONS, JOB_PHASES, JOB_STATUSES } from "./job.ts";
 import { spanContextSchema, traceIdSchema } from "../base/tracing.ts";
 import { textSchema, shortTextSchema, timestampSchema } from "../base/schema-fields.ts";
 import { createFromImageSchema } from "./request-schema.ts";
+import { templatePurposeSchema } from "./template-purpose.ts";
 
 export const jobRecordSchema = z.looseObject({
   job_id: shortTextSchema,
@@ -41,6 +42,7 @@ export const jobRecordSchema = z.looseObject({
   /** The architecture for which its steps run, once that is chosen. */
   architecture: shortTextSchema.optional(),
   variant_of: shortTextSchema.optional().describe("it makes a variant of this template"),
+  ...templatePurposeSchema.shape,
   template_spec_fingerprint: shortTextSchema.optional(),
   source_image_ref: textSchema.optional(),
   source_image_digest: shortTextSchema.optional(),

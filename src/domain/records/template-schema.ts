@@ -15,6 +15,7 @@ import {
   timestampSchema,
 } from "../base/schema-fields.ts";
 import { sandboxRequestSchema } from "./request-schema.ts";
+import { templatePurposeSchema } from "./template-purpose.ts";
 
 const REPLICA_PHASES = [
   "PENDING",
@@ -99,6 +100,7 @@ export const templateRecordSchema = z.looseObject({
   /** Snapshots only: the access token that started the sandbox. */
   origin_token_id: shortTextSchema.optional(),
   labels: stringMapSchema.optional(),
+  ...templatePurposeSchema.shape,
   origin_sandbox_id: shortTextSchema.optional(),
   origin_node_id: shortTextSchema.optional(),
   /** The snapshot or template that the sandbox ran on when it was frozen. */
@@ -168,6 +170,7 @@ export const templateInfoSchema = z.object({
     .optional()
     .describe("all projects may run it; default: only if it is a template without a project"),
   labels: stringMapSchema,
+  ...templatePurposeSchema.shape,
   protected: z.boolean(),
   sleep_after_s: sleepAfterS.optional().describe("default of sleep_after_s for its sandboxes"),
   durable: z.boolean().optional().describe("default of durable for its sandboxes"),

@@ -39,6 +39,7 @@ export interface TemplateService {
       /** Only those that this project owns, and the shared ones. */
       visible_to?: string;
       artifact_id?: string;
+      image_key?: string;
     },
   ): Page<TemplateInfo>;
   /** Looks for an id, then a tag, then a display name. @throws AppError template_not_found */
@@ -114,6 +115,12 @@ export interface TemplateService {
     context: CallContext,
     signal?: AbortSignal,
   ): Promise<ImageTemplate>;
+  /**
+   * Returns the id of the template for the temporary guests of the caller's project, once it is
+   * ready.
+   * @throws AppError as `build`, template_has_no_ready_replica
+   */
+  ensureEmptyImage(context: CallContext): Promise<string>;
   /** Lists the images of the caller's project, or those without a project. Newest first. */
   listImages(context: CallContext): ImageInfo[];
   /** @param name a reference, or a template's id @throws AppError image_not_found */

@@ -6,6 +6,8 @@ import { z } from "zod";
 import { inspectImageSchema } from "../image/image-inspection.ts";
 import { imageConfigSchema } from "../records/artifact-schema.ts";
 
+export * from "../records/template-purpose.ts";
+
 export const imageTemplateRequestSchema = inspectImageSchema.extend({
   pull: z
     .enum(["missing", "always", "never"])
@@ -42,22 +44,6 @@ export const tcpPorts = (exposed: readonly string[] = []): number[] =>
     .map(Number)
     .filter((port) => port >= 1 && port <= 65_535)
     .sort((a, b) => a - b);
-
-export const IMAGE_LABELS = {
-  /** Its value is a hash of the image's reference and the template's settings. */
-  key: "templatecenter.run",
-  /** Blank for an image that a build has made. */
-  digest: "templatecenter.run.digest",
-} as const;
-
-/** Commits may inherit labels. */
-export const isImage = ({
-  labels,
-  origin_sandbox_id = "",
-}: {
-  readonly labels?: Readonly<Record<string, string>>;
-  readonly origin_sandbox_id?: string;
-}): boolean => labels?.[IMAGE_LABELS.digest] !== undefined && origin_sandbox_id === "";
 
 export const imageInfoSchema = z.object({
   template_id: z.string(),

@@ -50,6 +50,8 @@ export interface AllNodeDeps {
   readonly isUp: (nodeId: string) => boolean;
   /** False while other nodes may know records, and therefore references, that this node lacks. */
   readonly isInTouch: () => boolean;
+  /** Resolves when this node knows what the members that respond knew at the call. Never fails. */
+  readonly catchUp: () => Promise<void>;
 
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;

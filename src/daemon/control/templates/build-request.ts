@@ -34,14 +34,15 @@ import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { describeSource } from "../builds/step-builds.ts";
 import { toBuiltImage } from "./image-templates.ts";
 import { checkPlatform } from "./platforms.ts";
+import { type UnchangedBuildDeps, reuseImage, toBuildKey } from "./unchanged-builds.ts";
 
-export interface BuildRequestDeps extends NodeDeps<"clock" | "random" | "records" | "nodes"> {
+export interface BuildRequestDeps
+  extends UnchangedBuildDeps, NodeDeps<"clock" | "random" | "nodes"> {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
   readonly templates: Pick<TemplateService, "get">;
   readonly builds: {
     keepCredentials(jobId: string, credentials: RegistryCredentials): void;
   };
-  readonly jobLog: { append(jobId: string, level: "info", message: string): void };
   readonly cancelJob: CancelJob;
   readonly jobDeadlineMs: number;
   readonly checkReference: (reference: string) => void;
@@ -56,20 +57,10 @@ function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps)
   );
 }
 
-/**
- * Creates the job of a build whose steps are still to come, so that its ids are known before. It
- * fails if they don't come within the time of a job.
- * @returns the job's id
- * @throws AppError no_quorum
- */
-export async function reserveBuild(
-  deps: BuildRequestDeps,
-  context: CallContext,
-  about: ReservedBuild = {},
-): Promise<string> {
-  const { records, nodes, clock, random, jobDeadlineMs } = deps;
+function createJob(deps: BuildRequestDeps, context: CallContext, about: ReservedBuild): JobRecord {
+  const { nodes, clock, random, jobDeadlineMs } = deps;
   const templateId = newTemplateId(random);
-  const job = pendingJob(
+  return pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: jobDeadlineMs },
     {
       job_id: newJobId(random),
@@ -84,7 +75,21 @@ export async function reserveBuild(
       build: about,
     },
   );
-  await records.update("job", job.job_id, () => job, { isNew: true });
+}
+
+/**
+ * Creates the job of a build whose steps are still to come, so that its ids are known before. It
+ * fails if they don't come within the time of a job.
+ * @returns the job's id
+ * @throws AppError no_quorum
+ */
+export async function reserveBuild(
+  deps: BuildRequestDeps,
+  context: CallContext,
+  about: ReservedBuild = {},
+): Promise<string> {
+  const job = createJob(deps, context, about);
+  await deps.records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   return job.job_id;
 }
@@ -124,6 +129,7 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
 
 /**
  * @param reserved id of a job from `reserveBuild`
+ * @param purpose of the template, if the request has `as_image`
  * @returns the job's id
  * @throws AppError invalid_request, invalid_image_reference, template_not_found, no_template_nodes,
  * driver_unsupported, job_not_found, job_not_active, no_quorum
@@ -133,6 +139,7 @@ export async function submitBuild(
   requested: BuildTemplateRequest,
   context: CallContext,
   reserved?: string,
+  purpose: "image" | "empty" = "image",
 ): Promise<string> {
   assertBuild(requested);
   for (const { image = "scratch" } of listAllStages(requested)) {
@@ -146,10 +153,30 @@ export async function submitBuild(
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
   const wanted = toImageRequest(request, describeSource(build));
-  const image = normalizeFromImage(
-    request.as_image === true ? toBuiltImage(wanted, deps.nodes.all()) : wanted,
-  );
   const platform = checkPlatform(deps.nodes.all(), request);
+  const asImage = request.as_image === true;
+  const build_key =
+    asImage && purpose === "image" ? toBuildKey(build, platform.platform) : undefined;
+  const madeFor = asImage
+    ? { purpose, ...(build_key !== undefined && { image: { build_key } }) }
+    : {};
+  const image = normalizeFromImage(
+    asImage ? toBuiltImage(wanted, deps.nodes.all(), madeFor) : wanted,
+  );
+  const fields = {
+    ...madeFor,
+    build,
+    ...platform,
+    request: image,
+    source_image_ref: image.source_image_ref,
+    ...(requested.request_id === undefined ? {} : { request_id: requested.request_id }),
+    writable_layer_size: image.writable_layer_size,
+    network_type: image.network_type ?? "tap",
+  };
+  if (reserved === undefined && build_key !== undefined) {
+    const repeated = { ...createJob(deps, context, {}), ...fields };
+    if (await reuseImage(deps, repeated, build)) return repeated.job_id;
+  }
   const { project } = job ?? context.caller ?? {};
   await deps.templateQuota.assertFits(
     toNewTemplate({ project, template_id: job?.template_id ?? context.requestId, request: image }),
@@ -159,15 +186,7 @@ export async function submitBuild(
     const { registry_username: username = "", registry_password: password } = requested;
     deps.builds.keepCredentials(jobId, { username, password });
   }
-  await fill(deps, jobId, {
-    build,
-    ...platform,
-    request: image,
-    source_image_ref: image.source_image_ref,
-    ...(requested.request_id === undefined ? {} : { request_id: requested.request_id }),
-    writable_layer_size: image.writable_layer_size,
-    network_type: image.network_type ?? "tap",
-  });
+  await fill(deps, jobId, fields);
   deps.jobLog.append(jobId, "info", `building on ${findBuildParent(build)}`);
   await cancelOlder(deps, jobId, request.display_name);
   return jobId;

@@ -6,7 +6,6 @@ import { createHash } from "node:crypto";
 import {
   AppError,
   type CallContext,
-  IMAGE_LABELS,
   type ImageInfo,
   type RemovedImage,
   type TagRecord,
@@ -21,6 +20,8 @@ import {
   splitLocalImage,
   splitName,
   timestampNow,
+  readPurpose,
+  withoutSourceName,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
@@ -29,7 +30,7 @@ export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random"> 
   readonly normalizeReference: (reference: string) => string;
 }
 
-type Templates = Pick<TemplateService, "label" | "delete" | "showsValues">;
+type Templates = Pick<TemplateService, "delete" | "showsValues">;
 
 /** A reference has characters that a tag can't have. */
 function toTagName(project: string | undefined, reference: string): string {
@@ -60,14 +61,15 @@ const isOwnImage = (template: TemplateRecord, project: string | undefined): bool
   isInService(template);
 
 /** Undefined unless the image has come from a registry. */
-function findSource({ image_info = "", labels = {} }: TemplateRecord) {
-  const digest = labels[IMAGE_LABELS.digest];
+function findSource(template: TemplateRecord) {
+  const { image_info = "" } = template;
+  const { key, digest } = readPurpose(template).image ?? {};
   if (!digest || splitLocalImage(image_info) !== undefined) return undefined;
   const [, repository = "", tag] = /^(.*?)(:[^:/@]+)?(@.*)?$/.exec(image_info) ?? [];
   const pinned = `${repository}@${digest}`;
   return {
     pinned,
-    name: IMAGE_LABELS.key in labels ? (tag ? repository + tag : pinned) : undefined,
+    name: key !== undefined ? (tag ? repository + tag : pinned) : undefined,
   };
 }
 
@@ -148,10 +150,11 @@ export class ImageNames {
   async #removeName(name: string): Promise<void> {
     for (const template of this.#read().templates) {
       if (findSource(template)?.name !== name) continue;
-      await this.#templates.label(
+      const updated_at = timestampNow(this.#deps.clock);
+      await this.#deps.records.update(
+        "template",
         template.template_id,
-        { labels: { [IMAGE_LABELS.key]: null } },
-        this.#context,
+        (current) => current && { ...current, ...withoutSourceName(current), updated_at },
       );
     }
     await this.#deps.records.update(

@@ -5,7 +5,6 @@ import {
   type CallContext,
   type CreateFromImageRequest,
   type GuestSize,
-  IMAGE_LABELS,
   type ImageConfig,
   type ImageTemplate,
   type ImageTemplateRequest,
@@ -22,6 +21,9 @@ import {
   tcpPorts,
   toGuestSize,
   toGuestSpec,
+  toPurposeLabels,
+  type JobInfo,
+  type TemplatePurpose,
 } from "../../../domain/index.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import { type Nodes } from "../records/nodes.ts";
@@ -40,10 +42,13 @@ export interface ImageTemplateDeps {
   readonly normalizeReference: (reference: string) => string;
 }
 
-type Templates = Pick<
-  TemplateService,
-  "list" | "get" | "resolve" | "inspectImage" | "createFromImage"
->;
+interface Templates extends Pick<TemplateService, "list" | "get" | "resolve" | "inspectImage"> {
+  createFromImage(
+    request: CreateFromImageRequest,
+    context: CallContext,
+    madeFor: TemplatePurpose,
+  ): Promise<JobInfo>;
+}
 
 const describeImage = (
   image: Pick<ImageConfig, "entrypoint" | "cmd"> & {
@@ -64,11 +69,11 @@ function isStale(templates: Templates, { template_id }: TemplateInfo): boolean {
   }
 }
 
-/** Lists the project's usable templates with the key, newest first. Commits inherit labels. */
+/** Lists the project's usable templates with the key, newest first. */
 const listUsable = (templates: Templates, key: string, project: string | undefined) =>
   templates
-    .list({ label: `${IMAGE_LABELS.key}=${key}`, kind: "template", ...(project && { project }) })
-    .items.filter((one) => one.project === project && one.origin_sandbox_id === "")
+    .list({ image_key: key, kind: "template", ...(project && { project }) })
+    .items.filter((template) => template.project === project)
     .filter((one) => !["FAILED", "DELETING"].includes(one.status) && !isStale(templates, one));
 
 /** The settings that tell an image's templates apart. They idle until they get a main command. */
@@ -112,9 +117,10 @@ function toStorageOptions(nodes: ReturnType<Nodes["all"]>) {
 export const toBuiltImage = (
   request: CreateFromImageRequest,
   nodes: ReturnType<Nodes["all"]>,
+  madeFor: TemplatePurpose,
 ): CreateFromImageRequest => ({
   ...request,
-  labels: { ...request.labels, [IMAGE_LABELS.digest]: "" },
+  labels: { ...request.labels, ...toPurposeLabels(madeFor) },
   container_overrides: { ...request.container_overrides, command: [], args: [] },
   ...toStorageOptions(nodes),
 });
@@ -183,18 +189,20 @@ export async function ensureImageTemplate(
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
   const found = await templates.inspectImage({ image, platform, ...login }, context, signal);
-  const same = find().find(({ labels }) => labels[IMAGE_LABELS.digest] === found.digest);
+  const same = find().find((template) => template.image?.digest === found.digest);
   if (same !== undefined) return { ...describe(same), ...describeImage(found) };
+  const madeFor = { purpose: "image", image: { key, digest: found.digest } };
   const { template_id, job_id } = await templates.createFromImage(
     {
       request_id: `run-${key}`,
       source_image_ref: reference,
-      labels: { [IMAGE_LABELS.key]: key, [IMAGE_LABELS.digest]: found.digest },
+      labels: toPurposeLabels(madeFor),
       ...login,
       ...withDefaultSize(settings, defaultSize),
       ...toStorageOptions(nodes),
     },
     { ...context, joins: true },
+    madeFor,
   );
   return { template_id, job_id, ...size, ...describeImage(found) };
 }

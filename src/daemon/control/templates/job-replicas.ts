@@ -20,11 +20,11 @@ import {
   getArchitecture,
   imageInfo,
   isCounted,
-  isImage,
   isLegacyRequest,
   nextRedoGeneration,
   projectField,
   qualifiedName,
+  readPurpose,
   sharingField,
   sleepField,
   splitLocalImage,
@@ -93,11 +93,12 @@ export async function defineTemplate(
   const isPlaced = before?.job_id === jobId && scope.length > 0;
   const all = steps.nodes.all();
   const { built_on: builder = "" } = artifact;
+  const madeFor = readPurpose({ ...job, labels: request.labels });
   // A user waits for an image, so its further holders are added when it is in service.
   const staysHere =
     fresh &&
     request.on_demand === true &&
-    isImage(request) &&
+    madeFor.purpose !== undefined &&
     targetNodes(all, scope, getArchitecture(artifact.image_config)).includes(builder);
   const nodes = isPlaced
     ? before.desired_nodes
@@ -118,6 +119,7 @@ export async function defineTemplate(
       status: "PENDING",
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
       labels: request.labels ?? {},
+      ...madeFor,
       ...projectField(job),
       ...sharingField(current ?? findNamesake(records, job, request.display_name)),
       ...sleepField(current ?? findNamesake(records, job, request.display_name)),

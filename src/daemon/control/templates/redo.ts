@@ -312,7 +312,7 @@ function sourceFields(made: JobRecord, redo: RedoRequest): Partial<JobRecord> {
   const known = redo.registry_password === undefined ? undefined : before;
   const username = redo.registry_username ?? known;
   return {
-    ...pickFields(made, ["platform", "architecture", "variant_of"]),
+    ...pickFields(made, ["platform", "architecture", "variant_of", "purpose", "image"]),
     ...(made.build === undefined ? {} : { build: made.build }),
     request: { ...request, ...(username === undefined ? {} : { registry_username: username }) },
     ...(source_image_ref === undefined ? {} : { source_image_ref }),

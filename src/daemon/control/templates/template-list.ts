@@ -17,20 +17,23 @@ import {
   type JobRecord,
   type TemplateInfo,
   type TemplateRecord,
+  type TemplatePurpose,
+  readPurpose,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstRequestedAt } from "../jobs/find-jobs.ts";
 import type { Row } from "../records/pages.ts";
 import { SortedIndex } from "../records/sort-order.ts";
 
-export type ListedTemplate = Build & {
-  readonly labels: Readonly<Record<string, string>>;
-  readonly shared?: boolean | undefined;
-  readonly artifact_id: string;
-  readonly variant_of?: string | undefined;
-  readonly last_error: string;
-  readonly updated_at: string;
-};
+export type ListedTemplate = Build &
+  TemplatePurpose & {
+    readonly labels: Readonly<Record<string, string>>;
+    readonly shared?: boolean | undefined;
+    readonly artifact_id: string;
+    readonly variant_of?: string | undefined;
+    readonly last_error: string;
+    readonly updated_at: string;
+  };
 
 export interface TemplateListDeps extends NodeDeps<"catalog"> {
   /** Returns the template's current name. */
@@ -93,6 +96,8 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
         origin_sandbox_id: template.origin_sandbox_id ?? "",
         created_at: template.created_at,
         labels: template.labels ?? {},
+        purpose: template.purpose,
+        image: template.image,
         last_error: template.last_error,
         updated_at: template.updated_at,
         view: () => deps.toView(template),
@@ -170,6 +175,7 @@ export function templateFilter(filter: {
   readonly project?: string;
   readonly visible_to?: string;
   readonly artifact_id?: string;
+  readonly image_key?: string;
 }): (info: ListedTemplate) => boolean {
   const status = knownStatus(filter.status, STATUSES);
   const wanted = filter.text?.toLowerCase();
@@ -181,6 +187,7 @@ export function templateFilter(filter: {
     (filter.artifact_id === undefined
       ? info.variant_of === undefined
       : info.artifact_id === filter.artifact_id) &&
+    (filter.image_key === undefined || readPurpose(info).image?.key === filter.image_key) &&
     (filter.kind === undefined || info.kind === filter.kind) &&
     (status === undefined || info.status === status) &&
     (wanted === undefined ||

@@ -11,6 +11,9 @@ import {
   newTemplateId,
   normalizeFromImage,
   projectField,
+  KeyedLock,
+  type TemplatePurpose,
+  isAppError,
 } from "../../../domain/index.ts";
 import type { Collection } from "../artifacts/collection.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
@@ -21,6 +24,7 @@ import type { Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
+import { ensureEmptyImage } from "./empty-image.ts";
 import { ImageNames } from "./image-names.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
@@ -30,7 +34,8 @@ import { resolveTemplate, type ResolveDeps } from "./resolve.ts";
 import { createTemplateEdits } from "./tags.ts";
 import type { TemplateReads } from "./template-reads.ts";
 
-export interface TemplateServiceDeps extends ResolveDeps, CreateDeps, BuildRequestDeps {
+export interface TemplateServiceDeps
+  extends ResolveDeps, Omit<CreateDeps, "jobLog">, Omit<BuildRequestDeps, "canStart"> {
   readonly nodes: Nodes;
   readonly templateQuota: Pick<TemplateQuota, "assertFits" | "defaultSize">;
   readonly normalizeReference: ImageTemplateDeps["normalizeReference"];
@@ -68,6 +73,54 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       },
     );
 
+  async function createFromImage(
+    request: CreateFromImageRequest,
+    context: CallContext,
+    madeFor: TemplatePurpose = {},
+  ) {
+    refuseWhenDraining();
+    deps.checkReference(request.source_image_ref);
+    const stored = normalizeFromImage(request);
+    const platform = checkPlatform(deps.nodes.all(), request);
+    const requestId = request.request_id ?? context.requestId;
+    const isShared = context.joins === true;
+    const job = {
+      ...newJob(stored, requestId),
+      ...platform,
+      ...madeFor,
+      ...projectField(context.caller),
+      ...(isShared
+        ? { job_id: deriveJobId(records, stored, requestId, context.caller?.project) }
+        : {}),
+    };
+    // A repeated request joins a job that has its quota already.
+    if (records.get("job", job.job_id) === undefined)
+      await deps.templateQuota.assertFits(toNewTemplate(job));
+    if (request.registry_password !== undefined) {
+      builds.keepCredentials(job.job_id, {
+        username: request.registry_username ?? "",
+        password: request.registry_password,
+      });
+    }
+    const record = { ...job, resource_id: job.template_id };
+    const write = (current: JobRecord | undefined) => (current === undefined ? record : undefined);
+    await records.update("job", job.job_id, write, { isNew: !isShared });
+    deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
+    return jobs.get(job.job_id);
+  }
+
+  function canStart(template_id: string): boolean {
+    try {
+      resolveTemplate(deps, { template_id }, {});
+      return true;
+    } catch (error) {
+      if (isAppError(error)) return false;
+      throw error;
+    }
+  }
+
+  const buildDeps = { ...deps, canStart };
+  const emptyImages = new KeyedLock();
   const images = (context: CallContext) => new ImageNames(deps, service, context);
   const service: TemplateService = {
     ...templates,
@@ -84,54 +137,26 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       refuseWhenDraining();
       return createTemplate(deps, request, context);
     },
-    async createFromImage(request, context) {
-      refuseWhenDraining();
-      deps.checkReference(request.source_image_ref);
-      const stored = normalizeFromImage(request);
-      const platform = checkPlatform(deps.nodes.all(), request);
-      const requestId = request.request_id ?? context.requestId;
-      const isShared = context.joins === true;
-      const job = {
-        ...newJob(stored, requestId),
-        ...platform,
-        ...projectField(context.caller),
-        ...(isShared
-          ? { job_id: deriveJobId(records, stored, requestId, context.caller?.project) }
-          : {}),
-      };
-      // A repeated request joins a job that has its quota already.
-      if (records.get("job", job.job_id) === undefined)
-        await deps.templateQuota.assertFits(toNewTemplate(job));
-      if (request.registry_password !== undefined) {
-        builds.keepCredentials(job.job_id, {
-          username: request.registry_username ?? "",
-          password: request.registry_password,
-        });
-      }
-      const record = { ...job, resource_id: job.template_id };
-      const write = (current: JobRecord | undefined) =>
-        current === undefined ? record : undefined;
-      await records.update("job", job.job_id, write, { isNew: !isShared });
-      deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
-      return jobs.get(job.job_id);
-    },
+    createFromImage,
     async build(request, context, job) {
       refuseWhenDraining();
-      return jobs.get(await submitBuild(deps, request, context, job));
+      return jobs.get(await submitBuild(buildDeps, request, context, job));
     },
     async inspectImage(request, context, signal) {
       deps.checkReference(request.image);
       return deps.inspectImage(request, { project: context.caller?.project, signal });
     },
     ensureForImage: (request, context, signal) =>
-      ensureImageTemplate(deps, service, request, { context, signal }),
+      ensureImageTemplate(deps, { ...service, createFromImage }, request, { context, signal }),
+    ensureEmptyImage: (context) =>
+      emptyImages.run(context.caller?.project ?? "", () => ensureEmptyImage(buildDeps, context)),
     listImages: (context) => images(context).list(),
     getImage: (name, context) => images(context).get(name),
     nameImage: (name, target, context) => images(context).name(name, target),
     removeImage: (name, { force = false }, context) => images(context).remove(name, force),
     async reserveBuild(context, about) {
       refuseWhenDraining();
-      return jobs.get(await reserveBuild(deps, context, about));
+      return jobs.get(await reserveBuild(buildDeps, context, about));
     },
     async redo(id, request, context) {
       refuseWhenDraining();

@@ -21,6 +21,7 @@ import {
   listVariantIds,
   newJobId,
   newTemplateId,
+  pickFields,
   projectField,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -250,6 +251,7 @@ export class Variants {
       {
         ...own,
         ...projectField(template),
+        ...pickFields(template, ["purpose"]),
         variant_of: template.template_id,
         request_id: own.job_id,
         resource_type: "template",

@@ -89,6 +89,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     },
     createFromImage: (request, context) => templates.createFromImage(request, context),
     ensureForImage: (...call) => templates.ensureForImage(...call),
+    ensureEmptyImage: (context) => templates.ensureEmptyImage(context),
     listImages: (...call) => templates.listImages(...call),
     getImage: (...call) => templates.getImage(...call),
     nameImage: (...call) => templates.nameImage(...call),

@@ -1,0 +1,49 @@
+/**
+ * Fetches what the other members know now. A node acknowledges a change before gossip has spread
+ * it, so the next request of the same client may arrive at another node before the change does.
+ */
+import type { Clock } from "../../../domain/index.ts";
+import type { Liveness, Members, Replication, Transport } from "../../../gossip/index.ts";
+
+/** Only a member that hangs, and still counts as up, takes this long. */
+const MAX_WAIT_MS = 3_000;
+
+interface CatchUpDeps {
+  readonly members: Pick<Members, "others" | "findPeer">;
+  readonly liveness: Pick<Liveness, "isUp">;
+  readonly transport: Pick<Transport, "connections">;
+  readonly replication: Pick<Replication, "syncWith">;
+}
+
+/** Calls share their requests, so that each member has at most one comparison and one waiting. */
+export function createCatchUp(cluster: CatchUpDeps, clock: Clock): () => Promise<void> {
+  const { members, liveness, transport, replication } = cluster;
+  const latest = new Map<string, Promise<void>>();
+  const waiting = new Set<string>();
+  const syncWith = (nodeId: string): Promise<void> => {
+    const before = latest.get(nodeId) ?? Promise.resolve();
+    if (waiting.has(nodeId)) return before;
+    // A comparison that has begun may have missed the change.
+    waiting.add(nodeId);
+    const next = before.then(() => {
+      waiting.delete(nodeId);
+      return replication.syncWith(nodeId, { timeoutMs: MAX_WAIT_MS }).catch(() => undefined);
+    });
+    latest.set(nodeId, next);
+    return next;
+  };
+  return async () => {
+    const connected = new Set<string | undefined>(transport.connections());
+    const reachable = members
+      .others()
+      .filter((nodeId) => liveness.isUp(nodeId) && connected.has(members.findPeer(nodeId)));
+    if (reachable.length === 0) return;
+    await new Promise<void>((resolve) => {
+      const limit = clock.after(MAX_WAIT_MS, resolve);
+      void Promise.all(reachable.map(syncWith)).then(() => {
+        limit.cancel();
+        resolve();
+      });
+    });
+  };
+}

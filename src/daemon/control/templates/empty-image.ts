@@ -1,0 +1,53 @@
+/** Finds or builds the small template without files in which temporary guests run. */
+import {
+  AppError,
+  type BuildTemplateRequest,
+  type CallContext,
+  SCRATCH,
+  isActiveJob,
+  isInService,
+  readPurpose,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { jobEnd } from "../jobs/job-end.ts";
+import { type BuildRequestDeps, submitBuild } from "./build-request.ts";
+
+const REQUEST: BuildTemplateRequest = {
+  stages: [{ image: SCRATCH, steps: [] }],
+  as_image: true,
+  cpu: "1000m",
+  memory: "128Mi",
+  writable_layer_size: "64Mi",
+};
+
+/** @throws AppError as `TemplateService.ensureEmptyImage` */
+export async function ensureEmptyImage(
+  deps: BuildRequestDeps & NodeDeps<"catalog">,
+  context: CallContext,
+): Promise<string> {
+  const { records } = deps;
+  const project = context.caller?.project;
+  const isOwn = (record: { project?: string; variant_of?: string }) =>
+    record.project === project && record.variant_of === undefined;
+  const known = [...records.list("template")].find(
+    (template) =>
+      isOwn(template) &&
+      readPurpose(template).purpose === "empty" &&
+      isInService(template) &&
+      deps.isAvailable(records.get("artifact", template.artifact_id ?? "")) &&
+      deps.canStart(template.template_id),
+  );
+  if (known !== undefined) return known.template_id;
+  const begun =
+    [...records.list("job")].find(
+      (job) => isOwn(job) && job.purpose === "empty" && isActiveJob(job),
+    ) ?? records.get("job", await submitBuild(deps, REQUEST, context, undefined, "empty"));
+  const ended = begun && (await jobEnd(deps, begun, deps.jobDeadlineMs, context.signal));
+  if (ended?.status !== "READY") {
+    const why = ended?.error_message || "its job has not ended";
+    const text = `the image for temporary guests was not built: ${why}`;
+    throw new AppError("template_has_no_ready_replica", text);
+  }
+  await deps.catchUp();
+  return ended.template_id;
+}

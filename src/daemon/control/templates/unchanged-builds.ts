@@ -1,0 +1,108 @@
+/**
+ * Answers an unchanged build of an image with the image that it has made before, on any node.
+ * Clients such as compose replace a container whenever the id of its image changes.
+ */
+import {
+  type ArtifactRecord,
+  type BuildStep,
+  type JobRecord,
+  SCRATCH,
+  type StoredBuild,
+  type TemplateRecord,
+  findBuildParent,
+  isImage,
+  isInService,
+  listAllStages,
+  mapStages,
+  neededStages,
+  parseStoredBuild,
+  sortKeys,
+  withoutFields,
+  withoutTimes,
+} from "../../../domain/index.ts";
+import { sha256 } from "../builds/step-cache.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { JobLog } from "../jobs/job-log.ts";
+import { enterPhase, finishJob } from "../jobs/job-record.ts";
+
+export interface UnchangedBuildDeps extends NodeDeps<"records" | "catchUp"> {
+  readonly jobLog: Pick<JobLog, "append">;
+  readonly isAvailable: (artifact: ArtifactRecord | undefined) => boolean;
+  /** Reports whether some node can start a sandbox of the template. */
+  readonly canStart: (templateId: string) => boolean;
+}
+
+/** Undefined if an equal request may mean other files, or does more than make an image. */
+export function toBuildKey(build: StoredBuild, platform: string | undefined): string | undefined {
+  const readsSource = listAllStages(build).some(({ image = SCRATCH }) => image !== SCRATCH);
+  if (readsSource || (build.display_name ?? build.tags) !== undefined) return undefined;
+  const content = mapStages(withoutFields(build, "force", "image_digests"), (stage) => ({
+    ...withoutFields(stage, "at"),
+    steps: stage.steps.map((step) => withoutFields<BuildStep>(withoutTimes(step), "at", "force")),
+  }));
+  return sha256([sortKeys(content), platform ?? ""]);
+}
+
+const isForced = (build: StoredBuild): boolean =>
+  build.force === true ||
+  listAllStages(build).some(({ steps }) => steps.some(({ force }) => force === true));
+
+/** Returns the newest, so that a build without the cache replaces the earlier results. */
+function findImage({ records }: UnchangedBuildDeps, job: JobRecord, build: StoredBuild) {
+  const parent = findBuildParent(build);
+  const readKey = ({ image, image_info = "", job_id = "" }: TemplateRecord) => {
+    if (image?.build_key !== undefined || !image_info.startsWith(parent)) return image?.build_key;
+    // A node of 0.3.0 has received the build, or written the record.
+    const earlier = records.get("job", job_id);
+    const steps = earlier && parseStoredBuild(earlier);
+    return steps && toBuildKey(steps, earlier.platform);
+  };
+  return [...records.list("template")]
+    .filter((template) => template.project === job.project && template.variant_of === undefined)
+    .filter((template) => isImage(template) && isInService(template))
+    .filter((template) => readKey(template) === job.image?.build_key)
+    .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))[0];
+}
+
+/**
+ * Stores the job as ended, with the existing image as its template.
+ * @param job a new job with its steps, which is not stored yet
+ * @returns false if the image has to be built
+ * @throws AppError no_quorum
+ */
+export async function reuseImage(
+  deps: UnchangedBuildDeps,
+  job: JobRecord,
+  build: StoredBuild,
+): Promise<boolean> {
+  const { records, jobLog } = deps;
+  if (job.image?.build_key === undefined || isForced(build)) return false;
+  await deps.catchUp();
+  const template = findImage(deps, job, build);
+  if (template === undefined) return false;
+  const { template_id, artifact_id = "", status } = template;
+  const artifact = records.get("artifact", artifact_id);
+  if (!deps.isAvailable(artifact) || !deps.canStart(template_id)) return false;
+  const { job_id, created_at: at } = job;
+  const ended = {
+    ...finishJob(enterPhase(job, "REGISTERING", at), at),
+    template_id,
+    resource_id: template_id,
+    template_status: status,
+    artifact_id,
+    artifact_status: "READY",
+  };
+  await records.update("job", job_id, () => ended, { isNew: true });
+  // A deletion that has begun meanwhile may have missed this job.
+  if (!isInService(await records.read("template", template_id))) {
+    await records.update("job", job_id, (current) => current && null);
+    return false;
+  }
+  for (const stage of neededStages(build)) {
+    const index = (build.stages[stage]?.steps.length ?? 0) - 1;
+    const text = `stage ${stage} is known from an earlier build`;
+    if (index >= 0) jobLog.append(job_id, "info", text, { stage, index, state: "cached" });
+  }
+  jobLog.append(job_id, "info", `nothing has changed since the build of ${template_id}`);
+  return true;
+}
