@@ -96,6 +96,7 @@ export async function simulateScheduler(
     assertUsable: () => undefined,
     // A volume has the name of its node.
     findVolumeNode: async (name) => name,
+    locateVolume: async (name) => nodeIds.find((id) => name.startsWith(`${id}-`)),
     refuseWhenDraining: () => undefined,
     random: realRandom,
     log,

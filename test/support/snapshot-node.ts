@@ -343,6 +343,7 @@ export async function startNode(
       has: () => false,
       get: () => undefined,
       copies: new VolumeCopies(),
+      hooks: { withDisksFree: (_keys, work) => work() },
       assertNotHeld: () => undefined,
       assertIntact: async () => undefined,
       imagePath: (name) => name,

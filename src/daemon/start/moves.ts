@@ -9,7 +9,7 @@ import type { State } from "./state.ts";
 export function createMoves(
   state: State,
   { sandboxes, replicas, driver, memory, transfers }: Runtime,
-  { starts, fetchLoad }: Pick<MovesDeps, "starts" | "fetchLoad">,
+  scheduling: Pick<MovesDeps, "starts" | "fetchLoad" | "findVolumeNode">,
 ): Moves {
   const { records, store, dirs } = state;
   return new Moves({
@@ -19,8 +19,7 @@ export function createMoves(
     driver,
     ...transfers,
     memory,
-    starts,
-    fetchLoad,
+    ...scheduling,
     async fetchRootfs(artifact, options) {
       const { artifact_id, digest } = artifact;
       const isOnDemand =

@@ -16,7 +16,7 @@ export type RelayDeps = LocateDeps & {
   readonly inventory: Pick<Inventory, "findSandboxes">;
   readonly transport: Transport;
   readonly members: Members;
-  readonly volumeService: Pick<NodeVolumes, "get" | "findNode">;
+  readonly volumeService: Pick<NodeVolumes, "find" | "findNode">;
 };
 
 export function createRelay(deps: RelayDeps): SandboxRelay {

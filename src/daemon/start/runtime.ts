@@ -8,6 +8,7 @@ import {
   type ForeignSandboxes,
   LIMITS,
   type RuntimeDriver,
+  supportsMounts,
 } from "../../domain/index.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
@@ -213,14 +214,16 @@ export async function createRuntime(
   const sandboxRpc = createSandboxRpc({
     ...state,
     sandboxes,
-    ownVolumes: (key) => volumeService.own(key),
+    ownVolumes: (key, user) => volumeService.own(key, user),
   });
   const volumeService = createVolumeService({
     ...state,
     sandboxes,
     driver,
     others: () => state.members.others(),
-    fetchVolumes: (nodeId, key) => sandboxRpc.volumes(nodeId, key),
+    fetchVolumes: (nodeId, key, user) => sandboxRpc.volumes(nodeId, key, user),
+    fetchSandboxes: (nodeId, key) => sandboxRpc.listNeeding(nodeId, key),
+    publishesNeeds: (nodeId) => supportsMounts(state.nodes.get(nodeId)),
     claimName: (key, create) => sandboxRpc.claimVolume(key, create),
   });
   const compatScan = new CompatScanWorker(forModule(state, "compat"));

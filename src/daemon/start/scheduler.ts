@@ -97,9 +97,19 @@ export function createScheduling(
         qualifiedName(caller?.project, name),
         named,
       )) ?? nodeId,
+    locateVolume: (name, { caller }) =>
+      runtime.volumeService.find(qualifiedName(caller?.project, name)).then(
+        ({ node_id, unreachable }) => (unreachable === true ? undefined : node_id),
+        // The chosen node creates the volume, or reports the error.
+        () => undefined,
+      ),
     refuseWhenDraining,
   });
-  const moves = createMoves(state, runtime, { starts, fetchLoad: rpc.load });
+  const moves: Moves = createMoves(state, runtime, {
+    starts,
+    fetchLoad: rpc.load,
+    findVolumeNode: (key) => durability.lostVolumes.findNode(runtime.volumeService, key, nodeId),
+  });
   const durability = createDurability(state, moves, bucket);
   const sandboxes: SandboxService = {
     ...local,
@@ -125,7 +135,7 @@ export function createScheduling(
     async create(request, context) {
       refuseWhenDraining();
       return placeVolume(
-        { nodes, find: runtime.volumeService.get, createOn: rpc.createVolume },
+        { nodes, find: runtime.volumeService.find, createOn: rpc.createVolume },
         request,
         context,
       );

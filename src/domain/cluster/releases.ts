@@ -8,8 +8,19 @@ export const RECORD_LEVEL = 4;
 /** Level of the previous release, which stays when a new kind of record raises RECORD_LEVEL. */
 const PREVIOUS_LEVEL = 4;
 
-/** Each node publishes this list. 0.3.0 takes a member without these entries for 0.2.0. */
-export const FEATURES = ["idle_timeouts", "cube_api", "disk_layers", "containers"] as const;
+/** Each node publishes this list. 0.3.0 takes a member without the first four for 0.2.0. */
+export const FEATURES = [
+  "idle_timeouts",
+  "cube_api",
+  "disk_layers",
+  "containers",
+  "mounts",
+] as const;
+
+/** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */
+export const supportsMounts = (
+  node: { features?: readonly string[] | undefined } | undefined,
+): boolean => node?.features?.includes("mounts") === true;
 
 /** Reports whether a node's fact or its request to join is from before the previous release. */
 export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>

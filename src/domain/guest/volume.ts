@@ -150,6 +150,16 @@ export const volumeSnapshotSchema = z.looseObject({
 });
 export type VolumeSnapshot = z.infer<typeof volumeSnapshotSchema>;
 
+const volumeNeedSchema = z.looseObject({
+  sandbox_id: z.string(),
+  name: z.string().optional(),
+  node_id: z.string(),
+  status: z.string(),
+  shared: z.boolean().describe("it names the volume in `mounts`, not in `volumes`"),
+  unreachable: z.boolean().optional().describe("its node does not respond; the status may be old"),
+});
+export type VolumeNeed = z.infer<typeof volumeNeedSchema>;
+
 export const volumeSchema = z.looseObject({
   name: z.string(),
   project: z.string().optional().describe("the project that owns it"),
@@ -176,6 +186,14 @@ export const volumeSchema = z.looseObject({
   used_by: z
     .array(z.looseObject({ sandbox_id: z.string(), read_only: z.boolean() }))
     .describe("sandboxes that have it, also paused ones"),
+  needed_by: z
+    .array(volumeNeedSchema)
+    .optional()
+    .describe("sandboxes of any node and status that name it; in responses to GET"),
+  use_unknown_on: z
+    .array(z.string())
+    .optional()
+    .describe("nodes that do not respond, whose sandboxes may be missing from needed_by"),
 });
 export type VolumeInfo = z.infer<typeof volumeSchema>;
 

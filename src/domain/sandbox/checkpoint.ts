@@ -5,7 +5,7 @@
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { transferFileSchema } from "../base/transfer-file.ts";
-import { MAX_VOLUME_SNAPSHOTS } from "../guest/volume.ts";
+import { MAX_SANDBOX_VOLUMES, MAX_VOLUME_SNAPSHOTS } from "../guest/volume.ts";
 
 /** Merges keep a disk far below this, unless they fail. */
 const MAX_DISK_LAYERS = 224;
@@ -19,7 +19,7 @@ export const checkpointSchema = z.object({
    */
   volumes: z
     .array(transferFileSchema.extend({ name: shortTextSchema }))
-    .max(8 * (1 + MAX_VOLUME_SNAPSHOTS) * MAX_DISK_LAYERS),
+    .max(MAX_SANDBOX_VOLUMES * (1 + MAX_VOLUME_SNAPSHOTS) * MAX_DISK_LAYERS),
   /** The artifact below the sandbox's disk. Absent without a sandbox. */
   artifact_id: shortTextSchema.optional(),
   /** What its memory needs to resume. Absent if it has none. */

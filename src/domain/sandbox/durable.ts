@@ -4,6 +4,7 @@ import { qualifiedName } from "../access/ownership.ts";
 import { getArchitecture, runsArchitecture } from "../base/architectures.ts";
 import { durableFields, type DurableSetting } from "../base/durable-setting.ts";
 import { AppError } from "../base/errors.ts";
+import { listVolumeNames } from "../guest/mount.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
 import type { SandboxInfo } from "./sandbox.ts";
@@ -37,17 +38,20 @@ export function chooseDurability(
 
 /**
  * A durable sandbox takes its volumes to another node, so no other sandbox may depend on them.
+ * Sandboxes with `mounts` are exempt among each other, because they are served from any node.
  * @param others the node's sandboxes
  * @throws AppError volume_in_use
  */
 export function assertNoDurableSharing(info: SandboxInfo, others: readonly SandboxInfo[]): void {
-  for (const other of info.volumes === undefined ? [] : others) {
-    const { sandbox_id, status, project, durable, volumes = [] } = other;
+  const needed = info.purpose === undefined ? listVolumeNames(info) : [];
+  for (const other of needed.length === 0 ? [] : others) {
+    if (other.purpose !== undefined || (info.mounts && other.mounts)) continue;
+    const { sandbox_id, status, project, durable } = other;
     if (sandbox_id === info.sandbox_id || status === "STOPPED" || project !== info.project)
       continue;
-    const shared = volumes.find(({ name }) => info.volumes?.some((own) => own.name === name));
+    const shared = listVolumeNames(other).find((name) => needed.includes(name));
     if (shared === undefined || (durable !== true && info.durable !== true)) continue;
-    const what = `sandbox ${sandbox_id} has the volume ${qualifiedName(project, shared.name)}, and durable sandboxes share none`;
+    const what = `sandbox ${sandbox_id} has the volume ${qualifiedName(project, shared)}, and durable sandboxes share none`;
     throw new AppError("volume_in_use", what, { meta: { sandbox_id } });
   }
 }

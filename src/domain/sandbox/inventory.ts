@@ -13,8 +13,10 @@ import { stringMapSchema } from "../base/schema-fields.ts";
 import type { RefsFact } from "../cluster/cluster.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { mainStateSchema } from "../guest/main-command.ts";
+import { mountSchema } from "../guest/mount.ts";
 import { volumeSnapshotSchema, type VolumeInfo } from "../guest/volume.ts";
 import { SANDBOX_STATUSES, type SandboxInfo } from "./sandbox.ts";
+import { listNeededVolumes } from "./volume-needs.ts";
 
 /** Start of the ids of these facts. A number follows, which the node reuses for later objects. */
 export const INVENTORY_PREFIX = "inventory/";
@@ -43,6 +45,9 @@ const sandboxFields = z.object({
   main: mainStateSchema.optional().catch(undefined),
   move_count: z.number().int().optional(),
   durable: z.boolean().optional(),
+  mounts: z.array(mountSchema).optional().catch(undefined),
+  /** Absent if there are none, and in the facts of 0.3.0. */
+  needed_volumes: z.array(z.object({ name: z.string(), shared: z.boolean() })).optional(),
   /** With the status DELETED: the sandbox has not ended, but left for this node. */
   moved_to: z.string().optional(),
 });
@@ -63,8 +68,9 @@ export type SandboxSummary = Readonly<z.infer<typeof sandboxFields> & { node_id:
 export type VolumeSummary = Readonly<z.infer<typeof volumeFields> & { node_id: string }>;
 export type InventoryItem = SandboxSummary | VolumeSummary;
 
+export const sandboxSummarySchema = sandboxFields.extend({ node_id: z.string() });
 export const inventoryItemSchema = z.union([
-  sandboxFields.extend({ node_id: z.string() }),
+  sandboxSummarySchema,
   volumeFields.extend({ node_id: z.string() }),
 ]);
 
@@ -81,9 +87,10 @@ export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
   const characters = Object.entries(info.labels).flat().join("").length;
   const hasLabels = characters > 0 && characters <= MAX_LABEL_CHARACTERS;
   const { labels, ...others } = info;
-  return Object.assign(sandboxFields.parse(hasLabels ? info : others), ownerField(info), {
-    node_id: info.node_id,
-  });
+  const fields = sandboxFields.parse(hasLabels ? info : others);
+  const needed = listNeededVolumes(info);
+  if (needed.length > 0) fields.needed_volumes = needed;
+  return Object.assign(fields, ownerField(info), { node_id: info.node_id });
 }
 
 export const summarizeVolume = (
@@ -109,7 +116,10 @@ export function readInventoryFact(fact: RefsFact, nodeId: string): InventoryItem
 }
 
 /** Describes a sandbox as far as other nodes know it: without ports, timings and long labels. */
-export const toSandboxInfo = (summary: SandboxSummary): SandboxInfo => ({
+export const toSandboxInfo = ({
+  needed_volumes: _needed,
+  ...summary
+}: SandboxSummary): SandboxInfo => ({
   ...summary,
   ports: {},
   labels: summary.labels ?? {},

@@ -1,7 +1,7 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { isTooOld, tooOldText } from "../cluster/releases.ts";
+import { isTooOld, supportsMounts, tooOldText } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
@@ -17,6 +17,10 @@ export interface MoveNeeds {
   /** Absent for a volume alone. */
   readonly architecture?: string | undefined;
   readonly hasVolumes: boolean;
+  /** The node must know `mounts`, or fetch or hand over a volume at a sandbox's next start. */
+  readonly needsMounts?: boolean;
+  /** A sandbox of the node needs the volume, so the node may be drained. */
+  readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
@@ -63,7 +67,14 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   if (!node.healthy) return obstacle("peer_unreachable", "is down");
   // Such a member is not disconnected, and would delete disks that it cannot read.
   if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
-  return node.drained ? obstacle("no_capacity", "is drained") : undefined;
+  if (needs.needsMounts === true && !supportsMounts(node))
+    return obstacle(
+      "upgrade_incomplete",
+      "runs 0.3.0, which neither shares volumes nor lets them follow their sandboxes",
+    );
+  return node.drained && needs.isWanted !== true
+    ? obstacle("no_capacity", "is drained")
+    : undefined;
 }
 
 /** Obstacles that an error names. */

@@ -18,7 +18,7 @@ export interface SandboxesDeps
   readonly space: Pick<Space, "reserve">;
   readonly volumes: Pick<
     Volumes,
-    "has" | "get" | "imagePath" | "assertNotHeld" | "assertIntact" | "copies"
+    "has" | "get" | "imagePath" | "assertNotHeld" | "assertIntact" | "copies" | "hooks"
   >;
   readonly memory: MemoryAdmission;
   readonly dir: string;

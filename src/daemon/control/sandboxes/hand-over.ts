@@ -75,6 +75,9 @@ export class SandboxHandOver {
     if (info.status === "STARTING") {
       throw new AppError("wrong_status", `sandbox ${id} is STARTING: move it when it runs`);
     }
+    if (info.purpose !== undefined) {
+      throw new AppError("wrong_status", `sandbox ${id} cannot be moved: it is a temporary guest`);
+    }
     if (info.delete_when === "detached") {
       const why = "it ends with its client's connection, which a move would cut";
       throw new AppError("wrong_status", `sandbox ${id} cannot be moved: ${why}`);

@@ -8,13 +8,17 @@ import {
   LIMITS,
   SANDBOX_STATUSES,
   type SandboxFilter,
+  type SandboxInfo,
   type SandboxPage,
   type SandboxSummary,
   type VolumeInfo,
   architectureField,
   findSandbox,
   firstOfPage,
+  listNeededVolumes,
+  qualifiedName,
   sandboxSchema,
+  sandboxSummarySchema,
   selectSandboxes,
   templateScope,
   volumeSchema,
@@ -61,7 +65,12 @@ export const sandboxProtocol = defineProtocol({
       }),
     },
     volumes: {
-      request: z.object({ name: word.optional(), claim: z.boolean().optional() }),
+      request: z.object({
+        name: word.optional(),
+        claim: z.boolean().optional(),
+        /** A sandbox that is about to use the named volume. */
+        user: sandboxSummarySchema.optional(),
+      }),
       response: z.looseObject({ volumes: z.array(volumeSchema), holders }),
     },
     signed: {
@@ -90,6 +99,8 @@ export const sandboxProtocol = defineProtocol({
           until: word.optional(),
           project: word.optional(),
         }),
+        /** Only sandboxes that need this volume, or without a key any volume. 0.3.0 ignores this. */
+        needing: z.object({ key: word.optional() }).optional(),
       }),
       response: z.looseObject({ items: z.array(sandboxSchema), next_token: z.string().optional() }),
     },
@@ -111,7 +122,9 @@ export interface SandboxRpc {
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
   /** Lists the volumes of another node. @throws AppError peer_unreachable, wire_invalid */
-  volumes(nodeId: string, key?: string): Promise<readonly VolumeInfo[]>;
+  volumes(nodeId: string, key?: string, user?: SandboxSummary): Promise<readonly VolumeInfo[]>;
+  /** Lists at least those sandboxes of another node that need the volume, or any volume. */
+  listNeeding(nodeId: string, key?: string): Promise<SandboxInfo[]>;
 }
 
 export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "members"> {
@@ -119,7 +132,7 @@ export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "member
   readonly records: Pick<Records, "get">;
   readonly sandboxes: Pick<Sandboxes, "list" | "startingIds" | "ended" | "findSigner" | "gate">;
   readonly inventory: Inventory;
-  readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
+  readonly ownVolumes: (key?: string, user?: SandboxSummary) => Promise<readonly VolumeInfo[]>;
 }
 
 /** Shortens a page of sandboxes with large labels. The reader follows its token. */
@@ -171,15 +184,23 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       if (claim === undefined) return findHere(sandbox);
       return { holders: claims.respond("sandbox", claim, toNode(peer)) };
     },
-    async volumes({ name, claim }, peer) {
-      if (claim !== true || name === undefined) return { volumes: await deps.ownVolumes(name) };
+    async volumes({ name, claim, user }, peer) {
+      if (claim !== true || name === undefined)
+        return { volumes: await deps.ownVolumes(name, user) };
       assertStarted();
       return { volumes: [], holders: claims.respond("volume", [name], toNode(peer)) };
     },
     signed: (signed) => ({ sandbox_id: sandboxes.findSigner(signed) }),
-    list({ filter }) {
+    list({ filter, needing }) {
       assertStarted();
-      return fitIntoFrame(ownPage({ limit: LIMITS.pageMax, ...(filter as SandboxFilter) }));
+      const limited = { limit: LIMITS.pageMax, ...(filter as SandboxFilter) };
+      if (needing === undefined) return fitIntoFrame(ownPage(limited));
+      const isNeeding = (info: SandboxInfo): boolean =>
+        listNeededVolumes(info).some(
+          ({ name }) =>
+            needing.key === undefined || needing.key === qualifiedName(info.project, name),
+        );
+      return fitIntoFrame(selectSandboxes(sandboxes.list().filter(isNeeding), limited));
     },
   });
 
@@ -235,8 +256,18 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       );
       return found.flat()[0];
     },
-    async volumes(nodeId, name) {
-      return (await call(nodeId, "volumes", { name })).volumes;
+    async volumes(nodeId, name, user) {
+      return (await call(nodeId, "volumes", { name, user })).volumes;
+    },
+    async listNeeding(nodeId, key) {
+      const found: SandboxInfo[] = [];
+      let next_token: string | undefined;
+      do {
+        const page = await call(nodeId, "list", { filter: { next_token }, needing: { key } });
+        found.push(...page.items);
+        ({ next_token } = page);
+      } while (next_token !== undefined);
+      return found;
     },
   };
 }

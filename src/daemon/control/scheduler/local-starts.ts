@@ -51,12 +51,17 @@ export class LocalStarts {
   /**
    * Runs work that adds sandboxes or volumes to this node. The scheduling node may not have heard
    * of a drain yet, so this node has the last word.
+   * @param options.despiteDrain for a temporary guest, or a volume that a sandbox here needs
    * @throws AppError daemon_draining, no_capacity
    */
-  async admit<T>(what: "sandboxes" | "volumes", work: () => Promise<T>): Promise<T> {
+  async admit<T>(
+    what: "sandboxes" | "volumes",
+    work: () => Promise<T>,
+    { despiteDrain = false } = {},
+  ): Promise<T> {
     const { nodeId, isDrained, refuseWhenDraining } = this.#deps;
     refuseWhenDraining();
-    if (isDrained()) {
+    if (isDrained() && !despiteDrain) {
       throw new AppError("no_capacity", `node ${nodeId} is drained, and takes no new ${what}`);
     }
     this.#pending++;

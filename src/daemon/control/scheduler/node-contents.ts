@@ -33,6 +33,9 @@ export type ReadContents = (nodeId: string) => Promise<NodeContents>;
 const oldestFirst = (a: { created_at: string }, b: { created_at: string }): number =>
   a.created_at < b.created_at ? -1 : 1;
 
+/** Nothing is lost with a temporary guest, so it delays neither a drain nor a node's removal. */
+const isLasting = ({ purpose }: Pick<SandboxInfo, "purpose">): boolean => purpose === undefined;
+
 export function createReadContents(deps: ContentsDeps): ReadContents {
   const { members, nodes, inventory, starts } = deps;
   const client = createRpcClient(deps, contentsProtocol);
@@ -42,7 +45,7 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
     drained: members.isDrained(node_id),
     responds: false,
     pending: 0,
-    sandboxes: inventory.saved.markCopied(node_id, inventory.sandboxes(node_id)),
+    sandboxes: inventory.saved.markCopied(node_id, inventory.sandboxes(node_id).filter(isLasting)),
     volumes: inventory.saved.markCopied(node_id, inventory.volumes(node_id)),
   });
 
@@ -51,7 +54,7 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
     if (!inventory.isStarted) {
       throw new AppError("catalog_unavailable", `${members.self} has not found its sandboxes yet`);
     }
-    const sandboxes = [...deps.listLocal()];
+    const sandboxes = deps.listLocal().filter(isLasting);
     const handovers = members.isDrained(members.self) ? deps.countHandovers() : 0;
     const work = { pending: starts.pending + handovers, evacuation: deps.evacuation() };
     const contents = { ...lastKnown(members.self), responds: true, ...work, sandboxes };

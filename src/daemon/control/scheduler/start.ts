@@ -17,12 +17,14 @@ import {
   assertNetwork,
   assertNoProblems,
   choosesSize,
+  findCommonestNode,
   fitsNode,
   hasMemory,
   hasRestartPolicy,
   isAppError,
   labelProblems,
   leastLoaded,
+  listVolumeNames,
   placementError,
   readPlatform,
   sampleNodes,
@@ -49,6 +51,8 @@ export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
    * a lost volume over.
    */
   readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;
+  /** Returns undefined for a volume that no responding node has. */
+  readonly locateVolume: (name: string, context: CallContext) => Promise<string | undefined>;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
@@ -58,6 +62,8 @@ export interface StartPlan {
   readonly request: RunSandboxRequest;
   readonly needs: PlacementNeeds;
   readonly prefersThisNode: boolean;
+  /** The node that has most of the volumes of `mounts`. */
+  readonly mountsNode?: string | undefined;
 }
 
 /** Errors of a node that has started nothing, after which another node may succeed. */
@@ -110,7 +116,7 @@ function neededCapabilities(request: RunSandboxRequest, options: StartOptions): 
     ...(choosesSize(request) ? (["resize"] as const) : []),
     ...((request.sleep_after_s ?? 0) > 0 ? (["sleep"] as const) : []),
     ...(request.durable === true || request.checkpoint_every_s ? (["move"] as const) : []),
-    ...((request.volumes?.length ?? 0) > 0 ? (["volumes"] as const) : []),
+    ...(listVolumeNames(request).length > 0 ? (["volumes"] as const) : []),
   ];
 }
 
@@ -162,6 +168,7 @@ export class Scheduler {
         among,
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
+      mountsNode: nodeId === undefined ? await this.#findMountsNode(request, context) : undefined,
     };
   }
 
@@ -199,9 +206,10 @@ export class Scheduler {
   }
 
   #findPreferred(
-    { request, needs }: StartPlan,
-    { preferredNode }: StartOptions,
+    { request, needs, mountsNode }: StartPlan,
+    options: StartOptions,
   ): string | undefined {
+    const preferredNode = mountsNode ?? options.preferredNode;
     if (preferredNode === undefined || needs.nodeId !== undefined) return undefined;
     const { candidates, random } = this.#deps;
     const describe = (nodeId: string) =>
@@ -265,6 +273,16 @@ export class Scheduler {
     context.signal?.throwIfAborted();
     loads.noteStart(nodeId);
     return startOn(nodeId, request, context, options);
+  }
+
+  async #findMountsNode(
+    { mounts }: RunSandboxRequest,
+    context: CallContext,
+  ): Promise<string | undefined> {
+    const found = await Promise.all(
+      listVolumeNames({ mounts }).map((name) => this.#deps.locateVolume(name, context)),
+    );
+    return findCommonestNode(found.filter((nodeId) => nodeId !== undefined));
   }
 
   /**

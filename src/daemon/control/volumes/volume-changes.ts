@@ -10,6 +10,7 @@ import {
   type RuntimeDriver,
   type SandboxInfo,
   type VolumeInfo,
+  type VolumeLoss,
   type VolumeService,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -79,9 +80,19 @@ export function copyImage(
   return driver.volumes.capture(writer, { name: volume.name, to });
 }
 
+/** @throws AppError volume_not_found */
+export function requireOwn(
+  { volumes, nodeId: self }: Pick<VolumeChangesDeps, "volumes" | "nodeId">,
+  reference: string,
+): StoredVolume {
+  const { key, nodeId = self } = parseReference(reference);
+  return volumes.require(nodeId === self ? key : reference);
+}
+
 export function createVolumeChanges(
   deps: VolumeChangesDeps,
   describe: (volume: StoredVolume) => Promise<VolumeInfo>,
+  whileUnneeded: <T>(volume: StoredVolume, loss: VolumeLoss, work: () => Promise<T>) => Promise<T>,
 ): VolumeChanges {
   const { volumes, quotas, inventory, sandboxes, driver, space } = deps;
   /**
@@ -94,8 +105,8 @@ export function createVolumeChanges(
     work: (volume: StoredVolume, key: string) => Promise<unknown>,
     save?: (copies: VolumeCopyHooks, key: string) => Promise<void>,
   ): Promise<VolumeInfo> => {
-    const { key, nodeId = deps.nodeId } = parseReference(reference);
-    const before = volumes.require(nodeId === deps.nodeId ? key : reference);
+    const before = requireOwn(deps, reference);
+    const key = volumeKey(before);
     const release = volumes.hold([key], activity);
     try {
       await volumes.copies.beforeEdit(before);
@@ -168,13 +179,23 @@ export function createVolumeChanges(
         },
         (hooks, key) => hooks.save(key),
       ),
-    rollback: (reference, { snapshot }) =>
-      change(reference, "rolled back", async (volume, key) => {
-        const image = snapshotImageName(key, findVolumeSnapshot(volume, snapshot).name);
-        // A guest's memory caches the volume's present state.
-        assertUnused(sandboxes.list(), key, "stop or delete that first");
-        await withSpace(space, await volumes.measureCopy(image), () => volumes.restore(key, image));
-      }),
+    async rollback(reference, { snapshot }) {
+      const volume = requireOwn(deps, reference);
+      const findImage = (from: StoredVolume) =>
+        snapshotImageName(volumeKey(from), findVolumeSnapshot(from, snapshot).name);
+      // An unknown snapshot is reported before any guest loses the disk.
+      findImage(volume);
+      // A guest's memory caches the volume's present state.
+      return whileUnneeded(volume, "rollback", () =>
+        change(reference, "rolled back", async (held, key) => {
+          const image = findImage(held);
+          assertUnused(sandboxes.list(), key, "stop or delete that first");
+          await withSpace(space, await volumes.measureCopy(image), () =>
+            volumes.restore(key, image),
+          );
+        }),
+      );
+    },
   };
 }
 

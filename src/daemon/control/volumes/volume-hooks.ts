@@ -1,3 +1,5 @@
+import type { SandboxInfo } from "../../../domain/index.ts";
+
 /** Work on volumes that higher layers of `control` provide once they have started. */
 export interface VolumeHooks {
   /**
@@ -7,8 +9,13 @@ export interface VolumeHooks {
    */
   withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T>;
   /**
-   * Moves a volume from another node to this node.
+   * Tells the nodes of a sandbox's volumes about the sandbox, which this node must list already.
+   * @throws AppError volume_not_found, volume_busy, peer_unreachable
+   */
+  announceUse?(info: SandboxInfo): Promise<void>;
+  /**
+   * Moves a volume from another node to this node. A lost volume is taken over from its copies.
    * @throws AppError volume_in_use while a sandbox has its disk, volume_not_found, peer_unreachable
    */
-  bringHere?(key: string, signal: AbortSignal): Promise<void>;
+  bringHere?(key: string, signal?: AbortSignal): Promise<void>;
 }

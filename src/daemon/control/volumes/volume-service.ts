@@ -6,8 +6,10 @@ import {
   AppError,
   type RuntimeDriver,
   type SandboxInfo,
+  type SandboxSummary,
   type VolumeInfo,
   type VolumeList,
+  type VolumeLoss,
   type VolumeMount,
   type VolumeService,
   ambiguousError,
@@ -16,9 +18,12 @@ import {
   errorText,
   findVolumeSnapshot,
   formatBytes,
+  isAppError,
+  listVolumeNames,
   ownReference,
   parseReference,
   qualifiedName,
+  summarizeSandbox,
   toUnreachableVolume,
   volumeKey,
   withoutMoved,
@@ -27,27 +32,36 @@ import {
 import { withSpace } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { volumeHolding } from "../quotas/holdings.ts";
-import { createVolumeChanges, type VolumeChangesDeps } from "./volume-changes.ts";
+import { ClusterNeeds, type ClusterNeedsDeps } from "./cluster-needs.ts";
+import { createVolumeChanges, requireOwn, type VolumeChangesDeps } from "./volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
 
-export interface VolumeServiceDeps extends VolumeChangesDeps {
-  readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes">;
+export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsDeps, "sandboxes"> {
+  readonly inventory: Pick<Inventory, "updateVolume" | "volumes"> & ClusterNeedsDeps["inventory"];
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
-  /** Other members. */
-  readonly others: () => readonly string[];
   /**
    * Lists a node's volumes, or only the one of that name.
    * @throws AppError peer_unreachable
    */
-  readonly fetchVolumes: (nodeId: string, key?: string) => Promise<readonly VolumeInfo[]>;
+  readonly fetchVolumes: (
+    nodeId: string,
+    key?: string,
+    user?: SandboxSummary,
+  ) => Promise<readonly VolumeInfo[]>;
   /** Runs the work if no node has such a volume. @throws AppError volume_already_exists */
   readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
 
 export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
-  /** Those of this node, or only the one of that name. */
-  own(key?: string): Promise<readonly VolumeInfo[]>;
+  /**
+   * Those of this node, or only the one of that name.
+   * @param user a sandbox that is about to use that volume
+   * @throws AppError volume_busy for a user, during the volume's deletion or rollback
+   */
+  own(key?: string, user?: SandboxSummary): Promise<readonly VolumeInfo[]>;
+  /** Like `get`, but without `needed_by`, for which every member is asked. */
+  find(reference: string): Promise<VolumeInfo>;
   /**
    * The other node that has the volume, even if it is down. Undefined for this node, or none.
    * @param preferred decides between duplicates
@@ -60,6 +74,28 @@ export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
 
 export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const { nodeId: self, volumes, inventory, sandboxes, driver } = deps;
+  const needs = new ClusterNeeds(deps);
+  /** Deletions and rollbacks under way. Their volumes accept no new users. */
+  const losses = new Set<{ readonly key: string; readonly loss: VolumeLoss }>();
+  const whileUnneeded = async <T>(
+    volume: StoredVolume,
+    loss: VolumeLoss,
+    work: () => Promise<T>,
+  ): Promise<T> => {
+    const entry = { key: volumeKey(volume), loss };
+    const check = () => needs.assertUnneeded({ ...volume, node_id: self }, loss);
+    volumes.assertNotHeld(entry.key);
+    // A request that is refused anyway must not make a start fail. Two surveys also find a sandbox
+    // that has moved between two members' responses.
+    await check();
+    losses.add(entry);
+    try {
+      await check();
+      return await volumes.hooks.withDisksFree([entry.key], work);
+    } finally {
+      losses.delete(entry);
+    }
+  };
   const describe = async (
     volume: StoredVolume,
     all: readonly SandboxInfo[] = sandboxes.list(),
@@ -77,19 +113,31 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const found = findVolumeSnapshot(volumes.require(key), snapshot);
     return { ...found, image: snapshotImageName(key, snapshot) };
   };
-  const own = (key?: string): Promise<VolumeInfo[]> => {
+  const own = async (key?: string, user?: SandboxSummary): Promise<VolumeInfo[]> => {
+    if (key !== undefined && user !== undefined && volumes.has(key)) {
+      const loss = [...losses].find((one) => one.key === key)?.loss;
+      const activity = loss === "rollback" ? "rolled back" : "deleted";
+      if (loss !== undefined)
+        throw new AppError("volume_busy", `volume ${key} is being ${activity}`);
+      if (user.node_id !== self) needs.note(user);
+    }
     const all = sandboxes.list();
     const wanted = volumes.list().filter((one) => key === undefined || volumeKey(one) === key);
     return Promise.all(wanted.map((one) => describe(one, all)));
   };
   /** The inventory stands in for nodes that do not respond. */
-  const listOn = async (nodeIds: readonly string[], key?: string): Promise<VolumeList> => {
+  const listOn = async (
+    nodeIds: readonly string[],
+    key?: string,
+    user?: SandboxSummary,
+  ): Promise<VolumeList> => {
     const unanswered: { node_id: string; reason: string }[] = [];
     const lists = nodeIds.map(async (node_id) => {
-      if (node_id === self) return own(key);
+      if (node_id === self) return own(key, user);
       try {
-        return await deps.fetchVolumes(node_id, key);
+        return await deps.fetchVolumes(node_id, key, user);
       } catch (error) {
+        if (isAppError(error, "volume_busy")) throw error;
         unanswered.push({ node_id, reason: errorText(error) });
         return inventory
           .volumes(node_id)
@@ -115,34 +163,58 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     };
   };
   /** Asks the nodes that the inventory names, and the others only if those have no such volume. */
-  const search = async (reference: string): Promise<VolumeList> => {
+  const search = async (reference: string, user?: SandboxSummary): Promise<VolumeList> => {
     const { key, nodeId: named } = parseReference(reference);
     const nodeIds = [self, ...deps.others()].filter((one) => named === undefined || one === named);
     const likely = new Set([self, ...inventory.findVolumes(key).map(({ node_id }) => node_id)]);
     const first = await listOn(
       nodeIds.filter((one) => likely.has(one)),
       key,
+      user,
     );
     if (first.items.length > 0) return first;
     const rest = await listOn(
       nodeIds.filter((one) => !likely.has(one)),
       key,
+      user,
     );
     return named === undefined && rest.items.length === 0 ? withLost(rest, key) : rest;
   };
-  const get = async (reference: string): Promise<VolumeInfo> => {
-    const { items, unanswered = [] } = await search(reference);
+  const find = async (reference: string, user?: SandboxSummary): Promise<VolumeInfo> => {
+    const { items, unanswered = [] } = await search(reference, user);
     if (items.length > 1) throw ambiguousError("volume", reference, items);
     if (items[0] !== undefined) return items[0];
     const silent = unanswered.map((one) => one.node_id).join(", ");
     const hint = silent === "" ? "" : `; it may be on ${silent}, which did not respond`;
     throw new AppError("volume_not_found", `volume ${JSON.stringify(reference)} not found${hint}`);
   };
+  volumes.hooks.announceUse = async (info) => {
+    const user = summarizeSandbox({ ...info, node_id: self });
+    for (const name of listVolumeNames(info)) {
+      const key = qualifiedName(info.project, name);
+      const [here] = await own(key, user);
+      const { node_id, unreachable, copies } = here ?? (await find(key, user));
+      if (unreachable !== true) continue;
+      // Also a sandbox that only reads takes a lost volume over.
+      if (copies !== undefined) await volumes.hooks.bringHere?.(key);
+      if (volumes.has(key)) continue;
+      const what = `the volume ${name} is on node ${node_id}, which does not respond`;
+      throw new AppError("peer_unreachable", what, { meta: { node_id } });
+    }
+  };
   return {
-    ...createVolumeChanges(deps, describe),
+    ...createVolumeChanges(deps, describe, whileUnneeded),
     own,
-    get,
-    list: async () => withLost(await listOn([self, ...deps.others()])),
+    find,
+    async get(reference) {
+      const { key } = parseReference(reference);
+      return needs.withNeeds(...(await Promise.all([find(reference), needs.survey(key)])));
+    },
+    async list() {
+      const [found, survey] = await Promise.all([listOn([self, ...deps.others()]), needs.survey()]);
+      const list = withLost(found);
+      return { ...list, items: list.items.map((volume) => needs.withNeeds(volume, survey)) };
+    },
     async findNode(reference, preferred) {
       const { items } = await search(reference);
       const chosen = items.find(({ node_id }) => node_id === preferred);
@@ -155,7 +227,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       if (mounts.length > 0) assertCapability(driver, "volumes");
       for (const { name } of mounts) {
         if (volumes.has(qualifiedName(project, name))) continue;
-        const { node_id } = await get(qualifiedName(project, name));
+        const { node_id } = await find(qualifiedName(project, name));
         const what = `the volume ${name} is on node ${node_id}: start the sandbox there`;
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
@@ -203,19 +275,21 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       await hooks?.save(key);
       return describe(created, []);
     },
-    async delete(reference) {
-      const { key, nodeId = self } = parseReference(reference);
-      if (nodeId !== self) throw new AppError("volume_not_found", `volume ${reference} not found`);
-      const volume = volumes.require(key);
-      const release = volumes.hold([key], "deleted");
-      try {
-        assertUnused(sandboxes.list(), key, "delete that first");
-        // Otherwise the volume would come back from its copies.
-        await volumes.copies.of(volume)?.drop(volume);
-        await inventory.updateVolume(await volumes.remove(key), false);
-      } finally {
-        release();
-      }
+    async delete(reference, _context, { ifUnused = false } = {}) {
+      const loss = ifUnused ? "delete_if_unused" : "delete";
+      await whileUnneeded(requireOwn(deps, reference), loss, async () => {
+        const volume = requireOwn(deps, reference);
+        const key = volumeKey(volume);
+        const release = volumes.hold([key], "deleted");
+        try {
+          assertUnused(sandboxes.list(), key, "delete that first");
+          // Otherwise the volume would come back from its copies.
+          await volumes.copies.of(volume)?.drop(volume);
+          await inventory.updateVolume(await volumes.remove(key), false);
+        } finally {
+          release();
+        }
+      });
     },
   };
 }

@@ -2,6 +2,7 @@
 import {
   AppError,
   assertVolumeFree,
+  listVolumeNames,
   qualifiedName,
   type DriverVolume,
   type SandboxInfo,
@@ -53,12 +54,14 @@ export function takeVolumes(
 
 /**
  * Call this when the sandbox is among the others, before its guest gets the volumes.
- * @throws AppError fenced, no_quorum, volume_damaged
+ * @throws AppError fenced, no_quorum, volume_damaged, and as `VolumeHooks.announceUse`
  */
 export async function beforeMounting(
-  { project, durable, volumes: mounts = [] }: SandboxInfo,
-  volumes: Pick<Volumes, "get" | "copies" | "assertIntact">,
+  info: SandboxInfo,
+  volumes: Pick<Volumes, "get" | "copies" | "assertIntact" | "hooks">,
 ): Promise<void> {
+  const { project, durable, volumes: mounts = [] } = info;
+  if (info.mounts !== undefined) await volumes.hooks.announceUse?.(info);
   for (const { name, read_only } of mounts) {
     const key = qualifiedName(project, name);
     const volume = volumes.get(key);
@@ -75,12 +78,12 @@ export async function beforeMounting(
  * a volume that has changed.
  * @throws AppError sandbox_has_volumes
  */
-export function assertNoVolumes(
-  { sandbox_id, project, volumes = [] }: SandboxInfo,
-  what: string,
-): void {
-  if (volumes.length === 0) return;
-  const names = volumes.map(({ name }) => qualifiedName(project, name)).join(", ");
+export function assertNoVolumes(info: SandboxInfo, what: string): void {
+  const { sandbox_id, project } = info;
+  const names = listVolumeNames(info)
+    .map((name) => qualifiedName(project, name))
+    .join(", ");
+  if (names === "") return;
   const why = `sandbox ${sandbox_id} has volumes (${names}), so it allows no ${what}`;
   throw new AppError("sandbox_has_volumes", why);
 }

@@ -61,7 +61,7 @@ export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
     deleteSnapshot: (name, ...rest) => volumes.deleteSnapshot(own(name), ...rest),
     setCopies: (name, ...rest) => volumes.setCopies(own(name), ...rest),
     rollback: (name, ...rest) => volumes.rollback(own(name), ...rest),
-    delete: (name, context) => volumes.delete(own(name), context),
+    delete: (name, ...rest) => volumes.delete(own(name), ...rest),
   };
 }
 

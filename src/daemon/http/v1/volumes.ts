@@ -11,7 +11,7 @@ import {
   ownerFilterSchema,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { param, route, type Route } from "../kit/route.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
 import { CreateVolume, named, Volume, VolumeListed } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
@@ -80,10 +80,15 @@ const remove = route(
     ownership: "none",
     summary: "Delete a volume with everything in it, and its snapshots",
     tag,
+    query: z.strictObject({
+      if_unused: flag
+        .optional()
+        .describe("also refuse for a stopped sandbox with `volumes`, and while any node is silent"),
+    }),
     responses: { 204: { description: "the volume was deleted" } },
   },
-  async ({ services }, c) => {
-    await services.volumes.delete(param(c, "name"), callContext(c));
+  async ({ services }, c, { query }) => {
+    await services.volumes.delete(param(c, "name"), callContext(c), { ifUnused: query.if_unused });
     return new Response(null, { status: 204 });
   },
 );

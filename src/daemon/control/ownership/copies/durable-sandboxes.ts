@@ -7,6 +7,7 @@ import {
   assertCapability,
   errorText,
   isAppError,
+  listNeededKeys,
   timestampNow,
   toGuestSpec,
   unsupportedError,
@@ -24,6 +25,7 @@ import { identifySandbox, readSandboxSubject, sandboxRecordId } from "../moves/m
 import type { Claim } from "../../quotas/claims.ts";
 import { checkpointHolding } from "../../quotas/holdings.ts";
 import type { DurabilityHooks } from "../../sandboxes/durability-hooks.ts";
+import { volumeUsers } from "../../volumes/volume-use.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
 import type { Copies } from "./copies.ts";
 import type { CopyDeps } from "./deps.ts";
@@ -88,7 +90,22 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     const scope = templateScope(records.get("template", info.template_id));
     const why = whyBoundToNode(info, scope, () => nodes.all());
     const bound = why && `it is durable, but cannot continue on another node: ${why}`;
-    return [this.#refusals.get(sandboxRecordId(info)), bound].filter((one) => one !== undefined);
+    return [this.#refusals.get(sandboxRecordId(info)), bound, this.#warnOfServed(info)].filter(
+      (one) => one !== undefined,
+    );
+  }
+
+  /** A checkpoint has only the volumes whose disks the sandbox has. */
+  #warnOfServed(info: SandboxInfo): string | undefined {
+    if (info.mounts === undefined || info.status === "STOPPED" || info.main?.pending === true)
+      return undefined;
+    const unsaved = listNeededKeys(info).filter(
+      (key) =>
+        volumeUsers([info], key).length === 0 &&
+        this.#deps.inventory.findVolumes(key).every(({ copies }) => copies === undefined),
+    );
+    if (unsaved.length === 0) return undefined;
+    return `its checkpoints lack the volumes that are served to it (${unsaved.join(", ")}): give those volumes copies`;
   }
 
   isSaved(info: SandboxInfo): boolean {

@@ -11,7 +11,7 @@ import type { CopyDeps } from "./deps.ts";
 import { VERDICT } from "./lost-sandboxes.ts";
 import type { Takeovers } from "./takeovers.ts";
 
-type Finder = Pick<NodeVolumes, "get" | "findNode">;
+type Finder = Pick<NodeVolumes, "find" | "findNode">;
 
 export class LostVolumes {
   readonly #deps: CopyDeps;
@@ -49,18 +49,18 @@ export class LostVolumes {
   async recover(volumes: Finder, key: string, request: RecoverRequest): Promise<VolumeInfo> {
     const lost = this.#takeovers.findLost("volume", key);
     if (lost === undefined) {
-      const { node_id } = await volumes.get(key);
+      const { node_id } = await volumes.find(key);
       const isUp = this.#deps.outages.isUp(node_id);
       const why = isUp ? `its node ${node_id} is up` : "it has no copy on another node";
       throw new AppError("wrong_status", `volume ${key} cannot be recovered: ${why}`);
     }
     const force = request.accept_data_loss === true;
-    return volumes.get(`${key}@${await this.#takeovers.takeOver(lost, { force })}`);
+    return volumes.find(`${key}@${await this.#takeovers.takeOver(lost, { force })}`);
   }
 }
 
 const isReachable = (volumes: Finder, key: string): Promise<boolean> =>
-  volumes.get(key).then(
+  volumes.find(key).then(
     ({ unreachable }) => unreachable !== true,
     // The caller decides between duplicates.
     (error: unknown) => isAppError(error, "name_ambiguous"),

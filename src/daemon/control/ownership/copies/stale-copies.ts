@@ -16,7 +16,7 @@ import {
 } from "../../../../domain/index.ts";
 import { sandboxRecordId, volumeRecordId } from "../moves/move-subject.ts";
 import { imageNames, type StoredVolume } from "../../volumes/volume-record.ts";
-import { volumeUsers } from "../../volumes/volume-use.ts";
+import { assertUnused, volumeUsers } from "../../volumes/volume-use.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
 import type { CopyDeps } from "./deps.ts";
 import { findOwnSandbox, findOwnVolume } from "./own-subjects.ts";
@@ -58,17 +58,21 @@ export class StaleCopies implements WorkKind {
     if (own === undefined) return this.#isLost(recordId, record);
     if (this.#judge(recordId, own) === undefined) return false;
     // A volume that a sandbox has is handled together with that sandbox.
-    return (
-      "sandbox_id" in own || volumeUsers(this.#deps.sandboxes.list(), volumeKey(own)).length === 0
-    );
+    if ("sandbox_id" in own) return true;
+    const lasting = this.#deps.sandboxes.list().filter(({ purpose }) => purpose === undefined);
+    return volumeUsers(lasting, volumeKey(own)).length === 0;
   }
 
   async run(recordId: string): Promise<void> {
-    const { owners, sandboxes } = this.#deps;
+    const { owners, sandboxes, volumes } = this.#deps;
     const id = findOwnSandbox(this.#deps, recordId)?.sandbox_id;
     if (id !== undefined) return sandboxes.handOver.lock(id, () => this.#endSandbox(recordId));
     const volume = findOwnVolume(this.#deps, recordId);
-    if (volume !== undefined) return this.#endVolume(recordId, volume);
+    // A temporary guest would go on serving the outdated copy.
+    if (volume !== undefined)
+      return volumes.hooks.withDisksFree([volumeKey(volume)], () =>
+        this.#endVolume(recordId, volume),
+      );
     await owners.update(recordId, (now) =>
       now && this.#isLost(recordId, now) ? { ...now, node_id: NO_OWNER } : undefined,
     );
@@ -166,6 +170,7 @@ export class StaleCopies implements WorkKind {
     const { move_count: epoch = 0 } = volume;
     const verdict = this.#judge(recordId, volume);
     if (verdict === undefined || !this.isDue(recordId)) return;
+    assertUnused(this.#deps.sandboxes.list(), volumeKey(volume), "the outdated copy waits");
     const release = volumes.hold([volumeKey(volume)]);
     try {
       await (verdict.isKept ? this.#renameVolume(volume, epoch) : this.#removeVolume(volume));

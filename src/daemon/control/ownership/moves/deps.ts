@@ -20,7 +20,7 @@ export interface MovesDeps
     NodeDeps<"random" | "transport" | "members" | "nodes"> {
   readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover" | "measureDisk">;
   readonly volumes: Volumes;
-  readonly inventory: Pick<Inventory, "updateVolume">;
+  readonly inventory: Pick<Inventory, "updateVolume" | "findVolumes" | "sandboxes">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
   readonly receiver: Receiver;
@@ -28,6 +28,8 @@ export interface MovesDeps
   readonly memory: Pick<MemoryAdmission, "reserve" | "expectedBytes">;
   readonly starts: Pick<LocalStarts, "admit" | "pending">;
   readonly fetchLoad: (nodeId: string, templateId: string) => Promise<NodeLoad>;
+  /** Finds the other node that has a volume. This node takes a lost volume over instead. */
+  readonly findVolumeNode: (key: string) => Promise<string | undefined>;
   /** Makes the artifact usable as a root filesystem on this node. */
   readonly fetchRootfs: (
     artifact: ArtifactRecord,

@@ -1,16 +1,18 @@
 /** Moves everything off a drained node, and keeps account of it for `cluster drain --move`. */
 import {
   errorText,
+  groupByVolumes,
   isAppError,
+  listNeededKeys,
   toErrorCode,
   volumeKey,
   type Evacuation,
+  type MovedSandbox,
   type MoveReport,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { StoredVolume } from "../../volumes/volume-store.ts";
-import { volumeUsers } from "../../volumes/volume-use.ts";
 
 export interface EvacuationDeps extends NodeDeps<"clock"> {
   readonly isDrained: () => boolean;
@@ -18,8 +20,10 @@ export interface EvacuationDeps extends NodeDeps<"clock"> {
   readonly pending: () => number;
   readonly listSandboxes: () => readonly SandboxInfo[];
   readonly listVolumes: () => readonly StoredVolume[];
-  readonly moveSandbox: (id: string) => Promise<MoveReport>;
-  readonly moveVolume: (key: string) => Promise<MoveReport>;
+  /** Finds the node that has the volumes or their sandboxes already. */
+  readonly findGroupNode: (keys: readonly string[]) => string | undefined;
+  readonly moveSandbox: (id: string, groupNode?: string) => Promise<MovedSandbox>;
+  readonly moveVolume: (key: string, groupNode?: string) => Promise<MoveReport>;
   /** Ids of the snapshots that the cluster would lose with this node. */
   readonly listSnapshots: () => readonly string[];
   readonly copySnapshot: (id: string) => Promise<undefined>;
@@ -27,6 +31,8 @@ export interface EvacuationDeps extends NodeDeps<"clock"> {
 }
 
 type Item = Evacuation["moving"][number];
+/** An item with the keys of the volumes that tie it to other items. */
+type Task = Item & { readonly keys: readonly string[] };
 
 /** Simultaneous moves. One move sends data while the other move hashes files or switches nodes. */
 const PARALLEL_MOVES = 2;
@@ -36,9 +42,15 @@ const MAX_ATTEMPTS = 2;
 
 const toKey = ({ kind, id }: Item): string => `${kind} ${id}`;
 
+/** A guest that has disks goes first, so that those which it serves join their volumes. */
+const toUrgency = ({ status, volumes = [] }: SandboxInfo): number =>
+  status === "STOPPED" ? 0 : 1 + Number(status === "RUNNING") + 2 * Number(volumes.length > 0);
+
 export class Evacuator {
   readonly #deps: EvacuationDeps;
   #state: Evacuation | undefined;
+  /** Where this evacuation has sent the first sandbox of each group, by the group's volumes. */
+  readonly #groupNodes = new Map<string, string>();
 
   constructor(deps: EvacuationDeps) {
     this.#deps = deps;
@@ -55,6 +67,7 @@ export class Evacuator {
     if (this.#state?.is_active === true) return;
     const state: Evacuation = { is_active: true, moved: 0, sent_bytes: 0, moving: [], failed: [] };
     this.#state = state;
+    this.#groupNodes.clear();
     const { pending, clock, closing: signal } = this.#deps;
     const attempts = new Map<string, number>();
     try {
@@ -65,11 +78,17 @@ export class Evacuator {
         );
         if (items.length === 0 && !isExpecting) break;
         if (items.length === 0) await clock.sleep(PENDING_POLL_MS, { signal });
+        const groups = groupByVolumes(items, ({ keys }) => keys);
         const work = async (): Promise<void> => {
-          for (let item; this.#mayGoOn() && (item = items.shift()) !== undefined;) {
-            const mayRetry = await this.#move(state, item);
-            const count = (attempts.get(toKey(item)) ?? 0) + 1;
-            attempts.set(toKey(item), mayRetry ? count : MAX_ATTEMPTS);
+          for (let group; (group = groups.shift()) !== undefined;) {
+            const keys = [...new Set(group.flatMap((task) => task.keys))];
+            for (const { kind, id } of group) {
+              if (!this.#mayGoOn()) return;
+              const item = { kind, id };
+              const mayRetry = await this.#move(state, item, keys);
+              const count = (attempts.get(toKey(item)) ?? 0) + 1;
+              attempts.set(toKey(item), mayRetry ? count : MAX_ATTEMPTS);
+            }
           }
         };
         await Promise.all(Array.from({ length: PARALLEL_MOVES }, work));
@@ -86,35 +105,48 @@ export class Evacuator {
 
   /**
    * Volumes are listed only after all sandboxes have been tried, because sandboxes take their
-   * volumes along.
+   * volumes along. A volume stays for as long as a sandbox of this node needs it.
    */
-  #findItems(withAll = false): Item[] {
-    const sandboxes = this.#deps.listSandboxes();
+  #findItems(withAll = false): Task[] {
+    const sandboxes = this.#deps.listSandboxes().filter(({ purpose }) => purpose === undefined);
     const tried = new Set(this.#state?.failed.map(toKey));
     const first = sandboxes
       .filter(({ status }) => status !== "STARTING")
-      .toSorted((a, b) => Number(b.status === "RUNNING") - Number(a.status === "RUNNING"))
-      .map(({ sandbox_id: id }) => ({ kind: "sandbox", id }) as const);
+      .toSorted((a, b) => toUrgency(b) - toUrgency(a))
+      .map(
+        (info) => ({ kind: "sandbox", id: info.sandbox_id, keys: listNeededKeys(info) }) as const,
+      );
     if (!withAll && first.some((item) => !tried.has(toKey(item)))) return first;
+    const needed = new Set(sandboxes.flatMap(listNeededKeys));
     const free = this.#deps
       .listVolumes()
       .map(volumeKey)
-      .filter((key) => volumeUsers(sandboxes, key).length === 0);
+      .filter((key) => !needed.has(key));
     return [
       ...first,
-      ...free.map((id) => ({ kind: "volume", id }) as const),
-      ...this.#deps.listSnapshots().map((id) => ({ kind: "snapshot", id }) as const),
+      ...free.map((id) => ({ kind: "volume", id, keys: [id] }) as const),
+      ...this.#deps.listSnapshots().map((id) => ({ kind: "snapshot", id, keys: [] }) as const),
     ];
   }
 
+  /** @param keys the volumes of the item's group */
+  async #send({ kind, id }: Item, keys: readonly string[]): Promise<MoveReport | undefined> {
+    const { moveSandbox, moveVolume, copySnapshot, findGroupNode } = this.#deps;
+    if (kind === "snapshot") return copySnapshot(id);
+    const [chosen] = keys.flatMap((key) => this.#groupNodes.get(key) ?? []);
+    const groupNode = chosen ?? findGroupNode(keys);
+    if (kind === "volume") return moveVolume(id, groupNode);
+    const moved = await moveSandbox(id, groupNode);
+    for (const key of keys) this.#groupNodes.set(key, chosen ?? moved.sandbox.node_id);
+    return moved;
+  }
+
   /** @returns whether another attempt may help */
-  async #move(state: Evacuation, item: Item): Promise<boolean> {
-    const { moveSandbox, moveVolume, copySnapshot } = this.#deps;
-    const move = { sandbox: moveSandbox, volume: moveVolume, snapshot: copySnapshot }[item.kind];
+  async #move(state: Evacuation, item: Item, keys: readonly string[]): Promise<boolean> {
     const isOther = (other: Item): boolean => toKey(other) !== toKey(item);
     state.moving.push(item);
     try {
-      const report = await move(item.id);
+      const report = await this.#send(item, keys);
       state.moved++;
       state.sent_bytes += report?.sent_bytes ?? 0;
       state.failed = state.failed.filter(isOther);

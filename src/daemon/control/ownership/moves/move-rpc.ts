@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import {
+  MAX_SANDBOX_VOLUMES,
   checkpointSchema,
   moveTicketSchema,
   sandboxSchema,
@@ -31,7 +32,7 @@ export const subjectSchema = z.object({
         .optional(),
     })
     .optional(),
-  volumes: z.array(storedVolumeSchema).max(8),
+  volumes: z.array(storedVolumeSchema).max(MAX_SANDBOX_VOLUMES),
 });
 export type MoveSubject = z.infer<typeof subjectSchema>;
 
@@ -66,6 +67,12 @@ export const moveProtocol = defineProtocol({
       response: z.object({ is_active: z.boolean() }),
     },
     ...defineChunkMethods({ move_id: z.uuid() }),
+    /** Tells a volume's node to move the volume to a node on which a sandbox needs it. */
+    sendVolume: {
+      request: z.object({ key: text, to: text }),
+      response: pollSchema,
+      timeoutMs: POLL_TIMEOUT_MS,
+    },
     /** Tells a drained node to move everything away. */
     evacuate: { request: z.object({}), response: z.object({}) },
   },

@@ -1,6 +1,7 @@
 /** Finds out what a move takes along, and under which record. */
 import {
   AppError,
+  listNeededKeys,
   ownerRecordId,
   qualifiedName,
   volumeKey,
@@ -42,19 +43,23 @@ export function identify({ sandbox, volumes: [volume] }: MoveSubject): Identity 
 }
 
 /**
- * A stopped sandbox no longer has its volumes, but needs them for its next start. It takes along
- * those that are here and that no other sandbox has.
+ * A sandbox takes along its disks. A stopped sandbox has none, and takes along the volumes of its
+ * next start that are here and that no other sandbox uses. That start fetches the other volumes.
  * @throws AppError volume_in_use, and as `SandboxHandOver.read`
  */
 export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: string): MoveSubject {
   const sandbox = sandboxes.handOver.read(idOrName);
-  const { sandbox_id: id, project, status, volumes: mounts = [] } = sandbox.info;
-  const others = mounts.length === 0 ? [] : sandboxes.list().filter((one) => one.sandbox_id !== id);
-  const taken = mounts.flatMap(({ name }) => {
-    const key = qualifiedName(project, name);
+  const { sandbox_id: id, project, status, volumes: disks = [] } = sandbox.info;
+  const keys =
+    status === "STOPPED"
+      ? listNeededKeys(sandbox.info)
+      : disks.map(({ name }) => qualifiedName(project, name));
+  const others = keys.length === 0 ? [] : sandboxes.list().filter((one) => one.sandbox_id !== id);
+  const served = new Set(others.filter((one) => one.status !== "STOPPED").flatMap(listNeededKeys));
+  const taken = keys.flatMap((key) => {
     const [user] = volumeUsers(others, key);
+    if (status === "STOPPED" && (user !== undefined || served.has(key))) return [];
     if (user === undefined) return volumes.get(key) ?? [];
-    if (status === "STOPPED") return [];
     const what = `cannot move sandbox ${id}: sandbox ${user.sandbox_id} has its volume ${key}, too`;
     throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
   });

@@ -3,6 +3,7 @@ import {
   AppError,
   assertCapability,
   errorText,
+  listNeededKeys,
   parseReference,
   sandboxKeys,
   unsupportedError,
@@ -12,6 +13,7 @@ import {
   type MovedSandbox,
   type MovedVolume,
   type MoveRequest,
+  type SandboxInfo,
 } from "../../../../domain/index.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
 import { Arrival } from "./arrival.ts";
@@ -31,6 +33,10 @@ import {
 } from "./move-subject.ts";
 import { OutgoingMove, type MoveResult } from "./outgoing-move.ts";
 import { OwnerRecords } from "./owner-records.ts";
+import { VolumeFetches } from "./volume-fetches.ts";
+import { findGroupNode } from "./group-node.ts";
+import { volumeUsers } from "../../volumes/volume-use.ts";
+import { Polls } from "../../transfer/polls.ts";
 import { serveChunks } from "../../transfer/transfer-rpc.ts";
 
 /** A move that has ended still gives its result to a source that asks again. */
@@ -45,6 +51,8 @@ export class Moves {
   readonly #incoming = new Map<string, IncomingMove>();
 
   readonly #evacuator: Evacuator;
+  readonly #fetches: VolumeFetches;
+  readonly #polls: Polls;
   #isStarted = false;
 
   constructor(given: MovesDeps) {
@@ -71,6 +79,7 @@ export class Moves {
         ({ move_id }, bytes) => (this.#findOutgoing(move_id).sentBytes += bytes),
       ),
       evacuate,
+      sendVolume: ({ key, to }: { key: string; to: string }) => this.#sendVolume(key, to),
     };
     serveRpc(given.transport, moveProtocol, handlers);
     this.#deps = {
@@ -80,14 +89,22 @@ export class Moves {
       owners: new OwnerRecords({ ...given, closing }),
       background: (work) => this.#background(work),
     };
+    this.#polls = new Polls(this.#deps);
+    this.#fetches = new VolumeFetches(this.#deps);
+    volumes.hooks.bringHere = (key, signal) => this.#fetches.bringHere(key, signal);
 
     this.#evacuator = new Evacuator({
       isDrained: () => members.isDrained(nodes.self),
       pending: () => given.starts.pending,
       listSandboxes: () => sandboxes.list(),
       listVolumes: () => volumes.list(),
-      moveSandbox: (id) => this.moveSandbox(id, {}),
-      moveVolume: (key) => this.moveVolume(key, {}),
+      findGroupNode: (keys) => findGroupNode(given, keys),
+      moveSandbox: (id, groupNode) =>
+        this.#moveWithDisks(sandboxes.handOver.read(id).info, {
+          groupNode,
+          separates: (nodeId) => nodeId !== (groupNode ?? nodeId),
+        }),
+      moveVolume: (key, groupNode) => this.moveVolume(key, { groupNode }),
       listSnapshots: () => given.snapshots.listStranded(),
       copySnapshot: (id) => given.snapshots.rescue(id, closing),
       clock: given.clock,
@@ -120,7 +137,48 @@ export class Moves {
 
   /** @throws AppError as `SandboxService.move` */
   async moveSandbox(idOrName: string, order: MoveOrder): Promise<MovedSandbox> {
-    const { sandbox_id: id } = this.#deps.sandboxes.handOver.read(idOrName).info;
+    const { sandboxes, volumes, inventory, nodes, log } = this.#deps;
+    const { info } = sandboxes.handOver.read(idOrName);
+    const keys = listNeededKeys(info);
+    const separates = (nodeId: string): boolean =>
+      keys.some((key) =>
+        volumes.has(key)
+          ? this.#isNeededHere(key, info.sandbox_id)
+          : inventory.findVolumes(key).some(({ node_id }) => node_id !== nodeId),
+      );
+    const moved = await this.#moveWithDisks(info, { ...order, separates });
+    const { node_id: node } = moved.sandbox;
+    for (const key of node === nodes.self ? [] : keys) {
+      if (!volumes.has(key) || this.#isNeededHere(key)) continue;
+      // After a failure the volume is served from here, so the sandbox's move has still succeeded.
+      await this.moveVolume(key, { node }).catch((error: unknown) => {
+        log.warn("a volume has not followed its sandbox", {
+          volume: key,
+          reason: errorText(error),
+        });
+      });
+    }
+    return moved;
+  }
+
+  #isNeededHere = (key: string, exceptId?: string): boolean =>
+    this.#deps.sandboxes
+      .list()
+      .some((one) => one.sandbox_id !== exceptId && listNeededKeys(one).includes(key));
+
+  async #moveWithDisks(info: SandboxInfo, order: MoveOrder): Promise<MovedSandbox> {
+    const { sandboxes, volumes } = this.#deps;
+    const { sandbox_id: id } = info;
+    // A temporary guest would keep such a disk here, or end in the middle of the move.
+    const occupied = listNeededKeys(info).filter(
+      (key) =>
+        (info.status === "STOPPED" || volumeUsers([info], key).length > 0) &&
+        volumeUsers(
+          sandboxes.list().filter(({ purpose }) => purpose !== undefined),
+          key,
+        ).length > 0,
+    );
+    if (occupied.length > 0) await volumes.hooks.withDisksFree(occupied, () => Promise.resolve());
     const read = () => readSandboxSubject(this.#deps, id);
     const { subject, nodeId: _nodeId, ...report } = await this.#move(read, order);
     if (subject.sandbox === undefined) throw new AppError("internal", `sandbox ${id} is missing`);
@@ -128,15 +186,37 @@ export class Moves {
   }
 
   /** @throws AppError as `VolumeService.move` */
-  async moveVolume(reference: string, order: MoveOrder): Promise<MovedVolume> {
+  async moveVolume(
+    reference: string,
+    order: MoveOrder,
+    signal?: AbortSignal,
+  ): Promise<MovedVolume> {
     const { volumes, nodes } = this.#deps;
     const { key, nodeId: named = nodes.self } = parseReference(reference);
-    const read = () => readVolumeSubject(this.#deps, named === nodes.self ? key : reference);
+    const read = () => readVolumeSubject(this.#deps, key);
     const used_bytes = await volumes.usedBytes(key);
-    const { subject, nodeId: node_id, ...report } = await this.#move(read, order);
+    if (this.isMoving(volumes.imagePath(key)))
+      throw new AppError("move_in_progress", `volume ${key} is being moved`);
+    // A start on this node may hold the name while it waits for the volume.
+    volumes.require(named === nodes.self ? key : reference);
+    const move = () => {
+      signal?.throwIfAborted();
+      return this.#move(read, { ...order, separates: () => this.#isNeededHere(key) });
+    };
+    const { subject, nodeId: node_id, ...report } = await volumes.hooks.withDisksFree([key], move);
     const [moved] = subject.volumes;
     if (moved === undefined) throw new AppError("internal", `volume ${key} is missing`);
     return { volume: { ...moved, node_id, used_bytes, used_by: [] }, ...report };
+  }
+
+  async #sendVolume(key: string, to: string) {
+    const { volumes, clock } = this.#deps;
+    const { is_done } = await this.#polls.poll(`${key} ${to}`, ({ signal }) =>
+      this.moveVolume(key, { node: to, isWanted: true }, signal),
+    );
+    // A move has its own time limits, so only the wait for the disk counts as a standstill.
+    const progress = this.isMoving(volumes.imagePath(key)) ? Math.round(clock.monotonic()) : 0;
+    return { is_done, progress };
   }
 
   /** Tells a drained node, which may be this one, to move everything away. */
@@ -220,7 +300,9 @@ export class Moves {
         clock.after(ENDED_MS, () => this.#incoming.delete(move_id));
       };
       const what = round.subject.sandbox === undefined ? "volumes" : "sandboxes";
-      this.#background(starts.admit(what, work).catch(reject));
+      const despiteDrain =
+        what === "volumes" && round.subject.volumes.map(volumeKey).every(this.#fetches.isWanted);
+      this.#background(starts.admit(what, work, { despiteDrain }).catch(reject));
     });
   }
 

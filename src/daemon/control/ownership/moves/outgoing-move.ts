@@ -120,6 +120,7 @@ export class OutgoingMove {
     const judged = filterNodes(this.#deps, this.#first, order, preview.checkpoint.versions);
     const obstacles = [...judged.obstacles];
     const nodeIds = await orderNodes(this.#deps, this.#first, judged.fitting);
+    nodeIds.sort((a, b) => Number(b === order.groupNode) - Number(a === order.groupNode));
     for (const to of nodeIds.slice(0, MAX_TARGETS)) {
       const move = { move_id: random.uuid(), record_id, epoch, from: nodes.self, to };
       await owners.open(move);

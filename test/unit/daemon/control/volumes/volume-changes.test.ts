@@ -54,7 +54,16 @@ async function start(images: Partial<VolumeImages> = {}) {
   const service = createVolumeService({
     nodeId: "a",
     volumes,
-    inventory: { updateVolume: async () => undefined, volumes: () => [], findVolumes: () => [] },
+    inventory: {
+      updateVolume: async () => undefined,
+      volumes: () => [],
+      findVolumes: () => [],
+      sandboxes: () => [],
+      findSandboxes: () => [],
+      onRemoteChange: () => undefined,
+    },
+    fetchSandboxes: async () => [],
+    publishesNeeds: () => true,
     quotas: {
       measureFreeDisk: async () => limits.quota,
       async within(_project, { holdings: [holding] }, work) {
@@ -148,7 +157,13 @@ test("a refused request changes nothing, and says why", async () => {
   for (const request of [() => snapshot("two"), () => rollback("one"), () => copy("data:one")]) {
     await expect(request()).rejects.toMatchObject({ code: "disk_space_low" });
   }
-  const user = { sandbox_id: "box", volumes: [{ name: "data", path: "/data" }] } as SandboxInfo;
+  const user = {
+    sandbox_id: "box",
+    template_id: "tpl-1",
+    created_at: "2026-01-01T00:00:00Z",
+    labels: {},
+    volumes: [{ name: "data", path: "/data" }],
+  } as SandboxInfo;
   sandboxes = [{ ...user, status: "PAUSED" }];
   await expect(rollback("one")).rejects.toMatchObject({ code: "volume_in_use" });
   sandboxes = [{ ...user, status: "STARTING" }];

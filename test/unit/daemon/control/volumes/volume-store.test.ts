@@ -61,7 +61,16 @@ const serve = async ({
   createVolumeService({
     nodeId: "a",
     volumes: await open(),
-    inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
+    inventory: {
+      updateVolume: () => Promise.resolve(),
+      volumes: () => [],
+      findVolumes: () => [],
+      sandboxes: () => [],
+      findSandboxes: () => [],
+      onRemoteChange: () => undefined,
+    },
+    fetchSandboxes: async () => [],
+    publishesNeeds: () => true,
     quotas: { measureFreeDisk: async () => Infinity, within: (_project, _demand, work) => work() },
     claimName: (_key, create) => create(),
     sandboxes: { list: () => [], handOver: { lock: (_id, work) => work() } },

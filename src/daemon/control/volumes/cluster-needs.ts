@@ -1,0 +1,146 @@
+/**
+ * Finds the sandboxes of all nodes that need a volume. A deletion closes the volume to new users,
+ * and then asks every member. A sandbox is listed on its node, and then announces itself to the
+ * volume's node. So at least one of the two sees the other.
+ */
+import {
+  AppError,
+  findBlockingNeed,
+  listNeededVolumes,
+  qualifiedName,
+  summarizeSandbox,
+  volumeKey,
+  withoutMoved,
+  type SandboxInfo,
+  type SandboxSummary,
+  type VolumeInfo,
+  type VolumeLoss,
+  type VolumeNeed,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+
+export interface ClusterNeedsDeps extends NodeDeps<"nodeId"> {
+  readonly inventory: Pick<
+    Inventory,
+    "sandboxes" | "findSandboxes" | "findVolumes" | "onRemoteChange"
+  >;
+  readonly sandboxes: { list(): readonly SandboxInfo[] };
+  /** Other members. */
+  readonly others: () => readonly string[];
+  /** False for a member with 0.3.0, whose inventory names no volumes. */
+  readonly publishesNeeds: (nodeId: string) => boolean;
+  /** Lists at least the node's sandboxes that need the volume, or without a key any volume. */
+  readonly fetchSandboxes: (nodeId: string, key?: string) => Promise<readonly SandboxInfo[]>;
+}
+
+type Volume = Pick<VolumeInfo, "name" | "project" | "node_id" | "created_at">;
+
+export interface NeedsSurvey {
+  readonly needsByKey: ReadonlyMap<string, readonly VolumeNeed[]>;
+  /** Members that have not responded. */
+  readonly silent: readonly string[];
+}
+
+const summarizeUsers = (infos: readonly SandboxInfo[], node_id: string): SandboxSummary[] =>
+  infos
+    .filter((info) => listNeededVolumes(info).length > 0)
+    .map((info) => summarizeSandbox({ ...info, node_id }));
+
+export class ClusterNeeds {
+  readonly #deps: ClusterNeedsDeps;
+  /** Sandboxes of other nodes whose facts have not arrived yet, by id. */
+  readonly #announced = new Map<string, SandboxSummary>();
+
+  constructor(deps: ClusterNeedsDeps) {
+    this.#deps = deps;
+    deps.inventory.onRemoteChange((item) => {
+      if ("sandbox_id" in item && this.#announced.get(item.sandbox_id)?.node_id === item.node_id)
+        this.#announced.delete(item.sandbox_id);
+    });
+  }
+
+  /** Remembers a sandbox of another node, which may fail before the sandbox's fact has left it. */
+  note(sandbox: SandboxSummary): void {
+    const known = this.#deps.inventory.findSandboxes(sandbox.sandbox_id);
+    if (!known.some(({ node_id }) => node_id === sandbox.node_id))
+      this.#announced.set(sandbox.sandbox_id, sandbox);
+  }
+
+  /** Asks every member. The inventory stands in for those that do not respond. */
+  async survey(key?: string): Promise<NeedsSurvey> {
+    const { nodeId: self, sandboxes, inventory, others, fetchSandboxes } = this.#deps;
+    const silent: string[] = [];
+    const own = summarizeUsers(sandboxes.list(), self);
+    const lists = others().map(async (nodeId) => {
+      try {
+        return summarizeUsers(await fetchSandboxes(nodeId, key), nodeId);
+      } catch {
+        silent.push(nodeId);
+        const announced = [...this.#announced.values()].filter((one) => one.node_id === nodeId);
+        return [...inventory.sandboxes(nodeId), ...announced];
+      }
+    });
+    const all = [...own, ...(await Promise.all(lists)).flat()];
+    const needsByKey = new Map<string, VolumeNeed[]>();
+    for (const sandbox of withoutMoved(all, ({ sandbox_id }) => sandbox_id)) {
+      const { sandbox_id, node_id, status, project } = sandbox;
+      for (const { name, shared } of sandbox.needed_volumes ?? []) {
+        const need: VolumeNeed = { sandbox_id, node_id, status, shared };
+        if (sandbox.name !== undefined) need.name = sandbox.name;
+        if (silent.includes(node_id)) need.unreachable = true;
+        const needs = needsByKey.get(qualifiedName(project, name)) ?? [];
+        needs.push(need);
+        needsByKey.set(qualifiedName(project, name), needs);
+      }
+    }
+    return { needsByKey, silent: silent.sort() };
+  }
+
+  withNeeds = (volume: VolumeInfo, survey: NeedsSurvey): VolumeInfo => ({
+    ...volume,
+    needed_by: this.#select(volume, survey),
+    ...(survey.silent.length > 0 && { use_unknown_on: [...survey.silent] }),
+  });
+
+  /** @throws AppError volume_in_use; peer_unreachable if the volume's use is unknown */
+  async assertUnneeded(volume: Volume, loss: VolumeLoss): Promise<void> {
+    const key = volumeKey(volume);
+    const survey = await this.survey(key);
+    const need = findBlockingNeed(this.#select(volume, survey), loss);
+    if (need !== undefined) throw neededError(key, need, loss);
+    const node_id = survey.silent.find(
+      (nodeId) => loss === "delete_if_unused" || this.#mayHideContainers(nodeId, volume),
+    );
+    if (node_id === undefined) return;
+    const what = `the volume ${key} may be in use on node ${node_id}, which does not respond`;
+    const advice = "wait for that node, or remove it from the cluster";
+    throw new AppError("peer_unreachable", `${what}: ${advice}`, { meta: { node_id } });
+  }
+
+  #mayHideContainers(nodeId: string, { project }: Volume): boolean {
+    const { inventory, publishesNeeds } = this.#deps;
+    if (publishesNeeds(nodeId)) return false;
+    return inventory.sandboxes(nodeId).some((one) => one.main && one.project === project);
+  }
+
+  /** After a partition two nodes may have volumes of one name. A sandbox means its own node's. */
+  #select(volume: Volume, { needsByKey }: NeedsSurvey): VolumeNeed[] {
+    const duplicates = this.#deps.inventory
+      .findVolumes(volumeKey(volume))
+      .filter((one) => one.node_id !== volume.node_id && one.created_at !== volume.created_at);
+    return (needsByKey.get(volumeKey(volume)) ?? [])
+      .filter((need) => !duplicates.some(({ node_id }) => node_id === need.node_id))
+      .sort((a, b) => (a.sandbox_id < b.sandbox_id ? -1 : 1));
+  }
+}
+
+function neededError(key: string, need: VolumeNeed, loss: VolumeLoss): AppError {
+  const { sandbox_id, node_id, unreachable } = need;
+  const advice =
+    unreachable === true
+      ? `its node ${node_id} does not respond`
+      : `${loss === "rollback" ? "stop or delete" : "delete"} that first`;
+  const what = `sandbox ${sandbox_id} has the volume ${key}: ${advice}`;
+  return new AppError("volume_in_use", what, { meta: { sandbox_id } });
+}

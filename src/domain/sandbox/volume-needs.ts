@@ -1,0 +1,73 @@
+/** Which volumes a sandbox needs, and which of those needs keep a volume from being changed. */
+import { qualifiedName } from "../access/ownership.ts";
+import { listVolumeNames } from "../guest/mount.ts";
+import type { VolumeNeed } from "../guest/volume.ts";
+import type { SandboxInfo } from "./sandbox.ts";
+
+/** 0.3.0's docker-api lists the volumes that it serves to a container in this label. */
+const SERVED_LABEL = "templatecenter.docker.shares";
+
+export interface NeededVolume {
+  readonly name: string;
+  /** The sandbox has the volume in `mounts`, so it can use the volume from any node. */
+  readonly shared: boolean;
+}
+
+/** A temporary guest needs no volume: it works for another sandbox or for a request. */
+export function listNeededVolumes(info: SandboxInfo): NeededVolume[] {
+  if (info.purpose !== undefined) return [];
+  const names = listVolumeNames(info);
+  const served = info.labels[SERVED_LABEL]?.split(",") ?? [];
+  return [...new Set([...names, ...served])].map((name) => ({
+    name,
+    shared: info.mounts !== undefined || !names.includes(name),
+  }));
+}
+
+export type VolumeLoss = "rollback" | "delete" | "delete_if_unused";
+
+/** Finds a sandbox for which a volume must keep its present files. */
+export function findBlockingNeed(
+  needs: readonly VolumeNeed[],
+  loss: VolumeLoss,
+): VolumeNeed | undefined {
+  // A sandbox of a node that does not respond may have started since its last report.
+  const mayRun = ({ status, shared, unreachable }: VolumeNeed): boolean =>
+    unreachable === true ? shared : status !== "STOPPED";
+  const active = needs.find(mayRun);
+  if (active !== undefined || loss === "rollback") return active;
+  return needs.find(({ shared }) => shared || loss === "delete_if_unused");
+}
+
+export const listNeededKeys = (info: SandboxInfo): string[] =>
+  listNeededVolumes(info).map(({ name }) => qualifiedName(info.project, name));
+
+/** Groups the items that share a volume, also by way of other items. Keeps their order. */
+export function groupByVolumes<T>(
+  items: readonly T[],
+  listKeys: (item: T) => readonly string[],
+): T[][] {
+  const parents = new Map<string, string>();
+  const findRoot = (key: string): string => {
+    const parent = parents.get(key);
+    return parent === undefined ? key : findRoot(parent);
+  };
+  for (const item of items) {
+    const [first = "", ...others] = new Set(listKeys(item).map(findRoot));
+    for (const root of others) parents.set(root, first);
+  }
+  const groups = new Map<string | number, T[]>();
+  for (const [index, item] of items.entries()) {
+    const [key] = listKeys(item);
+    const id = key === undefined ? index : findRoot(key);
+    groups.set(id, [...(groups.get(id) ?? []), item]);
+  }
+  return [...groups.values()];
+}
+
+/** Returns the node that is named most often; among equals, the first. */
+export function findCommonestNode(nodeIds: readonly string[]): string | undefined {
+  const counts = new Map<string, number>();
+  for (const nodeId of nodeIds) counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1);
+  return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
+}
