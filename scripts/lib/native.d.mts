@@ -7,7 +7,14 @@ export interface Binary {
   readonly flags: readonly string[];
 }
 type Name =
-  "agent" | "grow-volume" | "run-command" | "launcher" | "netfilter" | "listen-shim" | "open-shim";
+  | "agent"
+  | "grow-volume"
+  | "mount-volumes"
+  | "run-command"
+  | "launcher"
+  | "netfilter"
+  | "listen-shim"
+  | "open-shim";
 
 export const SOURCES: string;
 export const MANIFEST: string;

@@ -38,7 +38,7 @@ const TARGETS = {
   arm64: { cpu: "aarch64", suffix: "arm64", flags: ["-fsigned-char"] },
 };
 const FOLDERS = [
-  ...["guest/agent", "guest/grow-volume", "guest/run-command"],
+  ...["guest/agent", "guest/grow-volume", "guest/mount-volumes", "guest/run-command"],
   ...["host/launcher", "host/netfilter", "host/listen-shim", "host/open-shim"],
 ];
 

@@ -152,7 +152,7 @@ int poll_networks(struct pollfd *);
 void serve_networks(const struct pollfd *);
 
 /* folders.c */
-enum { MAX_FOLDERS = 32 };
+enum { MAX_FOLDERS = 64 };   /* 32 of clients, and 32 paths of served volumes */
 extern int folder_count;
 void attach_folder(uint32_t id, struct reader);
 void take_response(uint32_t id, const uint8_t *response, size_t bytes);

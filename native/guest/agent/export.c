@@ -1,6 +1,7 @@
 /* Serves a volume to the FUSE mount of another sandbox, which is not trusted. A node's number is the
  * file's handle in ext4, so whichever guest has the volume next can continue. Nothing is cached. */
 #define _GNU_SOURCE
+#include "../mounts.h"
 #include "agent.h"
 #include "fuse.h"
 #include <dirent.h>
@@ -16,6 +17,8 @@
 
 enum { ROOT_NODE = 1, EXT4_ROOT = 2, MAX_OPEN = 65536, ENTRY_BYTES = 128, DIRENT_BYTES = 24 };
 enum { SET_MODE = 1, SET_UID = 2, SET_GID = 4, SET_SIZE = 8, SET_ATIME = 16, SET_MTIME = 32 };
+/* The helper's descriptor of /proc. */
+enum { PROC = 1 };
 
 struct handle { uint32_t bytes; int type; uint64_t node; };
 
@@ -69,7 +72,20 @@ static int put_entry(int folder, const char *name) {
 }
 
 static int put_new_entry(int folder, const char *name) {
-  return fchownat(folder, name, request.uid, request.gid, AT_SYMLINK_NOFOLLOW) || put_entry(folder, name);
+  struct stat parent;
+  if (fstat(folder, &parent)) return -1;
+  uint32_t gid = parent.st_mode & S_ISGID ? parent.st_gid : request.gid;
+  return fchownat(folder, name, request.uid, gid, AT_SYMLINK_NOFOLLOW) || put_entry(folder, name);
+}
+
+/* Through /proc, because pipes and sockets are not opened. */
+static int set_mode(int fd, uint32_t mode) {
+  struct stat found;
+  char path[32];
+  if (fstat(fd, &found)) return -1;
+  if (S_ISLNK(found.st_mode) || S_ISCHR(found.st_mode) || S_ISBLK(found.st_mode)) return errno = EPERM;
+  snprintf(path, sizeof path, "self/fd/%d", fd);
+  return fchmodat(PROC, path, mode & 07777, 0);
 }
 
 static int put_open(uint64_t node) {
@@ -89,11 +105,8 @@ static int set_attributes(int fd, int *other, struct reader from) {
   struct timespec times[2] = {{wide[4], what & SET_ATIME ? narrow[0] : UTIME_OMIT},
                               {wide[5], what & SET_MTIME ? narrow[1] : UTIME_OMIT}};
   if (what & (SET_UID | SET_GID) && fchownat(fd, "", uid, gid, AT_EMPTY_PATH)) return -1;
-  if (what & (SET_MODE | SET_SIZE)) {
-    if ((*other = open_content(fd, what & SET_SIZE ? O_WRONLY : O_RDONLY)) < 0) return -1;
-    if (what & SET_MODE && fchmod(*other, narrow[3] & 07777)) return -1;
-    if (what & SET_SIZE && ftruncate(*other, wide[2])) return -1;
-  }
+  if (what & SET_MODE && set_mode(fd, narrow[3])) return -1;
+  if (what & SET_SIZE && ((*other = open_content(fd, O_WRONLY)) < 0 || ftruncate(*other, wide[2]))) return -1;
   return utimensat(fd, "", times, AT_EMPTY_PATH);
 }
 
@@ -146,6 +159,10 @@ static int change(int fd, int *other, struct reader from) {
   case FUSE_MKDIR:
     number = read_u64(&from), name = read_name(&from);
     return mkdirat(fd, name, number & 07777) || put_new_entry(fd, name);
+  case FUSE_MKNOD:
+    number = read_u64(&from), read_u64(&from), name = read_name(&from);
+    if (!S_ISFIFO(number) && !S_ISSOCK(number) && !S_ISREG(number)) return errno = EPERM;
+    return mknodat(fd, name, number & (S_IFMT | 07777), 0) || put_new_entry(fd, name);
   case FUSE_CREATE:
     number = read_u64(&from), read_u64(&from), name = read_name(&from);
     if (mknodat(fd, name, S_IFREG | (number >> 32 & 07777), 0)) {
@@ -183,18 +200,30 @@ static int serve(int fd, int *other, struct reader from) {
     put64(space.f_ffree), put32(space.f_bsize), put32(space.f_namemax), put64(space.f_frsize);
     return put64(0), put64(0), put64(0), 0;
   case FUSE_SETATTR: case FUSE_WRITE: case FUSE_UNLINK: case FUSE_RMDIR: case FUSE_SYMLINK:
-  case FUSE_MKDIR: case FUSE_CREATE: case FUSE_RENAME: case FUSE_LINK:
+  case FUSE_MKDIR: case FUSE_MKNOD: case FUSE_CREATE: case FUSE_RENAME: case FUSE_LINK:
     return is_read_only ? (errno = EROFS) : change(fd, other, from);
-  default: return errno = request.opcode == FUSE_MKNOD ? EPERM : ENOSYS;
+  default: return errno = ENOSYS;
   }
 }
 
-static void serve_all(const char *path) {
+/* Gives the helper a mount of its own, in which no other mount hides a file. A volume that is
+ * read-only, or that an earlier release has mounted, has no link to its device. */
+static int open_volume(const char *path, const char *device) {
+  int context = syscall(FSOPEN, "ext4", 0);
+  int failed = syscall(FSCONFIG, context, SET_TEXT, "source", device, 0) ||
+               syscall(FSCONFIG, context, CREATE, 0L, 0L, 0);
+  int own = failed ? syscall(OPEN_TREE, AT_FDCWD, path, CLONE_ALONE)
+                   : syscall(FSMOUNT, context, 0, NO_SUID_DEV_ATIME);
+  close(context);
+  return openat(own, ".", O_RDONLY | O_DIRECTORY);
+}
+
+static void serve_all(const char *path, const char *device) {
   static uint8_t body[FRAME_BYTES];
   struct handle root = {.bytes = 8};
   struct stat own, system;
   umask(0);
-  if ((volume = open(path, O_RDONLY | O_DIRECTORY)) < 0 || fstat(volume, &own) || stat("/", &system)) return;
+  if ((volume = open_volume(path, device)) < 0 || fstat(volume, &own) || stat("/", &system)) return;
   /* Handles reach a whole file system, which must not be the guest's own. */
   if (own.st_dev == system.st_dev || own.st_ino != EXT4_ROOT) return;
   if (syscall(SYS_name_to_handle_at, volume, "", &root, &volume_mount, AT_EMPTY_PATH)) return;
@@ -212,13 +241,16 @@ static void serve_all(const char *path) {
   }
 }
 
-/* The volume's path, and whether it is only read. The stream takes requests and gives responses. */
+/* The volume's path, whether it is only read, and its device. The stream takes requests and gives
+ * responses. */
 void export_folder(uint32_t id, struct reader from) {
   char *path = read_text(&from);
   int both[2] = {-1, -1};
   is_read_only = read_u32(&from);
-  int pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, both) ? -1 : fork_helper(1, both + 1);
-  if (pid == 0) serve_all(path), _exit(0);
+  char *device = read_text(&from);
+  int failed = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, both);
+  int pid = failed ? -1 : fork_helper(2, (int[]){both[1], proc_fd});
+  if (pid == 0) serve_all(path, device), _exit(0);
   struct stream *one = pid < 0 ? 0 : add_stream(id, SOCKET_STREAM);
   if (one) unblock(one->input = one->output = both[0]), send_frame(STARTED, id, 0, 0);
   else send_number(DONE, id, errno), close(both[0]);

@@ -1,6 +1,7 @@
 /* Mounts a client's folder. A helper puts it in place, and then passes on the client's notices of
  * changes: both may wait for responses to other requests. */
 #define _GNU_SOURCE
+#include "../mounts.h"
 #include "agent.h"
 #include "fuse.h"
 #include <errno.h>
@@ -12,11 +13,8 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-/* The mount calls of Linux 5.2 and their flags, which musl does not name. */
-enum { OPEN_TREE = 428, MOVE_MOUNT, FSOPEN, FSCONFIG, FSMOUNT };
-enum { SET_FLAG, SET_TEXT, CREATE = 6, CLOSE_ON_EXEC = 1, NO_SUID_DEV_ATIME = 0x16 };
 enum { CLONE_WITH_CHILDREN = 0x8001, FROM_DESCRIPTOR_THROUGH_LINKS = 0x14 };
-enum { IS_FILE = 1, IS_READ_ONLY = 2, MAX_INNER = 128 };
+enum { IS_FILE = 1, IS_READ_ONLY = 2, IS_VOLUME = 4, MAX_INNER = 128 };
 
 /* Returns a mount that has no place yet, or -1. */
 static int create_mount(int device, int flags) {
@@ -32,6 +30,9 @@ static int create_mount(int device, int flags) {
     const char *value = options[i][1];
     failed = syscall(FSCONFIG, context, value ? SET_TEXT : SET_FLAG, options[i][0], value, 0);
   }
+  if (!failed && flags & IS_VOLUME) {
+    failed = syscall(FSCONFIG, context, SET_FLAG, "default_permissions", 0L, 0);
+  }
   failed = failed || syscall(FSCONFIG, context, CREATE, 0L, 0L, 0);
   int attributes = NO_SUID_DEV_ATIME | !!(flags & IS_READ_ONLY);
   int fd = failed ? -1 : syscall(FSMOUNT, context, CLOSE_ON_EXEC, attributes);
@@ -40,12 +41,9 @@ static int create_mount(int device, int flags) {
 }
 
 static int put_mount(int fd, char *path, int is_file) {
-  for (char *slash = path; *slash && (slash = strchr(slash + 1, '/')); *slash = '/') {
-    *slash = 0;
-    mkdir(path, 0755);
-  }
+  char copy[strlen(path) + 1];
+  if (make_mount_point(is_file ? dirname(strcpy(copy, path)) : path, 0, 0, MAX_LINKS)) return -1;
   if (is_file) close(open(path, O_WRONLY | O_CREAT | O_EXCL, 0644));
-  else mkdir(path, 0755);
   return syscall(MOVE_MOUNT, fd, "", AT_FDCWD, path, FROM_DESCRIPTOR_THROUGH_LINKS);
 }
 

@@ -178,10 +178,10 @@ export function shareGuests(name: keyof typeof SHARED = "web"): Guests {
 }
 
 /** Runs a line of shell in the sandbox, and returns what it prints. */
-export async function shell(driver: RuntimeDriver, sandboxId: string, line: string) {
+export async function shell(driver: RuntimeDriver, sandboxId: string, line: string, user = "") {
   const argv = ["/bin/busybox", "sh", "-c", `exec 2>&1; ${line}`];
   const access = await driver.guest(sandboxId);
-  const output = (await access.start({ argv, env: [], user: "", workingDir: "/" })).output();
+  const output = (await access.start({ argv, env: [], user, workingDir: "/" })).output();
   for (let text = ""; ;) {
     const next = await output.next();
     if (next.done === true) return text;

@@ -22,6 +22,7 @@ import { installTrust } from "./guest-trust.ts";
 import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
 import { assertProtocol } from "./guest-options.ts";
 import { listGuestProcesses } from "./guest-processes.ts";
+import { toDeviceLink } from "./mount-plan.ts";
 import { acceptPort, connectPort, toConnection } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
 import { REQUEST, type Part } from "./frames.ts";
@@ -205,7 +206,12 @@ export class AgentClient implements GuestAccess {
 
   async exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection> {
     assertProtocol(this.#connection, LINKS_PROTOCOL, "shared volumes");
-    const stream = this.#connection.open(REQUEST.export, path, Number(isReadOnly));
+    const stream = this.#connection.open(
+      REQUEST.export,
+      path,
+      Number(isReadOnly),
+      toDeviceLink(path),
+    );
     await stream.started.catch((error: unknown) => {
       throw error instanceof GuestError ? fileError(path, error.errno) : error;
     });

@@ -1,18 +1,20 @@
 /** Mounts volumes in a guest. Their drives are in its machine from the start, without a driver. */
-import { AppError, type DriverVolume, type GuestSpec } from "../../../domain/index.ts";
+import { constants } from "node:os";
+import {
+  AppError,
+  type DriverVolume,
+  type GuestSpec,
+  explainFailure,
+} from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
-import { fileError } from "./errors.ts";
+import { describeErrno, fileError } from "./errors.ts";
 import { workOn, writeBytes } from "./file-work.ts";
-import { makeFolder, readText, startCommand, resolveUser } from "./guest-commands.ts";
+import { readText, startCommand, resolveUser } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { readGuestProgram } from "./guest-programs.ts";
+import { type MountStep, planMounts } from "./mount-plan.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
-const DEVICES = "/sys/bus/virtio/devices";
-
-/** Every guest has this folder, in its memory. */
-const GROW_PATH = "/dev/.grow-volume";
-const FILL_PATH = "/dev/.fill-volume";
 
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
   const error = await writeBytes(connection, path, Buffer.from(text));
@@ -58,59 +60,57 @@ async function run(connection: AgentConnection, argv: string[], tool: boolean): 
   return bytes.toString().trim() || `${argv[0] ?? ""} failed with code ${end.code}`;
 }
 
-/** Gives an empty volume the files, owner and mode of the folder that it is about to cover. */
-async function fillIfEmpty(connection: AgentConnection, device: string, folder: string) {
-  const mustRun = async (...argv: string[]): Promise<void> => {
-    const output = await runTool(connection, ...argv);
-    if (output !== "") throw new Error(output);
-  };
-  await makeFolder(connection, FILL_PATH);
-  await mustRun("mount", "-t", "ext4", device, FILL_PATH);
-  if ((await listNames(connection, FILL_PATH)).every(({ name }) => name === "lost+found")) {
-    // Databases refuse a folder that is not empty. This fails if fsck has put files there.
-    await runTool(connection, "rmdir", `${FILL_PATH}/lost+found`);
-    await mustRun("cp", "-a", `${folder}/.`, FILL_PATH);
-  }
-  await mustRun("umount", FILL_PATH);
-  await mustRun("rmdir", FILL_PATH);
+/** @returns the program's path in /dev, which every guest has in its memory */
+async function copyProgram(connection: AgentConnection, name: "grow-volume" | "mount-volumes") {
+  const path = `/dev/.${name}`;
+  const program = await readGuestProgram(connection, name);
+  const error = await writeBytes(connection, path, program, { mode: 0o700 });
+  if (error !== 0) throw fileError(path, error);
+  return path;
+}
+
+function describeFailure(steps: readonly MountStep[], output: string): string {
+  const [, index = -1, errno = 0] = /^(\d+) (\d+)$/.exec(output)?.map(Number) ?? [];
+  const step = steps[index];
+  if (step === undefined) return `the volumes could not be mounted: ${output}`;
+  const { action, subject, path } = step;
+  if (errno === constants.errno.ENOSPC && (action === "fill" || action === "open"))
+    return `${subject} is too small for the files at ${path}: enlarge it with \`templatecenter volume resize\``;
+  const what = action === "fill" ? "filled from" : "mounted at";
+  return `${subject} could not be ${what} ${path}: ${describeErrno(errno)}`;
 }
 
 /**
- * Mounts each volume, the outer folders first.
+ * Mounts each volume at its paths. The guest must have its tmpfs folders already.
  * @param drives the devices' names, in the order of the volumes
- * @param guest.user may write to a volume's folder, unless the image's folder fills the volume
+ * @param guest.user owns a volume without `mounts`, unless the image's folder fills the volume
  * @throws AppError restore_failed
  */
 export async function mountVolumes(
   connection: AgentConnection,
   volumes: readonly DriverVolume[],
   drives: readonly string[],
-  { user = "", options: { fill_volumes = false } = {} }: Pick<GuestSpec, "user" | "options">,
+  { user = "", options = {} }: Pick<GuestSpec, "user" | "options">,
 ): Promise<void> {
-  const owner = await resolveUser(connection, user);
-  const all = volumes.map((volume, slot) => ({ ...volume, drive: drives[slot] ?? "" }));
-  for (const one of all.sort((a, b) => (a.mountPath < b.mountPath ? -1 : 1))) {
-    const { name, mountPath, readOnly, drive } = one;
-    try {
-      await writeText(connection, `${DRIVER}/bind`, drive);
-      const [disk] = await listNames(connection, `${DEVICES}/${drive}/block`);
-      if (disk === undefined) throw new Error(`the guest has no disk behind ${drive}`);
-      await makeFolder(connection, mountPath, owner);
-      if (fill_volumes && !readOnly) await fillIfEmpty(connection, `/dev/${disk.name}`, mountPath);
-      // A read-only drive's journal was played back before, if that was necessary.
-      const options = readOnly ? "ro,noload" : "rw,noatime,discard";
-      const argv = ["-t", "ext4", "-o", options, `/dev/${disk.name}`, mountPath];
-      const output = await runTool(connection, "mount", ...argv);
-      if (output !== "") throw new Error(output);
-      const { uid, gid } = owner;
-      if (!readOnly && !fill_volumes && uid !== 0)
-        await workOn(connection, "o", mountPath, { uid, gid });
-    } catch (cause) {
-      const what = `volume ${name} could not be mounted at ${mountPath}`;
-      throw new AppError("restore_failed", what, { cause });
-    }
-  }
+  const { uid, gid } = hasMounts(volumes)
+    ? { uid: 0, gid: 0 }
+    : await resolveUser(connection, user);
+  const steps = planMounts(volumes, drives, options, uid !== 0);
+  const words = [
+    uid,
+    gid,
+    ...steps.flatMap(({ action, slot, argument }) => [action, slot, argument]),
+  ];
+  const output = await copyProgram(connection, "mount-volumes")
+    .then((program) => run(connection, [program, ...words.map(String)], false))
+    .catch((cause: unknown) => {
+      throw explainFailure("restore_failed", "the volumes could not be mounted", cause);
+    });
+  if (output !== "") throw new AppError("restore_failed", describeFailure(steps, output));
 }
+
+export const hasMounts = (volumes: readonly DriverVolume[]): boolean =>
+  volumes.some(({ mounts }) => mounts !== undefined);
 
 /** Grows the file system of a mounted volume to that many blocks. @throws Error */
 export async function growFileSystem(
@@ -118,17 +118,9 @@ export async function growFileSystem(
   { mountPath }: DriverVolume,
   blocks: number,
 ): Promise<void> {
-  const error = await writeBytes(
-    connection,
-    GROW_PATH,
-    await readGuestProgram(connection, "grow-volume"),
-    {
-      mode: 0o700,
-    },
-  );
-  if (error !== 0) throw fileError(GROW_PATH, error);
-  const running = run(connection, [GROW_PATH, mountPath, String(blocks)], false);
-  const output = await running.finally(() => workOn(connection, "r", GROW_PATH));
+  const program = await copyProgram(connection, "grow-volume");
+  const running = run(connection, [program, mountPath, String(blocks)], false);
+  const output = await running.finally(() => workOn(connection, "r", program));
   if (output !== "") throw new Error(`the file system at ${mountPath} does not grow: ${output}`);
 }
 

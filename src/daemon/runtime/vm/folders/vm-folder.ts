@@ -70,6 +70,9 @@ const recordSchema = z.object({
           path: z.string(),
           mountPath: z.string(),
           readOnly: z.boolean(),
+          mounts: z
+            .array(z.object({ path: z.string(), readOnly: z.boolean(), fill: z.boolean() }))
+            .exactOptional(),
         }),
       )
       .exactOptional(),

@@ -21,6 +21,8 @@ interface Completion
   readonly drives: readonly string[];
   /** Also called after a failure. */
   readonly onResized?: () => void;
+  /** Wraps the mounting of the volumes, which takes long if a volume is filled. */
+  readonly whileMounting?: (mounting: Promise<void>) => Promise<void>;
   readonly onMain?: () => void;
 }
 
@@ -40,6 +42,7 @@ export async function completeStart(
     awaitsImage,
     drives,
     onResized,
+    whileMounting = (mounting) => mounting,
     onMain,
   }: Completion,
 ): Promise<Record<string, number>> {
@@ -53,20 +56,37 @@ export async function completeStart(
   if (awaitsImage || sizing !== undefined)
     await step("size", () => resizeGuest(live, guest, { isNew: true }).finally(onResized));
   if (awaitsImage) await step("mount", enterImage);
+  let options = (awaitsImage ? guest.options : newOptions) ?? {};
   if (volumes.length > 0) {
-    await mountVolumes(await connect(), volumes, drives, guest);
+    // A later tmpfs would hide the volumes inside it.
+    const { tmpfs, ...others } = options;
+    options = others;
+    await whileMounting(
+      step("volumes", async (connection) => {
+        await applyGuestOptions(connection, { tmpfs });
+        await mountVolumes(connection, volumes, drives, guest);
+      }),
+    );
     await growOrWarn(live);
     live.noteDiskChange();
   }
   if (awaitsImage) {
     await step("command", (connection) =>
-      startImageCommand({ connection, guest, isIdle, ports, clock, signal, onMain }),
+      startImageCommand({
+        connection,
+        guest: { ...guest, options },
+        isIdle,
+        ports,
+        clock,
+        signal,
+        onMain,
+      }),
     );
     return timings;
   }
   const { trust } = guest;
   if (trust !== undefined) await step("trust", (connection) => installTrust(connection, trust));
   if (newOptions !== undefined)
-    await step("options", (connection) => applyGuestOptions(connection, newOptions));
+    await step("options", (connection) => applyGuestOptions(connection, options));
   return timings;
 }

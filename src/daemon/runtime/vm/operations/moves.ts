@@ -109,7 +109,16 @@ async function renameFolder(
   if ((await namesIn(join(deps.sandboxesDir, to))).length > 0) throw alreadyExists(to);
   const record = await readVmRecord(dir);
   if (record !== undefined) {
-    const sandbox = { ...record.sandbox, sandboxId: to, ...(volumes.length > 0 && { volumes }) };
+    // The caller knows the new names, and the record all paths in the guest.
+    const renamed = volumes.map((volume) => ({
+      ...record.sandbox.volumes?.find(({ mountPath }) => mountPath === volume.mountPath),
+      ...volume,
+    }));
+    const sandbox = {
+      ...record.sandbox,
+      sandboxId: to,
+      ...(renamed.length > 0 && { volumes: renamed }),
+    };
     await writeVmRecord(dir, { ...record, sandbox });
   }
   await markOwnOrigin(dir);

@@ -21,7 +21,7 @@ import {
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import { continueCommandLog, readCommandLog } from "../../agent/command-log.ts";
 import { describeEnd, idles } from "../../agent/guest-start.ts";
-import { mountVolumes } from "../../agent/guest-volumes.ts";
+import { hasMounts, mountVolumes } from "../../agent/guest-volumes.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopped-disk.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
@@ -52,8 +52,9 @@ interface Restart extends Omit<Resume, "record"> {
 }
 
 interface Restarted extends Replacement {
-  /** The guest's names for the drives of its volumes, which are not mounted yet. */
+  /** The guest's names for the drives of its volumes. */
   readonly drives: readonly string[];
+  readonly areVolumesMounted: boolean;
 }
 
 /** Even under emulation on a busy host, the steps before the command take only seconds. */
@@ -102,7 +103,7 @@ export async function restartSandbox(
     vms.register(sandboxId, started);
     await vms.removeReplaced(sandboxId, swap.dirs);
     vms.noteDiskChange(sandbox);
-    if (volumes.length === 0) return sandbox;
+    if (volumes.length === 0 || started.areVolumesMounted) return sandbox;
     const live = vms.live({ record: { ...disk.record, sandbox }, vm, agent: undefined, signal });
     try {
       await mountVolumes(
@@ -135,6 +136,10 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
       sandbox: volumes.length === 0 ? rest : { ...rest, volumes },
       origin: { ...machine, ...files, versions: snapshot.versions },
     };
+    const drives = machine.volumeDrives;
+    // Volumes without `mounts` come after the template's command, as at a start from its snapshot.
+    const areVolumesMounted = awaitsImage === true && hasMounts(volumes);
+    const onBase = { ...restart, volumes: areVolumesMounted ? volumes : [] };
     const resumed = await resumeFrom(
       { ...restart, record },
       {
@@ -144,7 +149,7 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
         complete:
           awaitsImage &&
           ((...started) =>
-            startOnBase(restart, ...started).catch((cause: unknown) => {
+            startOnBase(onBase, ...started).catch((cause: unknown) => {
               throw (failure = toStartError(restart, cause));
             })),
       },
@@ -154,7 +159,7 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
     });
     const boot_ms = Math.round(deps.clock.monotonic() - began);
     const timings = { ...resumed.sandbox.timings, boot_ms };
-    return { ...resumed, sandbox: { ...resumed.sandbox, timings }, drives: machine.volumeDrives };
+    return { ...resumed, sandbox: { ...resumed.sandbox, timings }, drives, areVolumesMounted };
   } finally {
     await rm(bootDir, { recursive: true, force: true }).catch(ignore);
   }
@@ -176,9 +181,9 @@ async function startOnBase(
   const fail = (what: string) => failed.abort(new AppError("guest_boot_failed", what));
   const signal = AbortSignal.any([restart.signal, failed.signal]);
   const endWatch = restart.watchDisk(vm.dir, (reason) => failed.abort(reason));
-  const timer = clock.after(COMMAND_START_MS, () =>
-    fail("the guest's command did not start within 2 minutes"),
-  );
+  const startTimer = () =>
+    clock.after(COMMAND_START_MS, () => fail("the guest's command did not start within 2 minutes"));
+  let timer = startTimer();
   const onMain = () => {
     timer.cancel();
     endTurn?.();
@@ -194,7 +199,13 @@ async function startOnBase(
       guest,
       ports: record.sandbox.ports,
       awaitsImage: true,
-      drives: [],
+      volumes: restart.volumes,
+      drives: record.origin.volumeDrives,
+      async whileMounting(mounting) {
+        timer.cancel();
+        await mounting;
+        timer = startTimer();
+      },
       onMain,
     });
     // A command that fails at once must leave the sandbox stopped.
