@@ -10,9 +10,6 @@ import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError } from "./errors.ts";
 import { Exchange, RAW_STREAM } from "./exchange.ts";
 
-/** Scripts read the log right after a start, which takes dockerd longer than a short command. */
-const FIRST_OUTPUT_MS = 300;
-
 interface Line {
   readonly source: "stdout" | "stderr";
   readonly at: string;
@@ -164,10 +161,6 @@ export const outputRoutes: EngineRoutes = {
     if (!call.flag("stdout") && !call.flag("stderr"))
       throw new DockerError(400, "Bad parameters: you must choose at least one stream");
     const container = await engine.containers.get(name);
-    const { clock } = engine.io;
-    const ageMs = Math.abs(clock.now() - Date.parse(container.sandbox.main?.started_at ?? ""));
-    if (ageMs < FIRST_OUTPUT_MS && isMainRunning(container.sandbox) && !call.flag("follow"))
-      await clock.sleep(FIRST_OUTPUT_MS - ageMs);
     call.begin(RAW_STREAM);
     await sendLog(engine, call, container, call.flag("follow"));
   },

@@ -13,11 +13,18 @@ import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { freeBuffer } from "../../../src/daemon/host/free-buffer.ts";
 import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
-import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
+import {
+  AgentConnection,
+  type AgentConnectionDeps,
+  IS_MAIN,
+} from "../../../src/daemon/runtime/agent/agent-connection.ts";
 import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
 import { AgentClient } from "../../../src/daemon/runtime/agent/agent-client.ts";
+import { CommandLog } from "../../../src/daemon/runtime/agent/command-log.ts";
+import { flushLog } from "../../../src/daemon/runtime/agent/log-flush.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";
+import { waitFor } from "../../support/storage.ts";
 import { scaled } from "../../support/time-scale.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-agent-"));
@@ -30,7 +37,7 @@ afterEach(() => {
   expect(reports.splice(0).join("")).toBe("");
 });
 
-async function openLink(onLog: (position: number, bytes: Buffer) => void = () => undefined) {
+async function openLink(onLog: AgentConnectionDeps["onLog"] = () => undefined) {
   const agent = spawn(underTest.agent, [], {
     env: SANITIZER_ENV,
     stdio: ["ignore", "inherit", "pipe", "pipe"],
@@ -314,4 +321,21 @@ test("the log of the main command comes in order, and the agent ends with it", a
   const lines = Array.from({ length: 20_000 }, (_, n) => `line ${n + 1}\n`);
   expect(log).toBe(lines.join(""));
   await expect.poll(() => link.isOpen).toBe(false);
+});
+
+test.each([1, 60_000])("a flush fetches the %i bytes that a command has written", async (size) => {
+  const folder = mkdtempSync(join(dir, "log-"));
+  const log = await CommandLog.open(folder);
+  const link = await openLink(log.append.bind(log));
+  // The command stops the agent, so that the output is still in the pipe at the flush.
+  const script = `read go; kill -STOP $PPID; head -c ${size} /dev/zero; : >${folder}/done; read end`;
+  const command = run(link, ["sh", "-c", script], IS_MAIN | INPUT);
+  await command.started;
+  void command.write(Buffer.from("\n"));
+  await waitFor(() => existsSync(join(folder, "done")));
+  const flushed = flushLog(link, log);
+  agents.at(-1)!.kill("SIGCONT");
+  await flushed;
+  expect(log.end).toBe(size);
+  await log.close();
 });

@@ -100,6 +100,7 @@ export class AgentConnection implements Sender {
   readonly #probes = new WeakSet<GuestStream>();
   #isProbing = false;
   #usedAt: number;
+  #commandStartedAt = -Infinity;
   /** Responses that the handshake still expects. Undefined once anything else has been sent. */
   #handshakeResponses: number | undefined;
   /** Resolves with the running processes when the agent has responded. Rejects when it is gone. */
@@ -213,6 +214,15 @@ export class AgentConnection implements Sender {
   setMain({ stream, pid }: Pick<Found, "stream" | "pid">): void {
     this.#main = stream;
     this.#found.push({ stream, pid, flags: IS_MAIN, note: Buffer.alloc(0) });
+  }
+
+  noteCommandStart(): void {
+    this.#commandStartedAt = this.clock.monotonic();
+  }
+
+  /** Time since this connection has started a client's main command. Infinite if it has not. */
+  get commandAgeMs(): number {
+    return this.clock.monotonic() - this.#commandStartedAt;
   }
 
   /** Makes the agent send something, unless it still owes the response to the handshake. */

@@ -108,6 +108,11 @@ export class CommandLog {
     return this.#end;
   }
 
+  /** Resolves when everything up to `end` is written. */
+  get written(): Promise<void> {
+    return this.#writing;
+  }
+
   /** `end`, as the guest counts. */
   get guestEnd(): number {
     return Math.max(0, this.#end - this.#offset);

@@ -106,6 +106,7 @@ export async function startCommand(
     const note = noteFor(command, FRAME_BYTES - description.length);
     const stream = connection.open(REQUEST.start, description, Buffer.from(note));
     await stream.started;
+    if (command.isMain === true) connection.noteCommandStart();
     return stream;
   };
   const env = buildEnvironment(command, user);

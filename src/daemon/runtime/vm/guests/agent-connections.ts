@@ -16,6 +16,7 @@ import {
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { CommandLog, readCommandLog } from "../../agent/command-log.ts";
+import { flushLog } from "../../agent/log-flush.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { requireVmRecord } from "../folders/vm-folder.ts";
@@ -236,7 +237,15 @@ export class AgentConnections {
     });
     const log = await agent?.log;
     if (onPart !== undefined && signal?.aborted !== true) this.#follow(sandboxId, onPart, signal);
-    return log?.read() ?? readCommandLog(this.#folder(sandboxId));
+    if (agent !== undefined && log !== undefined) {
+      // A follower gets the pending output anyway.
+      if (onPart === undefined && this.note(sandboxId) === undefined)
+        await flushLog(agent.connection, log);
+      const part = await log.read();
+      // The end of the connection closes the log's folder, also during a read.
+      if (agent.connection.isOpen) return part;
+    }
+    return readCommandLog(this.#folder(sandboxId));
   }
 
   #follow(sandboxId: string, onPart: (part: LogPart) => void, signal?: AbortSignal): void {

@@ -1,0 +1,51 @@
+/**
+ * Fetches the output that a sandbox's command has written, but that is still in the guest. This
+ * needs no request of its own, so it works with the agents of earlier releases.
+ */
+import { untilAborted } from "../../../domain/index.ts";
+import type { AgentConnection } from "./agent-connection.ts";
+import type { CommandLog } from "./command-log.ts";
+import { REQUEST } from "./frames.ts";
+import { readText } from "./guest-commands.ts";
+
+/**
+ * In each turn the agent reads its pipes, responds to requests, and then sends the log. The turn of
+ * the first response may have begun before the write, and the second response precedes the output.
+ */
+const TURNS = 3;
+/** The agent reads at least this much in a turn, even from a terminal, unless less is left. */
+const MIN_READ_BYTES = 2_048;
+/** More than the pipes and the agent hold, so any further output was written after the request. */
+const MAX_PENDING_BYTES = 1_048_576;
+/** A command that keeps its guest busy counts as started after this time. */
+const MAX_STARTUP_MS = 1_000;
+/** The log of a guest that does not respond must stay readable. */
+const MAX_FLUSH_MS = 3_000;
+
+/** Reports whether a program runs or waits for the disk. The agent is the first running program. */
+async function isGuestBusy(connection: AgentConnection): Promise<boolean> {
+  const stat = await readText(connection, "/proc/stat");
+  const [, running, blocked] = /^procs_running (\d+)\nprocs_blocked (\d+)/m.exec(stat) ?? [];
+  return Number(running) + Number(blocked) > 1;
+}
+
+async function fetchOutput(connection: AgentConnection, log: CommandLog, signal: AbortSignal) {
+  // Scripts read the log right after a start, and expect what a short command prints.
+  while (connection.commandAgeMs < MAX_STARTUP_MS && (await isGuestBusy(connection)));
+  const limit = log.end + MAX_PENDING_BYTES;
+  while (!signal.aborted && log.end < limit) {
+    const before = log.end;
+    // The agent stops reading while too much of the log is unconfirmed.
+    await log.written;
+    for (let turn = 0; turn < TURNS; turn++) await connection.open(REQUEST.clock).started;
+    if (log.end - before < MIN_READ_BYTES) return;
+  }
+}
+
+/** Never rejects: a guest that ends or is paused meanwhile has a log all the same. */
+export async function flushLog(connection: AgentConnection, log: CommandLog): Promise<void> {
+  const late = new AbortController();
+  const timer = connection.clock.after(MAX_FLUSH_MS, () => late.abort());
+  await untilAborted(fetchOutput(connection, log, late.signal), late.signal).catch(() => undefined);
+  timer.cancel();
+}
