@@ -15,8 +15,6 @@ import type { MainMethods, ThreadMethods } from "./proxy-thread.ts";
 import { type CallThread, connectThread } from "./thread-calls.ts";
 
 const RESTART_MS = 1_000;
-/** A guest runs shortly before the driver lists it. */
-const POLICY_WAIT = { attempts: 200, pauseMs: 50 };
 
 interface ProxyDeps {
   readonly clock: Clock;
@@ -27,7 +25,7 @@ interface ProxyDeps {
 
 export class ThreadProxy implements EgressProxy, ProxyAddress {
   readonly #deps: ProxyDeps;
-  /** By token. The guest's id is known from its first connection on. */
+  /** By token. Guests of templates and of the warm pool have no id. */
   readonly #filters = new Map<string, { onPort: (port: number) => void; guestId?: string }>();
   #clients: ProxyClients | undefined;
   #thread: { worker: Worker; call: CallThread<ThreadMethods> } | undefined;
@@ -45,9 +43,20 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     this.#start()("createAuthority", project);
 
   async refresh(guestId?: string): Promise<void> {
-    const [token = ""] =
-      [...this.#filters].find(([, one]) => guestId !== undefined && one.guestId === guestId) ?? [];
-    await this.#start()("refresh", token);
+    const call = this.#start();
+    // A sandbox has two guests during a rollback.
+    const tokens = [...this.#filters].flatMap(([token, filter]) =>
+      guestId !== undefined && filter.guestId === guestId ? token : [],
+    );
+    await Promise.all((tokens.length > 0 ? tokens : [""]).map((token) => call("refresh", token)));
+  }
+
+  assign(token: string, guestId: string): void {
+    const filter = this.#filters.get(token);
+    if (filter === undefined) return;
+    filter.guestId = guestId;
+    // The thread may still have the policy of a guest without an id.
+    this.#thread?.call("refresh", token).catch(() => undefined);
   }
 
   watchPort(token: string, onPort: (port: number) => void): () => void {
@@ -74,24 +83,14 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
   }
 
   #loadPolicy: MainMethods["loadPolicy"] = async (token, hasPolicy) => {
-    const { clock, nodeNetwork } = this.#deps;
-    for (let attempt = 0; attempt < POLICY_WAIT.attempts && !this.#isClosed; attempt++) {
-      const policy = await this.#clients?.findPolicy(token);
-      const filter = this.#filters.get(token);
-      if (filter === undefined) break;
-      filter.guestId = policy?.guestId;
-      if (policy !== undefined) return { ...policy, node: nodeNetwork.current() };
-      // The rules of a booting template are unknown here, so only the filter's addresses count.
-      if (!hasPolicy)
-        return {
-          guestId: "",
-          secrets: [],
-          network: { allowOut: [], denyOut: [ALL_TRAFFIC] },
-          node: nodeNetwork.current(),
-        };
-      await clock.sleep(POLICY_WAIT.pauseMs);
-    }
-    throw new AppError("sandbox_not_found");
+    const filter = this.#filters.get(token);
+    const policy =
+      filter?.guestId === undefined ? undefined : await this.#clients?.findPolicy(filter.guestId);
+    const node = this.#deps.nodeNetwork.current();
+    if (policy !== undefined) return { ...policy, node };
+    if (filter === undefined || hasPolicy) throw new AppError("sandbox_not_found");
+    // The rules of a booting template are unknown here, so only the filter's addresses count.
+    return { guestId: "", secrets: [], network: { allowOut: [], denyOut: [ALL_TRAFFIC] }, node };
   };
 
   #start(): CallThread<ThreadMethods> {

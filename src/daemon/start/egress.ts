@@ -36,14 +36,13 @@ export function createEgress(
   const egress = new EgressPolicies({
     ...state,
     secretKeys,
-    proxy: driver.findProxyClient && proxy,
+    proxy: driver.redirectsToProxy && proxy,
   });
   const dir = join(dataDir, "requests");
   const requestLog = new RequestLog({ folders, dir, makeDir: () => makeFolders(dir, 0o700) });
   const buildEgress: BuildEgress = new Map();
   proxy?.serve({
-    async findPolicy(token) {
-      const guestId = driver.findProxyClient?.(token) ?? "";
+    async findPolicy(guestId) {
       const { spec, info } = sandboxes.findRow(guestId) ?? {};
       if (spec === undefined && !buildEgress.has(guestId)) return undefined;
       const stored = spec?.egress ?? buildEgress.get(guestId);

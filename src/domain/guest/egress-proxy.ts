@@ -26,8 +26,8 @@ export interface ProxyPolicy extends EgressRules {
 }
 
 export interface ProxyClients {
-  /** Undefined while no sandbox or build has the filter with that token. */
-  findPolicy(token: string): Promise<ProxyPolicy | undefined>;
+  /** Undefined if no sandbox or build has that id. */
+  findPolicy(guestId: string): Promise<ProxyPolicy | undefined>;
   onRequest(guestId: string, request: LoggedRequest): void;
 }
 

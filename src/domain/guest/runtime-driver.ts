@@ -450,8 +450,8 @@ export interface RuntimeDriver {
    * release has started them without the node's rules.
    */
   listUnfiltered?(): readonly string[];
-  /** Finds the guest whose filter has that token. Absent where no connections are redirected. */
-  findProxyClient?(token: string): string | undefined;
+  /** True if the driver sends connections to `GuestSpec.redirectedPorts` to the node's proxy. */
+  readonly redirectsToProxy?: true;
   /**
    * Moves forwarded ports of a running sandbox to the given ports of the host.
    * @param hostPorts by the guest's port

@@ -6,12 +6,15 @@ import { formatNodeRules } from "./filter-rules.ts";
 export interface ProxyAddress {
   /** Starts the proxy, and reports its port, also after each restart, until the function's call. */
   watchPort(token: string, listener: (port: number) => void): () => void;
+  /** Names the guest whose policy applies to a token. Ignores a token that nobody watches. */
+  assign(token: string, guestId: string): void;
 }
 
 export class NodeRules {
   readonly #proxy: ProxyAddress | undefined;
   readonly #unwatch = new Map<FilterConnection, () => void>();
   readonly #filters = new Set<FilterConnection>();
+  readonly #guestIds = new WeakMap<FilterConnection, string>();
   #text: string;
 
   /** @param source absent when the node denies nothing */
@@ -40,8 +43,16 @@ export class NodeRules {
         (port) => void this.#send(filter, `proxy ${port} ${proxyToken}\n`),
       );
       if (unwatch !== undefined) this.#unwatch.set(filter, unwatch);
+      const guestId = this.#guestIds.get(filter);
+      if (guestId !== undefined) this.#proxy?.assign(proxyToken, guestId);
     };
     return this.#send(filter);
+  }
+
+  /** Tells the proxy whose connections the filter redirects, now or when it first does. */
+  assign(filter: FilterConnection, guestId: string): void {
+    this.#guestIds.set(filter, guestId);
+    this.#proxy?.assign(filter.proxyToken, guestId);
   }
 
   remove(filter: FilterConnection): void {

@@ -18,6 +18,7 @@ export class VmFilter {
   readonly #unheard: string[] = [];
   #listener: ((message: string) => void) | undefined;
   #connection: FilterConnection | undefined;
+  #sandboxId: string | undefined;
   #isUnsupported = false;
 
   constructor(qmp: Qmp, nodeRules: NodeRules, clock: Clock) {
@@ -32,8 +33,9 @@ export class VmFilter {
     return this.#connection?.isOpen !== true && !this.#isUnsupported;
   }
 
-  get proxyToken(): string | undefined {
-    return this.#connection?.proxyToken;
+  assignTo(sandboxId: string): void {
+    this.#sandboxId = sandboxId;
+    if (this.#connection !== undefined) this.#nodeRules.assign(this.#connection, sandboxId);
   }
 
   /** Connects to the filter in the VM's folder, if there is one, and gives it the node's rules. */
@@ -47,6 +49,7 @@ export class VmFilter {
     });
     this.#connection = connection;
     socket.once("close", () => this.#nodeRules.remove(connection));
+    if (this.#sandboxId !== undefined) this.#nodeRules.assign(connection, this.#sandboxId);
     void this.#nodeRules.add(connection);
   }
 

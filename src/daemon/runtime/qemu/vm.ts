@@ -164,7 +164,7 @@ export class QemuVm implements Vm {
   isUnfiltered = (): boolean => this.#filter.isMissing;
   onRefusal = (listener: (message: string) => void): void => this.#filter.onRefusal(listener);
   traffic = (): Promise<GuestTraffic | undefined> => this.#filter.traffic();
-  hasProxyToken = (token: string): boolean => this.#filter.proxyToken === token;
+  assignTo = (sandboxId: string): void => this.#filter.assignTo(sandboxId);
 
   close(): void {
     this.qmp.close();

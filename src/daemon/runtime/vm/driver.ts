@@ -109,8 +109,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     },
     paused: () => running.folders.paused(),
     ended: () => running.folders.ended(),
-    findProxyClient: (token) =>
-      running.known().find((id) => running.connectedVm(id)?.hasProxyToken(token)),
+    redirectsToProxy: true,
     listUnfiltered: () =>
       running.known().filter((id) => {
         const vm = running.connectedVm(id);

@@ -301,8 +301,8 @@ export interface Vm {
   onRefusal(listener: (message: string) => void): void;
   /** Returns undefined while no filter counts the traffic. */
   traffic(): Promise<GuestTraffic | undefined>;
-  /** Whether the VM's redirected connections begin with that token. */
-  hasProxyToken(token: string): boolean;
+  /** Makes the proxy apply that sandbox's policy. Call this before the guest runs. */
+  assignTo(sandboxId: string): void;
   /** Closes the connection. The VM keeps running. */
   close(): void;
 }

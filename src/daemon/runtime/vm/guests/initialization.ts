@@ -64,6 +64,7 @@ export function initializeGuest(
 ): Initialization {
   const { clock, random } = deps;
   const { agent: channel } = vm.process;
+  vm.assignTo(sandboxId);
   if (!supportsConnections(agentVersion)) {
     const confirmed = awaitLegacyDone(channel, clock, LEGACY_TIMEOUT_MS);
     channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));

@@ -36,6 +36,8 @@ const STEP_MS = 90_000;
 
 export interface TemplateBoot extends RestoreDeps, Pick<BootConfig, "disk" | "maxSize" | "isBase"> {
   readonly templateId: string;
+  /** Present if the guest continues as that sandbox, whose secrets and rules then apply. */
+  readonly sandboxId?: string;
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
   /** Final folder of the snapshot, which is first made under a temporary name. */
@@ -96,6 +98,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     };
 
     vm = await boot.launcher.boot({ ...config, disk: boot.disk }, dir, boot.signal);
+    if (boot.sandboxId !== undefined) vm.assignTo(boot.sandboxId);
     endWatch = boot.watchDisk?.(dir, (reason) => stopped.abort(reason));
     const following = follow(boot, vm, attempt, (tail) => (console_tail = tail));
     const ports = await vm.forwardedPorts(guestPorts);

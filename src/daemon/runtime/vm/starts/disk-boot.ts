@@ -53,6 +53,7 @@ export async function replaceMemory(
     const booted = await bootTemplate({
       ...deps,
       ...image,
+      sandboxId,
       disk,
       guest: isIdle === true ? toIdleGuest(guest) : guest,
       maxSize: sizing?.max ?? roomToGrow(machine),

@@ -201,6 +201,7 @@ async function restoreWarm(
   try {
     await rename(poolDir, dir);
     vm.dir = dir;
+    vm.assignTo(sandboxId);
     const assigned = warm.awaitsImage
       ? await assignImage(deps, warm, deps.kind, await deps.readConfig())
       : warm;

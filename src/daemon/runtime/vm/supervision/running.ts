@@ -119,6 +119,7 @@ export class RunningSandboxes {
       const record = await requireVmRecord(sandboxId, folder);
       const signal = AbortSignal.timeout(RESPONSE_MS);
       const vm = await this.#hypervisor.attach({ id: record.process, dir: folder }, signal);
+      vm.assignTo(sandboxId);
       this.#running.set(sandboxId, { pid: record.process.pid, adopted: vm });
       vm.onSuspend(() => this.health.expire(sandboxId));
       this.#onAdopted(sandboxId, record.process, vm);
