@@ -250,6 +250,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes", 201, {
     body: { template_id: "web", sandbox_id: "sb-two", volumes: [{ name: "data", path: "/data" }] },
   }),
+  post("/v1/sandboxes/{id}/lease", 200, { path: { id: "sb-two" }, body: "-" }),
   post("/v1/sandboxes/{id}/volume-server", 200, {
     path: { id: "sb-two" },
     query: { volume: "data" },

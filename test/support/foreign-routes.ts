@@ -175,6 +175,7 @@ const SANDBOXES = {
   "POST /v1/networks/{name}/fork": hidden(json()),
   "PUT /v1/sandboxes/{id}/networks/{network}": hidden(json()),
   "DELETE /v1/sandboxes/{id}/networks/{network}": hidden(),
+  "POST /v1/sandboxes/{id}/lease": hidden({ body: "input" }),
   "POST /v1/sandboxes/{id}/folder": hidden({ query: { path: "/work" }, body: "input" }),
   "POST /v1/sandboxes/{id}/volume-server": hidden({ query: { volume: "data" }, body: "input" }),
 

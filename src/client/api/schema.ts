@@ -1038,7 +1038,7 @@ export interface Routes {
       items: Array<ProcessRow>;
     };
   };
-  /** Start the pending main command of a running sandbox, and stream its output */
+  /** Start the main command of a stopped sandbox, or a pending main command, and stream its output */
   "POST /v1/sandboxes/{id}/main": {
     request: {
       params: {
@@ -1046,6 +1046,16 @@ export interface Routes {
       };
     };
     line: ProcessEvent;
+  };
+  /** Give a stopped sandbox a guest without its command, until the request's body ends */
+  "POST /v1/sandboxes/{id}/lease": {
+    request: {
+      params: {
+        id: string;
+      };
+      stream: AsyncIterable<Uint8Array>;
+    };
+    line: Record<string, never>;
   };
   /** Send a signal to a sandbox's main command */
   "POST /v1/sandboxes/{id}/signal": {
@@ -1140,6 +1150,10 @@ export interface Routes {
     request: {
       params: {
         name: string;
+      };
+      query?: {
+        /** also refuse for a stopped sandbox with `volumes`, and while any node is silent */
+        if_unused?: boolean | undefined;
       };
     };
     response: undefined;
@@ -2777,7 +2791,7 @@ export type BuildTemplateRequest = {
   } | undefined;
   /** runs every step again */
   force?: boolean | undefined;
-  /** makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name */
+  /** makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name. An unchanged build on templates gets an ended job with the same template */
   as_image?: boolean | undefined;
   /** for images from the first image's registry */
   registry_username?: string | undefined;
@@ -3703,6 +3717,8 @@ export type CreateVolumeRequest = {
     /** tells instances of that client apart */
     id?: string | undefined;
   } | undefined;
+  /** kept for the client; not for secrets */
+  client_data?: string | undefined;
   /** VOLUME:SNAPSHOT whose files it begins with, on that volume's node; the snapshot's size is then the default and the minimum */
   from?: string | undefined;
   /** id of its node, or self; any: the node with the most free disk space. Default: the node that gets the request, or another one if that node takes no volumes */
@@ -4073,6 +4089,18 @@ export type Job = {
   architecture?: string;
   /** it makes a variant of this template */
   variant_of?: string;
+  /** image: an image of /v1/images; empty: the root of the daemon's temporary guests */
+  purpose?: string;
+  /** with the purpose image: what it was made from */
+  image?: {
+    /** hash of its reference and settings, while it has the name of its source */
+    key?: string;
+    /** of the image that was converted */
+    digest?: string;
+    /** hash of the build that has made it */
+    build_key?: string;
+    [field: string]: unknown;
+  };
   template_spec_fingerprint?: string;
   source_image_ref?: string;
   source_image_digest?: string;
@@ -5705,6 +5733,8 @@ export type RunBatchRequest = {
     /** tells instances of that client apart */
     id?: string | undefined;
   } | undefined;
+  /** makes it a temporary guest for the files of its image or its mounts, without a command or a network; it is deleted with its last lease, or after 30 seconds without use */
+  purpose?: "image" | "volume" | undefined;
   /** processors, such as 2 or "1500m"; default: as its template */
   cpus?: number | string | undefined;
   /** such as 512Mi or 2g; default: as its template */
@@ -5946,6 +5976,8 @@ export type RunSandboxRequest = {
     /** tells instances of that client apart */
     id?: string | undefined;
   } | undefined;
+  /** makes it a temporary guest for the files of its image or its mounts, without a command or a network; it is deleted with its last lease, or after 30 seconds without use */
+  purpose?: "image" | "volume" | undefined;
   /** processors, such as 2 or "1500m"; default: as its template */
   cpus?: number | string | undefined;
   /** such as 512Mi or 2g; default: as its template */
@@ -6212,6 +6244,11 @@ export type Sandbox = {
   };
   /** present for a temporary guest of the daemon: volume or image */
   purpose?: string;
+  /** its guest runs only for a lease, and stops with the last lease */
+  lease?: {
+    /** its restart policy applies again afterwards */
+    restarts: boolean;
+  };
   /** a problem of a sandbox that can be used */
   warning?: string;
   /** why it ended */
@@ -7213,6 +7250,18 @@ export type Template = {
   /** all projects may run it; default: only if it is a template without a project */
   shared?: boolean;
   labels: Record<string, string>;
+  /** image: an image of /v1/images; empty: the root of the daemon's temporary guests */
+  purpose?: string;
+  /** with the purpose image: what it was made from */
+  image?: {
+    /** hash of its reference and settings, while it has the name of its source */
+    key?: string;
+    /** of the image that was converted */
+    digest?: string;
+    /** hash of the build that has made it */
+    build_key?: string;
+    [field: string]: unknown;
+  };
   protected: boolean;
   /** default of sleep_after_s for its sandboxes */
   sleep_after_s?: number;
@@ -7362,6 +7411,8 @@ export type Volume = {
     /** tells instances of that client apart */
     id?: string;
   };
+  /** kept for the client; not for secrets */
+  client_data?: string;
   /** how often it has moved; absent if never */
   move_count?: number;
   /** oldest first; absent if none */
@@ -7383,6 +7434,20 @@ export type Volume = {
     read_only: boolean;
     [field: string]: unknown;
   }>;
+  /** sandboxes of any node and status that name it; in responses to GET */
+  needed_by?: Array<{
+    sandbox_id: string;
+    name?: string;
+    node_id: string;
+    status: string;
+    /** it names the volume in `mounts`, not in `volumes` */
+    shared: boolean;
+    /** its node does not respond; the status may be old */
+    unreachable?: boolean;
+    [field: string]: unknown;
+  }>;
+  /** nodes that do not respond, whose sandboxes may be missing from needed_by */
+  use_unknown_on?: Array<string>;
   [field: string]: unknown;
 };
 

@@ -125,20 +125,21 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     async () => void keyCopies.stop(),
     () => requestLog.save().catch(() => undefined),
   );
-  const { packets } = core;
-  opened.push(packets.start(), core.networkMembers.start());
+  const { packets, volumeMounts } = core;
+  opened.push(packets.start(), volumeMounts.start(), core.networkMembers.start());
   const autoDelete = new AutoDelete({ ...state, ...runtime });
   opened.push(async () => autoDelete.close());
   const guests = createGuests({
     ...runtime,
     clock,
     autoDelete,
+    ...volumeMounts,
     packets,
     readHealth: (id) => healthChecks.read(id),
   });
   const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });
   opened.push(async () => healthChecks.close());
-  runtime.sandboxes.watchAutoStarts((id) => guests.restartMain(id));
+  runtime.sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
   const { nodes, inventory } = state;
   const relayDeps = { ...runtime, nodes, inventory, ...cluster, durability: core.durability };
   const { accessTokens, auditTrail, store } = state;
@@ -168,7 +169,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
   const listening = await openListeners(
     deps,
-    { ...relayDeps, ...access, ...served, debugReport, queues, packets },
+    { ...relayDeps, ...access, ...served, debugReport, queues, packets, volumeMounts },
     opened,
   );
   http.listening = listening;

@@ -51,6 +51,8 @@ import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
 import type { DaemonDeps } from "./deps.ts";
+import type { Mounts } from "../control/mounts/mounts.ts";
+import { VOLUME_TARGET } from "../control/mounts/volume-channel.ts";
 
 /** Period in which expired responses to idempotent requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
@@ -72,6 +74,7 @@ type ListenerDeps = RelayDeps & {
   guests: SandboxGuests;
   tokenCipher: TokenCipher;
   packets: Pick<PacketSwitch, "receive">;
+  volumeMounts: Mounts;
   awaitResponse?: AwaitResponse;
   backups: Backups;
   bucket: BucketService | undefined;
@@ -186,8 +189,13 @@ export async function openListeners(
     log: log.child({ module: "gateway" }),
     ownNames: config.allowed_hosts,
   });
-  const memberListener = openMemberListener({ app, gateway, clock }, (connection, first) =>
-    readPackets(connection, first, core.packets.receive),
+  const memberListener = openMemberListener(
+    { app, gateway, clock },
+    (target, connection, first) => {
+      if (target !== VOLUME_TARGET) return readPackets(connection, first, core.packets.receive);
+      connection.unshift(first);
+      core.volumeMounts.server.accept(connection);
+    },
   );
   opened.push(async () => memberListener.close());
   core.transport.pipes?.accept((connection) => memberListener.accept(connection));

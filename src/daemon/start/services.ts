@@ -56,6 +56,7 @@ import { guestNetworkMode } from "./guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { Transport } from "../../gossip/index.ts";
+import { type Mounts, createMounts } from "../control/mounts/mounts.ts";
 
 /** The services, and the workers that they share with the timers. */
 export interface Control {
@@ -64,6 +65,7 @@ export interface Control {
   readonly connect: (presharedKey: string) => Promise<Transport>;
   readonly deletions: Deletions;
   readonly packets: PacketSwitch;
+  readonly volumeMounts: Mounts;
   readonly networkMembers: NetworkMembers;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
@@ -163,6 +165,17 @@ export function createControl(
     normalizeReference: (reference) => normalizedReference(parseReference(reference)),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });
+  const volumeMounts: Mounts = createMounts({
+    ...forModule(state, "mounts"),
+    sandboxes,
+    driver,
+    volumeService,
+    templates: templateService,
+    run: (request, context) => local.run(request, context),
+    stop: (id) =>
+      local.stop(id, { grace_s: 0, keep: true }, { requestId: "lease", actor: "lease" }),
+  });
+  const { starts } = volumeMounts;
   const packets = new PacketSwitch({ ...state, sandboxes, driver });
   const networkMembers = new NetworkMembers({ ...state, sandboxes, sandboxRpc, packets });
   const local = createSandboxService({
@@ -170,7 +183,8 @@ export function createControl(
     egress: runtime.egress,
     requestLog: runtime.requestLog,
     ...state,
-    guests: createGuests({ ...runtime, clock: state.clock, packets }),
+    guests: createGuests({ ...runtime, clock: state.clock, packets, ...volumeMounts }),
+    starts,
     sandboxes,
     sandboxRpc,
     replicas,
@@ -285,6 +299,7 @@ export function createControl(
     usage,
     history: history.recorder,
     packets,
+    volumeMounts,
     networkMembers,
     moves,
     durability,

@@ -3,7 +3,13 @@
  * and its `volumes` are the disks that its node has given it at its last start.
  */
 import { z } from "zod";
-import { MAX_SANDBOX_VOLUMES, createVolumeSchema, volumeMountSchema } from "./volume.ts";
+import {
+  MAX_SANDBOX_VOLUMES,
+  type VolumeMount,
+  createVolumeSchema,
+  volumeMountSchema,
+} from "./volume.ts";
+import type { GuestOptions } from "./guest-options.ts";
 
 const MAX_MOUNTS = 32;
 
@@ -50,3 +56,39 @@ interface WithVolumes {
 export const listVolumeNames = ({ mounts, volumes }: WithVolumes): string[] => [
   ...new Set((mounts ?? volumes ?? []).map(({ name }) => name)),
 ];
+
+interface WithMounts {
+  readonly mounts?: readonly SandboxMount[] | undefined;
+  readonly volumes?: readonly VolumeMount[] | undefined;
+}
+
+/**
+ * Lists the disks that a sandbox takes if they are free. A shared volume that it only reads is left
+ * out: with a writable disk its guest could write, and with a read-only disk nobody else could.
+ */
+export function listWantedDisks({ mounts, volumes = [] }: WithMounts): VolumeMount[] {
+  if (mounts === undefined) return [...volumes];
+  return listVolumeNames({ mounts }).flatMap((name) => {
+    const written = mounts.find((mount) => mount.name === name && mount.read_only !== true);
+    return written === undefined ? [] : { name, path: written.path };
+  });
+}
+
+/** Lists the mounts whose disks the sandbox's guest does not have, the outer folders first. */
+export const listServedMounts = ({ mounts = [], volumes = [] }: WithMounts): SandboxMount[] =>
+  mounts
+    .filter((mount) => !volumes.some(({ name }) => name === mount.name))
+    .sort((a, b) => (a.path < b.path ? -1 : 1));
+
+/** Lists the mounts below a folder that a later mount of that folder must not hide. */
+export function listInnerPaths(
+  { mounts, volumes = [] }: WithMounts,
+  guest: GuestOptions | undefined,
+  outer: string,
+): string[] {
+  const { tmpfs = [], writable_folders = [] } = guest ?? {};
+  const paths = [...(mounts ?? volumes), ...tmpfs].map(({ path }) => path);
+  return [...new Set([...paths, ...writable_folders])]
+    .filter((path) => path.startsWith(`${outer}/`))
+    .sort();
+}

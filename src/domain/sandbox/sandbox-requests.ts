@@ -128,6 +128,13 @@ export const runSandboxSchema = z.strictObject({
   volumes: volumeMountsSchema.optional(),
   mounts: mountRequestsSchema.optional(),
   owner: managingClientSchema.optional(),
+  purpose: z
+    .enum(["image", "volume"])
+    .optional()
+    .describe(
+      "makes it a temporary guest for the files of its image or its mounts, without a command or " +
+        "a network; it is deleted with its last lease, or after 30 seconds without use",
+    ),
   ...sizeFields,
   idle: z
     .boolean()
@@ -172,6 +179,21 @@ export const runSandboxSchema = z.strictObject({
   ...sandboxLifecycleFields,
 });
 export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;
+
+/** The idle timeout deletes a guest that a killed daemon or client has left. */
+const TEMPORARY_GUEST = {
+  idle: true,
+  idle_timeout_s: 30,
+  on_timeout: "delete",
+  delete_when: "stopped",
+  sleep_after_s: 0,
+  durable: false,
+  network: { allow_internet_access: false },
+} as const;
+
+/** Adds the settings that follow from `purpose`. */
+export const withPurposeSettings = (request: RunSandboxRequest): RunSandboxRequest =>
+  request.purpose === undefined ? request : { ...request, ...TEMPORARY_GUEST };
 
 export const sandboxSettingsSchema = runSandboxSchema.pick({
   name: true,

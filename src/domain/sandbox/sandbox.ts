@@ -160,6 +160,10 @@ export const sandboxSchema = z.looseObject({
   purpose: shortTextSchema
     .optional()
     .describe("present for a temporary guest of the daemon: volume or image"),
+  lease: z
+    .object({ restarts: z.boolean().describe("its restart policy applies again afterwards") })
+    .optional()
+    .describe("its guest runs only for a lease, and stops with the last lease"),
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
   main: mainStateSchema.optional().describe("present if a client has given it a main command"),

@@ -27,7 +27,9 @@ export type SandboxState =
   | { readonly kind: "deleted"; readonly end?: SandboxEnd };
 
 export type SandboxEvent =
-  | { readonly type: "start" | "restart" | "fall_asleep" | "sleep" | "leave" }
+  /** `volumes` are the disks that the guest gets. */
+  | { readonly type: "start"; readonly volumes?: SandboxInfo["volumes"] }
+  | { readonly type: "restart" | "fall_asleep" | "sleep" | "leave" }
   /** A restart, a move or the save before a sleep has failed. */
   | { readonly type: "cancel" }
   /** The driver has started or found a process. */
@@ -201,7 +203,10 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
   const since = new Date(nowMs).toISOString();
   switch (event.type) {
     case "start":
-      return toSandboxModel(info, { kind: "starting" });
+      return toSandboxModel(
+        { ...info, volumes: event.volumes ?? info.volumes },
+        { kind: "starting" },
+      );
     case "restart":
       return toSandboxModel(info, { kind: "restarting", from: state });
     case "fall_asleep":

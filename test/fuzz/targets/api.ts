@@ -117,7 +117,7 @@ export const api: Target = () => {
     // These need a guest, a file, or a part that the fixture lacks.
     if (
       isEndless === true ||
-      /files|processes|signal|\/(top|main|config|folder|volume-server)$|wait|import|backup|restore|webhooks|debug|bucket/.test(
+      /files|processes|signal|\/(top|main|config|folder|lease|volume-server)$|wait|import|backup|restore|webhooks|debug|bucket/.test(
         url,
       )
     )

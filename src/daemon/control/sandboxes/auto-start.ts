@@ -14,6 +14,7 @@ import { NOT_YET, type WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
 import { bootStopped, resumeSandbox } from "./resume.ts";
 import type { Sandbox } from "./sandbox.ts";
+import type { StartHooks } from "./start-hooks.ts";
 
 /** A disk or a network that comes late may fail the first attempts after a boot. */
 const MAX_FAILED_RESUMES = 5;
@@ -59,6 +60,7 @@ const restartByPolicy: Attempt = async (context, sandbox, signal) => {
 
 export function watchAutoStarts(
   context: SandboxContext,
+  starts: StartHooks,
   restartMain: (sandboxId: string) => Promise<void>,
 ): WorkQueue[] {
   const { registry, queues, clock, log } = context;
@@ -69,11 +71,11 @@ export function watchAutoStarts(
   ) => {
     const delayOf = (sandbox: Sandbox | undefined) =>
       sandbox === undefined || context.isHostStopping ? undefined : findDelayMs(sandbox);
-    const tryOnce = async (sandbox: Sandbox, signal: AbortSignal) => {
+    const tryOnce = async (sandbox: Sandbox, signal: AbortSignal, work = attempt) => {
       // A request may have changed the sandbox during the wait for its lock.
       if (delayOf(sandbox) !== 0) return false;
       try {
-        return await attempt(context, sandbox, signal);
+        return await work(context, sandbox, signal);
       } catch (error) {
         if (!isAppError(error)) throw error;
         // The cause is mostly one that the sandbox's user must fix, such as a quota or a failing
@@ -98,8 +100,15 @@ export function watchAutoStarts(
         const sandbox = registry.require(id);
         const delayMs = delayOf(sandbox) ?? 0;
         if (delayMs > 0) return queue.addAfter(delayMs, id);
-        const result = await sandbox.lock("start", (signal) => tryOnce(sandbox, signal));
-        return result === true ? restartMain(id) : result;
+        const boot = (work?: Attempt) =>
+          sandbox.lock("start", (signal) => tryOnce(sandbox, signal, work));
+        return starts
+          .start(id, boot, async (result) => (result === true ? restartMain(id) : result))
+          .catch((error: unknown) => {
+            if (!isAppError(error) || sandbox.info.status !== "STOPPED") throw error;
+            // A volume that cannot be fetched is reported as a failed boot is.
+            return boot(() => Promise.reject(error));
+          });
       },
     });
     registry.follow((sandbox) => {

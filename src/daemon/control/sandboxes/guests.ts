@@ -15,6 +15,7 @@ import {
   type SandboxInfo,
   type SandboxTokens,
   type StartProcessRequest,
+  type StartSandboxRequest,
   assertCapability,
   errorText,
   findSandbox,
@@ -31,6 +32,8 @@ import type { AutoDelete } from "./auto-delete.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { HeldTokens, TokenRecipient } from "./sandbox-tokens.ts";
 import type { SignedFile } from "./signed-files.ts";
+import type { StartHooks } from "./start-hooks.ts";
+import type { TemporaryGuests } from "./temporary-guests.ts";
 
 /** The values that a command gets from its template and its sandbox, unless it has its own. */
 export interface CommandDefaults {
@@ -48,11 +51,22 @@ interface OpenRequest {
   once(event: "close", listener: () => void): unknown;
 }
 
-export interface SandboxGuests {
+interface AccessOptions {
+  readonly resumes?: boolean;
+  /** False for work that touches no files, and must not fail for a volume that is out of reach. */
+  readonly needsMounts?: boolean;
+}
+
+export interface SandboxGuests extends TemporaryGuests {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported */
-  access(sandboxId: string, options?: { resumes?: boolean }): Promise<GuestAccess>;
-  /** Like `access`, for reading files, which a stopped sandbox allows as well. */
+  access(sandboxId: string, options?: AccessOptions): Promise<GuestAccess>;
+  /**
+   * Like `access`, for reading files, which a stopped sandbox allows as well. Its mounts need a
+   * guest, for which `GuestFiles` then throws wrong_status with `needs_guest`.
+   */
   readAccess(sandboxId: string): Promise<GuestFiles>;
+  /** Like `access`, and waits for the host folders of a guest whose command is pending. */
+  fileAccess(sandboxId: string): Promise<GuestAccess>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
   start(sandboxId: string, request: StartProcessRequest): Promise<GuestProcess>;
   /**
@@ -60,8 +74,11 @@ export interface SandboxGuests {
    * @throws AppError as `start`
    */
   restartMain(sandboxId: string): Promise<void>;
-  /** @throws AppError as `start`; wrong_status unless the main command is pending */
-  startPendingMain(sandboxId: string): Promise<GuestProcess>;
+  /**
+   * Boots the sandbox first if it is stopped.
+   * @throws AppError as `start`; wrong_status unless the main command is pending
+   */
+  startPendingMain(sandboxId: string, request?: StartSandboxRequest): Promise<GuestProcess>;
   /** @throws AppError sandbox_not_found, sandbox_unavailable */
   readConfig(sandboxId: string): SandboxConfig;
   /**
@@ -97,7 +114,11 @@ export function createGuests({
   clock,
   readHealth,
   packets,
+  starts,
+  temporary,
 }: {
+  readonly temporary: TemporaryGuests;
+  readonly starts: StartHooks;
   /** Absent where there are no private networks. */
   readonly packets?: {
     connect(sandboxId: string): Promise<void>;
@@ -111,10 +132,7 @@ export function createGuests({
   /** Absent where no client can attach. */
   readonly autoDelete?: Pick<AutoDelete, "attach">;
 }): SandboxGuests {
-  const access = async (
-    idOrName: string,
-    options?: { resumes?: boolean },
-  ): Promise<GuestAccess> => {
+  const access = async (idOrName: string, options?: AccessOptions): Promise<GuestAccess> => {
     const sandboxId = sandboxes.resolveId(idOrName);
     await sandboxes.wake(sandboxId, options);
     sandboxes.running(sandboxId);
@@ -122,6 +140,14 @@ export function createGuests({
     const guest = await driver.guest(sandboxId);
     // A guest that has just booted or woken lacks addresses or names. The switch retries a failure.
     await packets?.connect(sandboxId).catch(() => undefined);
+    if (options?.needsMounts !== false) await starts.placeMounts(sandboxId);
+    return guest;
+  };
+  const fileAccess = async (idOrName: string): Promise<GuestAccess> => {
+    const guest = await access(idOrName);
+    const { info, spec } = sandboxes.read(idOrName);
+    // Before that, the path of a host folder leads to the guest's own disk.
+    if (info.main?.pending === true) await guest.links.awaitFolders(spec.guest?.folders ?? []);
     return guest;
   };
   const defaults = (sandboxId: string): CommandDefaults => {
@@ -200,9 +226,11 @@ export function createGuests({
 
   return {
     access,
+    fileAccess,
+    ...temporary,
     async readAccess(idOrName) {
       const sandboxId = sandboxes.resolveId(idOrName);
-      if (!sandboxes.isStopped(sandboxId)) return access(sandboxId);
+      if (!sandboxes.isStopped(sandboxId)) return fileAccess(sandboxId);
       if (driver.stoppedFiles === undefined) throw unsupportedError(driver.name, "restart");
       return driver.stoppedFiles(sandboxId);
     },
@@ -225,11 +253,20 @@ export function createGuests({
       return process;
     },
     async restartMain(sandboxId) {
+      await starts.placeMounts(sandboxId, { isNew: true });
       if (sandboxes.running(sandboxId).spec.main_command === undefined) return;
       // Without a reader, its output goes only to the log.
       (await startStoredMain(sandboxId, { mustBePending: false })).output().leave();
     },
-    startPendingMain: (idOrName) => startStoredMain(sandboxes.resolveId(idOrName)),
+    async startPendingMain(idOrName, request = { idle: true }) {
+      const sandboxId = sandboxes.resolveId(idOrName);
+      const boot = async () => {
+        const { status, main } = sandboxes.read(sandboxId).info;
+        if (status === "STOPPED" && main !== undefined)
+          await sandboxes.lifecycle.start(sandboxId, request);
+      };
+      return starts.start(sandboxId, boot, () => startStoredMain(sandboxId));
+    },
     readConfig(idOrName) {
       const { info, spec } = sandboxes.read(idOrName);
       const { main_command, guest, client_data } = spec;

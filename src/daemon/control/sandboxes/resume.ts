@@ -18,10 +18,11 @@ import {
   withoutUndefined,
 } from "../../../domain/index.ts";
 import { snapshotBytes } from "../disk/space.ts";
-import { beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
+import { beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
 import { withReservation } from "./memory-admission.ts";
 import type { Sandbox } from "./sandbox.ts";
+import { assignDisks } from "../volumes/assign-disks.ts";
 
 function assertHostStays({ isHostStopping, nodeId }: SandboxContext): void {
   if (isHostStopping)
@@ -131,7 +132,8 @@ export function restartSandbox(
 export async function bootStopped(
   context: SandboxContext,
   sandbox: Sandbox,
-  request: StartSandboxRequest & { readonly fields: () => Partial<SandboxInfo> },
+  request: StartSandboxRequest &
+    Pick<SandboxInfo, "lease"> & { readonly fields: () => Partial<SandboxInfo> },
   signal: AbortSignal,
 ): Promise<SandboxInfo> {
   const { registry, driver, space, admission, durability } = context;
@@ -148,14 +150,19 @@ export async function bootStopped(
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
   await admission.assertMayRestart(info);
-  const volumes = takeVolumes(info.volumes ?? [], context.volumes, registry.infos(), info.project);
+  const { assigned, disks: volumes } = assignDisks(info, context.volumes, registry.infos());
   assertNoDurableSharing(info, registry.infos());
   const main =
     info.main && withoutUndefined({ ...info.main, pending: true, earlier_end: findMainEnd(info) });
-  await sandbox.record({ type: "update", fields: { main } }, { type: "restart" });
+  await sandbox.record(
+    { type: "update", fields: { main, volumes: assigned, lease: request.lease } },
+    { type: "restart" },
+  );
   try {
+    // After a crash, only the row tells the next daemon which disks the guest has.
+    if (info.mounts !== undefined) await sandbox.save();
     await durability.of(info)?.beforeRun(info);
-    await beforeMounting(info, context.volumes);
+    await beforeMounting(sandbox.info, context.volumes);
     const diskBytes = (await sandbox.measureDisk()) ?? 0;
     // The disk is copied, and the memory of the booted guest is saved beside it.
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
@@ -170,7 +177,7 @@ export async function bootStopped(
   } catch (error) {
     await sandbox.record(
       { type: "cancel" },
-      { type: "update", fields: { note: info.note, main: info.main } },
+      { type: "update", fields: { note: info.note, main: info.main, lease: undefined } },
     );
     throw error;
   }

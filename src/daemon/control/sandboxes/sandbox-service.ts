@@ -22,6 +22,7 @@ import {
   withEnvironment,
   withLimits,
   withPorts,
+  withPurposeSettings,
   withSize,
   withStartNetwork,
   withoutUndefined,
@@ -37,9 +38,11 @@ import { stopSandbox, type StopDeps } from "./stop.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
+import type { StartHooks } from "./start-hooks.ts";
 
 export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly guests: Pick<SandboxGuests, "access" | "restartMain" | "startPendingMain">;
+  readonly starts: StartHooks;
   readonly nodeId: string;
   readonly egress: Pick<EgressPolicies, "withStartEgress" | "plan" | "refresh">;
   readonly requestLog: Pick<RequestLog, "list">;
@@ -66,7 +69,7 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
 export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move" | "recover">;
 
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
-  const { replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
+  const { replicas, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
     const found =
       findSandbox(sandboxes.list(), id) ?? (all ? findSandbox(sandboxes.ended(), id) : undefined);
@@ -83,7 +86,8 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       return selectSandboxes([...sandboxes.list(), ...ended], filter);
     },
     stats: (idOrName) => sandboxes.measure(idOrName),
-    async run(request, context) {
+    async run(given, context) {
+      const request = withPurposeSettings(given);
       refuseWhenDraining();
       assertNoProblems(labelProblems(request.labels));
       assertMayChoosePorts(request, context.caller);
@@ -141,8 +145,15 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         isFrozen: deps.isFrozen(chosen.template_id, made.generation),
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       };
-      const started = await sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
+      const boot = () => sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
+      const { volumes, mounts, purpose, main } = request;
+      const needs = { volumes, mounts, project: context.caller?.project };
+      // The volume's server has locked the disk for its temporary guest.
+      const started = await (purpose === undefined
+        ? starts.create(needs, main !== undefined, boot)
+        : boot());
       try {
+        if (main === undefined) await starts.placeMounts(started.sandbox_id, { isNew: true });
         for (const one of request.networks ?? [])
           await deps.joinNetwork(started.sandbox_id, one.name, one, context);
         if (request.boot === true && request.idle !== true && !request.main)
@@ -168,13 +179,23 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     async start(id, request) {
       refuseWhenDraining();
       const before = get(id);
-      const isBooted = before.status === "RUNNING" && before.main?.pending === true;
-      const started = isBooted ? before : await sandboxes.lifecycle.start(id, request);
-      const { sandbox_id } = started;
-      if (request.idle === true) return started;
-      if (started.main === undefined) await deps.guests.restartMain(sandbox_id);
-      else (await deps.guests.startPendingMain(sandbox_id)).output().leave();
-      return withoutUndefined({ ...started, main: sandboxes.list([sandbox_id])[0]?.main });
+      const { sandbox_id, status, main } = before;
+      const isPending = status === "RUNNING" && main?.pending === true;
+      if (request.idle !== true && main !== undefined && (isPending || status === "STOPPED")) {
+        (await deps.guests.startPendingMain(sandbox_id, request)).output().leave();
+        return sandboxes.list([sandbox_id])[0] ?? { ...before, status: "DELETED" };
+      }
+      const boot = async () => {
+        const now = get(sandbox_id);
+        return isPending && now.status === "RUNNING"
+          ? now
+          : sandboxes.lifecycle.start(sandbox_id, request);
+      };
+      return starts.start(sandbox_id, boot, async (started) => {
+        if (request.idle === true) return started;
+        await deps.guests.restartMain(sandbox_id);
+        return withoutUndefined({ ...started, main: sandboxes.list([sandbox_id])[0]?.main });
+      });
     },
     async stop(id, request) {
       const before = get(id);

@@ -28,7 +28,7 @@ import { PoolDemand } from "./pool-demand.ts";
 import { SandboxRegistry } from "./registry.ts";
 import { RequestGate } from "./request-gate.ts";
 import { resizeSandbox } from "./resize.ts";
-import { restartSandbox, resumeSandbox, wakeSandbox } from "./resume.ts";
+import { bootStopped, restartSandbox, resumeSandbox, wakeSandbox } from "./resume.ts";
 import { SandboxAdmission } from "./sandbox-admission.ts";
 import { changeEgress, changeNetwork, watchFilters } from "./sandbox-network.ts";
 import { SandboxSleep } from "./sandbox-sleep.ts";
@@ -41,6 +41,7 @@ import { keepStandby } from "./standby.ts";
 import { StartSlots } from "./start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./start.ts";
 import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./timeouts.ts";
+import type { StartHooks } from "./start-hooks.ts";
 
 type Work<R, T> = (
   context: SandboxContext,
@@ -65,6 +66,12 @@ export class Sandboxes {
     start: this.#locked("start", restartSandbox),
     resize: this.#awake("resize", resizeSandbox),
   };
+  /** Boots a stopped sandbox for a lease, which leaves the count of its restarts alone. */
+  readonly bootIdle = this.#locked(
+    "start",
+    (context, sandbox, { lease }: Pick<SandboxInfo, "lease">, signal) =>
+      bootStopped(context, sandbox, { idle: true, lease, fields: () => ({}) }, signal),
+  );
   readonly fork = this.#awake("fork", forkSandbox);
   readonly snapshot = this.#awake("snapshot", snapshotSandbox);
   readonly rollback = this.#awake("rollback", rollBackSandbox);
@@ -138,8 +145,8 @@ export class Sandboxes {
   }
 
   /** Call this when the node can start sandboxes. */
-  watchAutoStarts(restartMain: (sandboxId: string) => Promise<void>): void {
-    this.#autoStarts = watchAutoStarts(this.#context, restartMain);
+  watchAutoStarts(starts: StartHooks, restartMain: (sandboxId: string) => Promise<void>): void {
+    this.#autoStarts = watchAutoStarts(this.#context, starts, restartMain);
     this.#standby = keepStandby(this.#context);
   }
 
@@ -306,6 +313,7 @@ export class Sandboxes {
   /** Returns the id of this node's sandbox with that id or name, or else the text itself. */
   resolveId = (idOrName: string): string => this.#registry.find(idOrName)?.id ?? idOrName;
   isStopped = (id: string): boolean => this.#registry.find(id)?.row.info.status === "STOPPED";
+  isStopping = (id: string): boolean => (this.#registry.get(id)?.stops ?? 0) > 0;
   running = (id: string) => this.#registry.require(id).requireRunning();
   measure = async (id: string) => measureSandbox(this.#context, this.#registry.require(id));
   heldTokens = (id: string) => this.#registry.require(id).heldTokens();

@@ -39,7 +39,7 @@ import {
   withoutFields,
 } from "../../../domain/index.ts";
 import { snapshotBytes } from "../disk/space.ts";
-import { assertNoVolumes, beforeMounting, takeVolumes } from "../volumes/volume-use.ts";
+import { assertNoVolumes, beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
 import { undoStart } from "./deletion.ts";
 import { learnUse, withReservation } from "./memory-admission.ts";
@@ -48,6 +48,7 @@ import { sizedOrigin } from "./sandbox-admission.ts";
 import { networkFacts } from "./sandbox-network.ts";
 import { createTokens } from "./sandbox-tokens.ts";
 import type { Sandbox } from "./sandbox.ts";
+import { assignDisks } from "../volumes/assign-disks.ts";
 
 export interface RunInput {
   readonly request: RunSandboxRequest;
@@ -71,7 +72,16 @@ export interface RunInput {
 
 /** Fields that a sandbox takes from its start request as they are. */
 const REQUEST_FIELDS = [
-  ...(["sandbox_id", "name", "owner", "labels", "node_labels", "volumes", "delete_when"] as const),
+  ...([
+    "sandbox_id",
+    "name",
+    "owner",
+    "purpose",
+    "labels",
+    "node_labels",
+    "volumes",
+    "delete_when",
+  ] as const),
   ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode"] as const),
   ...(["auto_resume", "auto_resume_timeout_s", "restart"] as const),
   ...(["public_ports", "request_host", "https_ports"] as const),
@@ -81,7 +91,7 @@ const REQUEST_FIELDS = [
 const UNCOPIED_FIELDS = [
   ...(["name", "trace_id", "end_at", "requested_end_at", "ran_s", "running_since"] as const),
   ...(["rolled_back_at", "move_count", "moved_from", "recovered"] as const),
-  ...(["restart_count", "restarted_at", "stop_requested"] as const),
+  ...(["restart_count", "restarted_at", "stop_requested", "lease", "purpose"] as const),
 ];
 
 const describeNew = ({ random, nodeId, clock, tracer }: SandboxContext, id?: string) => ({
@@ -107,6 +117,9 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     ...architectureField(effective),
     labels: {},
     ...pickFields(request, REQUEST_FIELDS),
+    mounts: request.mounts?.length
+      ? request.mounts.map((mount) => withoutFields(mount, "create"))
+      : undefined,
     on_timeout: request.on_timeout === "delete" ? undefined : request.on_timeout,
     cpu_count: cpus,
     memory_mib: memoryMib,
@@ -167,6 +180,9 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
   const { driver, clock, admission, registry } = context;
   const { request, effective, snapshot, from } = input;
   registry.closing.throwIfAborted();
+  if (request.mounts !== undefined && request.volumes !== undefined)
+    throw new AppError("invalid_request", "a sandbox takes either volumes or mounts, not both");
+  if (request.mounts?.length) assertCapability(driver, "volumes");
   assertSandboxSizes(request, effective);
   const sizing = toSizing(context, input);
   context.memory.assertHolds(chosenMemoryBytes(request));
@@ -186,11 +202,13 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
     context.durability.of(info)?.assertPossible();
     assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
     return withReservation(admission.reserve(info), async () => {
-      const others = request.volumes === undefined ? [] : registry.infos();
-      const volumes = takeVolumes(request.volumes ?? [], context.volumes, others, info.project);
+      const others = (info.volumes ?? info.mounts) === undefined ? [] : registry.infos();
+      const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
       assertNoDurableSharing(info, others);
-      await sandbox.commit({ type: "start" });
-      await beforeMounting(info, context.volumes);
+      await beforeMounting(
+        await sandbox.commit({ type: "start", volumes: assigned }),
+        context.volumes,
+      );
       // Such a sandbox is deleted after a power cut, so waiting for the host's disk gains nothing.
       // Only for images, because the warm VMs of a template cannot change this setting.
       const isTransient =

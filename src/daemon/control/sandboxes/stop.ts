@@ -54,11 +54,11 @@ export async function stopSandbox(
   const { grace_s = stop_grace_s, signal = stop_signal } = request;
   let guest;
   try {
-    guest = await deps.guests.access(id);
+    guest = await deps.guests.access(id, { needsMounts: false });
     if (grace_s > 0 && main?.pending !== true && !idles(spec)) {
       guest.signalMain(signal);
       if (await awaitEnd(deps, id, grace_s * 1_000)) return;
-      guest = await deps.guests.access(id);
+      guest = await deps.guests.access(id, { needsMounts: false });
     }
   } catch (error) {
     // A guest that is powering off by itself no longer responds.

@@ -22,7 +22,6 @@ import { templateRoutes } from "./template-routes.ts";
 import { UploadPermits } from "./upload-permits.ts";
 import { eventRoutes } from "./event-routes.ts";
 import { volumeContentRoutes } from "./volume-content-routes.ts";
-import { VolumeGuests } from "./volume-guests.ts";
 import { webhookRoutes } from "./webhook-routes.ts";
 import { secretRoutes } from "./secret-routes.ts";
 import { volumeRoutes } from "./volume-routes.ts";
@@ -106,7 +105,6 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): E2bDeps | undef
     sandboxApi,
     metricsHistory,
     ...builds,
-    volumeGuests: new VolumeGuests(),
   };
   for (const route of E2B_ROUTES) register(app, route, own, E2B_BASE);
   return own;

@@ -10,14 +10,12 @@ import type { BuildLogs } from "./build-logs.ts";
 import type { MetricsHistory } from "./metrics-history.ts";
 import { lookUpTemplate } from "./templates.ts";
 import type { UploadPermits } from "./upload-permits.ts";
-import { VolumeGuests } from "./volume-guests.ts";
 
 export interface E2bDeps extends RouteDeps {
   readonly guests: SandboxGuests;
   readonly metricsHistory: MetricsHistory;
   readonly buildLogs: BuildLogs;
   readonly permits: UploadPermits;
-  readonly volumeGuests: VolumeGuests;
   readonly sandboxApi: SandboxApi;
 }
 

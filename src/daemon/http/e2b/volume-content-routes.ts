@@ -1,14 +1,13 @@
 /** Routes for the files of a volume. */
 import { posix } from "node:path";
 import { z } from "zod";
-import { type GuestFile, isAppError } from "../../../domain/index.ts";
+import { type GuestFile, isAppError, volumeKey } from "../../../domain/index.ts";
 import { invalidField, invalidFields, json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
-import { callContext } from "../v1/templates.ts";
 import { readE2bBody } from "./body.ts";
 import type { E2bDeps, E2bRoute } from "./route.ts";
-import type { OpenVolume } from "./volume-guests.ts";
+import type { OpenVolume } from "../../control/sandboxes/temporary-guests.ts";
 
 const whole = (max: number) => z.coerce.number().int().min(0).max(max).optional();
 const metadataSchema = z.object({
@@ -24,7 +23,7 @@ const querySchema = metadataSchema.extend({
   depth: whole(64),
   force: z.stringbool().optional(),
 });
-/** The guest's `path` replaces the request's. */
+/** `path` is absolute in the guest, and includes the mount point. */
 type Target = OpenVolume & z.infer<typeof querySchema>;
 
 const TYPES = { file: "file", folder: "directory", other: "unknown" } as const;
@@ -58,10 +57,9 @@ function entryView(
 async function openTarget(deps: E2bDeps, c: AppContext): Promise<Target> {
   const query = querySchema.safeParse(c.req.query());
   if (!query.success) throw invalidFields(query.error, "the query");
-  const volume = await deps.volumeGuests.open(deps, param(c, "name"), {
-    ...callContext(c),
-    signal: c.req.raw.signal,
-  });
+  const volume = await deps.guests.openVolume(
+    volumeKey(await deps.services.volumes.get(param(c, "name"))),
+  );
   c.set("object", query.data.path);
   return {
     ...volume,

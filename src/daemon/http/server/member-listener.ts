@@ -10,10 +10,10 @@ export interface MemberListener {
 /** @param onPackets takes over a connection for the packets of private networks */
 export function openMemberListener(
   deps: ListenerDeps,
-  onPackets: (connection: Duplex, first: Buffer) => void,
+  onConnect: (target: string, connection: Duplex, first: Buffer) => void,
 ): MemberListener {
   const server = createListener(deps, "member");
-  server.on("connect", (_request, connection, first) => onPackets(connection, first));
+  server.on("connect", ({ url = "" }, connection, first) => onConnect(url, connection, first));
   const open = new Set<Duplex>();
   return {
     accept(connection) {

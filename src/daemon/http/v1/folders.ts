@@ -6,6 +6,7 @@ import {
   type GuestConnection,
   type GuestMessages,
   MessageReader,
+  listInnerPaths,
 } from "../../../domain/index.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
 import { BYTES, guestRoute, requireGuests } from "./guest-routes.ts";
@@ -64,15 +65,13 @@ const folder = route(
   async (deps, c, { query: { path } }) => {
     c.set("object", path);
     const guests = requireGuests(deps, c);
-    const { sandbox_id, status, volumes = [] } = deps.services.sandboxes.get(param(c));
+    const sandbox = deps.services.sandboxes.get(param(c));
+    const { sandbox_id, status } = sandbox;
     // A client connects again and again, which must not resume the sandbox.
     if (status !== "RUNNING")
       throw new AppError("wrong_status", `sandbox ${sandbox_id} is ${status}`);
-    const {
-      folders = [],
-      tmpfs = [],
-      writable_folders = [],
-    } = guests.readConfig(sandbox_id).guest ?? {};
+    const { guest: options } = guests.readConfig(sandbox_id);
+    const folders = options?.folders ?? [];
     const wanted = folders.find((one) => one.path === path);
     if (wanted === undefined)
       throw new AppError(
@@ -81,11 +80,7 @@ const folder = route(
       );
     const { links } = await guests.access(sandbox_id, { resumes: false });
     await links.awaitFolders(folders.filter((one) => isBelow(path, one.path)));
-    const inner = [
-      ...new Set([...[...volumes, ...tmpfs].map((one) => one.path), ...writable_folders]),
-    ]
-      .filter((one) => isBelow(one, path))
-      .sort();
+    const inner = listInnerPaths(sandbox, options, path);
     return relayConnection(
       c,
       toConnection((onRequest) => links.attachFolder(wanted, inner, onRequest)),

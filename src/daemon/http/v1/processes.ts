@@ -33,6 +33,7 @@ import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { borrowBody } from "../kit/upload.ts";
+import { accessFiles, leaseRoute, readFiles } from "./leases.ts";
 
 const tag = "sandboxes";
 const TAR = "application/x-tar";
@@ -216,14 +217,19 @@ const read = route(
     },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).readAccess(param(c));
     if (query.archive === true) {
       const headers = { ...API_HEADERS, "content-type": TAR };
-      return new Response(toResponseBody(c, await guest.pack(query.path)), { headers });
+      return new Response(
+        toResponseBody(c, await readFiles(deps, c, (files) => files.pack(query.path))),
+        { headers },
+      );
     }
     // Without a length, because files grow meanwhile, and those of /sys have a wrong size.
     const headers = { ...API_HEADERS, "content-type": BYTES };
-    return new Response(toResponseBody(c, await guest.read(query.path)), { headers });
+    return new Response(
+      toResponseBody(c, await readFiles(deps, c, (files) => files.read(query.path))),
+      { headers },
+    );
   },
 );
 
@@ -248,8 +254,7 @@ const info = route(
     responses: { 200: { description: "its type, size and owner", schema: File } },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).readAccess(param(c));
-    return json(fileView(await guest.stat(query.path)));
+    return json(fileView(await readFiles(deps, c, (files) => files.stat(query.path))));
   },
 );
 
@@ -267,8 +272,9 @@ const listFolder = route(
     responses: { 200: { description: "in the order of their names", schema: listSchema(File) } },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).readAccess(param(c));
-    return json({ items: (await guest.folders.list(query.path)).map(fileView) });
+    return json({
+      items: (await readFiles(deps, c, (files) => files.folders.list(query.path))).map(fileView),
+    });
   },
 );
 
@@ -286,7 +292,7 @@ const remove = route(
     responses: { 204: { description: "it does not exist" } },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).access(param(c));
+    const guest = await accessFiles(deps, c);
     await guest.folders.remove(query.path);
     return new Response(null, { status: 204 });
   },
@@ -320,7 +326,7 @@ const write = route(
     responses: { 204: { description: "everything is written" } },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).access(param(c));
+    const guest = await accessFiles(deps, c);
     const { user = "", create = false } = query;
     const mode = query.mode === undefined ? undefined : Number.parseInt(query.mode, 8);
     if (query.archive === true)
@@ -359,7 +365,8 @@ const startMain = route(
     target: "sandbox",
     ownership: "sandbox",
     ...guestRoute,
-    summary: "Start the pending main command of a running sandbox, and stream its output",
+    summary:
+      "Start the main command of a stopped sandbox, or a pending main command, and stream its output",
     tag,
     responses: streamed,
   },
@@ -368,4 +375,5 @@ const startMain = route(
 
 export const processRoutes: readonly Route[] = [
   ...[start, list, attach, input, change, read, info, listFolder, write, remove, top, startMain],
+  leaseRoute,
 ];

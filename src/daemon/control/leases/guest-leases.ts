@@ -1,0 +1,129 @@
+/**
+ * Temporary guests. A lease keeps a guest that runs no command: the guest of a stopped sandbox, or
+ * a sandbox with a `purpose`. The end of the last lease stops or deletes that guest.
+ */
+import { KeyedLock, type SandboxInfo, isAppError, wantsRestart } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import type { Release } from "../sandboxes/temporary-guests.ts";
+
+export interface LeaseDeps extends NodeDeps<"clock" | "queues" | "hub"> {
+  readonly sandboxes: Pick<Sandboxes, "list" | "bootIdle" | "update" | "remove" | "beginUse">;
+  /** Powers a guest off at once, and keeps its sandbox. */
+  readonly stop: (id: string) => Promise<unknown>;
+  readonly withDisks: (info: SandboxInfo, boot: () => Promise<unknown>) => Promise<unknown>;
+}
+
+export class GuestLeases {
+  readonly #deps: LeaseDeps;
+  /** By sandbox. Each promise resolves at the end of its lease. */
+  readonly #open = new Map<string, Set<Promise<void>>>();
+  /** Held while a guest boots, ends, or starts its command. */
+  readonly #lock = new KeyedLock();
+  /** Ends the guests whose leases a crash or a move has cut off, and repeats failed ends. */
+  readonly #queue: WorkQueue;
+
+  constructor(deps: LeaseDeps) {
+    this.#deps = deps;
+    this.#queue = deps.queues.create({
+      name: "guest-leases",
+      retry: RETRY.bulk,
+      list: () => deps.sandboxes.list().map(({ sandbox_id }) => sandbox_id),
+      watch: () => [
+        deps.hub.subscribe(({ type, subject, node_id }) => {
+          if (type === "sandbox" && node_id === undefined && this.#find(subject)?.lease)
+            this.#queue.add(subject);
+        }),
+      ],
+      isDue: (id) => this.#find(id)?.lease !== undefined && !this.isLeased(id),
+      run: (id) => this.#endIfUnused(id),
+    });
+  }
+
+  /** @returns the function that stops the background work */
+  start(): () => void {
+    this.#queue.start();
+    return () => void this.#queue.stop();
+  }
+
+  isLeased = (id: string): boolean => this.#open.has(id);
+
+  /** See `TemporaryGuests.lease`. */
+  take(id: string, { boots }: { readonly boots: boolean }): Promise<Release> {
+    const { sandboxes, clock, withDisks } = this.#deps;
+    return this.#lock.run(id, async () => {
+      const info = this.#find(id);
+      if (boots && info?.status === "STOPPED") {
+        const lease = { restarts: wantsRestart(info, clock.now()) };
+        await withDisks(info, () => sandboxes.bootIdle(id, { lease }));
+      }
+      return this.#add(id);
+    });
+  }
+
+  /** Keeps the guest from being leased or ended while its command starts. */
+  whileStarting<T>(id: string, work: () => Promise<T>): Promise<T> {
+    return this.#lock.run(id, work, { operation: "start" });
+  }
+
+  /** Resolves when the present leases and their guest have ended, or after the time. */
+  async awaitRelease(id: string, ms: number): Promise<void> {
+    const wait = async () => {
+      if (this.#lock.currentName(id) !== "start") await this.#lock.released(id);
+      await Promise.all([...(this.#open.get(id) ?? [])]);
+      if (this.#lock.currentName(id) !== "start") await this.#lock.released(id);
+    };
+    await new Promise<void>((resolve) => {
+      const timer = this.#deps.clock.after(ms, resolve);
+      void wait()
+        .then(resolve)
+        .finally(() => timer.cancel());
+    });
+  }
+
+  /** Ends a guest that runs no command, unless the guest is leased or is starting its command. */
+  async evict(id: string): Promise<void> {
+    // The lock's other holders may be waiting for a disk that the caller has locked.
+    if (this.#lock.currentName(id) === "end") await this.#lock.released(id);
+    if (!this.#lock.isBusy(id)) await this.#endIfUnused(id, { alsoPending: true });
+  }
+
+  #find = (id: string): SandboxInfo | undefined => this.#deps.sandboxes.list([id])[0];
+
+  #add(id: string): Release {
+    const leases = this.#open.get(id) ?? new Set();
+    let resolve: () => void;
+    const ended = new Promise<void>((done) => (resolve = done));
+    this.#open.set(id, leases.add(ended));
+    const endUse = this.#deps.sandboxes.beginUse(id);
+    return async () => {
+      if (!leases.delete(ended)) return;
+      endUse();
+      resolve();
+      if (leases.size > 0) return;
+      this.#open.delete(id);
+      // The idle timeout deletes a sandbox with a purpose whose deletion has failed.
+      await this.#endIfUnused(id).catch(() => this.#queue.add(id));
+    };
+  }
+
+  #endIfUnused(id: string, { alsoPending = false } = {}): Promise<void> {
+    const { sandboxes, stop } = this.#deps;
+    const end = async () => {
+      const info = this.#find(id);
+      if (info === undefined || this.isLeased(id)) return;
+      const { purpose, lease, status, main } = info;
+      if (purpose !== undefined) return sandboxes.remove(id, "the node, after its last lease");
+      if (status === "PAUSED") return;
+      if (status === "RUNNING" && (lease !== undefined || (alsoPending && main?.pending === true)))
+        await stop(id);
+      if (lease === undefined) return;
+      const policy = lease.restarts && { stop_requested: undefined };
+      await sandboxes.update(id, () => ({ fields: { lease: undefined, ...policy } }));
+    };
+    return this.#lock.run(id, end, { operation: "end" }).catch((error: unknown) => {
+      if (!isAppError(error, "sandbox_not_found")) throw error;
+    });
+  }
+}

@@ -1,0 +1,32 @@
+/** Starts the small guest that has a volume's disk while no sandbox has that disk. */
+import {
+  type CallContext,
+  type SandboxInfo,
+  type SandboxService,
+  type TemplateService,
+  splitName,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+
+const ACTOR = "volume-server";
+
+export interface VolumeGuestDeps extends NodeDeps<"random"> {
+  readonly templates: Pick<TemplateService, "ensureEmptyImage">;
+  /** Starts the sandbox on this node. */
+  readonly run: SandboxService["run"];
+}
+
+/** The guest counts in the quota of the volume's project. @throws AppError as `SandboxService.run` */
+export async function startVolumeGuest(
+  { templates, random, run }: VolumeGuestDeps,
+  key: string,
+): Promise<SandboxInfo> {
+  const { name, project } = splitName(key);
+  const context: CallContext = {
+    requestId: random.uuid(),
+    actor: ACTOR,
+    caller: { actor: ACTOR, role: "write", project },
+  };
+  const template_id = await templates.ensureEmptyImage(context);
+  return run({ template_id, purpose: "volume", mounts: [{ name, path: "/volume" }] }, context);
+}

@@ -1,0 +1,202 @@
+/**
+ * Decides which guest has each volume's disk. A sandbox that starts its command takes the disk from
+ * a guest that runs no command, and fetches the disk from another node.
+ */
+import {
+  AppError,
+  type GuestAccess,
+  KeyedLock,
+  type SandboxInfo,
+  isAppError,
+  listWantedDisks,
+  qualifiedName,
+  splitName,
+} from "../../../domain/index.ts";
+import type { GuestLeases } from "../leases/guest-leases.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import type { VolumeNeeds } from "../sandboxes/start-hooks.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
+import type { NodeVolumes } from "../volumes/volume-service.ts";
+import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
+
+/** A start waits this long for a copy of files to end. After that, the copy's guest keeps the disk. */
+export const LEASE_WAIT_MS = 60_000;
+
+export interface HolderDeps {
+  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly volumes: Pick<Volumes, "has" | "require" | "hooks">;
+  readonly volumeService: Pick<NodeVolumes, "get">;
+  readonly leases: Pick<GuestLeases, "take" | "evict" | "awaitRelease">;
+  /** Does not wait for the guest's own served mounts, which may be waiting for this guest. */
+  readonly access: (id: string) => Promise<GuestAccess>;
+  readonly startVolumeGuest: (key: string) => Promise<SandboxInfo>;
+  readonly closing: AbortSignal;
+}
+
+const findDisk = ({ project, volumes }: SandboxInfo, key: string) =>
+  volumes?.find(({ name }) => qualifiedName(project, name) === key);
+
+const runsNoCommand = ({ purpose, lease, mounts, main }: SandboxInfo): boolean =>
+  (purpose ?? lease) !== undefined || (mounts !== undefined && main?.pending === true);
+
+const listKeys = (needs: VolumeNeeds): string[] =>
+  listWantedDisks(needs).map(({ name }) => qualifiedName(needs.project, name));
+
+/** @throws AppError sandbox_unavailable if the guest will run soon, else volume_in_use */
+function assertRunning({ sandbox_id, status, shutdown_pause }: SandboxInfo, key: string): void {
+  if (status === "RUNNING") return;
+  const code = status === "STARTING" || shutdown_pause ? "sandbox_unavailable" : "volume_in_use";
+  const what = `sandbox ${sandbox_id} has the volume ${splitName(key).name}, and is ${status}`;
+  throw new AppError(code, what, { meta: { sandbox_id } });
+}
+
+export class DiskHolders {
+  readonly #deps: HolderDeps;
+  readonly #lock = new KeyedLock();
+  /** The volume servers in each guest. A function ends its server after the present requests. */
+  readonly #servers = new Map<() => Promise<void>, string>();
+
+  constructor(deps: HolderDeps) {
+    this.#deps = deps;
+  }
+
+  /** See `VolumeHooks.withDisksFree`. */
+  async withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T> {
+    const unlock = await this.#lockAll(keys);
+    try {
+      for (const key of keys) await this.#evict(key);
+      return await work();
+    } finally {
+      for (const release of unlock.values()) release();
+    }
+  }
+
+  /**
+   * Runs a boot during which no other guest can take the disks that the sandbox is to get.
+   * @param takes fetches disks from other nodes, and from guests that run no command
+   * @throws AppError as `VolumeHooks.bringHere`
+   */
+  async withDisks<T>(needs: VolumeNeeds, takes: boolean, boot: () => Promise<T>): Promise<T> {
+    const keys = listKeys(needs);
+    const isShared = needs.mounts !== undefined;
+    for (const { name } of needs.mounts ?? [])
+      await this.#assertReachable(qualifiedName(needs.project, name));
+    const unlock = await this.#lockAll(keys);
+    try {
+      for (const key of keys) {
+        if (takes || !isShared) {
+          await this.#evict(key, { except: needs.sandbox_id, sparesServers: !isShared });
+          await this.#fetch(key, isShared);
+        }
+        // Starts that compete for no disk need not wait for each other.
+        if (!isShared || !this.#isFree(key)) unlock.get(key)?.();
+      }
+      return await boot();
+    } finally {
+      for (const release of unlock.values()) release();
+    }
+  }
+
+  /** Reports whether a new boot would give a running guest a further disk. */
+  lacksFreeDisk = (info: SandboxInfo): boolean => listKeys(info).some((key) => this.#isFree(key));
+
+  /** A client may have started processes in a guest whose main command is pending. */
+  async hasProcesses({ sandbox_id }: SandboxInfo): Promise<boolean> {
+    return (await (await this.#deps.access(sandbox_id)).processes()).length > 0;
+  }
+
+  /**
+   * See `TemporaryGuests.openVolume`.
+   * @param endServer called before the disk goes to another guest; the caller then opens it again
+   */
+  async open(key: string, endServer?: () => Promise<void>): Promise<OpenVolume> {
+    const { volumes, leases, access, startVolumeGuest } = this.#deps;
+    for (;;) {
+      const holder = await this.#lock.run(key, async () => {
+        volumes.require(key);
+        const holders = this.#listHolders(key);
+        const found = holders.find(({ status }) => status === "RUNNING") ?? holders[0];
+        if (found !== undefined) assertRunning(found, key);
+        const chosen = found ?? (await startVolumeGuest(key));
+        if (endServer !== undefined) this.#servers.set(endServer, chosen.sandbox_id);
+        return chosen;
+      });
+      const { sandbox_id: id, purpose } = holder;
+      // A server finds the disk's next guest by itself, so it keeps only a temporary guest.
+      const isLeased = endServer === undefined || purpose !== undefined;
+      const endLease = isLeased ? await leases.take(id, { boots: false }) : undefined;
+      const release = async () => {
+        if (endServer !== undefined) this.#servers.delete(endServer);
+        await endLease?.();
+      };
+      try {
+        const guest = await access(id);
+        const { path = "", read_only = false } = findDisk(holder, key) ?? {};
+        return { guest, root: path, isReadOnly: read_only, release };
+      } catch (error) {
+        await release();
+        const hasEnded =
+          isAppError(error, "sandbox_not_found") || isAppError(error, "wrong_status");
+        // A server leaves the retry to its mount, because the lock's holder may await its end.
+        if (!hasEnded || endServer !== undefined) throw error;
+      }
+    }
+  }
+
+  #listHolders = (key: string): SandboxInfo[] =>
+    this.#deps.sandboxes.list().filter((info) => info.status !== "STOPPED" && findDisk(info, key));
+
+  #isFree = (key: string): boolean =>
+    this.#deps.volumes.has(key) && this.#listHolders(key).length === 0;
+
+  async #evict(
+    key: string,
+    { except, sparesServers }: { except?: string | undefined; sparesServers?: boolean } = {},
+  ): Promise<void> {
+    const { leases } = this.#deps;
+    for (const holder of this.#listHolders(key)) {
+      const { sandbox_id: id } = holder;
+      if (id === except || !runsNoCommand(holder)) continue;
+      const servers = [...this.#servers].flatMap(([end, guestId]) => (guestId === id ? end : []));
+      if (sparesServers === true && servers.length > 0) {
+        const what = `other sandboxes share the volume ${splitName(key).name}: stop them, or share the volume too`;
+        throw new AppError("volume_in_use", what, { meta: { sandbox_id: id } });
+      }
+      if (await this.hasProcesses(holder).catch(() => false)) continue;
+      await Promise.all(servers.map((end) => end()));
+      await leases.awaitRelease(id, LEASE_WAIT_MS);
+      await leases.evict(id);
+    }
+  }
+
+  async #assertReachable(key: string): Promise<void> {
+    if (this.#deps.volumes.has(key)) return;
+    const { name, node_id, unreachable } = await this.#deps.volumeService.get(key);
+    if (unreachable === true)
+      throw new AppError(
+        "peer_unreachable",
+        `volume ${name} is on ${node_id}, which does not respond`,
+      );
+  }
+
+  async #fetch(key: string, isShared: boolean): Promise<void> {
+    const { volumes, closing } = this.#deps;
+    if (volumes.has(key)) return;
+    await volumes.hooks.bringHere?.(key, closing).catch((error: unknown) => {
+      // The other node serves a shared volume that cannot move.
+      if (!isShared || !isAppError(error)) throw error;
+    });
+  }
+
+  /** Takes the locks in the order of the names, so that two callers never wait for each other. */
+  async #lockAll(keys: readonly string[]): Promise<Map<string, () => void>> {
+    const unlock = new Map<string, () => void>();
+    for (const key of [...new Set(keys)].sort()) {
+      const locked = new Promise<() => void>((resolve) => {
+        void this.#lock.run(key, () => new Promise<void>(resolve));
+      });
+      unlock.set(key, await locked);
+    }
+    return unlock;
+  }
+}

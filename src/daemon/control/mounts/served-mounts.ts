@@ -1,0 +1,195 @@
+/** Gives this node's guests the volumes whose disks other guests have, and keeps them connected. */
+import { posix } from "node:path";
+import {
+  type GuestAccess,
+  KeyedLock,
+  type RuntimeDriver,
+  type SandboxInfo,
+  type SandboxMount,
+  backoffMs,
+  toErrorCode,
+  errorText,
+  hasProcess,
+  isAppError,
+  listInnerPaths,
+  listServedMounts,
+  qualifiedName,
+} from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { MAX_SILENCE_MS, MountRelay, RECONNECT } from "./mount-relay.ts";
+import type { VolumeChannel } from "./volume-channel.ts";
+import { type VolumeClientDeps, openVolumeChannel } from "./volume-client.ts";
+
+const MAX_MOUNT_LIST_BYTES = 1_048_576;
+/** Errors while a disk is between two guests or nodes. */
+const PASSING: readonly string[] = [
+  "sandbox_unavailable",
+  "sandbox_not_found",
+  "wrong_status",
+  "volume_busy",
+  "move_in_progress",
+];
+
+export interface ServedMountsDeps extends VolumeClientDeps, NodeDeps<"queues" | "hub" | "log"> {
+  readonly sandboxes: Pick<Sandboxes, "list" | "read" | "isStopping">;
+  readonly driver: Pick<RuntimeDriver, "guest">;
+}
+
+/** Served volumes are mounted before host folders, and only after every volume is filled. */
+async function hasServedMounts(guest: GuestAccess): Promise<boolean> {
+  let list = "";
+  for await (const bytes of await guest.read("/proc/mounts")) {
+    if ((list += Buffer.from(bytes).toString()).length > MAX_MOUNT_LIST_BYTES) return true;
+  }
+  return /^client \S+ fuse /m.test(list);
+}
+
+/** Returns the folder that a mount is about to cover, if the image has one. */
+async function findImageFolder(guest: GuestAccess, path: string): Promise<string | undefined> {
+  const found = await guest.stat(path).catch((error: unknown) => {
+    if (!isAppError(error, "file_not_found")) throw error;
+  });
+  return found?.type === "folder" ? posix.resolve(path, "..", found.target ?? path) : undefined;
+}
+
+export class ServedMounts {
+  readonly #deps: ServedMountsDeps;
+  /** By sandbox: a relay for each served mount. */
+  readonly #relays = new Map<string, MountRelay[]>();
+  readonly #lock = new KeyedLock();
+  /** Connects guests again after a pause, a move or a restart of the daemon. */
+  readonly #queue: WorkQueue;
+
+  constructor(deps: ServedMountsDeps) {
+    this.#deps = deps;
+    this.#queue = deps.queues.create({
+      name: "served-mounts",
+      concurrency: Infinity,
+      retry: RETRY.bulk,
+      list: () => deps.sandboxes.list().map(({ sandbox_id }) => sandbox_id),
+      watch: () => [
+        deps.hub.subscribe(({ type, subject, node_id }) => {
+          if (type === "sandbox" && node_id === undefined && this.#findServed(subject))
+            this.#queue.hurry(subject);
+        }),
+      ],
+      isDue: (id) => this.#findServed(id) !== undefined,
+      run: (id) => this.#lock.run(id, () => this.#connect(id, "reconnect")),
+    });
+  }
+
+  /** @returns the function that stops all relays; the guests keep their requests for the next daemon */
+  start(): () => void {
+    this.#queue.start();
+    return () => {
+      void this.#queue.stop();
+      for (const [id, relays] of this.#relays) if (this.#findServed(id)) this.#close(id, relays);
+    };
+  }
+
+  /** See `StartHooks.placeMounts`. */
+  async place(id: string, { isNew = false } = {}): Promise<void> {
+    const info = this.#findServed(id);
+    if (info === undefined) return;
+    // A running command must not write through `fill` to a volume that it may only read.
+    const mode = isNew || info.main?.pending === true ? "fill" : "mount";
+    await this.#lock.run(id, () => this.#connect(id, mode));
+  }
+
+  #findServed = (id: string): SandboxInfo | undefined =>
+    this.#deps.sandboxes
+      .list([id])
+      .find((info) => hasProcess(info) && listServedMounts(info).length > 0);
+
+  async #connect(id: string, mode: "reconnect" | "mount" | "fill"): Promise<void> {
+    const info = this.#findServed(id);
+    if (info === undefined || this.#relays.has(id)) return;
+    const guest = await this.#deps.driver.guest(id);
+    const isMounted = await hasServedMounts(guest);
+    // A guest gets the mounts at its first use, because it may yet get the disks at its start.
+    if (!isMounted && mode === "reconnect") return;
+    const mounts = listServedMounts(info);
+    const channels: VolumeChannel[] = [];
+    const relays: MountRelay[] = [];
+    this.#relays.set(id, relays);
+    try {
+      for (const mount of isMounted ? [] : mounts) {
+        const fills = mode === "fill" && mount.fill === true;
+        channels.push(await this.#retry(() => this.#open(info, mount, fills ? guest : undefined)));
+      }
+      for (const mount of mounts) {
+        const relay = this.#attach(info, guest, mount, channels[relays.length]);
+        relays.push(relay);
+        void relay.link.closed.then(() => this.#close(id, relays));
+        await guest.links.awaitFolders([mount]);
+      }
+    } catch (error) {
+      for (const channel of channels) channel.close();
+      this.#close(id, relays);
+      throw error;
+    }
+  }
+
+  async #retry(open: () => Promise<VolumeChannel>): Promise<VolumeChannel> {
+    const { clock } = this.#deps;
+    const deadline = clock.monotonic() + MAX_SILENCE_MS;
+    for (let failures = 1; ; failures++) {
+      try {
+        return await open();
+      } catch (error) {
+        if (!PASSING.includes(toErrorCode(error)) || clock.monotonic() > deadline) throw error;
+      }
+      await clock.sleep(backoffMs(RECONNECT, failures));
+    }
+  }
+
+  /** @param source the guest whose image fills the volume if that is empty */
+  async #open(
+    info: SandboxInfo,
+    mount: SandboxMount,
+    source?: GuestAccess,
+  ): Promise<VolumeChannel> {
+    const { name, path, read_only = false } = mount;
+    const request = { key: qualifiedName(info.project, name), read_only };
+    const folder = source && (await findImageFolder(source, path));
+    if (source === undefined || folder === undefined) return openVolumeChannel(this.#deps, request);
+    const skip = this.#listInner(info, path).map((inner) => posix.relative(path, inner));
+    return openVolumeChannel(this.#deps, { ...request, fill: { skip } }, () => source.pack(folder));
+  }
+
+  #attach(info: SandboxInfo, { links }: GuestAccess, mount: SandboxMount, channel?: VolumeChannel) {
+    const { clock, log, sandboxes } = this.#deps;
+    const { name, path, read_only } = mount;
+    const folder = { path, read_only, is_volume: true };
+    return new MountRelay(
+      {
+        clock,
+        attach: (onRequest) => links.attachFolder(folder, this.#listInner(info, path), onRequest),
+        connect: () => this.#open(info, mount),
+        isStopping: () => sandboxes.isStopping(info.sandbox_id),
+        onFailure(cause) {
+          const fields = { sandbox_id: info.sandbox_id, volume: name, reason: errorText(cause) };
+          log.warn("a shared volume cannot be reached, so its sandbox gets I/O errors", fields);
+        },
+      },
+      channel,
+    );
+  }
+
+  /** Served mounts inside the path are left out, because they are mounted later. */
+  #listInner(info: SandboxInfo, path: string): string[] {
+    const served = listServedMounts(info).map((mount) => mount.path);
+    const { guest } = this.#deps.sandboxes.read(info.sandbox_id).spec;
+    return listInnerPaths(info, guest, path).filter((inner) => !served.includes(inner));
+  }
+
+  #close(id: string, relays: readonly MountRelay[]): void {
+    for (const { link } of relays) link.close();
+    if (this.#relays.get(id) !== relays) return;
+    this.#relays.delete(id);
+    // The pause keeps a guest that ends each link at once from occupying the daemon.
+    this.#queue.addAfter(RETRY.bulk.firstMs, id);
+  }
+}

@@ -1,0 +1,56 @@
+/** Gives an empty volume the files of a sandbox's image, through the guest that has the disk. */
+import { posix } from "node:path";
+import { AppError } from "../../../domain/index.ts";
+import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
+
+/** The archive is unpacked here, so that a half-filled volume still counts as empty. */
+const PARTIAL = ".templatecenter-filling";
+/** Has all the files. The next start moves the files that an interruption has left here. */
+const COMPLETE = ".templatecenter-filled";
+
+/**
+ * @param readArchive requests an archive with one folder, if the volume is empty
+ * @param skip relative paths whose content belongs to other mounts
+ */
+export async function fillIfEmpty(
+  { guest, root }: OpenVolume,
+  readArchive: () => Promise<AsyncIterable<Uint8Array>>,
+  skip: readonly string[],
+): Promise<void> {
+  const { folders } = guest;
+  const [partial, complete] = [posix.join(root, PARTIAL), posix.join(root, COMPLETE)];
+  const names = (await folders.list(root)).map(({ name }) => name);
+  if (!names.includes(COMPLETE)) {
+    if (names.some((name) => name !== PARTIAL && name !== "lost+found")) return;
+    await folders.remove(partial);
+    try {
+      await guest.unpack(partial, await readArchive(), { create: true, keepOwners: true });
+      const [folder] = await folders.list(partial);
+      if (folder?.type !== "folder" || folder.target !== undefined)
+        throw new AppError("file_failed", "the image has no folder that could fill the volume");
+      for (const path of skip) await emptyFolder(guest, folder.path, path.split("/"));
+      await folders.move(folder.path, complete);
+    } finally {
+      await folders.remove(partial);
+    }
+  }
+  const folder = await guest.stat(complete);
+  for (const { name, path } of await folders.list(complete))
+    await folders.move(path, posix.join(root, name));
+  await folders.setOwner(root, folder);
+  await folders.setMode(root, folder.mode);
+  await folders.remove(complete);
+}
+
+/** Follows no link, which could lead to the files of the guest with the disk. */
+async function emptyFolder(
+  guest: OpenVolume["guest"],
+  parent: string,
+  [next, ...rest]: readonly string[],
+): Promise<void> {
+  for (const { name, path, type, target } of await guest.folders.list(parent)) {
+    if (next === undefined) await guest.folders.remove(path);
+    else if (name === next && type === "folder" && target === undefined)
+      await emptyFolder(guest, path, rest);
+  }
+}

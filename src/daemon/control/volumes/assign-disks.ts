@@ -1,0 +1,40 @@
+/** Decides which disks a guest gets at its boot. */
+import {
+  type DriverVolume,
+  type SandboxInfo,
+  type VolumeMount,
+  listWantedDisks,
+  qualifiedName,
+} from "../../../domain/index.ts";
+import type { Volumes } from "./volume-store.ts";
+import { takeVolumes, volumeUsers } from "./volume-use.ts";
+
+/**
+ * A sandbox with `mounts` gets each disk that it writes, and that is free on this node. Nothing may
+ * happen between this call and the moment when the sandbox is among the others with `assigned`.
+ * @throws AppError as `takeVolumes`
+ */
+export function assignDisks(
+  info: SandboxInfo,
+  volumes: Pick<Volumes, "has" | "imagePath" | "assertNotHeld">,
+  others: readonly SandboxInfo[],
+): { assigned: VolumeMount[] | undefined; disks: DriverVolume[] } {
+  const { project, mounts, purpose } = info;
+  if (mounts === undefined)
+    return {
+      assigned: info.volumes,
+      disks: takeVolumes(info.volumes ?? [], volumes, others, project),
+    };
+  const isFree = (key: string) => volumes.has(key) && volumeUsers(others, key).length === 0;
+  // A temporary guest is of no use without the disk.
+  const assigned = listWantedDisks(info).filter(
+    ({ name }) => purpose !== undefined || isFree(qualifiedName(project, name)),
+  );
+  const disks = takeVolumes(assigned, volumes, others, project).map((disk) => ({
+    ...disk,
+    mounts: mounts
+      .filter(({ name }) => name === disk.name)
+      .map(({ path, read_only = false, fill = false }) => ({ path, readOnly: read_only, fill })),
+  }));
+  return { assigned: assigned.length > 0 ? assigned : undefined, disks };
+}
