@@ -51,5 +51,8 @@ export * from "./base/timestamp.ts";
 export * from "./records/template.ts";
 export * from "./sandbox/restart-policy.ts";
 export * from "./guest/docker-health.ts";
+export * from "./guest/signal-names.ts";
+export * from "./sandbox/container.ts";
+export * from "./sandbox/container-volumes.ts";
 export * from "./sandbox/main-state.ts";
 export * from "./access/owner-labels.ts";

@@ -1,7 +1,7 @@
 /** Routes that create a container, and change its configuration. */
 import { ANY_NODE } from "../../domain/index.ts";
 import { toGuestFolder } from "../folders/host-folder.ts";
-import { splitMounts } from "../../daemon/cli/sandboxes/mount-flag.ts";
+import { splitMounts } from "../sandboxes/mounts.ts";
 import { createMissingVolumes, requestSandbox } from "../sandboxes/creation.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
 import {
@@ -74,7 +74,7 @@ async function startSandbox(
   const { io, client, ports, size, containers } = engine;
   const { guest, ...request } = toSandboxRequest(config);
   const networks = await listStartNetworks(engine, config);
-  const { volumes: named = [], folders: binds } = splitMounts(listMounts(config.HostConfig));
+  const { volumes: named, folders: binds } = splitMounts(listMounts(config.HostConfig));
   const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
   const name = call.text("name").replace(/^\//, "");
   return containers.volumes.divide(named, async (volumes, shares) => {

@@ -1,6 +1,6 @@
 /** Translates the configuration of a container into the request for its sandbox. */
 import { posix } from "node:path";
-import type { Mount } from "../../daemon/cli/sandboxes/mount-flag.ts";
+import type { Mount } from "../sandboxes/mounts.ts";
 import {
   type ImageInfo,
   MIN_GUEST_MEMORY_MIB,

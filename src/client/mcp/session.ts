@@ -9,11 +9,12 @@ import {
   isAppError,
   parseSecretUse,
 } from "../../domain/index.ts";
+import { toContainerRequest } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
 import { allPages } from "../api/pages.ts";
 import { forwardSocket } from "../sandboxes/port-tunnel.ts";
-import { requestSandbox, toRequest } from "../sandboxes/creation.ts";
+import { requestSandbox } from "../sandboxes/creation.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
 import type { CliIo } from "../api/io.ts";
@@ -87,10 +88,9 @@ export class McpSession {
     const egress = wanted.secrets?.length
       ? { secrets: wanted.secrets.map(parseSecretUse) }
       : undefined;
-    const request = toRequest(target, {
-      flags: {},
-      request: { template_id: image, ...size, env: wanted.env, egress, labels: { [LABEL]: "" } },
-    });
+    // The agent starts its own commands, and the image's command does not run.
+    const { main: _main, ...fields } = toContainerRequest(target, size);
+    const request = { ...fields, env: wanted.env, egress, labels: { [LABEL]: "" } };
     const start = (timeout_s?: number) =>
       requestSandbox(
         this.io,

@@ -3,14 +3,15 @@ import { isAppError } from "../../domain/core.ts";
 import type { RunSandboxRequest, SandboxInfo } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import type { ImageFlags } from "./run-target.ts";
-import type { RunTarget } from "./run-target.ts";
 
 /** Polls for what another node has just done. */
 export const POLL = { times: 20, pauseMs: 250 } as const;
 
 /** A start request whose values the daemon has yet to check. */
-export type StartRequest = Pick<RunSandboxRequest, "template_id" | "ports" | "volumes" | "node"> &
+export type StartRequest = Pick<
+  RunSandboxRequest,
+  "template_id" | "ports" | "volumes" | "node" | "cpus" | "memory"
+> &
   Readonly<Record<string, unknown>>;
 
 export async function createMissingVolumes(
@@ -40,25 +41,6 @@ export async function createMissingVolumes(
       if (!isAppError(error, "volume_already_exists")) throw error;
     }
   }
-}
-
-export function toRequest(
-  { templateId, image }: RunTarget,
-  { request, flags }: { request: StartRequest; flags: ImageFlags },
-): StartRequest {
-  const chosen = request.ports ?? [];
-  const others = (flags.publishAll === true ? (image?.exposed_ports ?? []) : [])
-    .filter((port) => !chosen.some((one) => one.port === port))
-    .map((port) => ({ port }));
-  return {
-    ...request,
-    template_id: templateId,
-    ...(image === undefined ? {} : { idle: true }),
-    ...(others.length === 0 ? {} : { ports: [...chosen, ...others] }),
-    ...(image?.has_size === true
-      ? { cpus: undefined, memory: undefined }
-      : { cpus: request["cpus"] ?? image?.cpus, memory: request["memory"] ?? image?.memory }),
-  };
 }
 
 /** The node may learn of a new template's replicas a moment after the end of its job. */

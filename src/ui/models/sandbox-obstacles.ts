@@ -9,6 +9,7 @@ import {
   capabilityAction,
   findMoveObstacle,
   getArchitecture,
+  listVolumeNames,
   nodeCapabilities,
 } from "../../domain/index.ts";
 
@@ -35,7 +36,7 @@ export function findObstacle(
   if (capability !== undefined && node !== undefined && !nodeCapabilities(node)[capability]) {
     return `The driver ${node.driver} of ${node.node_id} cannot ${capabilityAction(capability)}.`;
   }
-  if ((action === "fork" || action === "snapshot") && (box.volumes ?? []).length > 0) {
+  if ((action === "fork" || action === "snapshot") && listVolumeNames(box).length > 0) {
     return `A sandbox with volumes allows no ${action}s.`;
   }
   if (capability !== undefined && box.unreachable === true)
@@ -55,7 +56,7 @@ export function findObstacle(
   const needs = {
     driver: node?.driver,
     architecture: getArchitecture(box),
-    hasVolumes: (box.volumes ?? []).length > 0,
+    hasVolumes: listVolumeNames(box).length > 0,
     labels: {},
     scope: [],
   };

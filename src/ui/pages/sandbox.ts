@@ -238,8 +238,8 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Memory", memoryMib === undefined ? undefined : formatSize(memoryMib * 1_048_576)],
         ["Architecture", box.architecture],
         [
-          "Volumes",
-          box.volumes
+          box.mounts === undefined ? "Volumes" : "Shared volumes",
+          (box.mounts ?? box.volumes)
             ?.map(
               ({ name, path, read_only }) =>
                 `${qualifiedName(box.project, name)} at ${path}${read_only === true ? ", to read" : ""}`,

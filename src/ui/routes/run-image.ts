@@ -7,6 +7,7 @@ import {
   isAppError,
   isPrompt,
 } from "../../domain/index.ts";
+import { toContainerRequest } from "../../domain/core.ts";
 import type { Ui } from "./context.ts";
 
 /** Browsers and proxies give up on a request that takes much longer. */
@@ -47,21 +48,11 @@ export async function runImage(
       });
     });
   if (image.job_id !== undefined) await awaitConversion(ui, image.job_id);
-  const size = image.has_size
-    ? { cpus: undefined, memory: undefined }
-    : { cpus: cpus ?? image.cpus, memory: memory ?? image.memory };
-  const command = [...image.entrypoint, ...image.cmd];
-  // A shell without input would end at once. The visitor opens a terminal instead.
-  const main = command.length === 0 || isPrompt(command) ? undefined : { command };
-  return sandboxes.run(
-    {
-      ...request,
-      ...size,
-      template_id: image.template_id,
-      idle: true,
-      main,
-      ports: image.exposed_ports.map((port) => ({ port })),
-    },
-    context,
+  const { main, ...fields } = toContainerRequest(
+    { templateId: image.template_id, image },
+    { cpus, memory, publishesAll: true },
   );
+  // A shell without input would end at once. The visitor opens a terminal instead.
+  const isShell = main !== undefined && isPrompt(main.command);
+  return sandboxes.run({ ...request, ...fields, main: isShell ? undefined : main }, context);
 }

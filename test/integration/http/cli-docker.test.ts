@@ -4,7 +4,6 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { registerLocal } from "../../../src/daemon/cli/host/local.ts";
 import { separateArguments } from "../../../src/daemon/cli/kit/separate-arguments.ts";
 import { ageText } from "../../../src/daemon/cli/lists/print.ts";
-import { chooseCommand } from "../../../src/daemon/cli/sandboxes/run-command.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
@@ -170,14 +169,24 @@ describe("the commands of docker", () => {
     }
   });
 
-  const image = { template_id: "t", entrypoint: ["init"], cmd: ["serve"], exposed_ports: [] };
+  it("run shares volumes on request, and creates them as it does other volumes", async () => {
+    await out("run -v a:/a:ro,share,z --mount src=b,dst=/b,share,volume-nocopy web");
+    expect(JSON.stringify(calls("runSandbox"))).toContain(
+      JSON.stringify([
+        { name: "a", path: "/a", read_only: true, fill: true, create: {} },
+        { name: "b", path: "/b", fill: false, create: {} },
+      ]),
+    );
+  });
+
   it.each([
-    [[], {}, ["init", "serve"]],
-    [["ls"], {}, ["init", "ls"]],
-    [[], { entrypoint: "sh" }, ["sh"]],
-    [["ls"], { entrypoint: "" }, ["ls"]],
-  ])("run composes %j and %j with the image's command", (argv, flags, expected) => {
-    expect(chooseCommand(image, { argv, flags })).toEqual(expected);
+    ["-v a:/a:shared", 'the mode "shared"'],
+    ["-v a:/a:share -v b:/b", "add the mode share to b"],
+    ["-v .:/a:nocopy", "apply to volumes"],
+    ["--mount src=a,dst=/a,share=maybe", "share must be true or false"],
+  ])("sandbox run refuses %s", async (flags, text) => {
+    expect((await shell.run(`sandbox run ${flags} web`)).err).toContain(text);
+    expect(calls("runSandbox")).toEqual([]);
   });
 });
 

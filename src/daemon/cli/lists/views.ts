@@ -120,6 +120,8 @@ export async function fetchTemplates(
 export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListView<SandboxInfo> {
   const image = (one: SandboxInfo) => templates.get(one.template_id)?.image_info ?? "";
   const templateName = (one: SandboxInfo) => templates.get(one.template_id)?.display_name ?? "";
+  const volumeNames = ({ mounts, volumes = [] }: SandboxInfo) =>
+    (mounts ?? volumes).map(({ name }) => name);
   const isOf = (one: SandboxInfo, typed: string): boolean =>
     templateName(one) === typed ||
     [one.template_id, one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
@@ -140,6 +142,7 @@ export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListV
       Owner: (one) => one.project ?? one.started_by,
       Ports: (one) => (one.status === "RUNNING" ? portsText(one) : ""),
       Labels: (one) => one.labels,
+      Mounts: (sandbox) => volumeNames(sandbox).join(),
       Note: ({ note, end }) => note ?? (end && end.reason !== "exited" ? endText(end) : ""),
       ...DOCKER_FIELDS,
       "Config.Image": (one) => shortImage(image(one)),
@@ -156,7 +159,7 @@ export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListV
       ancestor: isOf,
       node: (one, typed) => one.node_id === typed,
       owner: (one, typed) => [one.project, one.started_by].includes(typed),
-      volume: (one, typed) => one.volumes?.some(({ name }) => name === typed) === true,
+      volume: (sandbox, typed) => volumeNames(sandbox).includes(typed),
     },
   };
 }

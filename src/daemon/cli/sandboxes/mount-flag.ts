@@ -1,7 +1,7 @@
 /** `--volume`, and docker's long form `--mount`. */
 import { InvalidArgumentError } from "commander";
-import type { VolumeMount } from "../../../domain/index.ts";
-import { resolveHostFolder } from "../../../client/folders/host-folder.ts";
+import { type Mount, toMount } from "../../../client/sandboxes/mounts.ts";
+import { errorText } from "../../../domain/core.ts";
 import { splitPair } from "../kit/pair-files.ts";
 
 const KEYS = new Map(
@@ -14,8 +14,12 @@ const KEYS = new Map(
     dst: "target",
     readonly: "readonly",
     ro: "readonly",
+    "volume-nocopy": "nocopy",
+    nocopy: "nocopy",
+    share: "share",
   }),
 );
+const SWITCHES = ["readonly", "nocopy", "share"];
 
 function parseFields(text: string): Partial<Record<string, string>> {
   const pairs = text.split(",").map((field) => {
@@ -23,57 +27,45 @@ function parseFields(text: string): Partial<Record<string, string>> {
     const key = KEYS.get(typed.toLowerCase());
     if (key === undefined)
       throw new InvalidArgumentError(`${typed || "an empty field"} is not supported.`);
-    if (value === undefined && key !== "readonly")
+    if (value === undefined && !SWITCHES.includes(key))
       throw new InvalidArgumentError(`${typed} has no value.`);
     return [key, value ?? "true"] as const;
   });
   return Object.fromEntries(pairs);
 }
 
-/** With `bind`, the name is a path of this machine. As with docker, only `--volume` creates it. */
-export type Mount = VolumeMount & { readonly bind?: "existing" | "created" };
-
-/** Reads `SOURCE:/FOLDER` or `SOURCE:/FOLDER:ro`, one for each use of the option. */
+/** Reads `SOURCE:/FOLDER` or `SOURCE:/FOLDER:MODES`, one for each use of the option. */
 export function volumeFlag(text: string, before: readonly Mount[] = []): Mount[] {
-  const [, name, path, mode] = /^([./].*|[^:~][^:]*):(\/[^:]*)(?::(ro|rw))?$/s.exec(text) ?? [];
-  if (name === undefined || path === undefined)
-    throw new InvalidArgumentError("must be NAME:/FOLDER or ./SOURCE:/FOLDER, each also with :ro.");
-  return [
-    ...before,
-    {
-      name,
-      path,
-      ...(mode === "ro" && { read_only: true }),
-      ...(/^[./]/.test(name) && { bind: "created" }),
-    },
-  ];
-}
-
-/** @throws AppError invalid_request */
-export function splitMounts(mounts: readonly Mount[]) {
-  const volumes = mounts.filter(({ bind }) => bind === undefined);
-  const folders = mounts.flatMap(({ name, path, read_only, bind }) =>
-    bind === undefined
-      ? []
-      : resolveHostFolder(name, path, { readOnly: read_only, creates: bind === "created" }),
-  );
-  return { volumes: volumes.length > 0 ? volumes : undefined, folders };
+  const [, source, path, modes] = /^([./].*|[^:~][^:]*):(\/[^:]*)(?::([\w,]+))?$/s.exec(text) ?? [];
+  const usage = "must be NAME:/FOLDER[:ro,share,nocopy] or ./SOURCE:/FOLDER[:ro]";
+  if (source === undefined || path === undefined) throw new InvalidArgumentError(`${usage}.`);
+  try {
+    return [...before, toMount(source, path, modes)];
+  } catch (error) {
+    throw new InvalidArgumentError(`${usage}: ${errorText(error)}.`);
+  }
 }
 
 export function mountFlag(text: string, before: readonly Mount[] = []): Mount[] {
-  const { type = "volume", source = "", target = "", readonly = "false" } = parseFields(text);
+  const { type = "volume", source = "", target = "", ...switches } = parseFields(text);
   if (type !== "volume" && type !== "bind")
     throw new InvalidArgumentError(`type=${type} is not supported: use volume or bind.`);
   if (source === "" || !target.startsWith("/"))
     throw new InvalidArgumentError("must have source=NAME and target=/FOLDER.");
-  if (!/^(true|1|false|0)$/i.test(readonly))
-    throw new InvalidArgumentError("readonly must be true or false.");
+  const isOn = (key: string): boolean => {
+    const value = switches[key] ?? "false";
+    if (!/^(true|1|false|0)$/i.test(value))
+      throw new InvalidArgumentError(`${key} must be true or false.`);
+    return /^[t1]/i.test(value);
+  };
   return [
     ...before,
     {
       name: source,
       path: target,
-      ...(/^[t1]/i.test(readonly) && { read_only: true }),
+      ...(isOn("readonly") && { read_only: true }),
+      ...(isOn("nocopy") && { nocopy: true }),
+      ...(isOn("share") && { share: true }),
       ...(type === "bind" && { bind: "existing" }),
     },
   ];

@@ -5,6 +5,7 @@ import {
   endText,
   isAppError,
   hasRestartPolicy,
+  toContainerRequest,
   toExitCode,
 } from "../../../domain/core.ts";
 import type { SandboxInfo } from "../../../domain/index.ts";
@@ -27,12 +28,7 @@ import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { findRunTarget, type RunTarget } from "../../../client/sandboxes/run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { sandboxPath } from "../../../client/api/sandbox-path.ts";
-import {
-  POLL,
-  createMissingVolumes,
-  toRequest,
-  requestSandbox,
-} from "../../../client/sandboxes/creation.ts";
+import { POLL, createMissingVolumes, requestSandbox } from "../../../client/sandboxes/creation.ts";
 import type { StartRequest } from "../../../client/sandboxes/creation.ts";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
@@ -50,23 +46,14 @@ export interface Run {
 }
 
 /**
- * Returns the command as docker composes it. Empty for a template that only runs its own command.
+ * Only a template that runs its own command needs no other command.
  * @throws AppError invalid_request
  */
-export function chooseCommand(
-  image: RunTarget["image"],
-  { argv, flags }: Pick<Run, "argv" | "flags">,
-): string[] {
-  const { entrypoint: typed } = flags;
-  const entrypoint = typed === undefined ? (image?.entrypoint ?? []) : typed === "" ? [] : [typed];
-  const args = argv.length > 0 || typed !== undefined ? argv : (image?.cmd ?? []);
-  const command = [...entrypoint, ...args];
-  if (command.length > 0) return command;
-  if (flags.interactive === true || flags.tty === true) return SHELL;
+function assertNeedsNoCommand({ image }: RunTarget, { flags }: Run): void {
   if (image !== undefined) {
     throw new AppError("invalid_request", "the image has no command: give one after its name");
   }
-  if ((flags.user ?? flags.workdir) === undefined) return [];
+  if ((flags.user ?? flags.workdir) === undefined) return;
   throw new AppError("invalid_request", "--user and --workdir need a command after the template");
 }
 
@@ -160,19 +147,28 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   if (flags.tty === true && flags.interactive === true && !detach && io.terminal === undefined) {
     throw new InvalidArgumentError("-it needs a terminal: leave out -t in scripts.");
   }
-  const { template_id: typed, cpus, memory } = run.request;
+  const { template_id: typed, cpus, memory, ports } = run.request;
   const target = takesImages
     ? await findRunTarget(context.io, client, typed, { flags, size: { cpus, memory } })
     : { templateId: typed };
-  const command = chooseCommand(target.image, run);
+  const { main, ...fields } = toContainerRequest(target, {
+    entrypoint: flags.entrypoint === undefined ? undefined : [flags.entrypoint],
+    args: run.argv,
+    defaultCommand: flags.interactive === true || flags.tty === true ? SHELL : undefined,
+    process: toProcessFields(io, flags),
+    publishesAll: flags.publishAll,
+    cpus,
+    memory,
+    ports,
+  });
+  if (main === undefined) assertNeedsNoCommand(target, run);
+  const command = main?.command ?? [];
   const isAttached = command.length > 0 && !detach;
   const request = {
-    ...toRequest(target, run),
+    ...run.request,
+    ...fields,
     // A guest with a read-only root must know the command's folder at its start.
-    main:
-      command.length > 0 && (onlyCreates || run.request["guest"])
-        ? { command, ...toProcessFields(io, flags) }
-        : undefined,
+    main: onlyCreates || run.request["guest"] ? main : undefined,
     delete_when: flags.rm === true ? (isAttached ? "detached" : "stopped") : undefined,
   };
   if (count !== undefined) {

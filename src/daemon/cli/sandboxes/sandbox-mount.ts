@@ -7,7 +7,8 @@ import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { toStatePath } from "../../../client/api/state-folder.ts";
-import { type Mount, splitMounts, volumeFlag } from "./mount-flag.ts";
+import { type Mount, splitMounts } from "../../../client/sandboxes/mounts.ts";
+import { volumeFlag } from "./mount-flag.ts";
 import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import type { HostFolder } from "../../../client/folders/host-folder.ts";
 
@@ -21,7 +22,7 @@ export function registerMount(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { io } = context;
         const { volumes, folders } = splitMounts(mounts);
-        if (volumes !== undefined)
+        if (volumes.length > 0)
           throw new AppError("invalid_request", "a source must begin with / or ./");
         const sandbox = (await client.json(sandboxPath(id))) as SandboxInfo;
         const { serveFolder } = await import("../../../client/folders/folder-link.ts");

@@ -1,5 +1,11 @@
 import type { Command } from "commander";
-import { AppError, endText, formatLimits, restartText } from "../../../domain/core.ts";
+import {
+  AppError,
+  endText,
+  formatLimits,
+  restartText,
+  toVolumeFields,
+} from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage } from "../../../domain/index.ts";
 import { registerMount } from "./sandbox-mount.ts";
 import { pair, positive } from "../kit/create-options.ts";
@@ -9,7 +15,8 @@ import type { CliIo } from "../../../client/api/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
 import { type GuestFlags, addGuestFlags, toGuestField } from "./guest-flags.ts";
 import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
-import { type Mount, mountFlag, splitMounts, volumeFlag } from "./mount-flag.ts";
+import { type Mount, splitMounts } from "../../../client/sandboxes/mounts.ts";
+import { mountFlag, volumeFlag } from "./mount-flag.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { portsText } from "../lists/cells.ts";
 import {
@@ -240,12 +247,12 @@ export function registerRun(
     .option("--public-ports", "its ports need no token")
     .option(
       "-v, --volume <name:/folder[:ro]>",
-      "volume, on whose node it starts, or a ./folder or file of this machine (repeat)",
+      "volume, or a ./folder or file of this machine; with :share, other sandboxes may write to the volume too (repeat)",
       volumeFlag,
     )
     .option(
       "--mount <fields>",
-      "as [type=bind,]source=NAME,target=/FOLDER[,readonly] (repeat)",
+      "as [type=bind,]source=NAME,target=/FOLDER[,readonly][,share][,nocopy] (repeat)",
       mountFlag,
     )
     .option(
@@ -272,7 +279,9 @@ export function registerRun(
             network: toNetworkConfig(flags),
             labels: await readLabels(flags),
             public_ports: flags.publicPorts,
-            volumes,
+            ...toVolumeFields(
+              volumes.map((volume) => ({ ...volume, ...(takesImages && { create: {} }) })),
+            ),
             networks: toNetworks(flags),
             egress: toEgress(flags),
             limits: toLimits(flags),
@@ -340,6 +349,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["ports", portsText(one)],
     ["public_ports", one.public_ports],
     ["volumes", mountsText(one.volumes)],
+    ["mounts", mountsText(one.mounts, "share")],
     ...sizeRows(one),
     ["limits", formatLimits(one.limits) || undefined],
     ...networkRows(one),

@@ -24,11 +24,16 @@ function size(text: string): number {
 }
 
 /** Describes the volumes of a sandbox as the option names them. */
-export const mountsText = (volumes: readonly VolumeMount[] = []): string | undefined =>
+export const mountsText = (
+  volumes: readonly VolumeMount[] = [],
+  ...modes: string[]
+): string | undefined =>
   volumes.length === 0
     ? undefined
     : volumes
-        .map(({ name, path, read_only }) => `${name}:${path}${read_only === true ? ":ro" : ""}`)
+        .map(({ name, path, read_only }) =>
+          [name, path, (read_only ? ["ro", ...modes] : modes).join()].filter(Boolean).join(":"),
+        )
         .join(", ");
 
 const checkpointText = ({ checkpoint }: VolumeInfo): string | undefined =>
