@@ -39,7 +39,7 @@ function snapshotRow(volume: VolumeInfo, snapshot: VolumeSnapshot, now: number):
 
 /** @param hasOthers whether the cluster has a node to which the volume could move */
 export function volumePage(volume: VolumeInfo, now: number, hasOthers: boolean): Html {
-  const { name, node_id, project, snapshots = [], used_by, unreachable } = volume;
+  const { name, node_id, project, snapshots = [], unreachable } = volume;
   const actions = html`<a class="btn primary" href="${volumePath(volume, "/snapshot")}"
       >Take snapshot</a
     >
@@ -58,7 +58,7 @@ export function volumePage(volume: VolumeInfo, now: number, hasOthers: boolean):
         ["Node", html`<a href="/ui/nodes/${node_id}">${node_id}</a>`],
         ["Project", project],
         ["Used", volumeSize(volume)],
-        ["Sandboxes", used_by.length === 0 ? undefined : volumeUsers(volume)],
+        ["Sandboxes", volumeUsers(volume)],
         [
           "Copies",
           volume.copies === undefined

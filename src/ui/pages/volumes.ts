@@ -1,5 +1,11 @@
 /** The list of the cluster's volumes. */
-import { qualifiedName, type VolumeInfo, type VolumeList } from "../../domain/index.ts";
+import {
+  findBlockingNeed,
+  qualifiedName,
+  type VolumeLoss,
+  type VolumeInfo,
+  type VolumeList,
+} from "../../domain/index.ts";
 import {
   commandBox,
   confirmLink,
@@ -26,29 +32,50 @@ export const volumeKey = ({ project, name }: VolumeInfo): string => qualifiedNam
 export const volumePath = (volume: VolumeInfo, more: string): string =>
   `/ui/volumes/${encodeURIComponent(volumeKey(volume))}${more}`;
 
-export function unlessUsed({ used_by }: VolumeInfo): { blocked?: string } {
-  const users = used_by.map(({ sandbox_id }) => sandbox_id);
+/** Leaves out a temporary guest, which gives up the disk on request. */
+const listHolders = ({ used_by, needed_by }: VolumeInfo) =>
+  used_by.filter(
+    (user) => needed_by?.some(({ sandbox_id }) => sandbox_id === user.sandbox_id) ?? true,
+  );
+
+/** @param loss absent for a move, which only the sandbox with the disk prevents */
+export function unlessUsed(volume: VolumeInfo, loss?: VolumeLoss): { blocked?: string } {
+  const needs = (volume.needed_by ?? []).filter((need) => loss && findBlockingNeed([need], loss));
+  const users = [
+    ...new Set([...listHolders(volume), ...needs].map(({ sandbox_id }) => sandbox_id)),
+  ];
   if (users.length === 0) return {};
   return {
     blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users)}.`,
   };
 }
 
-export function volumeStatus({ unreachable, used_by }: VolumeInfo): Status {
+export function volumeStatus({
+  unreachable,
+  used_by,
+  needed_by = [],
+  use_unknown_on,
+}: VolumeInfo): Status {
   if (unreachable === true) return status("UNREACHABLE");
-  return used_by.length > 0
-    ? { word: "In use", shape: "ready", tone: "ok" }
-    : { word: "Free", shape: "waiting", tone: "idle" };
+  if (used_by.length + needed_by.length > 0) return { word: "In use", shape: "ready", tone: "ok" };
+  return { word: use_unknown_on ? "Use unknown" : "Free", shape: "waiting", tone: "idle" };
 }
 
-export const volumeUsers = ({ used_by }: VolumeInfo): Html =>
-  join(
-    used_by.map(
-      ({ sandbox_id, read_only }) =>
-        html`<a href="${sandboxPath(sandbox_id)}">${sandbox_id}</a>
-          <span class="sub">${read_only ? "reads" : "writes"}</span><br />`,
+/** Returns undefined for a volume that no sandbox needs. */
+export function volumeUsers(volume: VolumeInfo): Html | undefined {
+  const uses = new Map<string, string>();
+  for (const { sandbox_id, status: word, node_id, unreachable } of volume.needed_by ?? [])
+    uses.set(sandbox_id, `${unreachable ? "unreachable" : word.toLowerCase()} on ${node_id}`);
+  for (const { sandbox_id, read_only } of listHolders(volume))
+    uses.set(sandbox_id, read_only ? "reads" : "writes");
+  if (uses.size === 0) return undefined;
+  return join(
+    [...uses].map(
+      ([id, use]) =>
+        html`<a href="${sandboxPath(id)}">${id}</a> <span class="sub">${use}</span><br />`,
     ),
   );
+}
 
 export const volumeSize = ({ unreachable, used_bytes, size_bytes }: VolumeInfo): Html =>
   unreachable === true
@@ -74,7 +101,7 @@ const row = (volume: VolumeInfo, now: number, hasOthers: boolean): Html =>
       >${volume.copies === undefined ? nothing : html`<div class="sub">${checkpointText(volume, now)}</div>`}
     </td>
     <td class="num">${volumeSize(volume)}</td>
-    <td>${volumeUsers(volume)}</td>
+    <td>${volumeUsers(volume) ?? nothing}</td>
     <td class="num">${volume.snapshots?.length ?? 0}</td>
     <td class="num">${timeAgo(volume.created_at, now)}</td>
     <td class="act">
@@ -101,7 +128,7 @@ export const volumesPage = (
 ): Html =>
   html`${pageHead({
     title: "Volumes",
-    lead: "Disks that outlive their sandboxes. One sandbox can write to a volume, or many can read.",
+    lead: "Disks that outlive their sandboxes. A volume follows its sandboxes between nodes.",
     actions: html`<a class="btn primary" href="/ui/new-volume">New volume</a>`,
   })}
   ${missingNodes(unanswered)}

@@ -181,7 +181,7 @@ function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
       kind: "danger",
       command: commandLines.of("volume", "snapshot", "rollback", volumeKey(volume), name),
       back: volumePath(volume, ""),
-      ...unlessUsed(volume),
+      ...unlessUsed(volume, "rollback"),
     });
   });
   app.post("/volume-snapshots/:id/rollback", (c) =>

@@ -124,7 +124,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
       kind: "danger",
       command: commandLines.of("volume", "delete", volumeKey(volume)),
       back: LIST,
-      ...unlessUsed(volume),
+      ...unlessUsed(volume, "delete"),
     });
   });
   app.post("/volumes/:name/delete", (c) =>

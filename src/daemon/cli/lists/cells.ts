@@ -8,10 +8,18 @@ export const portsText = (one: SandboxInfo): string =>
     .map(([guest, { host, port }]) => `${guest}->${host}:${port}`)
     .join(", ");
 
-export const usersText = ({ used_by, unreachable }: VolumeInfo): string =>
-  unreachable === true
-    ? "UNREACHABLE"
-    : used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`).join(", ");
+/** Names the sandboxes that have the volume's disk, and those to which the volume is served. */
+export function usersText({ used_by, needed_by = [], unreachable }: VolumeInfo): string {
+  if (unreachable === true) return "UNREACHABLE";
+  const served = needed_by.filter(
+    ({ sandbox_id, status, shared }) =>
+      shared && status !== "STOPPED" && used_by.every((user) => user.sandbox_id !== sandbox_id),
+  );
+  return [
+    ...used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`),
+    ...served.map(({ sandbox_id }) => `${sandbox_id} (served)`),
+  ].join(", ");
+}
 
 export const usedText = ({ used_bytes, unreachable }: VolumeInfo): string =>
   unreachable === true ? "?" : formatBytes(used_bytes);

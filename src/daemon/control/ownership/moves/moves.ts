@@ -143,13 +143,14 @@ export class Moves {
     const separates = (nodeId: string): boolean =>
       keys.some((key) =>
         volumes.has(key)
-          ? this.#isNeededHere(key, info.sandbox_id)
+          ? this.#listNeeding(key).some(({ sandbox_id }) => sandbox_id !== info.sandbox_id)
           : inventory.findVolumes(key).some(({ node_id }) => node_id !== nodeId),
       );
     const moved = await this.#moveWithDisks(info, { ...order, separates });
     const { node_id: node } = moved.sandbox;
     for (const key of node === nodes.self ? [] : keys) {
-      if (!volumes.has(key) || this.#isNeededHere(key)) continue;
+      const isUsed = this.#listNeeding(key).some(({ status }) => status !== "STOPPED");
+      if (!volumes.has(key) || isUsed) continue;
       // After a failure the volume is served from here, so the sandbox's move has still succeeded.
       await this.moveVolume(key, { node }).catch((error: unknown) => {
         log.warn("a volume has not followed its sandbox", {
@@ -161,25 +162,23 @@ export class Moves {
     return moved;
   }
 
-  #isNeededHere = (key: string, exceptId?: string): boolean =>
-    this.#deps.sandboxes
-      .list()
-      .some((one) => one.sandbox_id !== exceptId && listNeededKeys(one).includes(key));
+  #listNeeding = (key: string): SandboxInfo[] =>
+    this.#deps.sandboxes.list().filter((info) => listNeededKeys(info).includes(key));
 
   async #moveWithDisks(info: SandboxInfo, order: MoveOrder): Promise<MovedSandbox> {
-    const { sandboxes, volumes } = this.#deps;
+    const { sandboxes } = this.#deps;
     const { sandbox_id: id } = info;
-    // A temporary guest would keep such a disk here, or end in the middle of the move.
-    const occupied = listNeededKeys(info).filter(
-      (key) =>
-        (info.status === "STOPPED" || volumeUsers([info], key).length > 0) &&
-        volumeUsers(
-          sandboxes.list().filter(({ purpose }) => purpose !== undefined),
-          key,
-        ).length > 0,
-    );
-    if (occupied.length > 0) await volumes.hooks.withDisksFree(occupied, () => Promise.resolve());
-    const read = () => readSandboxSubject(this.#deps, id);
+    const temporary = sandboxes.list().filter(({ purpose }) => purpose !== undefined);
+    // The disk of a temporary guest follows afterwards, even if that guest ends during the move.
+    const later = listNeededKeys(info).filter((key) => volumeUsers(temporary, key).length > 0);
+    const read = (): MoveSubject => {
+      const subject = readSandboxSubject(this.#deps, id);
+      if (subject.sandbox?.info.status !== "STOPPED") return subject;
+      return {
+        ...subject,
+        volumes: subject.volumes.filter((one) => !later.includes(volumeKey(one))),
+      };
+    };
     const { subject, nodeId: _nodeId, ...report } = await this.#move(read, order);
     if (subject.sandbox === undefined) throw new AppError("internal", `sandbox ${id} is missing`);
     return { sandbox: subject.sandbox.info, ...report };
@@ -201,7 +200,7 @@ export class Moves {
     volumes.require(named === nodes.self ? key : reference);
     const move = () => {
       signal?.throwIfAborted();
-      return this.#move(read, { ...order, separates: () => this.#isNeededHere(key) });
+      return this.#move(read, { ...order, separates: () => this.#listNeeding(key).length > 0 });
     };
     const { subject, nodeId: node_id, ...report } = await volumes.hooks.withDisksFree([key], move);
     const [moved] = subject.volumes;

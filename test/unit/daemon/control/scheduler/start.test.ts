@@ -112,6 +112,18 @@ describe("a start", () => {
     }
   });
 
+  it("prefers the node with most of its shared volumes, and does without that node", async () => {
+    const fact = { driver_capabilities: ["volumes", "guest_access"], features: ["mounts"] };
+    const drained = { fact: { ...fact, drained: true } };
+    const { run } = await simulateScheduler([...many(3, { fact }), drained]);
+    const on = (...names: string[]) => names.map((name) => ({ name, path: `/${name}` }));
+    expect(await run({ mounts: on("n1-a", "n2-a", "new", "n2-b") })).toMatchObject({
+      node_id: "n2",
+    });
+    expect(await run({ mounts: on("n2-a"), node: "n1" })).toMatchObject({ node_id: "n1" });
+    expect(await run({ mounts: on("n3-a") })).toMatchObject({ node_id: "n0" });
+  });
+
   it("that no node takes says why for each, and can be retried if one is only full", async () => {
     const members = [{ lacksReplica: true }, { isDown: true }, { fact: { drained: true } }, full];
     const { run } = await simulateScheduler(members);

@@ -10,6 +10,8 @@ import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-us
 import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import {
+  groupByVolumes,
+  summarizeSandbox,
   toCapabilities,
   type RuntimeDriver,
   type SandboxInfo,
@@ -53,10 +55,15 @@ const context = { requestId: "r", actor: "socket" };
 interface Other {
   readonly driver?: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly ask?: () => Promise<readonly VolumeInfo[]>;
+  readonly fetchSandboxes?: () => Promise<SandboxInfo[]>;
+  /** The inventory of a member with 0.3.0. */
+  readonly released?: SandboxInfo[];
 }
 const serve = async ({
   driver = { name: "qemu", capabilities: toCapabilities(["volumes"]) },
   ask: fetchVolumes,
+  fetchSandboxes = async () => [],
+  released,
 }: Other = {}) =>
   createVolumeService({
     nodeId: "a",
@@ -65,12 +72,12 @@ const serve = async ({
       updateVolume: () => Promise.resolve(),
       volumes: () => [],
       findVolumes: () => [],
-      sandboxes: () => [],
+      sandboxes: () => released?.map(summarizeSandbox) ?? [],
       findSandboxes: () => [],
       onRemoteChange: () => undefined,
     },
-    fetchSandboxes: async () => [],
-    publishesNeeds: () => true,
+    fetchSandboxes,
+    publishesNeeds: () => released === undefined,
     quotas: { measureFreeDisk: async () => Infinity, within: (_project, _demand, work) => work() },
     claimName: (_key, create) => create(),
     sandboxes: { list: () => [], handOver: { lock: (_id, work) => work() } },
@@ -82,6 +89,63 @@ const serve = async ({
     others: () => (fetchVolumes === undefined ? [] : ["b"]),
     fetchVolumes: fetchVolumes ?? (() => Promise.resolve([])),
   });
+
+describe("a volume with a sandbox on another node", () => {
+  const remote = (more: Partial<SandboxInfo>): SandboxInfo => ({
+    ...{ sandbox_id: "box", node_id: "b", template_id: "tpl-1", status: "STOPPED" },
+    ...{ created_at: "2026-01-01T00:00:00Z", labels: {}, ports: {}, timings: {} },
+    ...more,
+  });
+  const mounts = [{ name: "data", path: "/data" }];
+  const beSilent = () => Promise.reject(new Error("down"));
+  const withVolume = async (other: Other) => {
+    const service = await serve({ ask: async () => [], ...other });
+    await service.create({ name: "data" }, context);
+    return service;
+  };
+
+  test("stays if that node fails before the sandbox's fact has left it", async () => {
+    const service = await withVolume({ fetchSandboxes: beSilent });
+    await service.own("data", summarizeSandbox(remote({ mounts })));
+    await expect(service.delete("data", context)).rejects.toThrow("its node b does not respond");
+  });
+
+  test("refuses a sandbox that appears right after its node's last response to a deletion", async () => {
+    const announcements: Promise<unknown>[] = [];
+    const service = await withVolume({
+      async fetchSandboxes() {
+        const user = summarizeSandbox(remote({ mounts }));
+        announcements.push(service.own("data", user).catch((error: unknown) => error));
+        return [];
+      },
+    });
+    await service.delete("data", context);
+    expect(await announcements.at(-1)).toMatchObject({ code: "volume_busy" });
+  });
+
+  test("stays for a container to which 0.3.0 serves it", async () => {
+    const labels = { "templatecenter.docker.shares": "other,data" };
+    const service = await withVolume({ fetchSandboxes: async () => [remote({ labels })] });
+    await expect(service.delete("data", context)).rejects.toMatchObject({ code: "volume_in_use" });
+  });
+
+  test("stays while a node with containers of 0.3.0 is down", async () => {
+    const released = [remote({ main: { pending: true } })];
+    const service = await withVolume({ fetchSandboxes: beSilent, released });
+    await expect(service.delete("data", context)).rejects.toThrow("may be in use on node b");
+  });
+
+  test("is needed neither by a temporary guest nor by another project", async () => {
+    const others = [remote({ mounts, purpose: "volume" }), remote({ mounts, project: "acme" })];
+    const service = await withVolume({ fetchSandboxes: async () => others });
+    expect((await service.get("data")).needed_by).toEqual([]);
+  });
+});
+
+test("a sandbox with two volumes ties the sandboxes of both into one group", () => {
+  const groups = groupByVolumes(["a", "", "b", "c", "", "ab"], (names) => names.split(""));
+  expect(groups).toEqual([["a", "b", "ab"], [""], ["c"], [""]]);
+});
 
 describe("the volumes of a node", () => {
   test("are there after a restart, and leave nothing when they are deleted", async () => {
