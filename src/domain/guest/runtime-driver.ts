@@ -268,6 +268,10 @@ export interface RuntimeDriver {
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
       sizing?: Sizing;
+      /** As in `Sizing`, for a machine that has too few drives for the volumes. */
+      mayStartAnew?: boolean;
+      /** Other guests may serve volumes to the sandbox. */
+      hasMounts?: boolean;
       /** Those of `guest.options` that the snapshot's memory does not have yet. */
       newOptions?: GuestOptions;
       from?: "disk" | "image";
@@ -362,8 +366,10 @@ export interface RuntimeDriver {
   /**
    * Reads the disk of a sandbox that has ended, without changing it or mounting it on the host. The
    * methods also throw as `restart` does. Only drivers with `restart` have this.
+   * They throw wrong_status with `meta.needs_guest` if the result depends on a volume or a mount.
+   * @param options.mountPaths of served volumes and clients' folders, which only the caller knows
    */
-  stoppedFiles?(sandboxId: string): GuestFiles;
+  stoppedFiles?(sandboxId: string, options?: { mountPaths?: readonly string[] }): GuestFiles;
   /**
    * Starts copies of a running sandbox, which is suspended for a moment. Each begins with its
    * memory and disk, and gets its own names, randomness and time, like a restored one.

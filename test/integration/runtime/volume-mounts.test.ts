@@ -1,4 +1,5 @@
 /** Volumes at several paths, their filling, and their serving to another guest. */
+import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import type { DriverVolume, GuestOptions } from "../../../src/domain/index.ts";
 import { shareGuests, shell } from "./guests.ts";
@@ -109,6 +110,39 @@ test("an interrupted copy is made again, and an interrupted move into place is c
   expect(await sh("next", "cat /a/note; find /a -name '.t*'; ls -A /b; stat -c %u /b")).toBe(
     "as built\nleft\nmoved\n7\n",
   );
+});
+
+test("reads of a stopped sandbox are refused where a mount would change their result", async () => {
+  const first = await start("read");
+  await sh(
+    "read",
+    `mkdir -p /real/data /links; ln -s /real /alias; ln -s ../real/data /links/in
+    echo hidden > /real/data/note; ln -s /srv /real/data/out; echo beside > /real/data2`,
+  );
+  await stopSandbox(on, first);
+  await stopSandbox(on, await restart("read", [await volume("unread", "/v", "/alias/data")]));
+  const files = on.driver.stoppedFiles!("read", { mountPaths: ["/never/bound"] });
+  const refusal = { code: "wrong_status", meta: { needs_guest: true } };
+  for (const path of [
+    "/v",
+    "//v/x",
+    "/real/data/note",
+    "/links/in/out/note",
+    "/srv/../v",
+    "/never",
+  ]) {
+    await expect(files.stat(path), path).rejects.toMatchObject(refusal);
+    await expect(files.read(path), path).rejects.toMatchObject(refusal);
+  }
+  for (const path of ["/", "/real/.", "/alias/", "/never/bound"])
+    await expect(files.pack(path), path).rejects.toMatchObject(refusal);
+  for (const path of ["/real", "/links"])
+    await expect(files.folders.list(path), path).rejects.toMatchObject(refusal);
+  expect(await text(await files.read("/alias/data2"))).toBe("beside\n");
+  expect(await text(await files.pack("/srv"))).toContain("as built");
+  expect(await files.stat("/real")).toMatchObject({ type: "folder" });
+  await expect(files.stat("/nothing")).rejects.toMatchObject({ code: "file_not_found" });
+  await on.driver.remove("read");
 });
 
 async function serve(holder: string, from: string, user: string, path: string) {

@@ -168,11 +168,14 @@ describe("a volume", () => {
     expect(await sh("last", "cat /data/note")).toBe("from-own\nfrom-moved\n");
   });
 
-  test("is one of at most three of a sandbox", async () => {
+  test("is one of at most three of a sandbox whose saved programs continue", async () => {
     const all = await Promise.all(
       ["a", "b", "c", "d"].map((name) => volume(name, { mountPath: `/${name}` })),
     );
-    await expect(start("four", ...all)).rejects.toMatchObject({ code: "invalid_request" });
+    await expect(start("four", ...all)).rejects.toMatchObject({
+      code: "invalid_request",
+      message: expect.stringContaining("--boot"),
+    });
     await start("three", ...all.slice(0, 3));
     await sh("three", "for one in a b c; do echo $one > /$one/note; done");
     await on.driver.remove("three");

@@ -228,6 +228,8 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         from,
         isIdle: request.idle,
         newOptions: request.guest,
+        mayStartAnew: input.isFrozen !== true,
+        hasMounts: request.mounts !== undefined,
       };
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
       // Volumes need a new process, and so does a boot.

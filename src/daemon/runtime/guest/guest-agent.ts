@@ -32,12 +32,14 @@ export function agentVersion(architecture = HOST_ARCHITECTURE): string {
 /** The agents of release 0.2.0, and of 0.3.0 for amd64 and arm64. */
 const EARLIER_AGENTS = ["1.2.0+4619582a", "1.2.0+1c47565d", "1.2.0+63bbaa78"];
 
+export const isEarlierAgent = (version: string): boolean => EARLIER_AGENTS.includes(version);
+
 /**
  * Whether guest files with this agent can boot a base snapshot. The number does not tell, because
  * an agent of release 0.1.0 has the same number and cannot.
  */
 export const canBootBase = (version: string, architecture?: string): boolean =>
-  version === agentVersion(architecture) || EARLIER_AGENTS.includes(version);
+  version === agentVersion(architecture) || isEarlierAgent(version);
 
 function isSince(version: string, wanted: number): boolean {
   const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)\./.exec(version) ?? [];

@@ -10,13 +10,14 @@ import {
 } from "../../../domain/index.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { MEMORY_FILES } from "../memory/saved-memory.ts";
+import { countDrives } from "../vm/guests/drive-count.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
 import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./block-nodes.ts";
 import type { Accelerator, BootFiles, MachineType } from "./machines/machine-type.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
 import { toRootfsNode, type RootfsFile } from "./rootfs-node.ts";
-import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";
+import { driveArguments } from "./volume-drives.ts";
 
 /** Files in a VM's folder. */
 export const VM_FILES = {
@@ -48,11 +49,16 @@ export const BACKING_FILES = {
 /** File descriptors that QEMU inherits, after the three standard ones. */
 export const VM_FDS = { state: 3, qmp: 4, console: 5, qmpListener: 7, agentListener: 8 } as const;
 
-export const toMachineConfig = (guest: GuestSpec, cpu: string): MachineConfig => ({
+export const toMachineConfig = (
+  guest: GuestSpec,
+  cpu: string,
+  volumeCount?: number,
+): MachineConfig => ({
   cpu,
   memoryMib: Math.max(MIN_GUEST_MEMORY_MIB, Math.ceil(guest.memoryMib / 2) * 2),
   cpus: Math.max(1, Math.ceil(guest.cpuMillis / 1_000)),
-  volumeDrives: NEW_DRIVES,
+  // Their names in the guest are known when it has booted.
+  volumeDrives: Array.from({ length: countDrives(volumeCount) }, () => ""),
 });
 
 export interface VmOptions extends VmNetwork {

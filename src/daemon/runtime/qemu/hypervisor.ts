@@ -141,7 +141,7 @@ export class QemuHypervisor implements Hypervisor {
     assertKernelFits(assets.record, guest.memoryMib);
     const disk = await this.#createDisk(dir, config.disk, config.diskBytes, false);
     const machine = withRoomFor(
-      { ...toMachineConfig(guest, cpu), hasBalloon: true },
+      { ...toMachineConfig(guest, cpu, config.volumeCount), hasBalloon: true },
       config.maxSize,
     );
     const files = hasOfflineMemory(machine)

@@ -9,12 +9,6 @@ import { LayeredDisks, type OpenedDisk } from "../disk/layered-disks.ts";
 import { volumeDisk } from "../disk/volume-images.ts";
 import { toDriveNode, type Drive } from "./block-nodes.ts";
 
-/** Too cheap to be measured at a boot or restore. The machine has eight places, and uses four. */
-const SPARE_DRIVES = 3;
-
-/** A new template's drives. Their names in the guest are known when it has booted. */
-export const NEW_DRIVES: readonly string[] = Array.from({ length: SPARE_DRIVES }, () => "");
-
 /** The drive's serial number, with which the names of its block nodes begin. */
 export const driveName = (slot: number): string => `volume${slot}`;
 

@@ -88,7 +88,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
 
     guest: (id) => agents.guest(id),
     commandLog: (id, options) => agents.commandLog(id, options),
-    stoppedFiles: (id) => readers.files(id),
+    stoppedFiles: (id, { mountPaths = [] } = {}) => readers.files(id, mountPaths),
     clockOffset: vms.clocks.offset,
     watchExits(listener) {
       exits.listener = (id, pid) => {

@@ -163,6 +163,8 @@ export interface BootConfig {
   readonly guestPorts: readonly number[];
   /** Size to which the guest can grow. By default it cannot. */
   readonly maxSize?: GuestSize | undefined;
+  /** The machine gets drives for at least this many volumes. */
+  readonly volumeCount?: number | undefined;
   /** The guest does not mount its disk. */
   readonly isBase?: boolean | undefined;
   /** The kernel writes all its messages to the console. */

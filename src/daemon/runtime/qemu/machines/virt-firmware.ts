@@ -22,7 +22,9 @@ import { makeDeviceTree } from "./device-tree.ts";
 export const VIRT_MEMORY_ADDRESS = 0x4000_0000;
 const GIC = { distributor: 0x800_0000, redistributors: 0x80a_0000, redistributorBytes: 0xf6_0000 };
 const SERIAL = { address: 0x900_0000, bytes: 0x1000, interrupt: 33 };
-const VIRTIO = { address: 0xa00_0000, bytes: 0x200, interrupt: 48, count: 8 };
+const VIRTIO = { address: 0xa00_0000, bytes: 0x200, interrupt: 48 };
+/** The virtio devices besides volumes: root disk, network, randomness, agent and balloon. */
+const FIXED_DEVICES = 5;
 const TIMER_INTERRUPTS = [29, 30, 27, 26];
 const CPUS_PER_CLUSTER = 16;
 
@@ -70,9 +72,9 @@ const makeDsdt = (machine: MachineConfig): Buffer =>
       describeAcpiDevice(`C${String(index).padStart(3, "0")}`, "ACPI0007", { _UID: index }),
     ),
     describeAcpiDevice("COM0", "ARMH0011", { _UID: 0 }, describeResources(SERIAL)),
-    ...listIndexes(VIRTIO.count).map((index) =>
+    ...listIndexes(FIXED_DEVICES + machine.volumeDrives.length).map((index) =>
       describeAcpiDevice(
-        `VIO${index}`,
+        `VI${String(index).padStart(2, "0")}`,
         "LNRO0005",
         { _UID: index, _CCA: 1 },
         describeResources(VIRTIO, index),

@@ -18,6 +18,8 @@ import { awaitAgent, startGuest } from "../../agent/guest-start.ts";
 import { getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import { resetFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
+import { readVmRecord } from "../folders/vm-folder.ts";
+import { limitToRootDisk } from "./root-disk-files.ts";
 import { retryBoot, type BootAttempt } from "./boot-retry.ts";
 import { readConsole } from "./console.ts";
 import type { BootedVm, VmDeps } from "../hypervisor.ts";
@@ -63,8 +65,19 @@ export class DiskReaders {
 
   owns = (dir: string): boolean => [...this.#readers.values()].some((one) => one.dir === dir);
 
+  files(sandboxId: string, mountPaths: readonly string[]): GuestFiles {
+    return limitToRootDisk(sandboxId, this.#openFiles(sandboxId), async () => {
+      // The boot reports a record that cannot be read.
+      const record = await readVmRecord(join(this.#deps.sandboxesDir, sandboxId));
+      const diskPaths = (record?.sandbox.volumes ?? []).flatMap(
+        ({ mountPath, mounts }) => mounts?.map(({ path }) => path) ?? mountPath,
+      );
+      return [...mountPaths, ...diskPaths];
+    });
+  }
+
   /** The first call of a method boots the guest. */
-  files(sandboxId: string): GuestFiles {
+  #openFiles(sandboxId: string): GuestFiles {
     const use = async <T>(work: (client: AgentClient) => Promise<T>): Promise<T> => {
       const { client, release } = await this.#acquire(sandboxId);
       return work(client).finally(release);

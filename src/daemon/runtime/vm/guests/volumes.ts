@@ -100,7 +100,9 @@ export function assertDrives(
   const usable = drives.filter((name) => name !== "").length;
   if (volumes.length <= usable) return;
   if (usable > 0) {
-    const what = `a sandbox can have ${usable} volumes, not ${volumes.length}`;
+    const what =
+      `the saved guest of ${snapshotId ?? templateId} has drives for ${usable} volumes, not ${volumes.length}: ` +
+      "start the sandbox with --boot, which keeps the files but not the running programs";
     throw new AppError("invalid_request", what);
   }
   const redo = `make the template again with \`templatecenter tpl redo ${templateId}\``;

@@ -245,13 +245,15 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
     disk: disk.location,
     dir,
   };
-  const sizeClass = findSizeClass(toGuestSize(guest), maxSize ?? toGuestSize(guest));
+  const volumeCount = restart.volumes.length;
+  const sizeClass = findSizeClass(toGuestSize(guest), maxSize ?? toGuestSize(guest), volumeCount);
   const boot = () =>
     bootTemplate({
       ...deps,
       ...image,
       guest,
       maxSize,
+      volumeCount,
       assets,
       signal,
       onLog: ignore,

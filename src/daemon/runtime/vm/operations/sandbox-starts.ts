@@ -11,13 +11,16 @@ import {
   type RuntimeDriver,
   assertCapability,
   explainFailure,
+  getArchitecture,
   toGuestSize,
   untilAborted,
 } from "../../../../domain/index.ts";
+import { isEarlierAgent } from "../../guest/guest-agent.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
 import { writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
+import { DEFAULT_DRIVES } from "../guests/drive-count.ts";
 import { maxSize, onlineSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";
 import { replaceMemory } from "../starts/disk-boot.ts";
@@ -63,7 +66,9 @@ export class SandboxStarts {
 
   restore: RuntimeDriver["restore"] = async (input, options = {}) => {
     if (input.from !== undefined) return this.#startAnew(input, options);
-    const { snapshot, sizing } = input;
+    const { snapshot, sizing, volumes = [], hasMounts = false } = input;
+    if ((hasMounts || volumes.length > DEFAULT_DRIVES) && (await this.#needsOtherMachine(input)))
+      return this.#startAnew({ ...input, from: "image" }, options);
     // The restore itself reports a record that cannot be read.
     const record = sizing && (await readSnapshot(snapshot).catch(() => undefined));
     if (sizing === undefined || record === undefined) return this.#restore(input, options);
@@ -84,6 +89,20 @@ export class SandboxStarts {
       }),
     );
   };
+
+  /** Reports whether the image starts anew, because its saved guest cannot have the volumes. */
+  async #needsOtherMachine(input: RestoreInput): Promise<boolean> {
+    const { snapshot, guest, volumes = [], mayStartAnew = false } = input;
+    // The restore itself reports a record that cannot be read.
+    const { awaitsImage = false } = (await readSnapshot(snapshot).catch(() => undefined)) ?? {};
+    if (volumes.length > DEFAULT_DRIVES) return awaitsImage || mayStartAnew;
+    if (!awaitsImage || !isEarlierAgent(snapshot.versions.agent_version)) return false;
+    // Such an agent checks no permissions in served volumes.
+    const assets = await this.#vms.deps.hypervisor
+      .assets(getArchitecture(guest))
+      .catch(() => undefined);
+    return assets !== undefined && !isEarlierAgent(assets.versions.agent_version);
+  }
 
   /** The sandbox keeps links to the files of the snapshot that is made for it. */
   #startAnew: RuntimeDriver["restore"] = (input, options = {}) => {

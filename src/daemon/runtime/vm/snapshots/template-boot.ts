@@ -34,7 +34,8 @@ const COMMAND_START_MS = 120_000;
 /** For each step between a ready guest and its snapshot. These take less than a second. */
 const STEP_MS = 90_000;
 
-export interface TemplateBoot extends RestoreDeps, Pick<BootConfig, "disk" | "maxSize" | "isBase"> {
+export interface TemplateBoot
+  extends RestoreDeps, Pick<BootConfig, "disk" | "maxSize" | "volumeCount" | "isBase"> {
   readonly templateId: string;
   /** Present if the guest continues as that sandbox, whose secrets and rules then apply. */
   readonly sandboxId?: string;
@@ -84,7 +85,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     const began = boot.clock.monotonic();
     boot.onStep(`booting with ${versions.extra["accelerator"] ?? boot.hypervisor.label}`);
     const guestPorts = probePorts(guest);
-    const { maxSize, isBase } = boot;
+    const { maxSize, volumeCount, isBase } = boot;
     const config = {
       templateId,
       guest,
@@ -93,6 +94,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
       diskBytes,
       guestPorts,
       maxSize,
+      volumeCount,
       isBase,
       isVerbose: attempt.isVerbose,
     };

@@ -6,6 +6,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
+  MAX_SANDBOX_VOLUMES,
   explainFailure,
   type DriverSnapshot,
   type RuntimeDriver,
@@ -41,7 +42,7 @@ import {
 } from "../folders/snapshot-record.ts";
 
 /** One number for each drive, because a description has only numbers: -1 for an unknown one. */
-const DRIVES = Array.from({ length: 8 }, (_, slot) => `volume_drive_${slot}`);
+const DRIVES = Array.from({ length: MAX_SANDBOX_VOLUMES }, (_, slot) => `volume_drive_${slot}`);
 
 const describeDrives = (drives: readonly string[]): Record<string, number> =>
   Object.fromEntries(

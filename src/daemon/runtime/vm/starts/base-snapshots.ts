@@ -36,6 +36,7 @@ import { findProblem } from "../folders/data-paths.ts";
 import { exists, foldersIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
+import { DEFAULT_DRIVES, countDrives } from "../guests/drive-count.ts";
 import { countBlocks, maxSize, onlineSize } from "../guests/machine-size.ts";
 import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
@@ -46,6 +47,8 @@ export interface SizeClass {
   readonly max: GuestSize;
   /** The memory that is online in the base, and the least that its sandboxes have. */
   readonly bootMib: number;
+  /** The machine has drives for at least this many volumes. */
+  readonly volumeCount?: number | undefined;
 }
 
 /** Small machines first: QEMU keeps a thread and tables also for what is offline. */
@@ -62,13 +65,17 @@ const MAX_SIZES: readonly GuestSize[] = [
 const DEFAULT_BOOT_MIB = 2_048;
 
 /** Finds the smallest class for a sandbox that starts with `size`, and may grow to `wanted`. */
-export function findSizeClass(size: GuestSize, wanted: GuestSize): SizeClass | undefined {
+export function findSizeClass(
+  size: GuestSize,
+  wanted: GuestSize,
+  volumeCount?: number,
+): SizeClass | undefined {
   const max = MAX_SIZES.find((one) => fitsSize(wanted, one));
   if (max === undefined) return undefined;
   const isLarge = countBlocks(size.memoryMib) >= countBlocks(DEFAULT_BOOT_MIB);
   // The kernel keeps tables for each possible processor.
   const least = max === MAX_GUEST_SIZE ? 2 * MIN_GUEST_MEMORY_MIB : MIN_GUEST_MEMORY_MIB;
-  return { max, bootMib: isLarge ? DEFAULT_BOOT_MIB : least };
+  return { max, bootMib: isLarge ? DEFAULT_BOOT_MIB : least, volumeCount };
 }
 
 /**
@@ -83,8 +90,8 @@ export function findTemplateClass(guest: GuestSpec): SizeClass | undefined {
 }
 
 /** Raises the memory of a class that is too small for the node's kernel. */
-function fitKernel({ max, bootMib }: SizeClass, { record }: GuestAssets): SizeClass {
-  return { max, bootMib: Math.max(bootMib, getMinMemoryMib(record)) };
+function fitKernel(sizeClass: SizeClass, { record }: GuestAssets): SizeClass {
+  return { ...sizeClass, bootMib: Math.max(sizeClass.bootMib, getMinMemoryMib(record)) };
 }
 
 /** A base to which nothing links is kept for this long, because another costs a boot. */
@@ -95,8 +102,11 @@ const PLACEHOLDER = { name: "placeholder", bytes: 4_096 } as const;
 /** An empty file system, on which warm guests take the steps of a start. */
 const SCRATCH = { name: "scratch.ext4", freeBytes: 16 * 1_048_576 } as const;
 
-const toPrefix = ({ max, bootMib }: SizeClass): string =>
-  `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}-`;
+function toPrefix({ max, bootMib, volumeCount }: SizeClass): string {
+  const drives = countDrives(volumeCount);
+  const size = `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}-`;
+  return drives === DEFAULT_DRIVES ? size : `${size}drives${drives}-`;
+}
 
 export const toBaseGuest = ({ bootMib }: Pick<SizeClass, "bootMib">): GuestSpec => ({
   command: [],
@@ -334,6 +344,7 @@ export class BaseSnapshots {
       onStep: ignore,
       guest: toBaseGuest(sizeClass),
       maxSize: sizeClass.max,
+      volumeCount: sizeClass.volumeCount,
       isBase: true,
     });
     log.info("a base snapshot was made", { name, bytes: booted.bytes, ...booted.timings });

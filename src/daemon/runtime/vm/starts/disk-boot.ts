@@ -27,7 +27,7 @@ const ignore = (): void => undefined;
 export async function replaceMemory(
   vms: Supervisor,
   bases: BaseSnapshots,
-  { sandboxId, snapshot, guest, sizing, isIdle, from }: RestoreInput,
+  { sandboxId, snapshot, guest, sizing, isIdle, from, volumes = [] }: RestoreInput,
   { dir, signal }: { readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {
   const deps = await vms.restoreDeps();
@@ -37,7 +37,9 @@ export async function replaceMemory(
     const { machine, rootfsPath } = await readSnapshot(snapshot);
     const image = { templateId: snapshot.templateId, rootfsPath, dir };
     const size = toGuestSize(guest);
-    const sizeClass = from === "image" ? findSizeClass(size, sizing?.max ?? size) : undefined;
+    const maxSize = sizing?.max ?? roomToGrow(machine);
+    const sizeClass =
+      from === "image" ? findSizeClass(size, maxSize ?? size, volumes.length) : undefined;
     try {
       if (sizeClass !== undefined)
         return await bases.link(
@@ -56,7 +58,8 @@ export async function replaceMemory(
       sandboxId,
       disk,
       guest: isIdle === true ? toIdleGuest(guest) : guest,
-      maxSize: sizing?.max ?? roomToGrow(machine),
+      maxSize,
+      volumeCount: volumes.length,
       assets,
       signal,
       onLog: ignore,
