@@ -490,7 +490,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         return { template_id: "tpl-1", entrypoint: [], cmd: ["sh"], exposed_ports: [80] };
       },
       listImages: () => [],
-      getImage: missingImage,
+      getImage: async () => missingImage(),
       nameImage: async () => missingImage(),
       removeImage: async () => missingImage(),
       ensureEmptyImage: async () => aJob().template_id,

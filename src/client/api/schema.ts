@@ -252,6 +252,8 @@ export interface Routes {
         name: string;
         /** also all names of an id, and the names of an image that has sandboxes */
         force?: boolean | undefined;
+        /** also all names of an id, unless it has sandboxes */
+        all_names?: boolean | undefined;
       };
     };
     response: RemovedImage;

@@ -12,7 +12,7 @@ import { importImage } from "./commit-routes.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { compileFilters, isTrue } from "./filters.ts";
+import { compileFilters, isTrue, readFilters } from "./filters.ts";
 import { toDockerId, toImageId } from "./ids.ts";
 import {
   convertImage,
@@ -30,6 +30,10 @@ import {
   withErrorLine,
   withScratchFolder,
 } from "./images.ts";
+import {
+  type ReferencePattern,
+  parseReferencePattern,
+} from "../../formats/oci/reference-pattern.ts";
 
 const manifestSchema = z.array(z.object({ RepoTags: z.array(z.string()).nullish() }));
 
@@ -41,12 +45,13 @@ const describe = (image: ImageInfo) => ({
   VirtualSize: image.size_bytes,
 });
 
-function matchesReference(image: ImageInfo, pattern: string): boolean {
-  const source = shortName(pattern)
-    .replaceAll(/[.+^$(){}|\\]/g, "\\$&")
-    .replaceAll("?", "[^/]")
-    .replaceAll("*", "[^/]*");
-  return listTags(image).some((name) => new RegExp(`^${source}(:[^/:]+)?$`).test(name));
+/** As docker does, a list with patterns shows only the names that match. */
+function withMatchingNames(image: ImageInfo, patterns: readonly ReferencePattern[]): ImageInfo[] {
+  if (patterns.length === 0) return [image];
+  const isWanted = (name = "") => patterns.some((matches) => matches(name));
+  const names = image.names.filter((name) => isWanted(name));
+  const source = isWanted(image.source) ? image.source : undefined;
+  return names.length > 0 || source !== undefined ? [{ ...image, names, source }] : [];
 }
 
 async function pull(engine: Engine, call: Exchange): Promise<void> {
@@ -116,11 +121,15 @@ export const imageRoutes: EngineRoutes = {
     withErrorLine(call, () => withScratchFolder((dir) => load(engine, call, dir))),
   async "GET /images/json"({ client }, call) {
     const fits = compileFilters<ImageInfo>(call, {
-      reference: matchesReference,
+      reference: () => true,
       label: ({ config }, value) => labelFilter(value)(config.labels),
       dangling: ({ names }, value) => (names.length === 0) === isTrue(value),
     });
-    return (await listImages(client)).filter(fits).map((image) => ({
+    const patterns = (readFilters(call)["reference"] ?? []).map(parseReferencePattern);
+    const images = (await listImages(client))
+      .filter(fits)
+      .flatMap((image) => withMatchingNames(image, patterns));
+    return images.map((image) => ({
       ...describe(image),
       ParentId: "",
       Created: Math.floor(Date.parse(image.created_at) / 1_000),
@@ -176,7 +185,7 @@ export const imageRoutes: EngineRoutes = {
     const name = names.find((one) => isSameName(one, text)) ?? template_id;
     const conflict = (why: string) =>
       `conflict: unable to delete ${text} (must be forced) - image is ${why}`;
-    return removeImage(client, name, call.flag("force"))
+    return removeImage(client, name, { force: call.flag("force") })
       .catch(replaceError("template_in_use", 409, conflict("being used by a container")))
       .catch(replaceError("name_ambiguous", 409, conflict("referenced in multiple repositories")));
   },

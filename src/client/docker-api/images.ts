@@ -7,7 +7,7 @@ import {
   type ImageInfo,
   type ImageTemplate,
   type JobInfo,
-  type RemovedImage,
+  type RemoveImageOptions,
   isAppError,
   splitLocalImage,
   toDockerHealthCheck,
@@ -21,9 +21,6 @@ import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { findByShortId, fromDockerId, toImageId } from "./ids.ts";
 import { toKeys } from "./sandbox-request.ts";
-
-/** Polls for an image whose job another node has just ended. */
-const POLL = { times: 40, pauseMs: 250 };
 
 export const shortName = (reference: string): string =>
   reference.replace(/^docker\.io\/(library\/)?/, "");
@@ -71,16 +68,10 @@ export async function getImage(client: Client, text: string): Promise<ImageInfo>
 
 /** Gives the template of an ended job its names. */
 export async function publishImage(
-  { io, client }: Engine,
+  { client }: Engine,
   templateId: string,
   names: readonly string[],
 ): Promise<ImageInfo> {
-  for (
-    let left = POLL.times;
-    left > 0 && (await findImage(client, templateId)) === undefined;
-    left--
-  )
-    await io.clock.sleep(POLL.pauseMs);
   for (const name of names)
     await client.json("/v1/images", { method: "PUT", body: { name, image: templateId } });
   return getImage(client, templateId);
@@ -166,11 +157,10 @@ export const toDockerConfig = (config: ImageInfo["config"]) => ({
 });
 
 /** @param name one of its names, or its template's id */
-export async function removeImage(client: Client, name: string, force: boolean) {
-  const { untagged, deleted } = (await client.json("/v1/images", {
-    method: "DELETE",
-    query: { name, force },
-  })) as RemovedImage;
+export async function removeImage(client: Client, name: string, options: RemoveImageOptions) {
+  const { untagged, deleted } = await client.call("DELETE /v1/images", {
+    query: { name, ...options },
+  });
   return [
     ...untagged.map((one) => ({ Untagged: shortName(one) })),
     ...(deleted === undefined ? [] : [{ Deleted: toImageId(deleted) }]),

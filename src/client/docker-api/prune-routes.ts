@@ -55,7 +55,9 @@ export const pruneRoutes: EngineRoutes = {
     const fits = compilePrune(engine, call, "dangling");
     const keepsNamed = (readFilters(call)["dangling"] ?? []).every(isTrue);
     const used = new Set(
-      (await containers.listAllSandboxes()).map(({ template_id }) => template_id),
+      (await containers.listAllSandboxes()).map(
+        ({ template_id, variant_of }) => variant_of ?? template_id,
+      ),
     );
     const result = { ImagesDeleted: [] as object[], SpaceReclaimed: 0 };
     for (const { template_id, names, created_at, config, size_bytes } of await listImages(client)) {
@@ -66,8 +68,8 @@ export const pruneRoutes: EngineRoutes = {
       )
         continue;
       const removed =
-        (await removeImage(client, template_id, true).catch(
-          ignoreErrors("image_not_found", "template_protected"),
+        (await removeImage(client, template_id, { all_names: true }).catch(
+          ignoreErrors("image_not_found", "template_protected", "template_in_use"),
         )) ?? [];
       result.ImagesDeleted.push(...removed);
       if (removed.some((one) => "Deleted" in one)) result.SpaceReclaimed += size_bytes;

@@ -23,12 +23,15 @@ import { ignoreErrors } from "./errors.ts";
 import { API_VERSION, Exchange } from "./exchange.ts";
 import { compileFilters, readFilters } from "./filters.ts";
 import { toDockerId } from "./ids.ts";
-import { listImages } from "./images.ts";
+import { findImage, listImages } from "./images.ts";
 
 /** The release of docker that has `API_VERSION`. Some clients refuse older releases. */
 const ENGINE_VERSION = "25.0.0";
 
-async function list({ io, containers }: Engine, call: Exchange) {
+async function list({ io, client, containers }: Engine, call: Exchange) {
+  const ancestors = new Map<string, string | undefined>();
+  for (const text of readFilters(call)["ancestor"] ?? [])
+    ancestors.set(text, (await findImage(client, text))?.template_id);
   const state = (one: Container) => toContainerState(one, io.clock.now());
   const fits = compileFilters<Container>(call, {
     id: ({ id }, value) => id.startsWith(value),
@@ -37,9 +40,10 @@ async function list({ io, containers }: Engine, call: Exchange) {
     status: (one, value) => state(one).Status === value,
     exited: (one, value) => state(one).Status === "exited" && state(one).ExitCode === Number(value),
     health: (one, value) => (state(one).Health?.Status ?? "none") === value,
-    ancestor: ({ config, sandbox }, value) =>
+    ancestor: ({ config, sandbox: { template_id, variant_of: imageId = template_id } }, value) =>
+      ancestors.get(value) === imageId ||
       isSameName(config.Image, value) ||
-      toDockerId(sandbox.template_id).startsWith(value.replace("sha256:", "")),
+      toDockerId(imageId).startsWith(value.replace("sha256:", "")),
     volume: (one, value) =>
       toMounts(one).some(({ Name, Destination }) => Name === value || Destination === value),
     network: ({ stored: { networks = [] } }, value) =>

@@ -3,8 +3,7 @@ import { once } from "node:events";
 import { lstat, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { connect, type Socket } from "node:net";
-import { AppError, isAppError } from "../../domain/index.ts";
-import type { Client } from "../api/client.ts";
+import { AppError } from "../../domain/index.ts";
 import { plain } from "../api/plain-text.ts";
 import { archiveRoutes } from "./archive-routes.ts";
 import { buildRoutes } from "./build-routes.ts";
@@ -28,8 +27,6 @@ import { reportRoutes } from "./report-routes.ts";
 import { ServedFolders } from "./served-folders.ts";
 import { createSigner } from "./signatures.ts";
 import { volumeRoutes } from "./volume-routes.ts";
-
-const RETRY = { times: 8, pauseMs: 100 };
 
 function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
   const table = {
@@ -75,28 +72,6 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
   };
 }
 
-/** In a burst, a busy node may miss the search for its sandbox. The request was not sent then. */
-function withRetries({ io, client }: Pick<Engine, "io" | "client">): Client {
-  const retrying =
-    <T>(send: (...input: Parameters<Client["json"]>) => Promise<T>) =>
-    async (...[path, call]: Parameters<Client["json"]>) => {
-      for (let left = RETRY.times; ; left--) {
-        try {
-          return await send(path, call);
-        } catch (error) {
-          const wasNotSent = isAppError(error, "peer_unreachable") && "nodes" in error.meta;
-          if (left === 0 || !wasNotSent || call?.stream !== undefined) throw error;
-          await io.clock.sleep(RETRY.pauseMs);
-        }
-      }
-    };
-  return {
-    ...client,
-    json: retrying(client.json.bind(client)),
-    open: retrying(client.open.bind(client)),
-  };
-}
-
 /** Replaces only a socket on which nobody listens. @throws AppError config_invalid */
 async function listen(server: Server, path: string): Promise<void> {
   if ((await lstat(path).catch(() => undefined))?.isSocket() === true) {
@@ -121,8 +96,7 @@ export async function serveEngine(
   path: string,
   onReady: () => void,
 ): Promise<void> {
-  const { io } = deps;
-  const client = withRetries(deps);
+  const { io, client } = deps;
   const { project } = (await client.json("/v1/caller")) as { project?: string };
   const containers = new Containers(io, client, project);
   const sign = createSigner(io, path);
@@ -131,7 +105,6 @@ export async function serveEngine(
   const watch = new ContainerWatch({ io, folders, client, containers, ports });
   const handle = createRouter({
     ...deps,
-    client,
     folders,
     project,
     containers,

@@ -8,6 +8,7 @@ import { expandId } from "../api/id-prefix.ts";
 import { plain } from "../api/plain-text.ts";
 import { templatePath } from "../api/sandbox-path.ts";
 import type { CliIo } from "../api/io.ts";
+import { findImageId } from "../api/image-names.ts";
 
 export interface RunTarget {
   readonly templateId: string;
@@ -51,6 +52,19 @@ export async function prepareImage(
   return image;
 }
 
+/** A known image precedes a snapshot of its name. @throws AppError name_ambiguous */
+async function findSnapshotId(client: Client, name: string): Promise<string | undefined> {
+  const isImage =
+    splitLocalImage(name) !== undefined || (await findImageId(client, name)) !== undefined;
+  if (isImage || /^\.*$/.test(name)) return undefined;
+  try {
+    return (await client.call("GET /v1/snapshots/{id}", { params: { id: name } })).snapshot_id;
+  } catch (error) {
+    if (isAppError(error, "snapshot_not_found")) return undefined;
+    throw error;
+  }
+}
+
 /** @throws AppError as `prepareImage`; template_not_found for an id */
 export async function findRunTarget(
   io: CliIo,
@@ -68,6 +82,8 @@ export async function findRunTarget(
   } catch (error) {
     if (!isAppError(error, "template_not_found")) throw error;
   }
+  const snapshotId = await findSnapshotId(client, typed);
+  if (snapshotId !== undefined) return { templateId: snapshotId };
   try {
     const image = await prepareImage(io, client, typed, wanted);
     return { templateId: image.template_id, image };

@@ -141,7 +141,14 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(async () => healthChecks.close());
   runtime.sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
   const { nodes, inventory } = state;
-  const relayDeps = { ...runtime, nodes, inventory, ...cluster, durability: core.durability };
+  const relayDeps = {
+    ...runtime,
+    nodes,
+    inventory,
+    ...cluster,
+    clock: state.clock,
+    durability: core.durability,
+  };
   const { accessTokens, auditTrail, store } = state;
   let apiTokens = await readTokens(config);
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
@@ -156,6 +163,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const backups = openBackups(state, restoring, opened);
   const served = {
     catalog,
+    catchUp: state.catchUp,
     services,
     awaitResponse: core.awaitResponse,
     tokenCipher: runtime.secretKeys,

@@ -53,6 +53,7 @@ import type { Closers } from "./state.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Mounts } from "../control/mounts/mounts.ts";
 import { VOLUME_TARGET } from "../control/mounts/volume-channel.ts";
+import { createRetryIfBehind } from "../control/records/catch-up.ts";
 
 /** Period in which expired responses to idempotent requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
@@ -68,6 +69,7 @@ const createFileDeps = (
 
 type ListenerDeps = RelayDeps & {
   catalog: Catalog;
+  catchUp: () => Promise<void>;
   queues: WorkQueues;
   store: Pick<ArtifactStore, "findDigest">;
   services: Services;
@@ -144,6 +146,7 @@ export async function openListeners(
     guests,
     tokenCipher: core.tokenCipher,
     relay,
+    retryIfBehind: createRetryIfBehind(core),
     uploads: core.uploads,
     audit: core.audit,
     webhooks: core.webhooks,

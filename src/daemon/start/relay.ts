@@ -1,10 +1,10 @@
 /** Finds the nodes of sandboxes, and connects to the API of those nodes. */
-import { AppError, isAppError } from "../../domain/index.ts";
+import { AppError, isAppError, type Clock } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Inventory } from "../control/inventory/inventory.ts";
 import type { Nodes } from "../control/records/nodes.ts";
-import { locateSandbox, type LocateDeps } from "../control/sandboxes/locate.ts";
+import { locateOnBusyNodes, type LocateDeps } from "../control/sandboxes/locate.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import type { NodeVolumes } from "../control/volumes/volume-service.ts";
 import type { SandboxRelay } from "../http/kit/ports.ts";
@@ -14,6 +14,7 @@ export type RelayDeps = LocateDeps & {
   readonly sandboxes: Pick<Sandboxes, "gate">;
   readonly durability: Pick<Durability, "lostSandboxes" | "lostVolumes">;
   readonly inventory: Pick<Inventory, "findSandboxes">;
+  readonly clock: Clock;
   readonly transport: Transport;
   readonly members: Members;
   readonly volumeService: Pick<NodeVolumes, "find" | "findNode">;
@@ -25,7 +26,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
     gate: deps.sandboxes.gate,
     async findNode(sandboxId) {
       try {
-        const locate = () => locateSandbox(deps, sandboxId);
+        const locate = () => locateOnBusyNodes(deps, sandboxId);
         const nodeId = await deps.durability.lostSandboxes.findNode(sandboxId, locate);
         return nodeId === nodes.self ? undefined : nodeId;
       } catch (error) {

@@ -30,6 +30,7 @@ const sandboxFields = z.object({
   name: z.string().optional(),
   project: z.string().optional(),
   template_id: z.string(),
+  variant_of: z.string().optional(),
   snapshot_id: z.string().optional(),
   // A sandbox with a status of a later release still has its id and name.
   status: z.enum(SANDBOX_STATUSES).catch("RUNNING"),

@@ -15,6 +15,7 @@ import type {
   ImageInfo,
   ImageTemplate,
   ImageTemplateRequest,
+  RemoveImageOptions,
   RemovedImage,
 } from "../template/image-template.ts";
 import type { CreateTemplateRequest } from "../template/prepared.ts";
@@ -124,7 +125,7 @@ export interface TemplateService {
   /** Lists the images of the caller's project, or those without a project. Newest first. */
   listImages(context: CallContext): ImageInfo[];
   /** @param name a reference, or a template's id @throws AppError image_not_found */
-  getImage(name: string, context: CallContext): ImageInfo;
+  getImage(name: string, context: CallContext): Promise<ImageInfo>;
   /** @throws AppError image_not_found, invalid_image_reference, no_quorum */
   nameImage(name: string, target: string, context: CallContext): Promise<ImageInfo>;
   /**
@@ -133,7 +134,7 @@ export interface TemplateService {
    */
   removeImage(
     name: string,
-    options: { force?: boolean },
+    options: RemoveImageOptions,
     context: CallContext,
   ): Promise<RemovedImage>;
   /** Creates the job of a build whose request is still to come. @throws AppError no_quorum */

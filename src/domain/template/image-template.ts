@@ -55,6 +55,13 @@ export const imageInfoSchema = z.object({
 });
 export type ImageInfo = z.infer<typeof imageInfoSchema>;
 
+export interface RemoveImageOptions {
+  /** Removes the names even of an image that has sandboxes. */
+  readonly force?: boolean;
+  /** An id may stand for several names. Default: `force`. */
+  readonly all_names?: boolean;
+}
+
 export const removedImageSchema = z.object({
   untagged: z.array(z.string()),
   deleted: z

@@ -2,7 +2,7 @@
  * Fetches what the other members know now. A node acknowledges a change before gossip has spread
  * it, so the next request of the same client may arrive at another node before the change does.
  */
-import type { Clock } from "../../../domain/index.ts";
+import { type Clock, type ErrorCode, isAppError } from "../../../domain/index.ts";
 import type { Liveness, Members, Replication, Transport } from "../../../gossip/index.ts";
 
 /** Only a member that hangs, and still counts as up, takes this long. */
@@ -47,3 +47,38 @@ export function createCatchUp(cluster: CatchUpDeps, clock: Clock): () => Promise
     });
   };
 }
+
+/** Refusals that come before any change, and that a missing record or fact may have caused. */
+const MISSING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  "template_not_found",
+  "template_has_no_ready_replica",
+  "snapshot_not_found",
+  "snapshot_operation_not_found",
+  "tag_not_found",
+  "job_not_found",
+  "artifact_not_found",
+  "network_not_found",
+  "secret_not_found",
+  "project_not_found",
+  "webhook_not_found",
+]);
+
+/** Repeats refused work once, with what the other members know. */
+export type RetryIfBehind = <T>(work: () => T | Promise<T>) => Promise<T>;
+
+export const createRetryIfBehind =
+  (deps: {
+    readonly members: Pick<Members, "others">;
+    readonly catchUp: () => Promise<void>;
+  }): RetryIfBehind =>
+  async (work) => {
+    try {
+      return await work();
+    } catch (error) {
+      // An error with a job is that job's result.
+      const mayBeBehind = isAppError(error) && MISSING.has(error.code) && !("job_id" in error.meta);
+      if (!mayBeBehind || deps.members.others().length === 0) throw error;
+      await deps.catchUp();
+      return work();
+    }
+  };

@@ -5,6 +5,9 @@ import {
   isSandboxId,
   nodesOfSandboxId,
   parseReference,
+  type Clock,
+  backoffMs,
+  isAppError,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { FoundSandbox, SandboxLocation } from "./cluster-find.ts";
@@ -49,6 +52,28 @@ export async function locateSandbox(deps: LocateDeps, reference: string): Promis
     `sandbox ${key} is on none of the nodes that responded; no response from ${silent.join(", ")}`,
     { meta: { nodes: silent } },
   );
+}
+
+const RETRY = { attempts: 5, firstMs: 50, maxMs: 400 };
+
+/**
+ * In a burst, a busy node may miss the search. It is asked again while it counts as up.
+ * @throws AppError as `locateSandbox`
+ */
+export async function locateOnBusyNodes(
+  deps: LocateDeps & { readonly clock: Clock; readonly nodes: Pick<Nodes, "get"> },
+  reference: string,
+): Promise<SandboxLocation> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await locateSandbox(deps, reference);
+    } catch (error) {
+      if (!isAppError(error, "peer_unreachable") || attempt === RETRY.attempts) throw error;
+      const { nodes: silent = [] } = error.meta as { nodes?: string[] };
+      if (!silent.some((nodeId) => deps.nodes.get(nodeId)?.healthy)) throw error;
+      await deps.clock.sleep(backoffMs(RETRY, attempt));
+    }
+  }
 }
 
 /** @throws AppError as `locateSandbox` */

@@ -165,8 +165,13 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
         : [...new Set([...ownIdsInRange(inventory, filter), ...sandboxes.startingIds()])];
     return selectSandboxes([...sandboxes.list(ids), ...ended], filter);
   };
-  const findHere = (key: string) => {
-    const live = findSandbox(sandboxes.list(), key);
+  const findHere = async (key: string) => {
+    let live = findSandbox(sandboxes.list(), key);
+    if (live === undefined) {
+      // While a sandbox changes its node, there is a moment in which neither node lists it.
+      (await sandboxes.gate.enter(key))();
+      live = findSandbox(sandboxes.list(), key);
+    }
     const moved_to = live === undefined ? sandboxes.gate.movedTo(key) : undefined;
     const found = live ?? findSandbox(sandboxes.ended(), key);
     if (found === undefined) return { moved_to };
@@ -218,7 +223,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     hops = 0,
   ): Promise<SandboxLocation | undefined> => {
     const { found, moved_to } =
-      nodeId === members.self ? findHere(key) : await call(nodeId, "find", { sandbox: key });
+      nodeId === members.self ? await findHere(key) : await call(nodeId, "find", { sandbox: key });
     if (moved_to !== undefined && hops < MAX_HOPS) {
       const there = await findOn(moved_to, key, hops + 1).catch(() => undefined);
       if (there !== undefined) return there;

@@ -24,6 +24,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { LocalStarts } from "./local-starts.ts";
+import { createRetryIfBehind } from "../records/catch-up.ts";
 
 const word = z.string().max(1_024);
 
@@ -108,7 +109,7 @@ export interface SchedulerRpc {
 }
 
 export interface SchedulerRpcDeps extends NodeDeps<
-  "clock" | "random" | "tracer" | "transport" | "members"
+  "clock" | "random" | "tracer" | "transport" | "members" | "catchUp"
 > {
   readonly starts: LocalStarts;
   /** Calls back when the node is found dead or is removed. The result ends the watch. */
@@ -149,7 +150,10 @@ const REMEMBERED_MS = 60_000;
 
 type StartResponse = { sandbox: SandboxInfo } | { error: z.input<typeof errorSchema> };
 
-function serve({ transport, starts, tracer, clock }: SchedulerRpcDeps): void {
+function serve(deps: SchedulerRpcDeps): void {
+  const { transport, starts, tracer, clock } = deps;
+  // The scheduling node may have heard of the template first.
+  const retryIfBehind = createRetryIfBehind(deps);
   const known = new Map<string, { abort: AbortController; response: Promise<StartResponse> }>();
   serveRpc(transport, schedulerProtocol, {
     load: ({ template_id }) => starts.load(template_id),
@@ -166,7 +170,7 @@ function serve({ transport, starts, tracer, clock }: SchedulerRpcDeps): void {
       const own = { ...toContext(context), signal: abort.signal };
       const options = { withTokens: with_tokens, isMonitored: monitored };
       const response = inTrace(tracer, context.traceparent, () =>
-        starts.start(request, own, options),
+        retryIfBehind(() => starts.start(request, own, options)),
       )
         .then(
           (sandbox) => ({ sandbox }),

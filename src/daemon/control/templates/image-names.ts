@@ -22,11 +22,12 @@ import {
   timestampNow,
   readPurpose,
   withoutSourceName,
+  type RemoveImageOptions,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 
-export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random"> {
+export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random" | "catchUp"> {
   readonly normalizeReference: (reference: string) => string;
 }
 
@@ -91,16 +92,23 @@ export class ImageNames {
     return templates.flatMap(describe);
   }
 
-  get(text: string): ImageInfo {
+  async get(text: string): Promise<ImageInfo> {
+    const known = this.#find(text);
+    if (known !== undefined) return known;
+    await this.#deps.catchUp();
+    const image = this.#find(text);
+    if (image !== undefined) return image;
+    throw new AppError("image_not_found", `there is no image ${text}`);
+  }
+
+  #find(text: string): ImageInfo | undefined {
     const { templates, targets, describe } = this.#read();
     const reference = this.#deps.normalizeReference(text);
     const id = targets.get(reference) ?? text;
     const found =
       templates.find((one) => one.template_id === id) ??
       templates.find((one) => findSource(one)?.pinned === reference);
-    const [image] = found === undefined ? [] : describe(found);
-    if (image !== undefined) return image;
-    throw new AppError("image_not_found", `there is no image ${text}`);
+    return found && describe(found)[0];
   }
 
   async name(text: string, target: string): Promise<ImageInfo> {
@@ -108,9 +116,9 @@ export class ImageNames {
     const image = normalizeReference(text);
     if (image.includes("@") || splitLocalImage(image) !== undefined)
       throw new AppError("invalid_image_reference", "a name must be REPOSITORY or REPOSITORY:TAG");
-    // This node may have heard of the end of the template's job, but not yet of the template.
-    if (/^tpl-[0-9a-f]+$/.test(target)) await records.read("template", target);
-    const { template_id, names } = this.get(target);
+    // Another node may just have given the name to another image.
+    await this.#deps.catchUp();
+    const { template_id, names } = await this.get(target);
     const change = {
       name: toTagName(this.#project, image),
       id: random.uuid(),
@@ -126,11 +134,14 @@ export class ImageNames {
     return this.get(template_id);
   }
 
-  async remove(text: string, force: boolean): Promise<RemovedImage> {
-    const { template_id, names } = this.get(text);
+  async remove(
+    text: string,
+    { force = false, all_names = force }: RemoveImageOptions,
+  ): Promise<RemovedImage> {
+    const { template_id, names } = await this.get(text);
     const reference = this.#deps.normalizeReference(text);
     const untagged = names.includes(reference) ? [reference] : names;
-    if (untagged.length > 1 && !force)
+    if (untagged.length > 1 && !all_names)
       throw new AppError("name_ambiguous", `${text} has several names: ${names.join(", ")}`);
     let deleted: string | undefined;
     try {

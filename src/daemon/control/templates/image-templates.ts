@@ -35,6 +35,7 @@ const EXPIRE_AFTER_S = 7 * 86_400;
 
 export interface ImageTemplateDeps {
   readonly records: Pick<Records, "get">;
+  readonly catchUp: () => Promise<void>;
   readonly nodes: Pick<Nodes, "all">;
   readonly templateQuota: Pick<TemplateQuota, "defaultSize">;
   /** @throws AppError for a reference that is not valid, or that the node's policy refuses */
@@ -169,15 +170,18 @@ export async function ensureImageTemplate(
   // A local image is usually one that its user is working on.
   const isChecked = splitLocalImage(reference) !== undefined && context.caller?.role !== "use";
   const { pull = isChecked ? "always" : "missing" } = request;
-  const named = findNamedImage(records, context.caller?.project, reference);
-  for (const known of pull === "always"
-    ? []
-    : named && hasPlatform(templates.get(named))
-      ? [templates.get(named)]
-      : find()) {
-    const config = records.get("artifact", known.artifact_id)?.image_config;
-    if (config !== undefined) return { ...describe(known), ...describeImage(config) };
-  }
+  const findKnown = (): ImageTemplate | undefined => {
+    const named = findNamedImage(records, context.caller?.project, reference);
+    const isNamed = named !== undefined && hasPlatform(templates.get(named));
+    for (const known of isNamed ? [templates.get(named)] : find()) {
+      const config = records.get("artifact", known.artifact_id)?.image_config;
+      if (config !== undefined) return { ...describe(known), ...describeImage(config) };
+    }
+    return undefined;
+  };
+  const known =
+    pull === "always" ? undefined : (findKnown() ?? (await deps.catchUp().then(findKnown)));
+  if (known !== undefined) return known;
   if (pull === "never") {
     throw new AppError(
       "image_not_found",

@@ -153,7 +153,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     listImages: (context) => images(context).list(),
     getImage: (name, context) => images(context).get(name),
     nameImage: (name, target, context) => images(context).name(name, target),
-    removeImage: (name, { force = false }, context) => images(context).remove(name, force),
+    removeImage: (name, options, context) => images(context).remove(name, options),
     async reserveBuild(context, about) {
       refuseWhenDraining();
       return jobs.get(await reserveBuild(buildDeps, context, about));

@@ -4,7 +4,7 @@ import { isAppError } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import type { AppContext, AppEnv, RouteDeps } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
-import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
+import { addRoute, withCatchUp, type RouteDefinition } from "../kit/route-table.ts";
 import type { SandboxApi } from "../page/sandbox-api.ts";
 import type { BuildLogs } from "./build-logs.ts";
 import type { MetricsHistory } from "./metrics-history.ts";
@@ -42,7 +42,7 @@ export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps, base
     if (changesTemplate) setAuditSubject(scoped, c);
     return route.handle(scoped, c);
   };
-  addRoute(app, route, handle, [base, `${base}/:version{v[0-9]}`]);
+  addRoute(app, route, withCatchUp(deps, route, handle), [base, `${base}/:version{v[0-9]}`]);
 }
 
 /** Reports whether the request is from one of E2B's own clients, which all say so. */

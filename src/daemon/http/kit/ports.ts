@@ -25,6 +25,7 @@ import type {
   WebhookService,
   Owned,
 } from "../../../domain/index.ts";
+import type { RetryIfBehind } from "../../control/records/catch-up.ts";
 
 /** A response as stored for its Idempotency-Key. */
 export interface StoredResponse {
@@ -151,6 +152,8 @@ export interface AppDeps {
   readonly health: HealthPort;
   /** Finds and connects to the nodes of other sandboxes. Absent without other nodes. */
   readonly relay?: SandboxRelay;
+  /** Absent without other nodes. */
+  readonly retryIfBehind?: RetryIfBehind;
   /** Access to processes, files and ports of this node's sandboxes. */
   readonly guests?: SandboxGuests;
   readonly tokenCipher?: TokenCipher;

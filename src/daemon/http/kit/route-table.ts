@@ -7,7 +7,7 @@ import { matchedRoutes } from "hono/route";
 import type { RouterRoute } from "hono/types";
 import { tryDecodeURIComponent } from "hono/utils/url";
 import { ownReference, type Role } from "../../../domain/index.ts";
-import type { AppContext, AppEnv } from "./ports.ts";
+import type { AppContext, AppDeps, AppEnv } from "./ports.ts";
 
 /** `open`: needs no role, because the route shows nothing or checks a secret of its own. */
 type RequiredRole = Role | "open";
@@ -115,6 +115,16 @@ export function addRoute(
   const paths = prefixes.map((prefix) => prefix + routerPath(route.path));
   app.on(route.method.toUpperCase(), paths, withPolicy(route, handle));
 }
+
+/** Lets the handler find what another node has just created. An upload can be read only once. */
+export const withCatchUp = (
+  { retryIfBehind }: Pick<AppDeps, "retryIfBehind">,
+  { upload }: RoutePolicy,
+  handle: (c: AppContext) => Response | Promise<Response>,
+): Handler =>
+  retryIfBehind === undefined || upload !== undefined
+    ? handle
+    : (c) => retryIfBehind(() => handle(c));
 
 /** Returns a handler whose requests have the policy. */
 export function withPolicy(policy: RoutePolicy, handle: Handler): Handler {

@@ -7,7 +7,7 @@ import { z } from "@hono/zod-openapi";
 import type { ZodType, output } from "zod";
 import { readBody, readQuery } from "./body.ts";
 import type { AppContext, AppEnv, RouteDeps } from "./ports.ts";
-import { addRoute, type RouteDefinition } from "./route-table.ts";
+import { addRoute, withCatchUp, type RouteDefinition } from "./route-table.ts";
 
 export interface ResponseSpec {
   readonly description: string;
@@ -58,14 +58,14 @@ export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.
   return {
     spec: { ...spec, query },
     register(app, deps) {
-      addRoute(app, spec, async (c) => {
-        return handle(deps.scope(deps, c), c, {
+      const serve = async (c: AppContext) =>
+        handle(deps.scope(deps, c), c, {
           query: readQuery(c, query) as output<Q>,
           body: (body === undefined
             ? undefined
             : await readBody(c, body, mayOmitBody)) as output<B>,
         });
-      });
+      addRoute(app, spec, withCatchUp(deps, spec, serve));
     },
   };
 }

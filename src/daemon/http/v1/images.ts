@@ -70,12 +70,12 @@ const list = route(
     query: z.strictObject({ name: name.optional() }),
     responses: { 200: { description: "the images", schema: listSchema(Image) } },
   },
-  ({ services: { templates } }, c, { query }) =>
+  async ({ services: { templates } }, c, { query }) =>
     json({
       items:
         query.name === undefined
           ? templates.listImages(callContext(c))
-          : [templates.getImage(query.name, callContext(c))],
+          : [await templates.getImage(query.name, callContext(c))],
     }),
 );
 
@@ -110,6 +110,7 @@ const remove = route(
       force: flag
         .optional()
         .describe("also all names of an id, and the names of an image that has sandboxes"),
+      all_names: flag.optional().describe("also all names of an id, unless it has sandboxes"),
     }),
     responses: {
       200: { description: "what was removed", schema: named("RemovedImage", removedImageSchema) },
