@@ -1,0 +1,53 @@
+/** Temporary guests of stopped sandboxes. */
+import { PassThrough } from "node:stream";
+import { checkContents } from "../guests.ts";
+import {
+  exceedsQuota,
+  findVolumeUser,
+  isSharing,
+  reachesVolume,
+  type Model,
+  type Sandbox,
+} from "../model.ts";
+import { chooseObject, type Operation } from "../operation.ts";
+
+function mayBoot(sandbox: Sandbox, model: Model): boolean {
+  const { status, project, memoryMib, volume } = sandbox;
+  if (status !== "STOPPED" || exceedsQuota(model, project, memoryMib)) return false;
+  if (isSharing(sandbox)) return reachesVolume(model, sandbox);
+  return volume === undefined || (volume in model.volumes && !findVolumeUser(model, volume));
+}
+
+const lease: Operation = {
+  name: "read in a leased guest",
+  weight: 8,
+  routes: ["POST /v1/sandboxes/{id}/lease"],
+  plan(context) {
+    const { model, route, node } = context;
+    const sandbox = chooseObject(
+      context,
+      Object.values(model.sandboxes).filter((one) => mayBoot(one, model)),
+    );
+    if (sandbox === undefined) return undefined;
+    return {
+      subject: sandbox.key,
+      async run({ cluster }) {
+        const api = cluster.api(node, sandbox.project);
+        const body = new PassThrough();
+        // The request's head leaves with the first byte.
+        body.write("\n");
+        const response = await api.open(route, {
+          params: [sandbox.id],
+          body,
+          type: "application/octet-stream",
+        });
+        await checkContents(api, sandbox, model).finally(() => body.end());
+        await response.text();
+        const volume = model.volumes[sandbox.volume ?? ""];
+        if (volume !== undefined && !isSharing(sandbox)) volume.node = sandbox.node;
+      },
+    };
+  },
+};
+
+export const LEASE_OPERATIONS = [lease];
