@@ -45,9 +45,10 @@ function toType(schema, scope) {
   return name === undefined || name === scope.name ? objectType(schema, scope) : name;
 }
 
-/** The document gives these parameters as they are in a URL: as single strings. */
+/** A URL has only text, so the document's types of parameters are not quite those of a caller. */
 function parameterSchema({ name, schema, description = "" }) {
   if (name === "pid" || name === "port") return { type: "integer", description };
+  if (schema.type === "integer") return { type: ["integer", "string"], description };
   if (!/\brepeat\b/.test(description)) return schema;
   return { anyOf: [schema, { type: "array", items: schema }], description };
 }

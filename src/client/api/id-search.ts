@@ -1,29 +1,39 @@
 /** Searches the cluster for the id that begins with a text. */
 import { AppError, isAppError } from "../../domain/core.ts";
 import type { Client } from "./client.ts";
-import { allPages } from "./pages.ts";
+import { listAll } from "./pages.ts";
 
 export type IdKind = "sandbox" | "template" | "snapshot" | "artifact" | "job";
 
 const MAX_NAMED = 5;
 
 interface Collection {
-  readonly path: string;
   readonly field: string;
-  readonly query?: (text: string) => Record<string, string>;
+  readonly get: (client: Client, id: string) => Promise<unknown>;
+  readonly list: (client: Client, text: string) => Promise<Record<string, unknown>[]>;
 }
 
-const TEMPLATES = { path: "/v1/templates", field: "template_id" } as const;
+const templates = (kind?: "snapshot"): Collection => ({
+  field: "template_id",
+  get: (client, id) => client.call("GET /v1/templates/{id}", { params: { id } }),
+  list: (client, text) => listAll(client, "GET /v1/templates", { query: { text, kind } }),
+});
+const records = (kind: "artifact" | "job"): Collection => ({
+  field: `${kind}_id`,
+  get: (client, id) => client.call(`GET /v1/${kind}s/{id}`, { params: { id } }),
+  list: (client) => listAll(client, `GET /v1/${kind}s`),
+});
 const COLLECTIONS: Readonly<Record<IdKind, Collection>> = {
   sandbox: {
-    path: "/v1/sandboxes",
     field: "sandbox_id",
-    query: () => ({ cluster: "true", all: "true" }),
+    get: (client, id) =>
+      client.call("GET /v1/sandboxes/{id}", { params: { id }, query: { all: true } }),
+    list: (client) => listAll(client, "GET /v1/sandboxes", { query: { cluster: true, all: true } }),
   },
-  template: { ...TEMPLATES, query: (text) => ({ text }) },
-  snapshot: { ...TEMPLATES, query: (text) => ({ text, kind: "snapshot" }) },
-  artifact: { path: "/v1/artifacts", field: "artifact_id" },
-  job: { path: "/v1/jobs", field: "job_id" },
+  template: templates(),
+  snapshot: templates("snapshot"),
+  artifact: records("artifact"),
+  job: records("job"),
 };
 
 /** Any other error is left to the command, which gets it again. */
@@ -32,10 +42,9 @@ const isUnknown = (error: unknown): boolean =>
 
 /** See `expandId`. */
 export async function findByPrefix(client: Client, kind: IdKind, text: string): Promise<string> {
-  const { path, field, query } = COLLECTIONS[kind];
-  const exact = client.json(`${path}/${text}`, { query: { all: kind === "sandbox" || undefined } });
-  if (!(await exact.then(() => false, isUnknown))) return text;
-  const items = await allPages<Record<string, unknown>>(client, path, query?.(text));
+  const { field, get, list } = COLLECTIONS[kind];
+  if (!(await get(client, text).then(() => false, isUnknown))) return text;
+  const items = await list(client, text);
   // The name of a snapshot, or of a sandbox on a node that does not respond.
   if (items.some((one) => (one["name"] ?? one["display_name"]) === text)) return text;
   const found = items.filter((one) => {

@@ -25,8 +25,10 @@ export function logReader(io: CliIo, client: Client, { jobId, node, print }: Log
   return async (): Promise<void> => {
     let page: JobLogPage;
     do {
-      const path = `/v1/jobs/${encodeURIComponent(jobId)}/log`;
-      page = (await client.json(path, { query: { after, node } })) as JobLogPage;
+      page = await client.call("GET /v1/jobs/{id}/log", {
+        params: { id: jobId },
+        query: { after, node },
+      });
       page.items.forEach(print);
       after = page.read_to;
     } while (page.items.length >= LIMITS.jobLogLines);

@@ -35,8 +35,6 @@ const MAX_OUTAGE_MS = 120_000;
 /** Two pings may be missed before a silent stream is replaced. */
 const SILENCE_MS = 35_000;
 
-const jobPath = (jobId: string): string => `/v1/jobs/${encodeURIComponent(jobId)}`;
-
 /**
  * Resolves with the ended job.
  * @throws AppError job_not_found and others that waiting does not cure, daemon_unreachable after
@@ -66,7 +64,9 @@ export async function watchJob(
       });
       if (ended !== undefined) return ended;
       // The stream ended early or could not be opened: poll once, then try again.
-      const job = seen((await client.json(jobPath(jobId), { signal: options.signal })) as JobInfo);
+      const job = seen(
+        await client.call("GET /v1/jobs/{id}", { params: { id: jobId }, signal: options.signal }),
+      );
       if (!isActiveJob(job)) return job;
     } catch (error) {
       options.signal.throwIfAborted();
@@ -114,7 +114,8 @@ async function readEvents(
     },
   });
   try {
-    const response = await client.open(`${jobPath(jobId)}/events`, {
+    const response = await client.stream("GET /v1/jobs/{id}/events", {
+      params: { id: jobId },
       headers: {
         accept: "text/event-stream",
         ...(after === undefined ? {} : { "last-event-id": after }),

@@ -1,13 +1,12 @@
 /** Asks for the architectures that the cluster runs. */
 import {
-  type NodeFact,
   getPreferredArchitecture,
   listArchitectures,
   listDecidingNodes,
 } from "../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 import type { Client } from "./client.ts";
-import { allPages } from "./pages.ts";
+import { listAll } from "./pages.ts";
 
 export interface NodeArchitectures {
   /** Templates get a variant for each of these. */
@@ -22,7 +21,7 @@ export const OWN_ARCHITECTURE: NodeArchitectures = {
 };
 
 export async function fetchArchitectures(client: Client): Promise<NodeArchitectures> {
-  const nodes = listDecidingNodes(await allPages<NodeFact>(client, "/v1/nodes"));
+  const nodes = listDecidingNodes(await listAll(client, "GET /v1/nodes"));
   if (nodes.length === 0) return OWN_ARCHITECTURE;
   return { preferred: nodes.map(getPreferredArchitecture), all: listArchitectures(nodes) };
 }

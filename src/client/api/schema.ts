@@ -12,7 +12,7 @@ export interface Routes {
   "GET /v1/templates": {
     request: {
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
         /** one of PENDING, CREATING, READY, PARTIALLY_READY, FAILED, DELETING, RUNNING */
         status?: string | undefined;
@@ -262,7 +262,7 @@ export interface Routes {
   "GET /v1/tags": {
     request: {
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
       };
     };
@@ -399,7 +399,7 @@ export interface Routes {
   "GET /v1/jobs": {
     request: {
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
         /** one of PENDING, RUNNING, READY, FAILED */
         status?: string | undefined;
@@ -438,7 +438,7 @@ export interface Routes {
       query?: {
         /** the `read_to` of the previous page, or a line's sequence */
         after?: string | undefined;
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         /** only the lines that this node keeps, by its id or address */
         node?: string | undefined;
       };
@@ -467,7 +467,7 @@ export interface Routes {
   "GET /v1/artifacts": {
     request: {
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
       };
     };
@@ -541,7 +541,7 @@ export interface Routes {
         /** only some nodes hold the template's image whole */
         on_demand?: boolean | undefined;
         /** with on_demand: nodes that hold the image whole */
-        copies?: number | undefined;
+        copies?: number | string | undefined;
         /** peer ids of additional trusted keys, besides the members' */
         trust?: string | undefined;
       };
@@ -636,7 +636,7 @@ export interface Routes {
       query?: {
         dry_run?: boolean | undefined;
         /** replaces the configured value */
-        keep_last?: number | undefined;
+        keep_last?: number | string | undefined;
         /** replaces the configured value, for example 720h */
         unused_ttl?: string | undefined;
       };
@@ -647,7 +647,7 @@ export interface Routes {
   "GET /v1/compat": {
     request: {
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
         /** only templates with this overall status */
         status?: "OK" | "STALE" | "UNKNOWN" | "MISSING" | undefined;
@@ -734,7 +734,7 @@ export interface Routes {
         started_after?: string | undefined;
         /** which come first; newest by default */
         order?: "newest" | "oldest" | undefined;
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
       };
     };
@@ -1077,7 +1077,7 @@ export interface Routes {
       };
       query?: {
         /** default: 30 */
-        timeout_s?: number | undefined;
+        timeout_s?: number | string | undefined;
         /** waits for its deletion */
         deleted?: boolean | undefined;
         /** waits until its main command has another end than the one of this time, or any for `none` */
@@ -1115,7 +1115,7 @@ export interface Routes {
         /** streams what comes later, too */
         follow?: boolean | undefined;
         /** begins with this many last lines */
-        tail?: number | undefined;
+        tail?: number | string | undefined;
         /** gives one event a line, with the source and time of the bytes */
         events?: boolean | undefined;
       };
@@ -1427,7 +1427,7 @@ export interface Routes {
         id: string;
       };
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
       };
     };
@@ -1513,7 +1513,7 @@ export interface Routes {
         /** one of PENDING, CREATING, READY, PARTIALLY_READY, FAILED, DELETING; DELETING snapshots are hidden by default */
         status?: string | undefined;
         /** 20 by default, 100 at most */
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
       };
     };
@@ -1602,7 +1602,7 @@ export interface Routes {
   "GET /v1/nodes": {
     request: {
       query?: {
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
       };
     };
@@ -1890,7 +1890,7 @@ export interface Routes {
         result?: string | undefined;
         /** only this node's rows; self: the node that receives the request */
         node?: string | undefined;
-        limit?: number | undefined;
+        limit?: number | string | undefined;
         next_token?: string | undefined;
         /** read_to of an earlier response: returns the rows written since */
         after?: string | undefined;

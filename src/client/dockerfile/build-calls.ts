@@ -13,16 +13,17 @@ export async function sendUploads(
   isVerbose: boolean,
 ): Promise<void> {
   for (const { hash, sizeBytes, open } of uploads.values()) {
-    const path = `/v1/uploads/${hash}`;
-    const isKnown = await client.json(path).then(
-      () => true,
-      () => false,
-    );
+    const isKnown = await client
+      .call("GET /v1/uploads/{sha256}", { params: { sha256: hash } })
+      .then(
+        () => true,
+        () => false,
+      );
     if (isKnown) continue;
     if (isVerbose) io.err(`sending ${formatBytes(sizeBytes)}\n`);
     const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
-    await client.json(path, {
-      method: "PUT",
+    await client.call("PUT /v1/uploads/{sha256}", {
+      params: { sha256: hash },
       headers,
       silenceMs: 0,
       stream: Readable.from(open(), { objectMode: false }),
@@ -34,9 +35,13 @@ const CANCEL_MS = 10_000;
 
 /** Ctrl-C cancels the build, as it would a local one. Returns the message to print. */
 export async function cancelBuild(client: Client, jobId: string): Promise<string> {
-  const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
-  return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
-    () => "the build is being cancelled",
-    () => `the build may continue; cancel it with: templatecenter job cancel ${jobId}`,
-  );
+  return client
+    .call("POST /v1/jobs/{id}/cancel", {
+      params: { id: jobId },
+      signal: AbortSignal.timeout(CANCEL_MS),
+    })
+    .then(
+      () => "the build is being cancelled",
+      () => `the build may continue; cancel it with: templatecenter job cancel ${jobId}`,
+    );
 }

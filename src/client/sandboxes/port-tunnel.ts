@@ -4,11 +4,9 @@ import { createServer, type AddressInfo, type Server, type Socket } from "node:n
 import { PassThrough, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, errorText } from "../../domain/core.ts";
-import type { SandboxInfo } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
 
 export interface ForwardedPort {
   /** 0 chooses a free port. */
@@ -28,8 +26,8 @@ const openTunnel = (
   stream: Readable,
   signal: AbortSignal,
 ) =>
-  client.open(`${sandboxPath(sandboxId, "ports")}/${port}`, {
-    method: "POST",
+  client.stream("POST /v1/sandboxes/{id}/ports/{port}", {
+    params: { id: sandboxId, port },
     headers: { "content-type": "application/octet-stream" },
     stream,
     signal,
@@ -93,7 +91,9 @@ export async function forwardPorts(
     address,
   }: { sandbox: string; ports: readonly ForwardedPort[]; address: string },
 ): Promise<void> {
-  const { sandbox_id: sandboxId } = (await client.json(sandboxPath(sandbox))) as SandboxInfo;
+  const { sandbox_id: sandboxId } = await client.call("GET /v1/sandboxes/{id}", {
+    params: { id: sandbox },
+  });
   const servers: Server[] = [];
   const sockets = new Set<Socket>();
   try {

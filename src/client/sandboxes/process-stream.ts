@@ -6,7 +6,7 @@ import type { ProcessEvent, StartProcessRequest } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { readJsonLines } from "../api/json-lines.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
+import type { ChangeProcessRequest } from "../api/schema.ts";
 
 /** Exit codes of shells for a command killed by a signal begin here. */
 export const SIGNALLED = 128;
@@ -56,14 +56,18 @@ export async function runProcess(
   wanted: WantedProcess,
 ): Promise<number> {
   const { sandboxId, flags, command, env, main, signal } = wanted;
-  const path = sandboxPath(sandboxId, "processes");
   const body = {
     command,
     env,
     main,
     ...toProcessFields(io, flags),
   };
-  const response = await client.open(path, { method: "POST", body, silenceMs: 0, signal });
+  const response = await client.stream("POST /v1/sandboxes/{id}/processes", {
+    params: { id: sandboxId },
+    body,
+    silenceMs: 0,
+    signal,
+  });
   return followProcess(io, client, response, wanted);
 }
 
@@ -75,7 +79,6 @@ export async function followProcess(
   wanted: Connection,
 ): Promise<number> {
   const { sandboxId, flags } = wanted;
-  const path = sandboxPath(sandboxId, "processes");
   const leave: (() => void)[] = [];
   let cause: unknown;
   try {
@@ -83,7 +86,7 @@ export async function followProcess(
       const { started, stdout, stderr, error, exited } = event;
       if (started !== undefined && flags.detach === true) return 0;
       if (started !== undefined)
-        leave.push(...attach(io, client, `${path}/${started.pid}`, wanted));
+        leave.push(...attach(io, client, { id: sandboxId, pid: started.pid }, wanted));
       if (stdout !== undefined) await io.write(Buffer.from(stdout, "base64"));
       if (stderr !== undefined) await io.write(Buffer.from(stderr, "base64"), "stderr");
       if (error !== undefined) throw new AppError(error.code as ErrorCode, error.detail);
@@ -104,12 +107,14 @@ export async function followProcess(
 function attach(
   io: CliIo,
   client: Client,
-  path: string,
+  params: { id: string; pid: number },
   { flags, forwardSignals, sharedInput }: Connection,
 ): (() => void)[] {
   const signal = NEVER_ABORTED;
-  const change = (body: object) =>
-    void client.json(path, { method: "PUT", body, signal }).catch(() => undefined);
+  const change = (body: ChangeProcessRequest) =>
+    void client
+      .call("PUT /v1/sandboxes/{id}/processes/{pid}", { params, body, signal })
+      .catch(() => undefined);
   const leave = [forwardSignals((number) => change({ signal: number }))];
   const { terminal } = io;
   if (flags.tty === true && terminal !== undefined) {
@@ -121,7 +126,14 @@ function attach(
     const headers = { "content-type": "application/octet-stream" };
     const query = { end: sharedInput === undefined };
     client
-      .json(`${path}/input`, { method: "POST", query, stream, headers, signal, silenceMs: 0 })
+      .call("POST /v1/sandboxes/{id}/processes/{pid}/input", {
+        params,
+        query,
+        stream,
+        headers,
+        signal,
+        silenceMs: 0,
+      })
       // The command may exit before its input ends.
       .catch(() => undefined);
     leave.push(() => stream.destroy());

@@ -55,7 +55,7 @@ async function lastRows(
   let next: string | undefined;
   do {
     const call = { ...query, limit: Math.min(PAGE, limit - items.length), next_token: next };
-    const page = (await client.json("/v1/audit", { query: call })) as AuditPage;
+    const page = await client.call("GET /v1/audit", { query: call });
     items.push(...page.items);
     readTo ??= page.read_to;
     next = page.next_token;
@@ -74,8 +74,10 @@ async function follow(
 ): Promise<void> {
   const signal = io.interrupted;
   for (let after = from; !signal.aborted;) {
-    const call = { query: { ...query, after, limit: PAGE }, signal };
-    const page = (await client.json("/v1/audit", call)) as AuditPage;
+    const page = await client.call("GET /v1/audit", {
+      query: { ...query, after, limit: PAGE },
+      signal,
+    });
     after = page.read_to;
     for (const entry of page.items) {
       const line = asJson ? JSON.stringify(entry) : cells(entry).map(plain).join("  ");
@@ -123,8 +125,10 @@ export function registerAudit(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         // Both commands have these options, so accept them before or after `verify`.
         const { node, json: asJson } = command.optsWithGlobals<{ node?: string; json?: boolean }>();
-        const call = { query: { node }, silenceMs: 0 };
-        const report = (await client.json("/v1/audit/verification", call)) as AuditReport;
+        const report = await client.call("GET /v1/audit/verification", {
+          query: { node },
+          silenceMs: 0,
+        });
         if (asJson === true) io.out(json(report));
         else io.out(reportText(report));
         if (!report.intact) throw new ExitCode(1);

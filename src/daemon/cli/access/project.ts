@@ -1,6 +1,6 @@
 /** `project`: the customers of a cluster, and what the operator allows each. */
 import type { Command } from "commander";
-import type { Project, ProjectList } from "../../../domain/index.ts";
+import type { Project } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import {
   defaultDurable,
@@ -21,7 +21,6 @@ interface Flags extends QuotaFlags, DurableDefaultFlags {
 }
 
 const NAME = ["<name>", "its name, as `project list` shows it"] as const;
-const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent(name)}`;
 
 const withSettings = (command: Command): Command =>
   withQuotaOptions(withJson(command))
@@ -92,7 +91,7 @@ export function registerProject(program: Command, context: CliContext): void {
     .action(async (name: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { name, ...toSettings(flags) };
-        const project = await client.json("/v1/projects", { method: "POST", body });
+        const project = await client.call("POST /v1/projects", { body });
         if (flags.json === true) return io.out(json(project));
         io.out(`project ${name} is created\n`);
         io.err(`next: templatecenter token create --project ${name} --role write\n`);
@@ -102,7 +101,7 @@ export function registerProject(program: Command, context: CliContext): void {
     .description("list projects")
     .action(async (flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const list = (await client.json("/v1/projects")) as ProjectList;
+        const list = await client.call("GET /v1/projects");
         io.out(flags.json === true ? json(list) : formatProjects(list.items));
       }),
     );
@@ -112,8 +111,10 @@ export function registerProject(program: Command, context: CliContext): void {
     .argument(...NAME)
     .action(async (name: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const request = { method: "PUT", body: toSettings(flags) } as const;
-        const project = (await client.json(projectPath(name), request)) as Project;
+        const project = await client.call("PUT /v1/projects/{name}", {
+          params: { name },
+          body: toSettings(flags),
+        });
         io.out(flags.json === true ? json(project) : formatProjects([project]));
       }),
     );
@@ -124,7 +125,7 @@ export function registerProject(program: Command, context: CliContext): void {
     .argument(...NAME)
     .action(async (name: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        await client.json(projectPath(name), { method: "DELETE" });
+        await client.call("DELETE /v1/projects/{name}", { params: { name } });
         io.out(`project ${name} is deleted\n`);
       }),
     );

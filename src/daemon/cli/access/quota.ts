@@ -145,9 +145,7 @@ export function registerQuota(group: Command, context: CliContext): void {
     .argument("<name>", "its name, as `project list` shows it")
     .action(async (name: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const status = (await client.json(
-          `/v1/projects/${encodeURIComponent(name)}/quota`,
-        )) as QuotaStatus;
+        const status = await client.call("GET /v1/projects/{name}/quota", { params: { name } });
         for (const node of status.unanswered) {
           io.err(`warning: ${plain(node)} did not respond, and counts with its last known use\n`);
         }

@@ -6,13 +6,10 @@ import {
   durationProblem,
   parseDurationMs,
 } from "../../../domain/core.ts";
-import type {
-  AccessTokenList,
-  AccessTokenView,
-  CreatedAccessToken,
-} from "../../../domain/index.ts";
+import type { AccessTokenView } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import type { BodyOf } from "../../../client/api/route-types.ts";
 
 /** Keeps `never` as it is, because commander turns an undefined value into an empty text. */
 function lifetime(text: string): number | "never" {
@@ -25,7 +22,7 @@ function lifetime(text: string): number | "never" {
 
 interface CreateFlags {
   readonly json?: boolean;
-  readonly role: string;
+  readonly role: BodyOf<"POST /v1/tokens">["role"];
   readonly name?: string;
   readonly project?: string;
   readonly template?: string[];
@@ -60,10 +57,7 @@ export function registerToken(program: Command, context: CliContext): void {
         const { role, name, project, template: templates, expires, e2b } = flags;
         const ttl_seconds = expires === "never" ? undefined : expires;
         const body = { role, name, project, templates, ttl_seconds, e2b };
-        const made = (await client.json("/v1/tokens", {
-          method: "POST",
-          body,
-        })) as CreatedAccessToken;
+        const made = await client.call("POST /v1/tokens", { body });
         if (flags.json === true) return io.out(json(made));
         // Only the token goes to standard output, so that it can be piped.
         const where = made.project === undefined ? "" : ` in the project ${made.project}`;
@@ -76,7 +70,7 @@ export function registerToken(program: Command, context: CliContext): void {
     .description("list access tokens")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const list = (await client.json("/v1/tokens")) as AccessTokenList;
+        const list = await client.call("GET /v1/tokens");
         if (flags.json === true) return io.out(json(list));
         const rows = list.items.map((one) => [
           ...[one.token_id, one.name, one.role, (one.templates ?? []).join(",")],
@@ -95,7 +89,7 @@ export function registerToken(program: Command, context: CliContext): void {
     .argument("<token>", "its name or id, as `token list` shows it")
     .action(async (id: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        await client.json(`/v1/tokens/${encodeURIComponent(id)}`, { method: "DELETE" });
+        await client.call("DELETE /v1/tokens/{id}", { params: { id } });
         io.out(`${id} is revoked\n`);
       }),
     );
@@ -104,7 +98,7 @@ export function registerToken(program: Command, context: CliContext): void {
     .description("delete all access tokens; TCP is then as open as before the first one")
     .action(async (_flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        await client.json("/v1/tokens", { method: "DELETE" });
+        await client.call("DELETE /v1/tokens");
         io.out("all access tokens are deleted\n");
       }),
     );

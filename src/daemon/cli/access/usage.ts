@@ -5,6 +5,7 @@ import type { UsageReport } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import type { QueryOf } from "../../../client/api/route-types.ts";
 
 interface UsageFlags {
   readonly json?: boolean;
@@ -12,7 +13,7 @@ interface UsageFlags {
   readonly project?: string;
   readonly since?: string;
   readonly until?: string;
-  readonly period?: string;
+  readonly period?: QueryOf<"GET /v1/usage">["period"];
 }
 
 const GIB_HOUR = 1_024 * 3_600;
@@ -63,9 +64,9 @@ export function registerUsage(program: Command, context: CliContext): void {
     .action(async (flags: UsageFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { project, since, until, period } = flags;
-        const report = (await client.json("/v1/usage", {
+        const report = await client.call("GET /v1/usage", {
           query: { project, since, until, period },
-        })) as UsageReport;
+        });
         for (const { node_id, reason } of report.unanswered) {
           io.err(`warning: the usage on ${plain(node_id)} may be incomplete: ${plain(reason)}\n`);
         }

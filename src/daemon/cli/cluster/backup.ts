@@ -1,7 +1,7 @@
 /** `backup` and `restore`. */
 import { Option, type Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
-import type { RestoreProgress, Restored } from "../../../domain/index.ts";
+import type { RestoreProgress } from "../../../domain/index.ts";
 import { openInput } from "../templates/bundle.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
@@ -42,8 +42,12 @@ async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlag
   const { saveBackup, showBackup } = await backupFile();
   const files = flags.artifacts ? "all" : flags.irreplaceable ? "irreplaceable" : "none";
   // No time limit on silence: a snapshot's memory is hashed before it is sent.
-  const call = { method: "POST", query: { files }, signal: io.interrupted, silenceMs: 0 } as const;
-  const backup = await saveBackup(io, () => client.open("/v1/backup", call), file);
+  const backup = await saveBackup(
+    io,
+    () =>
+      client.stream("POST /v1/backup", { query: { files }, signal: io.interrupted, silenceMs: 0 }),
+    file,
+  );
   showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags);
 }
 
@@ -51,7 +55,7 @@ async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlag
 async function awaitReplicas(io: CliIo, client: Client): Promise<RestoreProgress | undefined> {
   try {
     for (let reported = 0; ; await io.clock.sleep(POLL_MS, { signal: io.interrupted })) {
-      const progress = (await client.json("/v1/restore")) as RestoreProgress;
+      const progress = await client.call("GET /v1/restore");
       if (progress.waiting === 0) return progress;
       if (progress.waiting !== reported) io.err(`templates still to make: ${progress.waiting}\n`);
       reported = progress.waiting;
@@ -67,13 +71,12 @@ async function awaitReplicas(io: CliIo, client: Client): Promise<RestoreProgress
 
 async function restore(context: CliContext, client: Client, file: string, flags: RestoreFlags) {
   const { io } = context;
-  const done = (await client.json("/v1/restore", {
-    method: "POST",
+  const done = await client.call("POST /v1/restore", {
     query: { merge: flags.merge },
     stream: await openInput(context, file),
     headers: { "content-type": "application/x-tar" },
     silenceMs: 0,
-  })) as Restored;
+  });
   const { warnings, ...counts } = done;
   if (!flags.json) io.out(lines(Object.entries(counts)));
   io.err(lines(warnings.map((warning) => ["warning", warning])));

@@ -44,7 +44,7 @@ export function registerBucket(program: Command, context: CliContext): void {
     .option("--wait", "wait until it has everything")
     .action((flags: { json?: true; wait?: true }, command: Command) =>
       context.withClient(command, async (client) => {
-        const read = async () => (await client.json("/v1/bucket")) as BucketStatus;
+        const read = async () => await client.call("GET /v1/bucket");
         let status = await read();
         for (let reported = 0; flags.wait && status.pending_count > 0; status = await read()) {
           if (status.pending_count !== reported) io.err(`pending: ${status.pending_count}\n`);
@@ -66,8 +66,7 @@ export function registerBucket(program: Command, context: CliContext): void {
     .action((id: string, flags: { acceptDataLoss?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { accept_data_loss: flags.acceptDataLoss };
-        const path = `/v1/bucket/clusters/${encodeURIComponent(id)}`;
-        await client.json(path, { method: "DELETE", query });
+        await client.call("DELETE /v1/bucket/clusters/{id}", { params: { id }, query });
         io.out(`cluster released: ${id}\n`);
       }),
     );

@@ -1,13 +1,7 @@
 /** `cluster`: status, leaders, swarms, token(s), revoke, join, leave, remove, drain, undrain. */
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
-import type {
-  ClusterView,
-  Connected,
-  CreatedToken,
-  RefusedMessage,
-  SwarmView,
-} from "../../../domain/index.ts";
+import type { ClusterView, SwarmView } from "../../../domain/index.ts";
 import { leadersText, reachText, statusText, swarmsText } from "./cluster-text.ts";
 import { registerDrain } from "./drain.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
@@ -23,7 +17,7 @@ export function registerCluster(program: Command, context: CliContext): void {
     .description("show members, quorum, leaders, and records on which nodes disagree")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const view = (await client.json("/v1/cluster")) as ClusterView;
+        const view = await client.call("GET /v1/cluster");
         io.out(flags.json === true ? json(view) : statusText(view));
       }),
     );
@@ -33,7 +27,7 @@ export function registerCluster(program: Command, context: CliContext): void {
     )
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const list = (await client.json("/v1/cluster/refused")) as { items: RefusedMessage[] };
+        const list = await client.call("GET /v1/cluster/refused");
         if (flags.json === true) return io.out(json(list));
         const rows = list.items.map((one) => [
           one.at,
@@ -69,7 +63,7 @@ export function registerCluster(program: Command, context: CliContext): void {
         await context.withClient(command, async (client) => {
           const { discard = false, acceptDataLoss: accept_data_loss = false } = flags;
           const body = { token, discard, accept_data_loss };
-          const call = client.json("/v1/cluster/join", { method: "POST", body });
+          const call = client.call("POST /v1/cluster/join", { body });
           const view = await call.catch(withFreePort);
           io.out(
             flags.json === true
@@ -101,7 +95,7 @@ function registerWork(group: Command, context: CliContext): void {
     .description("show which node leads which template, and since when")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const { leaders } = (await client.json("/v1/cluster")) as ClusterView;
+        const { leaders } = await client.call("GET /v1/cluster");
         io.out(flags.json === true ? json({ items: leaders }) : leadersText(leaders));
       }),
     );
@@ -110,7 +104,7 @@ function registerWork(group: Command, context: CliContext): void {
     .option("--all", "include artifacts that every node has in full")
     .action(async (flags: { json?: boolean; all?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const { items } = (await client.json("/v1/swarms")) as { items: SwarmView[] };
+        const { items } = await client.call("GET /v1/swarms");
         const isListed = ({ nodes }: SwarmView) =>
           flags.all === true || nodes.some(({ complete }) => !complete);
         const listed = items.filter(isListed);
@@ -133,9 +127,8 @@ function registerTokens(group: Command, context: CliContext): void {
     .action(async (flags: { json?: boolean; ttl: number; uses: string }, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { ttl_seconds: flags.ttl, uses: wholeNumber("--uses", flags.uses) };
-        const path = "/v1/cluster/join-tokens";
-        const call = client.json(path, { method: "POST", body });
-        const made = (await call.catch(withFreePort)) as CreatedToken;
+        const call = client.call("POST /v1/cluster/join-tokens", { body });
+        const made = await call.catch(withFreePort);
         if (flags.json === true) return io.out(json(made));
         // Only the token goes to standard output, so that it can be piped.
         const joins = made.uses_left === 1 ? "one join" : `${made.uses_left} joins`;
@@ -143,15 +136,15 @@ function registerTokens(group: Command, context: CliContext): void {
         io.err("  templatecenter cluster join TOKEN\n");
         io.out(`${made.token}\n`);
         // The token is valid in any case.
-        const view = await client.json("/v1/cluster").catch(() => undefined);
-        if (view !== undefined) io.err(reachText(view as ClusterView));
+        const view = await client.call("GET /v1/cluster").catch(() => undefined);
+        if (view !== undefined) io.err(reachText(view));
       }),
     );
   withJson(group.command("tokens"))
     .description("list join tokens")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const { tokens } = (await client.json("/v1/cluster")) as ClusterView;
+        const { tokens } = await client.call("GET /v1/cluster");
         if (flags.json === true) return io.out(json({ items: tokens }));
         const now = io.clock.now();
         const rows = tokens.map((one) => [
@@ -169,8 +162,7 @@ function registerTokens(group: Command, context: CliContext): void {
     .argument("<token-id>", "as `cluster tokens` lists it")
     .action(async (id: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/cluster/join-tokens/${encodeURIComponent(id)}`;
-        await client.json(path, { method: "DELETE" });
+        await client.call("DELETE /v1/cluster/join-tokens/{id}", { params: { id } });
         io.out(`${id} is revoked\n`);
       }),
     );
@@ -194,8 +186,7 @@ function registerNodes(group: Command, context: CliContext): void {
     .argument("<address>", "HOST, HOST:PORT (default 7331), [IPV6]:PORT or a multiaddr")
     .action(async (address: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const call = { method: "POST", body: { address } } as const;
-        const found = (await client.json("/v1/cluster/connect", call)) as Connected;
+        const found = await client.call("POST /v1/cluster/connect", { body: { address } });
         io.out(flags.json === true ? json(found) : `connected to ${found.node_id}\n`);
       }),
     );
@@ -217,7 +208,7 @@ function registerNodes(group: Command, context: CliContext): void {
     .action(async (flags: { force?: boolean; acceptDataLoss?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { force: flags.force, accept_data_loss: flags.acceptDataLoss };
-        await client.json("/v1/cluster/leave", { method: "POST", query });
+        await client.call("POST /v1/cluster/leave", { query });
         io.out("this node has left the cluster; the daemon restarts on its own\n");
       }),
     );
@@ -232,7 +223,7 @@ function registerNodes(group: Command, context: CliContext): void {
     .action(async (id: string, flags: { acceptDataLoss?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { accept_data_loss: flags.acceptDataLoss };
-        await client.json(`/v1/nodes/${encodeURIComponent(id)}`, { method: "DELETE", query });
+        await client.call("DELETE /v1/nodes/{id}", { params: { id }, query });
         io.out(`${id} is no longer a member\n`);
       }),
     );

@@ -8,7 +8,7 @@ import {
   isEmptied,
   runningContents,
 } from "../../../domain/core.ts";
-import type { NodeContents, NodeFact } from "../../../domain/index.ts";
+import type { NodeContents } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
@@ -26,14 +26,11 @@ interface DrainFlags {
 
 const POLL_MS = 1_000;
 
-const nodePath = (id: string, part: string): string =>
-  `/v1/nodes/${encodeURIComponent(id)}/${part}`;
-
 const readContents = async (client: Client, id: string): Promise<NodeContents> =>
-  (await client.json(nodePath(id, "contents"))) as NodeContents;
+  await client.call("GET /v1/nodes/{id}/contents", { params: { id } });
 
 const isDrained = async (client: Client, id: string): Promise<boolean> =>
-  ((await client.json(`/v1/nodes/${encodeURIComponent(id)}`)) as NodeFact).drained;
+  (await client.call("GET /v1/nodes/{id}", { params: { id } })).drained;
 
 /** Returns the node's id. */
 async function setDrained(
@@ -41,9 +38,9 @@ async function setDrained(
   given: string,
   body: { drained: boolean; move?: true },
 ): Promise<string> {
-  const { node_id: self } = (await client.json("/v1/nodes/self")) as { node_id: string };
+  const { node_id: self } = await client.call("GET /v1/nodes/self");
   const id = given === "self" ? self : given;
-  await client.json(nodePath(id, "drain"), { method: "POST", body });
+  await client.call("POST /v1/nodes/{id}/drain", { params: { id }, body });
   return id;
 }
 

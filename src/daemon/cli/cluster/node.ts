@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { formatBytes } from "../../../domain/core.ts";
-import type { NodeFact, Page } from "../../../domain/index.ts";
+import type { NodeFact } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
 
@@ -12,7 +12,7 @@ export function registerNode(program: Command, context: CliContext): void {
     .description("list all nodes")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const page = (await client.json("/v1/nodes")) as Page<NodeFact>;
+        const page = await client.call("GET /v1/nodes");
         io.out(flags.json === true ? json(page) : nodeTable(page.items));
       }),
     );
@@ -21,7 +21,7 @@ export function registerNode(program: Command, context: CliContext): void {
     .argument("[node]", "node id", "self")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const node = (await client.json(`/v1/nodes/${encodeURIComponent(id)}`)) as NodeFact;
+        const node = await client.call("GET /v1/nodes/{id}", { params: { id } });
         io.out(flags.json === true ? json(node) : nodeText(node));
       }),
     );

@@ -19,8 +19,7 @@ export function registerStorage(program: Command, context: CliContext): void {
     .option("--refresh", "query every node now")
     .action(async (flags: { json?: boolean; refresh?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = flags.refresh === true ? "/v1/storage?refresh=true" : "/v1/storage";
-        const list = (await client.json(path)) as StorageList;
+        const list = await client.call("GET /v1/storage", { query: { refresh: flags.refresh } });
         io.out(flags.json === true ? json(list) : storageText(list));
       }),
     );

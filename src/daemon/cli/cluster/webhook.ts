@@ -1,17 +1,13 @@
 /** `webhook`: URLs that receive events about templates, snapshots and sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
 import { AppError, parseBearerToken } from "../../../domain/core.ts";
-import type {
-  CreatedWebhook,
-  WebhookInfo,
-  WebhookList,
-  WebhookTest,
-} from "../../../domain/index.ts";
+import type { CreatedWebhook, WebhookInfo, WebhookList } from "../../../domain/index.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import type { Client } from "../../../client/api/client.ts";
 
 interface Flags {
   readonly json?: boolean;
@@ -22,7 +18,6 @@ interface Flags {
 }
 
 const NAME = ["<name>", "its name, as `webhook list` shows it"] as const;
-const webhookPath = (name: string): string => `/v1/webhooks/${encodeURIComponent(name)}`;
 
 function wholeNumber(text: string): number {
   if (/^\d{1,9}$/.test(text)) return Number(text);
@@ -92,15 +87,15 @@ export function registerWebhook(program: Command, context: CliContext): void {
   const group = program
     .command("webhook")
     .description("send events of templates, snapshots and sandboxes to other programs");
-  const request = <T>(method: "GET" | "POST" | "PUT" | "DELETE", path: string, body?: object) =>
-    context.withClient(group, (client) => client.json(path, { method, body }) as Promise<T>);
+  const call: Client["call"] = (route, ...request) =>
+    context.withClient(group, (client) => client.call(route, ...request));
   withSettings(group.command("create"))
     .description("create a webhook, by default for all events; a new secret is shown only once")
     .argument("<name>", "name in lists, metrics and the audit trail")
     .argument("<url>", "address that receives the events")
     .action(async (name: string, url: string, flags: Flags) => {
       const body = { ...(await readSettings(flags)), name, url };
-      const made = await request<CreatedWebhook>("POST", "/v1/webhooks", body);
+      const made = await call("POST /v1/webhooks", { body });
       if (flags.json === true) return io.out(json(made));
       // Only the secret goes to standard output, so that it can be piped.
       io.err(`${summary(made)}try it: templatecenter webhook test ${name}\n`);
@@ -109,7 +104,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
   withJson(group.command("list").alias("ls"))
     .description("list webhooks with their pending events")
     .action(async (flags: Flags) => {
-      const list = await request<WebhookList>("GET", "/v1/webhooks");
+      const list = await call("GET /v1/webhooks");
       io.out(flags.json === true ? json(list) : listText(list));
       warnUnreachable(io, list);
     });
@@ -117,7 +112,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
     .description("show a webhook and its latest failures")
     .argument(...NAME)
     .action(async (name: string, flags: Flags) => {
-      const info = await request<WebhookInfo>("GET", webhookPath(name));
+      const info = await call("GET /v1/webhooks/{name}", { params: { name } });
       io.out(flags.json === true ? json(info) : infoText(info));
       warnUnreachable(io, info);
     });
@@ -131,14 +126,14 @@ export function registerWebhook(program: Command, context: CliContext): void {
         const text = "nothing to change: give --url, --event, --secret-file or --attempts";
         throw new AppError("invalid_request", text);
       }
-      const changed = await request<CreatedWebhook>("PUT", webhookPath(name), body);
+      const changed = await call("PUT /v1/webhooks/{name}", { params: { name }, body });
       io.out(flags.json === true ? json(changed) : summary(changed));
     });
   withJson(group.command("test"))
     .description("send a test event from this node; exits with 1 unless it is delivered")
     .argument(...NAME)
     .action(async (name: string, flags: Flags) => {
-      const sent = await request<WebhookTest>("POST", `${webhookPath(name)}/test`);
+      const sent = await call("POST /v1/webhooks/{name}/test", { params: { name } });
       if (flags.json === true) io.out(json(sent));
       else if (sent.delivered) io.out(`${sent.event_id} was delivered in ${sent.duration_ms} ms\n`);
       else io.err(`error: the test event was not delivered: ${plain(sent.error ?? "")}\n`);
@@ -149,7 +144,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
     .description("retry the pending events now, without their backoff")
     .argument(...NAME)
     .action(async (name: string) => {
-      await request("POST", `${webhookPath(name)}/retry`);
+      await call("POST /v1/webhooks/{name}/retry", { params: { name } });
       io.out(`the events that wait for ${name} are tried now\n`);
     });
   group
@@ -158,7 +153,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
     .description("delete a webhook and its pending events")
     .argument(...NAME)
     .action(async (name: string) => {
-      await request("DELETE", webhookPath(name));
+      await call("DELETE /v1/webhooks/{name}", { params: { name } });
       io.out(`${name} is deleted\n`);
     });
 }

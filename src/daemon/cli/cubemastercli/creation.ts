@@ -1,12 +1,9 @@
 /** Commands of `cubemastercli` that make templates. */
 import { Option, type Command } from "commander";
-import type { JobInfo, TemplateInfo } from "../../../domain/index.ts";
-import type { Client } from "../../../client/api/client.ts";
 import { collect } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { seconds } from "../kit/quantities.ts";
 import { newKey } from "../kit/template-args.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
 import { envelope, jobResponse, templateResponse } from "./responses.ts";
 import { assertReady, follow, jobDetails, watchJobLines } from "./jobs.ts";
 import {
@@ -39,8 +36,7 @@ const withDetach = (one: Command): Command =>
 
 const isDetached = ({ detach, wait }: WaitFlags): boolean => detach === true || wait === false;
 
-const post = (client: Client, path: string, body: unknown): Promise<unknown> =>
-  client.json(path, { method: "POST", body, headers: { "idempotency-key": newKey() } });
+const newKeyHeader = () => ({ "idempotency-key": newKey() });
 
 type FromImage = CreateFlags & WaitFlags & { readonly alias?: string };
 
@@ -71,7 +67,10 @@ function registerFromImage(group: Command, shell: CubeShell): void {
     .action(async (flags: FromImage, one: Command) =>
       context.withClient(one, async (client) => {
         const body = await fromImageRequest(shell, flags, one);
-        const job = (await post(client, "/v1/templates/from-image", body)) as JobInfo;
+        const job = await client.call("POST /v1/templates/from-image", {
+          body,
+          headers: newKeyHeader(),
+        });
         if (flags.json === true) return output.json(envelope({ job: jobResponse(job) }));
         output.details(jobDetails(job));
         if (isDetached(flags)) return;
@@ -99,7 +98,7 @@ function registerCreate(group: Command, shell: CubeShell): void {
         const { io } = context;
         const request = await readOldRequest(io, required(flags.file ?? file, "file"));
         const body = withFlags(io, request, flags);
-        const made = (await post(client, "/v1/templates", body)) as TemplateInfo;
+        const made = await client.call("POST /v1/templates", { body, headers: newKeyHeader() });
         if (flags.json === true) output.json(envelope(templateResponse(made)));
         else writeTemplate(output, made);
       }),
@@ -128,7 +127,10 @@ function registerCommit(group: Command, shell: CubeShell): void {
             ? undefined
             : withNetworkFlags(await readOldRequest(context.io, file), flags);
         const body = { sandbox_id, create_request };
-        const job = (await post(client, "/v1/templates/commit", body)) as JobInfo;
+        const job = await client.call("POST /v1/templates/commit", {
+          body,
+          headers: newKeyHeader(),
+        });
         const ids = { template_id: job.template_id, build_id: job.job_id };
         if (flags.json === true) return output.json(envelope(ids));
         output.details(Object.entries(ids));
@@ -155,11 +157,15 @@ function registerRedo(group: Command, shell: CubeShell): void {
     .option("--failed-only", "only where the replica has failed")
     .action(async (id: string | undefined, flags: RedoFlags, one: Command) =>
       context.withClient(one, async (client) => {
-        const path = templatePath(required(flags.templateId ?? id, "template-id"), "/redo");
-        const job = (await post(client, path, {
-          distribution_scope: flags.node,
-          failed_only: flags.failedOnly,
-        })) as JobInfo;
+        const params = { id: required(flags.templateId ?? id, "template-id") };
+        const job = await client.call("POST /v1/templates/{id}/redo", {
+          params,
+          body: {
+            distribution_scope: flags.node,
+            failed_only: flags.failedOnly,
+          },
+          headers: newKeyHeader(),
+        });
         const waits = flags.wait === true && flags.detach !== true;
         if (flags.json !== true) output.details(jobDetails(job));
         else if (!waits) output.json(envelope({ job: jobResponse(job) }));

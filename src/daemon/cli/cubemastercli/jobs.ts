@@ -72,7 +72,7 @@ const buildDetails = (job: JobInfo): readonly Detail[] => [
 ];
 
 const readJob = async (client: Client, id: string): Promise<JobInfo> =>
-  (await client.json(`/v1/jobs/${encodeURIComponent(id)}`)) as JobInfo;
+  await client.call("GET /v1/jobs/{id}", { params: { id } });
 
 interface Following {
   /** Summarizes the job's state; `write` is called only when the summary changes. */

@@ -4,13 +4,13 @@ import type {
   JobInfo,
   NetworkConfig,
   RenderedRequest,
-  SandboxRequest,
   SnapshotInfo,
   SnapshotOperation,
   StorageList,
   TemplateInfo,
 } from "../../../domain/index.ts";
 import { newKey } from "../kit/template-args.ts";
+import type { ResponseOf } from "../../../client/api/route-types.ts";
 
 /** Leaves out what is blank. */
 const filled = <T extends object>(fields: T): Partial<T> =>
@@ -104,7 +104,7 @@ export const templateSummary = (one: TemplateInfo) =>
     job_id: one.job_id,
   });
 
-export type TemplateDetail = TemplateInfo & { readonly create_request?: SandboxRequest };
+export type TemplateDetail = ResponseOf<"GET /v1/templates/{id}">;
 
 export const templateResponse = (one: TemplateDetail) => ({
   ...templateSummary(one),

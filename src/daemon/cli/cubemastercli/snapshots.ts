@@ -1,10 +1,9 @@
 /** Commands of `cubemastercli` for snapshots, and for operations on them. */
 import type { Command } from "commander";
-import type { SnapshotInfo, SnapshotOperation, StorageList } from "../../../domain/index.ts";
+import type { SnapshotInfo, SnapshotOperation } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { seconds } from "../kit/quantities.ts";
-import { newKey } from "../kit/template-args.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import {
   envelope,
   operationResponse,
@@ -16,8 +15,7 @@ import { assertReady, follow } from "./jobs.ts";
 import type { Detail, OldOutput } from "./output.ts";
 import { command, required, type CubeShell } from "./shell.ts";
 import { writeReplicas } from "./templates.ts";
-
-const path = (...parts: string[]): string => `/v1/${parts.map(encodeURIComponent).join("/")}`;
+import { newKey } from "../kit/template-args.ts";
 
 interface Flags {
   readonly json?: boolean;
@@ -56,14 +54,8 @@ const snapshotDetails = (one: SnapshotInfo): readonly Detail[] => [
   ...(one.last_error === "" ? [] : [["last_error", one.last_error] as const]),
 ];
 
-const post = async (client: Client, to: string, body: object): Promise<SnapshotOperation> =>
-  (await client.json(to, {
-    method: "POST",
-    body: { ...body, request_id: newKey() },
-  })) as SnapshotOperation;
-
 const readSnapshot = async (client: Client, id: string, query = {}): Promise<SnapshotInfo> =>
-  (await client.json(path("snapshots", id), { query })) as SnapshotInfo;
+  await client.call("GET /v1/snapshots/{id}", { params: { id }, query });
 
 function writeOperation(output: OldOutput, { json }: Flags, done: SnapshotOperation): void {
   if (json === true) output.json(envelope({ operation: operationResponse(done) }));
@@ -77,8 +69,11 @@ function registerCreate(group: Command, shell: CubeShell): void {
     .option("--display-name <name>", "name of the snapshot")
     .action(async (flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
-        const to = path("sandboxes", required(flags.sandboxId, "sandbox-id"), "snapshots");
-        const done = await post(client, to, { display_name: flags.displayName });
+        const params = { id: required(flags.sandboxId, "sandbox-id") };
+        const done = await client.call("POST /v1/sandboxes/{id}/snapshots", {
+          params,
+          body: { display_name: flags.displayName, request_id: newKey() },
+        });
         const made = await readSnapshot(client, done.snapshot_id);
         if (flags.json === true) {
           const response = { snapshot: snapshotResponse(made), operation: operationResponse(done) };
@@ -97,7 +92,7 @@ function registerList(group: Command, shell: CubeShell): void {
     .option("-o, --output <format>", "wide: more columns")
     .action(async (flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
-        const items = await allPages<SnapshotInfo>(client, "/v1/snapshots", { limit: 100 });
+        const items = await listAll(client, "GET /v1/snapshots", { query: { limit: 100 } });
         if (flags.json === true)
           return output.json(envelope({ data: items.map(snapshotResponse) }));
         if (flags.output?.trim().toLowerCase() !== "wide") {
@@ -150,8 +145,9 @@ function registerOne(group: Command, shell: CubeShell): void {
     .option("--instance-type <type>", "accepted without effect")
     .action(async (id: string | undefined, flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
-        const at = path("snapshots", required(flags.snapshotId ?? id, "snapshot-id"));
-        const done = (await client.json(at, { method: "DELETE" })) as SnapshotOperation;
+        const done = await client.call("DELETE /v1/snapshots/{id}", {
+          params: { id: required(flags.snapshotId ?? id, "snapshot-id") },
+        });
         writeOperation(output, flags, done);
       }),
     );
@@ -165,7 +161,7 @@ export const registerDisks = (group: Command, name: string, shell: CubeShell): C
       shell.context.withClient(one, async (client) => {
         const { output } = shell;
         const query = { refresh: flags.refresh };
-        const list = (await client.json("/v1/storage", { query })) as StorageList;
+        const list = await client.call("GET /v1/storage", { query });
         if (flags.json === true) return output.json(envelope({ data: storageResponse(list) }));
         output.table(
           ["NODE_ID", "NODE_IP", "MODE", "USAGE_PCT", "LAST_ERROR", "UPDATED_AT"],
@@ -186,14 +182,16 @@ export const registerRollback = (group: Command, shell: CubeShell): Command =>
     .option("--instance-type <type>", "accepted without effect")
     .action(async (flags: Flags, one: Command) =>
       shell.context.withClient(one, async (client) => {
-        const to = path("sandboxes", required(flags.sandboxId, "sandbox-id"), "rollback");
+        const params = { id: required(flags.sandboxId, "sandbox-id") };
         const snapshot_id = required(flags.snapshotId, "snapshot-id");
-        writeOperation(shell.output, flags, await post(client, to, { snapshot_id }));
+        const body = { snapshot_id, request_id: newKey() };
+        const done = await client.call("POST /v1/sandboxes/{id}/rollback", { params, body });
+        writeOperation(shell.output, flags, done);
       }),
     );
 
 const readOperation = async (client: Client, id: string): Promise<SnapshotOperation> =>
-  (await client.json(path("snapshot-operations", id))) as SnapshotOperation;
+  await client.call("GET /v1/snapshot-operations/{id}", { params: { id } });
 
 /** Adds `operation`, which shows operations on snapshots. */
 export function registerOperation(program: Command, shell: CubeShell): Command {

@@ -7,8 +7,7 @@ import type {
   SandboxRequest,
   TemplateInfo,
 } from "../../../domain/index.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import {
   envelope,
   networkText,
@@ -72,7 +71,7 @@ function registerList(group: Command, shell: CubeShell): void {
     .option("-o, --output <format>", "wide: more columns")
     .action(async (flags: ListFlags, one: Command) =>
       context.withClient(one, async (client) => {
-        const items = await allPages<TemplateInfo>(client, "/v1/templates", { kind: "template" });
+        const items = await listAll(client, "GET /v1/templates", { query: { kind: "template" } });
         if (flags.json === true) return output.json(envelope({ data: items.map(templateSummary) }));
         const isWide = flags.output?.trim().toLowerCase() === "wide";
         const more = isWide ? ["VERSION", "JOB_ID", "LAST_ERROR"] : [];
@@ -102,9 +101,11 @@ function registerInfo(group: Command, shell: CubeShell): void {
     .option("--include-request", "also show the stored create request")
     .action(async (id: string | undefined, flags: InfoFlags, one: Command) =>
       context.withClient(one, async (client) => {
-        const path = templatePath(required(flags.templateId ?? id, "template-id"));
         const query = { include_request: flags.includeRequest };
-        const found = (await client.json(path, { query })) as TemplateDetail;
+        const found = await client.call("GET /v1/templates/{id}", {
+          params: { id: required(flags.templateId ?? id, "template-id") },
+          query,
+        });
         if (flags.json === true) output.json(envelope(templateResponse(found)));
         else writeTemplate(output, found);
       }),
@@ -132,7 +133,7 @@ function registerDelete(group: Command, shell: CubeShell): void {
         for (const id of all) {
           const query = { force: flags.force };
           try {
-            await client.json(templatePath(id), { method: "DELETE", query });
+            await client.call("DELETE /v1/templates/{id}", { params: { id }, query });
             output.line(`template deleted: ${id}`);
           } catch (error) {
             if (!isAppError(error) || error.code === "daemon_unreachable") throw error;
@@ -180,8 +181,7 @@ function registerRender(group: Command, shell: CubeShell): void {
         const body = file === undefined ? {} : await readOldRequest(context.io, file);
         const { annotations } = body as SandboxRequest;
         const id = required(flags.templateId ?? annotations?.[TEMPLATE_ID], "template-id");
-        const path = templatePath(id, "/render");
-        const found = (await client.json(path, { method: "POST", body })) as RenderedRequest;
+        const found = await client.call("POST /v1/templates/{id}/render", { params: { id }, body });
         const response = envelope(renderResponse(found));
         if (flags.json === true) output.json(response);
         else output.details([["request_id", response.requestID], ...renderDetails(found, id)]);
@@ -205,13 +205,15 @@ export function registerSetAlias(group: Command, shell: CubeShell): Command {
     .option("--clear", "remove the name")
     .action(async (id: string | undefined, flags: AliasFlags, one: Command) =>
       context.withClient(one, async (client) => {
-        const path = templatePath(required(flags.templateId ?? id, "template-id"), "/alias");
         const alias = flags.clear === true ? "" : flags.alias;
         if (alias === undefined) {
           throw new AppError("invalid_request", "--alias NAME or --clear is required");
         }
         const body = { alias };
-        const found = (await client.json(path, { method: "PUT", body })) as TemplateInfo;
+        const found = await client.call("PUT /v1/templates/{id}/alias", {
+          params: { id: required(flags.templateId ?? id, "template-id") },
+          body,
+        });
         if (flags.json === true) output.json(envelope(templateResponse(found)));
         else writeTemplate(output, found);
       }),

@@ -1,6 +1,5 @@
 /** The commands that users of docker type first. Each covers the whole cluster. */
 import { Option, type Command } from "commander";
-import type { SandboxPage } from "../../../domain/index.ts";
 import { withJson, type CliContext, type CommandTable } from "../kit/context.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
@@ -133,7 +132,7 @@ function registerPs(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const has = (pattern: RegExp) => flags.filter?.some((text) => pattern.test(text)) === true;
         const query = { cluster: true, all: has(/^status=deleted$/i) || undefined };
-        const page = (await client.json("/v1/sandboxes", { query })) as SandboxPage;
+        const page = await client.call("GET /v1/sandboxes", { query });
         const showsStopped = flags.all === true || has(/^(status|exited)=/);
         const items = page.items.filter(({ status }) => showsStopped || status !== "STOPPED");
         await printSandboxes(context.io, client, { ...page, items }, flags);

@@ -7,31 +7,30 @@ import { expandId } from "../../../client/api/id-prefix.ts";
 import type { IdKind } from "../../../client/api/id-search.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { json } from "../kit/table.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import { formatItems } from "../lists/format.ts";
 import { namedFields, type ListView } from "../lists/print.ts";
 import * as views from "../lists/views.ts";
 
 interface Kind {
-  readonly path: string;
+  readonly fetch: (client: Client, id: string) => Promise<object>;
   readonly idKind?: IdKind;
-  readonly query?: { readonly all: boolean };
   readonly view: (client: Client, item: never) => Promise<ListView<never>>;
 }
 
 const sandboxes: Kind = {
-  path: "sandboxes",
+  fetch: (client, id) => client.call("GET /v1/sandboxes/{id}", { params: { id } }),
   idKind: "sandbox",
   view: async (client, one: SandboxInfo) =>
     views.sandboxView(await views.fetchTemplates(client, [one])),
 };
 const snapshots: Kind = {
-  path: "snapshots",
+  fetch: (client, id) => client.call("GET /v1/snapshots/{id}", { params: { id } }),
   idKind: "snapshot",
   view: async () => views.SNAPSHOT_VIEW,
 };
 const templates: Kind = {
-  path: "templates",
+  fetch: (client, id) => client.call("GET /v1/templates/{id}", { params: { id } }),
   idKind: "template",
   view: async () => views.TEMPLATE_VIEW,
 };
@@ -39,15 +38,26 @@ const templates: Kind = {
 const KINDS: readonly Kind[] = [
   sandboxes,
   templates,
-  { path: "volumes", view: async () => views.VOLUME_VIEW },
-  { path: "jobs", idKind: "job", view: async () => views.JOB_VIEW },
-  { ...sandboxes, query: { all: true } },
+  {
+    fetch: (client, name) => client.call("GET /v1/volumes/{name}", { params: { name } }),
+    view: async () => views.VOLUME_VIEW,
+  },
+  {
+    fetch: (client, id) => client.call("GET /v1/jobs/{id}", { params: { id } }),
+    idKind: "job",
+    view: async () => views.JOB_VIEW,
+  },
+  {
+    ...sandboxes,
+    fetch: (client, id) =>
+      client.call("GET /v1/sandboxes/{id}", { params: { id }, query: { all: true } }),
+  },
 ];
 
 /** Returns the newest template that was made from the image. */
 async function findImage(client: Client, text: string): Promise<TemplateInfo | undefined> {
   const reference = absoluteReference(text);
-  return (await allPages<TemplateInfo>(client, "/v1/templates", { kind: "template" }))
+  return (await listAll(client, "GET /v1/templates", { query: { kind: "template" } }))
     .filter(
       ({ image_info, status }) => status.endsWith("READY") && views.isImage(image_info, reference),
     )
@@ -64,11 +74,11 @@ async function findObject(
   let failure: AppError | undefined;
   for (const expands of [false, true]) {
     for (const kind of text.startsWith("snap-") ? [snapshots] : kinds) {
-      const { path, idKind, query = {} } = kind;
+      const { idKind } = kind;
       const id = expands && idKind !== undefined ? await expandId(client, idKind, text) : text;
       if (expands && id === text) continue;
       try {
-        const item = await client.json(`/v1/${path}/${encodeURIComponent(id)}`, { query });
+        const item = await kind.fetch(client, id);
         return { kind, item: item as never };
       } catch (error) {
         // A node that is down must not hide templates.

@@ -1,14 +1,13 @@
 /** `version`: of this program, and of the nodes. */
-import type { NodeFact } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import { formatItems } from "../lists/format.ts";
 
 /** Has docker's fields. The server is the node that this client talks to. */
 async function formatVersions(client: Client, own: string, format: string): Promise<string> {
-  const { version } = (await client.json("/v1/nodes/self")) as NodeFact;
+  const { version } = await client.call("GET /v1/nodes/self");
   const all = { Client: { Version: own }, Server: { Version: version } };
   return formatItems(format, [all], {
     Client: () => all.Client,
@@ -27,7 +26,7 @@ export async function printVersions(
 ): Promise<void> {
   if (flags.format !== undefined) return io.out(await formatVersions(client, own, flags.format));
   if (flags.json !== true) io.out(`client: ${own}\n`);
-  const nodes = (await allPages<NodeFact>(client, "/v1/nodes")).map(
+  const nodes = (await listAll(client, "GET /v1/nodes")).map(
     ({ node_id, version, driver, healthy }) => ({ node_id, version, driver, healthy }),
   );
   const rows = nodes.map((one) => [

@@ -1,10 +1,8 @@
 /** `wait`: prints the exit codes of sandboxes when they end. */
 import { isAppError, toExitCode } from "../../../domain/core.ts";
-import type { SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { plain } from "../../../client/api/plain-text.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 /** Time that a node gets to record a deletion, or to learn of a move. */
 const RETRY = { times: 20, pauseMs: 250 } as const;
@@ -13,9 +11,10 @@ async function awaitExitCode(io: CliIo, client: Client, typed: string): Promise<
   let [id, retries] = [typed, 0];
   for (;;) {
     try {
-      const { sandbox_id, status, end } = (await client.json(sandboxPath(id, "wait"), {
+      const { sandbox_id, status, end } = await client.call("GET /v1/sandboxes/{id}/wait", {
+        params: { id },
         silenceMs: 0,
-      })) as SandboxInfo;
+      });
       if (status === "STOPPED" || status === "DELETED") return toExitCode(end);
       // Another sandbox may get the name.
       [id, retries] = [sandbox_id, RETRY.times];

@@ -2,7 +2,6 @@
 import { readFile, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, isAppError } from "../../../domain/core.ts";
-import type { SandboxPage } from "../../../domain/index.ts";
 import { HOST_SHUTDOWN } from "../../host/lifecycle.ts";
 import { startTicks } from "../../host/process-id.ts";
 import type { Client } from "../../../client/api/client.ts";
@@ -33,7 +32,7 @@ async function findDaemon(client: Client): Promise<RunningDaemon | undefined> {
       "this command is for the daemon of this host: leave --server out",
     );
   try {
-    const { items } = (await client.json("/v1/sandboxes")) as SandboxPage;
+    const { items } = await client.call("GET /v1/sandboxes");
     const { pid, url, version, node_id } = JSON.parse(
       await readFile(join(dataDir, "daemon.json"), "utf8"),
     ) as RunningDaemon;

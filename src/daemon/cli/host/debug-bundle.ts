@@ -55,8 +55,10 @@ async function collect(context: CliContext, command: Command, version: string): 
   await context.withClient(command, async (client) => {
     const { socketPath, dataDir } = client.target;
     try {
-      const call = { query: { guest_output: flags.guestOutput }, silenceMs: SILENCE_MS };
-      const { files, missing } = (await client.json("/v1/debug", call)) as Report;
+      const { files, missing } = await client.call("GET /v1/debug", {
+        query: { guest_output: flags.guestOutput },
+        silenceMs: SILENCE_MS,
+      });
       Object.assign(bundle.files, files);
       bundle.missing.push(...missing);
     } catch (error) {

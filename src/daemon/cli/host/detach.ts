@@ -21,7 +21,7 @@ async function findReady(io: CliIo, dataDir: string, pid: number): Promise<strin
     const found = JSON.parse(text) as { pid: number; url: string };
     if (found.pid !== pid) return undefined;
     // Not `/readyz`: a member that waits for its cluster serves commands all the same.
-    (await client.open("/healthz")).resume();
+    (await client.stream("GET /healthz")).resume();
     return found.url;
   } catch {
     return undefined;

@@ -4,7 +4,7 @@
  */
 import type { Command } from "commander";
 import { AppError, daemonFailure, isAppError } from "../../../domain/core.ts";
-import type { Finding, Page } from "../../../domain/index.ts";
+import type { Finding } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
 
@@ -28,7 +28,7 @@ export async function collectFindings(context: CliContext, command: Command): Pr
   const findings = [runtimeFinding()];
   try {
     await context.withClient(command, async (client) => {
-      findings.push(...((await client.json("/v1/doctor")) as Page<Finding>).items);
+      findings.push(...(await client.call("GET /v1/doctor")).items);
     });
   } catch (error) {
     if (!isAppError(error)) throw error;

@@ -141,8 +141,7 @@ async function rebuild(run: Run, found: Found, name: string): Promise<JobInfo> {
     ...(flags.node === undefined ? {} : { distribution_scope: flags.node }),
   };
   const headers = { "idempotency-key": newKey() };
-  const call = { method: "POST" as const, body, headers };
-  return (await client.json("/v1/templates/from-image", call)) as JobInfo;
+  return await client.call("POST /v1/templates/from-image", { body, headers });
 }
 
 /** Downloads the file unless it was fetched for an earlier template, and sends it to the daemon. */

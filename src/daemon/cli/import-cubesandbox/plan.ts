@@ -9,8 +9,7 @@ import {
 } from "../../../domain/index.ts";
 import type { TemplateInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import type { WantedFile } from "./download.ts";
 import {
   readArtifact,
@@ -80,16 +79,20 @@ const derivedId = (id: string): string =>
   `tpl-${createHash("sha256").update(`cubesandbox ${id}`).digest("hex").slice(0, 24)}`;
 
 async function findHere(client: Client, id: string): Promise<TemplateInfo | undefined> {
-  const known = (await client.json(templatePath(idHere(id))).catch((error: unknown) => {
-    if (isAppError(error, "template_not_found")) return undefined;
-    throw error;
-  })) as TemplateInfo | undefined;
+  const known = await client
+    .call("GET /v1/templates/{id}", { params: { id: idHere(id) } })
+    .catch((error: unknown) => {
+      if (isAppError(error, "template_not_found")) return undefined;
+      throw error;
+    });
   // A failed import without a record does not block another import.
   if (known !== undefined && !(known.status === "FAILED" && known.artifact_digest === "")) {
     return known;
   }
-  const rebuilt = await allPages<TemplateInfo>(client, "/v1/templates", {
-    label: `${OLD_ID}=${id}`,
+  const rebuilt = await listAll(client, "GET /v1/templates", {
+    query: {
+      label: `${OLD_ID}=${id}`,
+    },
   });
   return rebuilt.find(({ status }) => status !== "FAILED");
 }
@@ -187,10 +190,12 @@ export async function nameHere(
   if (!nameSchema.safeParse(name).success) {
     return { name: "", note: `the name ${name} is not valid here` };
   }
-  const bearer = (await client.json(templatePath(name)).catch((error: unknown) => {
-    if (isAppError(error, "template_not_found")) return undefined;
-    throw error;
-  })) as TemplateInfo | undefined;
+  const bearer = await client
+    .call("GET /v1/templates/{id}", { params: { id: name } })
+    .catch((error: unknown) => {
+      if (isAppError(error, "template_not_found")) return undefined;
+      throw error;
+    });
   if (bearer === undefined && !given.has(name)) return { name, note: "" };
   return { name: "", note: `the name ${name} stays with ${bearer?.template_id ?? "a newer one"}` };
 }

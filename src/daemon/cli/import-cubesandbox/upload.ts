@@ -153,14 +153,13 @@ export async function uploadTemplate(
       sign: (bytes) => signer.sign(signedBytes(bytes)),
       signal,
     });
-    return (await client.json("/v1/import", {
-      method: "POST",
+    return await client.call("POST /v1/import", {
       query: { trust: signer.key, distribution_scope: nodes?.join(",") },
       stream: Readable.from(body),
       headers: { "content-type": "application/x-tar" },
       signal,
       silenceMs: 0,
-    })) as Imported;
+    });
   } finally {
     await handle.close();
   }

@@ -7,6 +7,7 @@ import { JOB_STATUSES, TEMPLATE_STATUSES, qualifiedName } from "../../../domain/
 import { createClient, findTarget, type ConnectionOptions } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import type { Client } from "../../../client/api/client.ts";
 
 /** Tells the shell to complete names of files. */
 export const FILES = ":files";
@@ -114,8 +115,8 @@ async function valueCandidates(
   }
   const resource = RESOURCES.find(({ pattern }) => pattern.test(words));
   if (resource === undefined) return [];
-  return (await fetchItems(io, cursor.connection, resource.path(word))).flatMap((item) =>
-    resource.candidates(item, word),
+  return (await fetchItems(io, cursor.connection, (client) => resource.list(client, word))).flatMap(
+    (item) => resource.candidates(item, word),
   );
 }
 
@@ -123,7 +124,7 @@ type Item = Readonly<Record<string, unknown>>;
 
 interface Resource {
   readonly pattern: RegExp;
-  path(word: string): string;
+  list(client: Client, word: string): Promise<{ items: Item[] }>;
   candidates(item: Item, word: string): readonly Candidate[];
 }
 
@@ -158,7 +159,7 @@ const byId =
 const RESOURCES: readonly Resource[] = [
   {
     pattern: /\bsandbox(es)?\b/,
-    path: () => "/v1/sandboxes?cluster=true",
+    list: (client) => client.call("GET /v1/sandboxes", { query: { cluster: true } }),
     candidates: (item) => [
       ...byId("name", "status", "template_id")(item),
       ...byId("sandbox_id", "status", "template_id")(item),
@@ -166,28 +167,38 @@ const RESOURCES: readonly Resource[] = [
   },
   {
     pattern: /\bsnapshots?\b/,
-    path: () => "/v1/snapshots?limit=100",
+    list: (client) => client.call("GET /v1/snapshots", { query: { limit: 100 } }),
     candidates: byId("snapshot_id", "display_name", "status"),
   },
   {
     pattern: /\btemplates?\b/,
     // Sandboxes also start from snapshots, which have no unique names.
-    path: (word) =>
-      `/v1/templates?limit=200&kind=${word.startsWith("snap") ? "snapshot" : "template"}`,
+    list: (client, word) =>
+      client.call("GET /v1/templates", {
+        query: { limit: 200, kind: word.startsWith("snap") ? "snapshot" : "template" },
+      }),
     candidates: byName("template_id", "status", "image_info"),
   },
   {
     pattern: /\bjob\b/,
-    path: () => "/v1/jobs?limit=50",
+    list: (client) => client.call("GET /v1/jobs", { query: { limit: 50 } }),
     candidates: byId("job_id", "operation", "status"),
   },
-  { pattern: /\bnode\b/, path: () => "/v1/nodes", candidates: byId("node_id", "driver") },
+  {
+    pattern: /\bnode\b/,
+    list: (client) => client.call("GET /v1/nodes"),
+    candidates: byId("node_id", "driver"),
+  },
   {
     pattern: /\bartifact\b/,
-    path: () => "/v1/artifacts",
+    list: (client) => client.call("GET /v1/artifacts"),
     candidates: byId("artifact_id", "source_image_ref"),
   },
-  { pattern: /\btag\b/, path: () => "/v1/tags", candidates: byId("name", "template_id") },
+  {
+    pattern: /\btag\b/,
+    list: (client) => client.call("GET /v1/tags"),
+    candidates: byId("name", "template_id"),
+  },
 ];
 
 /**
@@ -207,17 +218,17 @@ function withProjectNames(item: Item, isOperator: boolean): Item[] {
 async function fetchItems(
   io: CliIo,
   from: ConnectionOptions,
-  path: string,
+  list: (client: Client) => Promise<{ items: Item[] }>,
 ): Promise<readonly Item[]> {
   const late = new AbortController();
   const timer = io.clock.after(DAEMON_MS, () => late.abort());
   try {
     const target = await findTarget(io, from);
-    const client = createClient(target);
+    const client = createClient(target, late.signal);
     try {
-      const response = (await client.json(path, { signal: late.signal })) as { items?: Item[] };
+      const { items } = await list(client);
       const isOperator = target.socketPath !== undefined;
-      return (response.items ?? []).flatMap((item) => withProjectNames(item, isOperator));
+      return items.flatMap((item) => withProjectNames(item, isOperator));
     } finally {
       client.close();
     }

@@ -1,6 +1,6 @@
 /** Prints a job that a command has started, waited for or read. */
 import { reachedPercent } from "../../../domain/core.ts";
-import type { JobInfo, TemplateInfo } from "../../../domain/index.ts";
+import type { JobInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { distribution } from "../../../client/api/job-watch.ts";
@@ -40,8 +40,9 @@ export const jobLines = (job: JobInfo): string =>
  */
 export async function verifyName(client: Client, job: JobInfo, name: string | undefined) {
   if (name === undefined) return undefined;
-  const path = `/v1/templates/${encodeURIComponent(name)}`;
-  const found = (await client.json(path).catch(() => undefined)) as TemplateInfo | undefined;
+  const found = await client
+    .call("GET /v1/templates/{id}", { params: { id: name } })
+    .catch(() => undefined);
   return found?.template_id === job.template_id ? name : undefined;
 }
 

@@ -7,12 +7,10 @@ import { json } from "../kit/table.ts";
 
 const KINDS = {
   sandbox: {
-    path: "/v1/sandboxes",
     description: "move a sandbox to another node, with its processes, files and volumes",
     argument: "sandbox id or name",
   },
   volume: {
-    path: "/v1/volumes",
     description: "move a volume that no sandbox has to another node",
     argument: "volume name",
   },
@@ -27,7 +25,7 @@ function movedText(name: string, moved: MovedSandbox | MovedVolume): string {
 }
 
 export function registerMove(group: Command, context: CliContext, kind: keyof typeof KINDS): void {
-  const { path, description, argument } = KINDS[kind];
+  const { description, argument } = KINDS[kind];
   withJson(group.command("move"))
     .description(description)
     .argument(`<${kind}>`, argument)
@@ -35,9 +33,10 @@ export function registerMove(group: Command, context: CliContext, kind: keyof ty
     .action(
       async (name: string, node: string | undefined, flags: { json?: boolean }, command: Command) =>
         context.withClient(command, async (client) => {
-          const call = { method: "POST", body: { node }, silenceMs: 0 } as const;
-          const moved = (await client.json(`${path}/${encodeURIComponent(name)}/move`, call)) as
-            MovedSandbox | MovedVolume;
+          const request = { body: { node }, silenceMs: 0 };
+          const moved = await (kind === "sandbox"
+            ? client.call("POST /v1/sandboxes/{id}/move", { ...request, params: { id: name } })
+            : client.call("POST /v1/volumes/{name}/move", { ...request, params: { name } }));
           context.io.out(flags.json === true ? json(moved) : `${movedText(name, moved)}\n`);
         }),
     );

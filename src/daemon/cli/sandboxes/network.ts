@@ -6,7 +6,6 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
-import { networkPath, memberPath } from "../../../client/api/sandbox-path.ts";
 import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
 
 const EXAMPLES = `
@@ -65,11 +64,7 @@ export function registerNetworks(program: Command, context: CliContext): void {
       (name: string, flags: { internal?: true; subnet?: string; json?: true }, command: Command) =>
         context.withClient(command, async (client) => {
           const body = { name, internal: flags.internal, subnet: flags.subnet };
-          io.out(
-            (flags.json ? json : nameLine)(
-              (await client.json("/v1/networks", { method: "POST", body })) as NetworkRecord,
-            ),
-          );
+          io.out((flags.json ? json : nameLine)(await client.call("POST /v1/networks", { body })));
         }),
     );
 
@@ -78,13 +73,7 @@ export function registerNetworks(program: Command, context: CliContext): void {
     .action((flags: ListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { printList, NETWORK_VIEW } = await import("../lists/views.ts");
-        printList(
-          io,
-          NETWORK_VIEW,
-          (await client.json("/v1/networks")) as { items: NetworkRecord[] },
-          flags,
-          networkTable,
-        );
+        printList(io, NETWORK_VIEW, await client.call("GET /v1/networks"), flags, networkTable);
       }),
     );
 
@@ -95,7 +84,7 @@ export function registerNetworks(program: Command, context: CliContext): void {
       context.withClient(command, async (client) =>
         io.out(
           (flags.json ? json : networkText)(
-            (await client.json(networkPath(name))) as NetworkRecord,
+            await client.call("GET /v1/networks/{name}", { params: { name } }),
           ),
         ),
       ),
@@ -111,10 +100,10 @@ export function registerNetworks(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         for (const name of names) {
           const { members = [] } = flags.withSandboxes
-            ? ((await client.json(networkPath(name))) as NetworkRecord)
+            ? await client.call("GET /v1/networks/{name}", { params: { name } })
             : {};
           for (const { sandbox_id } of members) await deleteSandbox(client, sandbox_id, true);
-          await client.json(networkPath(name), { method: "DELETE" });
+          await client.call("DELETE /v1/networks/{name}", { params: { name } });
           io.out(`network deleted: ${name}\n`);
         }
       }),
@@ -136,10 +125,10 @@ function registerMembers(group: Command, context: CliContext): void {
       (name: string, id: string, flags: { alias?: string[]; ip?: string }, command: Command) =>
         context.withClient(command, async (client) => {
           const body = { aliases: flags.alias, address: flags.ip };
-          const { members } = (await client.json(memberPath(id, name), {
-            method: "PUT",
+          const { members } = await client.call("PUT /v1/sandboxes/{id}/networks/{network}", {
+            params: { id, network: name },
             body,
-          })) as NetworkRecord;
+          });
           context.io.out(`${members[0]?.address}\n`);
         }),
     );
@@ -151,18 +140,15 @@ function registerMembers(group: Command, context: CliContext): void {
     .argument("<sandbox>", "sandbox id or name")
     .action(async (name: string, id: string, _flags: object, command: Command) => {
       await context.withClient(command, (client) =>
-        client.json(memberPath(id, name), { method: "DELETE" }),
+        client.call("DELETE /v1/sandboxes/{id}/networks/{network}", {
+          params: { id, network: name },
+        }),
       );
     });
 }
 
 function registerEnvironment(group: Command, context: CliContext): void {
-  const post = (command: Command, name: string, body?: object) =>
-    context.withClient(command, (client) =>
-      client.json(`${networkPath(name)}/${command.name()}`, { method: "POST", body, silenceMs: 0 }),
-    );
-
-  for (const verb of ["pause", "resume"]) {
+  for (const verb of ["pause", "resume"] as const) {
     group
       .command(verb)
       .description(
@@ -170,7 +156,9 @@ function registerEnvironment(group: Command, context: CliContext): void {
       )
       .argument("<name>")
       .action(async (name: string, _flags: object, command: Command) => {
-        await post(command, name);
+        await context.withClient(command, (client) =>
+          client.call(`POST /v1/networks/{name}/${verb}`, { params: { name }, silenceMs: 0 }),
+        );
         context.io.out(`${name}\n`);
       });
   }
@@ -180,9 +168,13 @@ function registerEnvironment(group: Command, context: CliContext): void {
     .argument("<name>")
     .option("--count <n>", "number of copies (default: 1)", positive)
     .action(async (name: string, flags: { count?: number; json?: true }, command: Command) => {
-      const made = (await post(command, name, { count: flags.count })) as {
-        items: NetworkRecord[];
-      };
+      const made = await context.withClient(command, (client) =>
+        client.call("POST /v1/networks/{name}/fork", {
+          params: { name },
+          body: { count: flags.count },
+          silenceMs: 0,
+        }),
+      );
       context.io.out(flags.json ? json(made) : made.items.map(nameLine).join(""));
     });
 }

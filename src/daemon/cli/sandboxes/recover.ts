@@ -1,7 +1,6 @@
 /** `sandbox recover`: an operator's word that a durable sandbox no longer runs on its lost node. */
 import type { Command } from "commander";
 import { durationText } from "../../../domain/core.ts";
-import type { RecoveredSandbox } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json } from "../kit/table.ts";
 
@@ -17,13 +16,12 @@ export function registerRecover(group: Command, context: CliContext): void {
     .option("--accept-data-loss", "also if it has run since; make sure that its node is off")
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/sandboxes/${encodeURIComponent(id)}/recover`;
         const body = { accept_data_loss: flags.acceptDataLoss };
-        const one = (await client.json(path, {
-          method: "POST",
+        const one = await client.call("POST /v1/sandboxes/{id}/recover", {
+          params: { id },
           body,
           silenceMs: 0,
-        })) as RecoveredSandbox;
+        });
         const age = durationText(one.checkpoint_age_s);
         const text = `${id} is on ${one.node_id}, as of its checkpoint of ${age} ago, and does not run yet\n`;
         context.io.out(flags.json ? json(one) : text);

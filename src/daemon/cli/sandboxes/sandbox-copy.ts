@@ -13,6 +13,8 @@ import type { CliIo } from "../../../client/api/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { runTar } from "../../../system/tar-program.ts";
+import type { SandboxFile } from "../../../client/api/schema.ts";
+import type { QueryOf } from "../../../client/api/route-types.ts";
 
 const BYTES = { "content-type": "application/octet-stream" };
 
@@ -39,8 +41,7 @@ export function registerCopy(group: Command, context: CliContext): void {
 }
 
 interface SandboxPath {
-  /** URL of the sandbox's files. */
-  readonly url: string;
+  readonly id: string;
   readonly path: string;
 }
 
@@ -51,25 +52,21 @@ async function parseSandboxPath(client: Client, text: string): Promise<SandboxPa
   // Earlier releases had no such names, and took `Log_1:2` and an existing `A:/b` for local paths.
   if (/^[^@]*[A-Z_.]/.test(id) && (!path.startsWith("/") || existsSync(`${id}:`))) return undefined;
   if (path.startsWith("/")) {
-    return { url: `/v1/sandboxes/${await expandId(client, "sandbox", id)}/files`, path };
+    return { id: await expandId(client, "sandbox", id), path };
   }
   throw new AppError("invalid_request", `${text}: the path in the sandbox must begin with /`);
-}
-
-interface FileInfo {
-  readonly type: string;
-  readonly mode: number;
-  readonly target?: string;
-  readonly target_mode?: number;
 }
 
 /** Undefined when there is no such file. */
 async function fetchFileInfo(
   client: Client,
-  { url, path }: SandboxPath,
-): Promise<FileInfo | undefined> {
+  { id, path }: SandboxPath,
+): Promise<SandboxFile | undefined> {
   try {
-    return (await client.json(`${url}/info`, { query: { path } })) as FileInfo;
+    return await client.call("GET /v1/sandboxes/{id}/files/info", {
+      params: { id },
+      query: { path },
+    });
   } catch (error) {
     if (isAppError(error, "file_not_found")) return undefined;
     throw error;
@@ -78,12 +75,12 @@ async function fetchFileInfo(
 
 const put = (
   client: Client,
-  { url, path }: SandboxPath,
+  { id, path }: SandboxPath,
   stream: Readable,
-  more = {},
+  more: Omit<QueryOf<"PUT /v1/sandboxes/{id}/files">, "path"> = {},
 ): Promise<unknown> =>
-  client.json(url, {
-    method: "PUT",
+  client.call("PUT /v1/sandboxes/{id}/files", {
+    params: { id },
     query: { path, ...more },
     stream,
     headers: BYTES,
@@ -145,9 +142,13 @@ async function receive(
   from: SandboxPath,
   target: string,
 ): Promise<void> {
-  const { url, path } = from;
+  const { id, path } = from;
   const open = (archive: boolean) =>
-    client.open(url, { query: { path, archive: archive || undefined }, silenceMs: 0 });
+    client.stream("GET /v1/sandboxes/{id}/files", {
+      params: { id },
+      query: { path, archive: archive || undefined },
+      silenceMs: 0,
+    });
   if (target === "-") {
     for await (const bytes of await open(true)) await io.write(bytes as Uint8Array);
     return;

@@ -7,7 +7,6 @@ import { formatEgress, parseSecretUse } from "../../../domain/core.ts";
 import type { EgressRequest, HttpRule, LoggedRequest, SandboxInfo } from "../../../domain/index.ts";
 import { type CliContext, withJson } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 export interface EgressFlags {
   secret?: string[];
@@ -92,9 +91,9 @@ export function registerEgress(group: Command, context: CliContext): void {
     .action((id: string, flags: EgressFlags & { clear?: true; json?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         const body = toEgress(flags) ?? (flags.clear && {});
-        const one = (await (body === undefined
-          ? client.json(sandboxPath(id))
-          : client.json(sandboxPath(id, "egress"), { method: "PUT", body }))) as SandboxInfo;
+        const one = await (body === undefined
+          ? client.call("GET /v1/sandboxes/{id}", { params: { id } })
+          : client.call("PUT /v1/sandboxes/{id}/egress", { params: { id }, body }));
         context.io.out(
           flags.json ? json(one) : lines([["sandbox_id", one.sandbox_id], ...egressRows(one)]),
         );
@@ -105,7 +104,7 @@ export function registerEgress(group: Command, context: CliContext): void {
     .argument("<sandbox>", "sandbox id or name")
     .action((id: string, flags: { json?: true }, command: Command) =>
       context.withClient(command, async (client) => {
-        const list = (await client.json(sandboxPath(id, "requests"))) as { items: LoggedRequest[] };
+        const list = await client.call("GET /v1/sandboxes/{id}/requests", { params: { id } });
         context.io.out(flags.json ? json(list) : requestTable(list.items));
       }),
     );

@@ -4,7 +4,6 @@ import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { readVariables, variable, withEnvFile, type VariableFlags } from "../kit/pair-files.ts";
 import type { ProcessFlags } from "../../../client/sandboxes/process-stream.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 const SIGINT = 2;
 
@@ -62,7 +61,12 @@ export function registerLogs(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const query = { follow: flags.follow, tail: flags.tail === "all" ? undefined : flags.tail };
         const { interrupted: signal } = context.io;
-        const response = await client.open(sandboxPath(id, "log"), { query, signal, silenceMs: 0 });
+        const response = await client.stream("GET /v1/sandboxes/{id}/log", {
+          params: { id },
+          query,
+          signal,
+          silenceMs: 0,
+        });
         try {
           for await (const bytes of response) await context.io.write(bytes as Uint8Array);
         } catch (error) {

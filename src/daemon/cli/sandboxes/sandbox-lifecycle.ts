@@ -1,19 +1,18 @@
 /** Commands and flags for a sandbox's lifecycle: timeout, pause, resume, start and fork. */
 import type { Command } from "commander";
 import { AppError, isErrorCode } from "../../../domain/core.ts";
-import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
-import type { Client } from "../../../client/api/client.ts";
+import type { SandboxInfo } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
 import { registerRecover } from "./recover.ts";
+import { changeSandbox } from "../../../client/sandboxes/lifecycle.ts";
 
 /** Accepts a duration, or `none`. */
 const timeoutOrNone = (text: string): number | null =>
@@ -97,8 +96,6 @@ function timeoutText(one: SandboxInfo): string {
 
 export function registerLifecycle(group: Command, context: CliContext): void {
   const { io } = context;
-  const change = (client: Client, id: string, what: string, body?: object) =>
-    client.json(sandboxPath(id, what), { method: "POST", ...(body && { body }), silenceMs: 0 });
   group
     .command("timeout")
     .description("change when a sandbox ends")
@@ -110,8 +107,10 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     )
     .action(async (id: string, timeout_s: number | null, _flags: unknown, command: Command) => {
       await context.withClient(command, async (client) => {
-        const call = { method: "PUT", body: { timeout_s } } as const;
-        const one = (await client.json(sandboxPath(id, "timeout"), call)) as SandboxInfo;
+        const one = await client.call("PUT /v1/sandboxes/{id}/timeout", {
+          params: { id },
+          body: { timeout_s },
+        });
         io.out(`${id} ${timeoutText(one)}\n`);
       });
     });
@@ -123,7 +122,7 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     .action(async (ids: string[], { memory }: { memory: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const id of ids) {
-          await change(client, id, "pause", memory ? undefined : { mode: "filesystem" });
+          await changeSandbox(client, id, "pause", memory ? {} : { mode: "filesystem" });
           io.out(`sandbox paused: ${id}\n`);
         }
       }),
@@ -142,8 +141,8 @@ export function registerLifecycle(group: Command, context: CliContext): void {
       ) =>
         context.withClient(command, async (client) => {
           for (const id of ids) {
-            const one = await change(client, id, "resume", { timeout_s: timeout, boot });
-            const recovery = recoveryText(one as SandboxInfo);
+            const one = await changeSandbox(client, id, "resume", { timeout_s: timeout, boot });
+            const recovery = recoveryText(one);
             io.out(`sandbox resumed: ${id}${recovery === undefined ? "" : ` (${recovery})`}\n`);
           }
         }),
@@ -157,12 +156,12 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     .action(async (ids: string[], flags: { timeout?: number; idle?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const id of ids) {
-          await change(client, id, "start", { timeout_s: flags.timeout, idle: flags.idle });
+          await changeSandbox(client, id, "start", { timeout_s: flags.timeout, idle: flags.idle });
           io.out(`sandbox started: ${id}\n`);
         }
       }),
     );
-  registerFork(group, context, change);
+  registerFork(group, context);
   registerMove(group, context, "sandbox");
   registerRecover(group, context);
 }
@@ -174,11 +173,7 @@ interface ForkFlags {
   readonly json?: boolean;
 }
 
-function registerFork(
-  group: Command,
-  context: CliContext,
-  change: (client: Client, id: string, what: string, body: object) => Promise<unknown>,
-): void {
+function registerFork(group: Command, context: CliContext): void {
   const { io } = context;
   withJson(group.command("fork"))
     .description("start copies of a running sandbox, with its memory and disk")
@@ -194,9 +189,7 @@ function registerFork(
       context.withClient(command, async (client) => {
         const { count, timeout: timeout_s, label } = flags;
         const body = { count, timeout_s, labels: await readLabels({ label }) };
-        const { items } = (await change(client, id, "fork", body)) as {
-          items: readonly ForkedSandbox[];
-        };
+        const { items } = await changeSandbox(client, id, "fork", body);
         if (flags.json === true) io.out(json({ items }));
         else for (const { sandbox } of items) if (sandbox) io.out(`${sandbox.sandbox_id}\n`);
         const failed = items.flatMap(({ error }) => error ?? []);

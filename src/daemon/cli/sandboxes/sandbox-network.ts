@@ -30,15 +30,14 @@ export function registerNetwork(group: Command, context: CliContext): void {
     .option("--open", "remove all rules; the role use keeps those of the template")
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/sandboxes/${encodeURIComponent(id)}`;
         const rules = toNetworkConfig(flags);
         if (rules !== undefined && flags.open === true) {
           throw new AppError("invalid_request", "--open removes all rules: give it alone");
         }
         const body = rules ?? (flags.open === true ? {} : undefined);
-        const one = (await (body === undefined
-          ? client.json(path)
-          : client.json(`${path}/network`, { method: "PUT", body }))) as SandboxInfo;
+        const one = await (body === undefined
+          ? client.call("GET /v1/sandboxes/{id}", { params: { id } })
+          : client.call("PUT /v1/sandboxes/{id}/network", { params: { id }, body }));
         context.io.out(flags.json === true ? json(one) : networkText(one));
       }),
     );

@@ -5,7 +5,6 @@ import type { SandboxInfo } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { json } from "../kit/table.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 
 export interface SizeFlags {
   readonly cpus?: string;
@@ -70,8 +69,11 @@ export function registerResize(group: Command, context: CliContext): void {
         throw new AppError("invalid_request", "give --cpus, --memory or both");
       }
       await context.withClient(command, async (client) => {
-        const call = { method: "POST", body: toSizeFields(flags), silenceMs: 0 } as const;
-        const one = (await client.json(sandboxPath(id, "resize"), call)) as SandboxInfo;
+        const one = await client.call("POST /v1/sandboxes/{id}/resize", {
+          params: { id },
+          body: toSizeFields(flags),
+          silenceMs: 0,
+        });
         const text = `${id} has ${formatSize(one.cpu_count, one.memory_mib) ?? ""}\n`;
         context.io.out(flags.json === true ? json(one) : text);
       });

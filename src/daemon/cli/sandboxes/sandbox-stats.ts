@@ -1,10 +1,9 @@
 /** `sandbox stats`: what sandboxes use. */
 import type { Command } from "commander";
 import { formatBytes } from "../../../domain/core.ts";
-import type { SandboxPage, SandboxStats } from "../../../domain/index.ts";
+import type { SandboxStats } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { json, table } from "../kit/table.ts";
 
 const HEAD = ["SANDBOX_ID", "CPU", "MEMORY", "ON_HOST", "DISK", "RECEIVED", "SENT"];
@@ -17,7 +16,7 @@ export function registerStats(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const wanted = ids.length > 0 ? ids : await runningOn(client);
         const items = await Promise.all(
-          wanted.map((id) => client.json(sandboxPath(id, "stats")) as Promise<SandboxStats>),
+          wanted.map((id) => client.call("GET /v1/sandboxes/{id}/stats", { params: { id } })),
         );
         context.io.out(flags.json === true ? json({ items }) : table(HEAD, items.map(statsRow)));
       }),
@@ -26,7 +25,7 @@ export function registerStats(group: Command, context: CliContext): void {
 
 async function runningOn(client: Client): Promise<string[]> {
   const query = { status: "RUNNING" };
-  const { items } = (await client.json("/v1/sandboxes", { query })) as SandboxPage;
+  const { items } = await client.call("GET /v1/sandboxes", { query });
   return items.map(({ sandbox_id }) => sandbox_id);
 }
 

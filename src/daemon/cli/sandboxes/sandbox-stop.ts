@@ -1,15 +1,14 @@
 /** `stop`, `kill`, `start`, `restart` and `rm`, which go on with other sandboxes when one fails. */
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
-import type { SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode } from "../../../client/api/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { signalNumber } from "../../../client/sandboxes/signal-number.ts";
 import { plain } from "../../../client/api/plain-text.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
+import { changeSandbox } from "../../../client/sandboxes/lifecycle.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
 const CONCURRENCY = 8;
@@ -48,9 +47,6 @@ async function forEachSandbox(
   if (exit !== 0) throw new ExitCode(exit);
 }
 
-const post = (client: Client, id: string, action: string, body: object) =>
-  client.json(sandboxPath(id, action), { method: "POST", body, silenceMs: 0 });
-
 export function registerStop(group: Command, context: CliContext): void {
   group
     .command("stop")
@@ -59,7 +55,7 @@ export function registerStop(group: Command, context: CliContext): void {
     .option("-t, --timeout <time>", GRACE_HELP, wholeSeconds)
     .action((ids: string[], { timeout }: { timeout?: number }, command: Command) =>
       forEachSandbox(context, command, ids, (client, id) =>
-        post(client, id, "stop", { grace_s: timeout }),
+        changeSandbox(client, id, "stop", { grace_s: timeout }),
       ),
     );
 }
@@ -72,12 +68,12 @@ export function registerKill(program: Command, context: CliContext): void {
     .option("-s, --signal <signal>", "name or number (default: KILL)", signalNumber)
     .action((ids: string[], { signal = SIGKILL }: { signal?: number }, command: Command) =>
       forEachSandbox(context, command, ids, async (client, id) => {
-        const { status } = (await client.json(sandboxPath(id))) as SandboxInfo;
+        const { status } = await client.call("GET /v1/sandboxes/{id}", { params: { id } });
         if (status === "STOPPED")
           throw new AppError("wrong_status", `sandbox ${id} is not running`);
         // A stop also holds back the restart policy, as docker's kill does.
-        if (signal === SIGKILL) await post(client, id, "stop", { grace_s: 0 });
-        else await post(client, id, "signal", { signal });
+        if (signal === SIGKILL) await changeSandbox(client, id, "stop", { grace_s: 0 });
+        else await changeSandbox(client, id, "signal", { signal });
       }),
     );
 }
@@ -90,10 +86,12 @@ export function registerRestart(program: Command, context: CliContext): void {
     .option("-t, --timeout <time>", GRACE_HELP, wholeSeconds)
     .action((ids: string[], { timeout }: { timeout?: number }, command: Command) =>
       forEachSandbox(context, command, ids, async (client, id) => {
-        const { status, delete_when } = (await client.json(sandboxPath(id))) as SandboxInfo;
-        if (status === "PAUSED") await post(client, id, "resume", {});
-        await post(client, id, "stop", { grace_s: timeout, keep: delete_when && true });
-        await post(client, id, "start", {});
+        const { status, delete_when } = await client.call("GET /v1/sandboxes/{id}", {
+          params: { id },
+        });
+        if (status === "PAUSED") await changeSandbox(client, id, "resume", {});
+        await changeSandbox(client, id, "stop", { grace_s: timeout, keep: delete_when && true });
+        await changeSandbox(client, id, "start", {});
       }),
     );
 }
@@ -106,10 +104,12 @@ export function registerDockerStart(program: Command, context: CliContext): void
     .option("--idle", "leave out the command of stopped ones, for example because it fails")
     .action((ids: string[], { idle }: { idle?: boolean }, command: Command) =>
       forEachSandbox(context, command, ids, async (client, id) => {
-        const { status, sandbox_id, main } = (await client.json(sandboxPath(id))) as SandboxInfo;
-        if (status === "PAUSED") await post(client, sandbox_id, "resume", {});
+        const { status, sandbox_id, main } = await client.call("GET /v1/sandboxes/{id}", {
+          params: { id },
+        });
+        if (status === "PAUSED") await changeSandbox(client, sandbox_id, "resume", {});
         else if (status === "STOPPED" || main?.pending === true)
-          await post(client, sandbox_id, "start", { idle });
+          await changeSandbox(client, sandbox_id, "start", { idle });
       }),
     );
 }
@@ -123,7 +123,9 @@ export function registerDockerRemove(program: Command, context: CliContext): voi
     .action((ids: string[], { force = false }: { force?: boolean }, command: Command) =>
       forEachSandbox(context, command, ids, async (client, id) => {
         // Users of docker clean up with `rm $(ps -aq)`, and rely on this.
-        const one = force ? undefined : ((await client.json(sandboxPath(id))) as SandboxInfo);
+        const one = force
+          ? undefined
+          : await client.call("GET /v1/sandboxes/{id}", { params: { id } });
         if (one !== undefined && one.status !== "STOPPED") {
           throw new AppError("wrong_status", `sandbox ${id} is ${one.status}: add -f to delete it`);
         }

@@ -20,8 +20,6 @@ interface ValueFlags {
   json?: true;
 }
 
-const secretPath = (name: string): string => `/v1/secrets/${encodeURIComponent(name)}`;
-
 /** Never from an argument, which other users and the shell's history would see. */
 async function readValue(io: CliIo, { file = "-" }: ValueFlags): Promise<string> {
   if (file !== "-") return (await readTextFile(file, "--file")).trim();
@@ -54,8 +52,8 @@ export function registerSecrets(program: Command, context: CliContext): void {
         context.withClient(command, async (client) => {
           const body = { value: await readValue(io, flags), hosts: flags.host };
           const secret = await (verb === "create"
-            ? client.json("/v1/secrets", { method: "POST", body: { name, ...body } })
-            : client.json(secretPath(name), { method: "PUT", body }));
+            ? client.call("POST /v1/secrets", { body: { name, ...body, hosts: flags.host ?? [] } })
+            : client.call("PUT /v1/secrets/{name}", { params: { name }, body }));
           io.out(flags.json ? json(secret) : `${name}\n`);
         }),
       );
@@ -74,13 +72,7 @@ export function registerSecrets(program: Command, context: CliContext): void {
     .action((flags: ListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { printList, SECRET_VIEW } = await import("../lists/views.ts");
-        printList(
-          io,
-          SECRET_VIEW,
-          (await client.json("/v1/secrets")) as { items: SecretInfo[] },
-          flags,
-          secretTable,
-        );
+        printList(io, SECRET_VIEW, await client.call("GET /v1/secrets"), flags, secretTable);
       }),
     );
   group
@@ -91,7 +83,7 @@ export function registerSecrets(program: Command, context: CliContext): void {
     .action((names: string[], _flags: object, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {
-          await client.json(secretPath(name), { method: "DELETE" });
+          await client.call("DELETE /v1/secrets/{name}", { params: { name } });
           io.out(`secret deleted: ${name}\n`);
         }
       }),

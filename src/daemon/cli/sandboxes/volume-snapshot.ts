@@ -1,7 +1,7 @@
 /** `volume snapshot`: earlier states of a volume. */
 import type { Command } from "commander";
 import { formatBytes } from "../../../domain/core.ts";
-import type { VolumeInfo, VolumeSnapshot } from "../../../domain/index.ts";
+import type { VolumeSnapshot } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
 
@@ -31,8 +31,11 @@ export function registerVolumeSnapshot(volumes: Command, context: CliContext): v
     .argument("[name]", "lower-case letters, digits and dashes (default: snapshot-N)")
     .action(async (volume: string, name: string | undefined, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const call = { method: "POST", body: { name }, silenceMs: 0 } as const;
-        const made = (await client.json(`${volumePath(volume)}/snapshots`, call)) as VolumeSnapshot;
+        const made = await client.call("POST /v1/volumes/{name}/snapshots", {
+          params: { name: volume },
+          body: { name },
+          silenceMs: 0,
+        });
         io.out(flags.json === true ? json(made) : `snapshot created: ${volume}:${made.name}\n`);
       }),
     );
@@ -41,9 +44,9 @@ export function registerVolumeSnapshot(volumes: Command, context: CliContext): v
     .argument("<volume>")
     .action(async (volume: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const list = (await client.json(`${volumePath(volume)}/snapshots`)) as {
-          items: VolumeSnapshot[];
-        };
+        const list = await client.call("GET /v1/volumes/{name}/snapshots", {
+          params: { name: volume },
+        });
         io.out(flags.json === true ? json(list) : snapshotTable(list.items));
       }),
     );
@@ -53,8 +56,11 @@ export function registerVolumeSnapshot(volumes: Command, context: CliContext): v
     .argument("<name>", "name of the snapshot")
     .action(async (volume: string, snapshot: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const call = { method: "POST", body: { snapshot }, silenceMs: 0 } as const;
-        const after = (await client.json(`${volumePath(volume)}/rollback`, call)) as VolumeInfo;
+        const after = await client.call("POST /v1/volumes/{name}/rollback", {
+          params: { name: volume },
+          body: { snapshot },
+          silenceMs: 0,
+        });
         io.out(flags.json === true ? json(after) : `${volume} rolled back to ${snapshot}\n`);
       }),
     );
@@ -67,8 +73,9 @@ export function registerVolumeSnapshot(volumes: Command, context: CliContext): v
     .action(async (volume: string, names: string[], _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {
-          const path = `${volumePath(volume)}/snapshots/${encodeURIComponent(name)}`;
-          await client.json(path, { method: "DELETE" });
+          await client.call("DELETE /v1/volumes/{name}/snapshots/{snapshot}", {
+            params: { name: volume, snapshot: name },
+          });
           io.out(`snapshot deleted: ${volume}:${name}\n`);
         }
       }),

@@ -18,8 +18,6 @@ Examples:
   templatecenter snapshot deliver snap-0123456789abcdef01234567 --node cp2 --node cp3
 `;
 
-const path = (...parts: string[]): string => `/v1/${parts.map(encodeURIComponent).join("/")}`;
-
 /** `snapshot`: create, list, info, tree, rollback, deliver, copies, export, delete. */
 export function registerSnapshot(program: Command, context: CliContext): void {
   const group = program
@@ -37,8 +35,8 @@ export function registerSnapshot(program: Command, context: CliContext): void {
     .action(async (given: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const id = required(given ?? flags.snapshotId, "snapshot id");
-        const query = flags.includeRequest === true ? "?include_request=true" : "";
-        const found = (await client.json(`${path("snapshots", id)}${query}`)) as SnapshotInfo;
+        const query = { include_request: flags.includeRequest };
+        const found = await client.call("GET /v1/snapshots/{id}", { params: { id }, query });
         context.io.out(flags.json === true ? json(found) : snapshotText(found));
       }),
     );
@@ -52,8 +50,7 @@ export function registerSnapshot(program: Command, context: CliContext): void {
     .argument("[id]", "only the tree that contains this template or snapshot")
     .action(async (id: string | undefined, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const query = id === undefined ? "" : `?id=${encodeURIComponent(id)}`;
-        const page = (await client.json(`/v1/lineage${query}`)) as Page<LineageEntry>;
+        const page = await client.call("GET /v1/lineage", { query: { id } });
         context.io.out(flags.json === true ? json(page) : treeText(page.items));
       }),
     );
@@ -69,7 +66,7 @@ export function registerSnapshot(program: Command, context: CliContext): void {
         const all = flags.snapshotId === undefined ? ids : [...ids, flags.snapshotId];
         required(all[0], "snapshot id");
         for (const id of all) {
-          await client.json(path("snapshots", id), { method: "DELETE" });
+          await client.call("DELETE /v1/snapshots/{id}", { params: { id } });
           context.io.out(`snapshot deleted: ${id}\n`);
         }
       }),
@@ -109,12 +106,12 @@ function registerCreate(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const sandbox = required(given ?? flags.sandboxId, "sandbox id");
         const display_name = flags.name ?? flags.displayName;
-        const mode = flags.memory ? undefined : "filesystem";
+        const mode = flags.memory ? undefined : ("filesystem" as const);
         const body = { display_name, mode, copies: flags.copies, request_id: flags.requestId };
-        const done = (await client.json(path("sandboxes", sandbox, "snapshots"), {
-          method: "POST",
+        const done = await client.call("POST /v1/sandboxes/{id}/snapshots", {
+          params: { id: sandbox },
           body,
-        })) as SnapshotOperation;
+        });
         context.io.out(flags.json === true ? json(done) : operationText(done));
       }),
     );
@@ -146,8 +143,7 @@ function registerList(group: Command, context: CliContext): void {
     .option("--next-token <token>", "token of the next page, as the previous page printed it")
     .action(async (flags: SnapshotListFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const query = new URLSearchParams();
-        const wanted = {
+        const query = {
           snapshot_id: flags.id,
           sandbox_id: flags.sandbox,
           name: flags.name,
@@ -156,10 +152,7 @@ function registerList(group: Command, context: CliContext): void {
           limit: flags.limit,
           next_token: flags.nextToken,
         };
-        for (const [key, value] of Object.entries(wanted)) {
-          if (value !== undefined) query.set(key, value);
-        }
-        const page = (await client.json(`/v1/snapshots?${query.toString()}`)) as Page<SnapshotInfo>;
+        const page = await client.call("GET /v1/snapshots", { query });
         const { printList, SNAPSHOT_VIEW } = await import("../lists/views.ts");
         printList(context.io, SNAPSHOT_VIEW, page, flags, (items) =>
           snapshotTable({ ...page, items: [...items] }),
@@ -176,10 +169,10 @@ function registerRollback(group: Command, context: CliContext): void {
     .option("--request-id <id>", "repeat a request with the same id without a second rollback")
     .action(async (sandbox: string, snapshot: string, flags: RequestFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const done = (await client.json(path("sandboxes", sandbox, "rollback"), {
-          method: "POST",
+        const done = await client.call("POST /v1/sandboxes/{id}/rollback", {
+          params: { id: sandbox },
           body: { snapshot_id: snapshot, request_id: flags.requestId },
-        })) as SnapshotOperation;
+        });
         context.io.out(flags.json === true ? json(done) : operationText(done));
       }),
     );
@@ -203,13 +196,13 @@ function registerDeliver(group: Command, context: CliContext): void {
         if ((all === true) === named.length > 0) {
           throw new AppError("invalid_request", "give --node (once for each node) or --all");
         }
-        const body = { nodes: all === true ? ALL_NODES : named, boot, request_id: flags.requestId };
+        const body = {
+          nodes: all === true ? ALL_NODES : named,
+          boot,
+          request_id: flags.requestId,
+        } as const;
         return context.withClient(command, async (client) => {
-          const options = { method: "POST", body } as const;
-          const done = (await client.json(
-            path("snapshots", id, "nodes"),
-            options,
-          )) as SnapshotOperation;
+          const done = await client.call("POST /v1/snapshots/{id}/nodes", { params: { id }, body });
           context.io.out(flags.json === true ? json(done) : operationText(done));
         });
       },
@@ -223,8 +216,11 @@ function registerCopies(group: Command, context: CliContext): void {
     .argument("<n>", "number of nodes; those that have it beyond that keep it", positive)
     .action(async (id: string, copies: number, flags: RequestFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const call = { method: "PUT", body: { copies }, silenceMs: 0 } as const;
-        const done = (await client.json(path("snapshots", id, "copies"), call)) as Holders;
+        const done = await client.call("PUT /v1/snapshots/{id}/copies", {
+          params: { id },
+          body: { copies },
+          silenceMs: 0,
+        });
         context.io.out(flags.json === true ? json(done) : lines(holderLines(done)));
       }),
     );

@@ -1,12 +1,11 @@
 import type { Command } from "commander";
 import { AppError, formatBytes, provenanceText } from "../../../domain/core.ts";
-import type { ArtifactInfo, Page, SpdxDocument } from "../../../domain/index.ts";
+import type { ArtifactInfo } from "../../../domain/index.ts";
 import { registerUndelete } from "./gc.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { diskText, json, lines, table } from "../kit/table.ts";
-
-const path = (id: string, rest = ""): string => `/v1/artifacts/${encodeURIComponent(id)}${rest}`;
+import type { Packages } from "../../../client/api/schema.ts";
 
 const EXAMPLES = `
 Examples:
@@ -26,7 +25,7 @@ export function registerArtifact(program: Command, context: CliContext): void {
     .description("list artifacts")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const page = (await client.json("/v1/artifacts")) as Page<ArtifactInfo>;
+        const page = await client.call("GET /v1/artifacts");
         io.out(flags.json === true ? json(page) : artifactTable(page.items));
       }),
     );
@@ -35,7 +34,7 @@ export function registerArtifact(program: Command, context: CliContext): void {
     .argument("<artifact>", "artifact id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const one = (await client.json(path(id))) as ArtifactInfo;
+        const one = await client.call("GET /v1/artifacts/{id}", { params: { id } });
         io.out(flags.json === true ? json(one) : artifactText(one));
       }),
     );
@@ -44,7 +43,7 @@ export function registerArtifact(program: Command, context: CliContext): void {
     .argument("<artifact>", "artifact id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const document = (await client.json(path(id, "/packages"))) as SpdxDocument;
+        const document = await client.call("GET /v1/artifacts/{id}/packages", { params: { id } });
         if (flags.json === true) return io.out(json(document));
         io.out(packageTable(document));
         if (document.comment !== undefined) io.err(`${document.comment}\n`);
@@ -68,12 +67,12 @@ const artifactTable = (items: readonly ArtifactInfo[]): string =>
     ]),
   );
 
-const packageTable = ({ packages }: SpdxDocument): string =>
+const packageTable = ({ packages }: Packages): string =>
   table(
     ["TYPE", "NAME", "VERSION"],
     packages.flatMap((one) => {
       if (!("externalRefs" in one)) return [];
-      const type = /^pkg:(\w+)\//.exec(one.externalRefs[0]?.referenceLocator ?? "")?.[1] ?? "";
+      const type = /^pkg:(\w+)\//.exec(one.externalRefs?.[0]?.referenceLocator ?? "")?.[1] ?? "";
       return [[type, one.name, one.versionInfo]];
     }),
   );
@@ -116,7 +115,8 @@ function registerDownload(group: Command, context: CliContext): void {
         await checkOutput(flags.output, "replace");
         const token = flags.artifactToken;
         const headers = token === undefined ? undefined : { "x-cube-artifact-token": token };
-        const response = await client.open(path(id, "/content"), {
+        const response = await client.stream("GET /v1/artifacts/{id}/content", {
+          params: { id },
           headers,
           signal: context.io.interrupted,
         });

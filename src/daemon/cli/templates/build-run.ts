@@ -79,8 +79,7 @@ export async function runBuild(
   const { io } = context;
   const inspect: ParentImageDeps["inspect"] = (body) =>
     context.withClient(command, async (client) => {
-      const call = { method: "POST" as const, body, silenceMs: 0 };
-      return (await client.json("/v1/images/inspect", call)) as ImageInspection;
+      return await client.call("POST /v1/images/inspect", { body, silenceMs: 0 });
     });
   const dockerfile = await readDockerfile(io, dir, flags);
   const { platform } = flags;
@@ -119,8 +118,7 @@ export async function runBuild(
     const uploads = new Map([prepared, ...others].flatMap((one) => [...one.files.uploads]));
     await sendUploads(io, client, uploads, flags.quiet !== true && flags.json !== true);
     const headers = { "idempotency-key": newKey() };
-    const call = { method: "POST" as const, body, headers };
-    const job = (await client.json("/v1/templates/build", call)) as JobInfo;
+    const job = await client.call("POST /v1/templates/build", { body, headers });
     await showBuild(io, client, { job, files, flags });
   });
 }

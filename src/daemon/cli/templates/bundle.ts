@@ -5,7 +5,7 @@ import { stat } from "node:fs/promises";
 import { Readable } from "node:stream";
 import type { Command } from "commander";
 import { getArchitecture, AppError } from "../../../domain/core.ts";
-import type { Imported, TemplateInfo } from "../../../domain/index.ts";
+import type { Imported } from "../../../domain/index.ts";
 import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -15,7 +15,6 @@ import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { json, lines } from "../kit/table.ts";
 import { withWait } from "../kit/template-args.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
 
 const EXAMPLES = `
 Examples:
@@ -28,7 +27,7 @@ const STANDARD = "-";
 
 /** A bundle has one architecture. @throws AppError image_platform_missing */
 async function findVariantId(client: Client, name: string, architecture: string): Promise<string> {
-  const template = (await client.json(templatePath(name))) as TemplateInfo;
+  const template = await client.call("GET /v1/templates/{id}", { params: { id: name } });
   const found = [template, ...(template.variants ?? [])].find(
     (one) => getArchitecture(one) === architecture,
   );
@@ -57,10 +56,13 @@ export function registerExport(
         if (flags.output !== STANDARD) await checkOutput(flags.output, "replace");
         const id =
           flags.platform === undefined ? typed : await findVariantId(client, typed, flags.platform);
-        const path = `/v1/${what.resource}/${encodeURIComponent(id)}/export`;
         const signal = context.io.interrupted;
         // No time limit on silence: a snapshot's memory is hashed before the first byte is sent.
-        const response = await client.open(path, { signal, silenceMs: 0 });
+        const response = await client.stream(`GET /v1/${what.resource}/{id}/export`, {
+          params: { id },
+          signal,
+          silenceMs: 0,
+        });
         if (flags.output === STANDARD) {
           for await (const bytes of response) await context.io.write(bytes as Uint8Array);
           return;
@@ -123,8 +125,7 @@ export function registerImport(program: Command, context: CliContext): void {
     .action(async (file: string, flags: ImportFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const stream = await openInput(context, file);
-        const done = (await client.json("/v1/import", {
-          method: "POST",
+        const done = await client.call("POST /v1/import", {
           query: {
             template_id: flags.id,
             new_id: flags.newId,
@@ -138,7 +139,7 @@ export function registerImport(program: Command, context: CliContext): void {
           headers: { "content-type": BUNDLE_TYPE },
           signal: context.io.interrupted,
           silenceMs: 0,
-        })) as Imported;
+        });
         const isWaiting = flags.detach !== true && (flags.wait === true || context.io.isTty);
         if (done.outcome === "accepted" && isWaiting) {
           const quiet = flags.json === true;

@@ -1,8 +1,6 @@
 import type { Command } from "commander";
 import type {
-  AdoptedCompat,
   CompatPreview,
-  CompatScan,
   ResnapshotView,
   TemplateCompatMatrix,
   TemplateCompatRow,
@@ -10,6 +8,7 @@ import type {
 import type { Client } from "../../../client/api/client.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
+import type { QueryOf } from "../../../client/api/route-types.ts";
 
 const EXAMPLES = `
 Examples:
@@ -34,13 +33,13 @@ export function registerCompat(program: Command, context: CliContext): void {
 /** Fetches all pages and joins them into one matrix. */
 async function wholeMatrix(
   client: Client,
-  filter: { readonly status: string | undefined; readonly template_id: string | undefined },
+  filter: QueryOf<"GET /v1/compat">,
 ): Promise<TemplateCompatMatrix> {
   const templates: TemplateCompatRow[] = [];
   let next_token: string | undefined;
   for (;;) {
     const query = { ...filter, next_token };
-    const page = (await client.json("/v1/compat", { query })) as TemplateCompatMatrix;
+    const page = await client.call("GET /v1/compat", { query });
     templates.push(...page.templates);
     next_token = page.next_token;
     if (next_token === undefined) return { summary: page.summary, templates };
@@ -62,7 +61,8 @@ function registerMatrix(group: Command, context: CliContext): void {
     .action(async (flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const matrix = await wholeMatrix(client, {
-          status: flags.status?.toUpperCase(),
+          // The daemon checks the value.
+          status: flags.status?.toUpperCase() as QueryOf<"GET /v1/compat">["status"],
           template_id: flags.template,
         });
         const { summary } = matrix;
@@ -126,7 +126,7 @@ function registerPreview(group: Command, context: CliContext): void {
         const { guestImage: guest_image, agent, kernel, set } = flags;
         const extra = set.length === 0 ? undefined : set.join(",");
         const query = { guest_image, agent, kernel, extra };
-        const preview = (await client.json("/v1/compat/preview", { query })) as CompatPreview;
+        const preview = await client.call("GET /v1/compat/preview", { query });
         context.io.out(flags.json === true ? json(preview) : previewText(preview));
       }),
     );
@@ -154,8 +154,7 @@ function registerRescan(group: Command, context: CliContext): void {
     .action(async (ids: string[], flags: { json?: boolean; all?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { node_ids: ids, all_nodes: flags.all === true };
-        const call = { method: "POST" as const, body };
-        const scan = (await client.json("/v1/compat/rescan", call)) as CompatScan;
+        const scan = await client.call("POST /v1/compat/rescan", { body });
         const rows = scan.nodes.map((node) => [
           node.node_id,
           node.healthy ? "yes" : "no",
@@ -173,8 +172,9 @@ function registerAdopt(group: Command, context: CliContext): void {
     .argument("<template>", "id or name")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/templates/${encodeURIComponent(id)}/compat/adopt`;
-        const adopted = (await client.json(path, { method: "POST" })) as AdoptedCompat;
+        const adopted = await client.call("POST /v1/templates/{id}/compat/adopt", {
+          params: { id },
+        });
         const { template_id, updated, nodes } = adopted;
         const where = nodes.length === 0 ? "" : ` on ${nodes.join(", ")}`;
         const said = `${template_id}: ${updated === 1 ? "1 replica now has" : `${updated} replicas now have`} a baseline${where}\n`;
@@ -189,9 +189,9 @@ function registerResnapshot(group: Command, context: CliContext): void {
     .option("--resume", "continue after a failure")
     .action(async (flags: { json?: boolean; resume?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const view = (await (flags.resume === true
-          ? client.json("/v1/compat/resnapshot/resume", { method: "POST" })
-          : client.json("/v1/compat/resnapshot"))) as ResnapshotView;
+        const view = await (flags.resume === true
+          ? client.call("POST /v1/compat/resnapshot/resume")
+          : client.call("GET /v1/compat/resnapshot"));
         context.io.out(flags.json === true ? json(view) : resnapshotText(view));
       }),
     );

@@ -1,6 +1,5 @@
 /** `template durable`: whether a template's sandboxes outlive their node. */
 import type { Command } from "commander";
-import type { TemplateInfo } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import {
   defaultDurable,
@@ -32,8 +31,7 @@ export function registerDurable(group: Command, context: CliContext): void {
     .action(async (id: string, durable: boolean | "none", flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = durableDefaults({ ...flags, durable });
-        const path = `/v1/templates/${encodeURIComponent(id)}/durable`;
-        const one = (await client.json(path, { method: "PUT", body })) as TemplateInfo;
+        const one = await client.call("PUT /v1/templates/{id}/durable", { params: { id }, body });
         context.io.out(flags.json ? json(one) : `new sandboxes of ${id} ${describe(durable)}\n`);
         const [only, second] = one.desired_nodes;
         if (durable === true && only !== undefined && second === undefined && !one.on_demand) {

@@ -1,12 +1,6 @@
 import { Option, type Command } from "commander";
 import { formatBytes } from "../../../domain/core.ts";
-import type {
-  ArtifactInfo,
-  ArtifactWhy,
-  GcReport,
-  TemplateWhy,
-  Unusable,
-} from "../../../domain/index.ts";
+import type { ArtifactWhy, GcReport, TemplateWhy, Unusable } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
 
@@ -25,13 +19,9 @@ export function registerGc(program: Command, context: CliContext): void {
     .action(
       async (flags: { json?: boolean; dryRun?: boolean; remove?: string }, command: Command) =>
         context.withClient(command, async (client) => {
-          const path =
-            flags.remove !== undefined
-              ? `/v1/gc?remove=${encodeURIComponent(flags.remove)}`
-              : flags.dryRun === true
-                ? "/v1/gc?dry_run=true"
-                : "/v1/gc";
-          const report = (await client.json(path, { method: "POST" })) as GcReport;
+          const { remove, dryRun } = flags;
+          const query = remove === undefined ? { dry_run: dryRun } : { remove };
+          const report = await client.call("POST /v1/gc", { query });
           io.out(flags.json === true ? json(report) : reportText(report));
         }),
     );
@@ -43,8 +33,7 @@ export function registerGc(program: Command, context: CliContext): void {
     .argument("<artifact>", "artifact id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/artifacts/${encodeURIComponent(id)}/why`;
-        const response = (await client.json(path)) as ArtifactWhy;
+        const response = await client.call("GET /v1/artifacts/{id}/why", { params: { id } });
         io.out(flags.json === true ? json(response) : artifactText(response));
       }),
     );
@@ -53,8 +42,7 @@ export function registerGc(program: Command, context: CliContext): void {
     .argument("<template>", "id or name")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/templates/${encodeURIComponent(id)}/why`;
-        const response = (await client.json(path)) as TemplateWhy;
+        const response = await client.call("GET /v1/templates/{id}/why", { params: { id } });
         io.out(flags.json === true ? json(response) : templateText(response));
       }),
     );
@@ -67,8 +55,7 @@ export function registerUndelete(group: Command, context: CliContext): void {
     .argument("<artifact>", "artifact id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const path = `/v1/artifacts/${encodeURIComponent(id)}/undelete`;
-        const one = (await client.json(path, { method: "POST" })) as ArtifactInfo;
+        const one = await client.call("POST /v1/artifacts/{id}/undelete", { params: { id } });
         const until = new Date(one.gc_deadline * 1_000).toISOString();
         const said = `artifact ${one.artifact_id} is kept until ${until}\n`;
         context.io.out(flags.json === true ? json(one) : said);

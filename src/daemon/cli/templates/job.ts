@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { reachedPercent } from "../../../domain/core.ts";
-import type { JobInfo, JobLogLine, Page } from "../../../domain/index.ts";
+import type { JobInfo, JobLogLine } from "../../../domain/index.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { hintFor } from "../../../client/api/job-follow.ts";
@@ -9,8 +9,6 @@ import { jobLines } from "../kit/job-result.ts";
 import { watchJob } from "../../../client/api/job-watch.ts";
 import { json, table } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
-
-const path = (id: string, rest = ""): string => `/v1/jobs/${encodeURIComponent(id)}${rest}`;
 
 const EXAMPLES = `
 Examples:
@@ -33,7 +31,7 @@ export function registerJob(program: Command, context: CliContext): void {
     .argument("<job>", "job id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const job = (await client.json(path(id, "/cancel"), { method: "POST" })) as JobInfo;
+        const job = await client.call("POST /v1/jobs/{id}/cancel", { params: { id } });
         context.io.out(flags.json === true ? json(job) : `job is being cancelled: ${job.job_id}\n`);
       }),
     );
@@ -58,7 +56,7 @@ function registerReads(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { status, templateId, limit, nextToken } = flags;
         const query = { status, template_id: templateId, limit, next_token: nextToken };
-        const page = (await client.json("/v1/jobs", { query })) as Page<JobInfo>;
+        const page = await client.call("GET /v1/jobs", { query });
         const more = page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`;
         const { printList, JOB_VIEW } = await import("../lists/views.ts");
         printList(io, JOB_VIEW, page, flags, (items) => `${jobTable(items)}${more}`);
@@ -69,7 +67,7 @@ function registerReads(group: Command, context: CliContext): void {
     .argument("<job>", "job id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const job = (await client.json(path(id))) as JobInfo;
+        const job = await client.call("GET /v1/jobs/{id}", { params: { id } });
         io.out(flags.json === true ? json(job) : jobLines(job));
         if (job.status === "FAILED" && flags.json !== true) io.err(`hint: ${hintFor(job)}\n`);
       }),

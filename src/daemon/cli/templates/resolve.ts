@@ -24,7 +24,7 @@ export function registerResolve(program: Command, context: CliContext): void {
           ...(template === undefined ? {} : { template_id: template }),
           ...(flags.preferredNode === undefined ? {} : { preferred_node_id: flags.preferredNode }),
         };
-        const found = (await client.json("/v1/resolve", { method: "POST", body })) as ResolveResult;
+        const found = await client.call("POST /v1/resolve", { body });
         context.io.out(flags.json === true ? json(found) : resolvedText(found));
       }),
     );

@@ -33,8 +33,7 @@ export function registerRetention(program: Command, context: CliContext): void {
           keep_last: flags.keepLast,
           unused_ttl: flags.unusedTtl,
         };
-        const call = { method: "POST" as const, query };
-        const report = (await client.json("/v1/retention", call)) as RetentionReport;
+        const report = await client.call("POST /v1/retention", { query });
         context.io.out(flags.json === true ? json(report) : reportText(report));
       }),
     );

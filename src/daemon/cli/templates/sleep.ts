@@ -18,8 +18,7 @@ export function registerSleepAfter(group: Command, context: CliContext): void {
     .action(async (id: string, time: number | "none", flags: { json?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { sleep_after_s: time === "none" ? null : time };
-        const path = `/v1/templates/${encodeURIComponent(id)}/sleep`;
-        const one = await client.json(path, { method: "PUT", body });
+        const one = await client.call("PUT /v1/templates/{id}/sleep", { params: { id }, body });
         context.io.out(flags.json ? json(one) : `new sandboxes of ${id} ${describe(time)}\n`);
       }),
     );

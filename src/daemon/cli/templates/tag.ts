@@ -8,10 +8,8 @@ import { ownerLines } from "../kit/owner-text.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { registerDurable } from "./durable.ts";
 import { registerSleepAfter } from "./sleep.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
-import { allPages } from "../../../client/api/pages.ts";
-
-const tagPath = (name: string, rest = ""): string => `/v1/tags/${encodeURIComponent(name)}${rest}`;
+import { listAll } from "../../../client/api/pages.ts";
+import type { Client } from "../../../client/api/client.ts";
 
 interface MoveFlags {
   readonly json?: boolean;
@@ -46,18 +44,20 @@ export function registerTag(program: Command, context: CliContext): void {
     .description("list tags")
     .action(async (flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const items = await allPages<TagRecord>(client, "/v1/tags");
+        const items = await listAll(client, "GET /v1/tags");
         const rows = items.map((tag) => [tag.name, tag.template_id, tag.updated_at]);
         const head = ["NAME", "TEMPLATE_ID", "UPDATED_AT"];
         io.out(flags.json === true ? json({ items }) : table(head, rows));
       }),
     );
-  const print = (tag: unknown, flags: { json?: boolean }) =>
-    io.out(flags.json === true ? json(tag) : tagText(tag as TagRecord));
+  const print = (tag: TagRecord, flags: { json?: boolean }) =>
+    io.out(flags.json === true ? json(tag) : tagText(tag));
   withJson(group.command("info").alias("history").argument("<tag>", "its name"))
     .description("show the template that a tag points to, and the earlier ones")
     .action(async (name: string, flags: { json?: boolean }, command: Command) =>
-      context.withClient(command, async (client) => print(await client.json(tagPath(name)), flags)),
+      context.withClient(command, async (client) =>
+        print(await client.call("GET /v1/tags/{name}", { params: { name } }), flags),
+      ),
     );
   withJson(
     group.command("promote").argument("<tag>", "its name").argument("<template>", "id or name"),
@@ -72,7 +72,7 @@ export function registerTag(program: Command, context: CliContext): void {
           template_id,
           ...(expected === undefined ? {} : { expected_template_id: expected }),
         };
-        print(await client.json(tagPath(name), { method: "PUT", body }), flags);
+        print(await client.call("PUT /v1/tags/{name}", { params: { name }, body }), flags);
       }),
     );
   withJson(group.command("rollback").argument("<tag>", "its name"))
@@ -81,7 +81,10 @@ export function registerTag(program: Command, context: CliContext): void {
     .action(async (name: string, flags: MoveFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = flags.from === undefined ? {} : { expected_template_id: flags.from };
-        print(await client.json(tagPath(name, "/rollback"), { method: "POST", body }), flags);
+        print(
+          await client.call("POST /v1/tags/{name}/rollback", { params: { name }, body }),
+          flags,
+        );
       }),
     );
   group
@@ -91,7 +94,7 @@ export function registerTag(program: Command, context: CliContext): void {
     .argument("<tag>", "its name")
     .action(async (name: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        await client.json(tagPath(name), { method: "DELETE" });
+        await client.call("DELETE /v1/tags/{name}", { params: { name } });
         io.out(`tag deleted: ${name}\n`);
       }),
     );
@@ -111,10 +114,13 @@ const parseLabel = (text: string): [string, string | null] => {
 
 export function registerTemplateEdits(group: Command, context: CliContext): void {
   const { io } = context;
-  const put = (command: Command, id: string, rest: string, body: unknown, asJson?: boolean) =>
+  const edit = (
+    command: Command,
+    asJson: boolean | undefined,
+    send: (client: Client) => Promise<TemplateInfo>,
+  ) =>
     context.withClient(command, async (client) => {
-      const call = { method: "PUT" as const, body };
-      const one = (await client.json(templatePath(id, rest), call)) as TemplateInfo;
+      const one = await send(client);
       const labels = Object.entries(one.labels).map(([key, value]) => `${key}=${value}`);
       const text = lines([
         ["template_id", one.template_id],
@@ -129,7 +135,12 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
     .description("rename a template; without a name, remove its name")
     .argument("[name]", "the new name")
     .action((id: string, name: string | undefined, flags: { json?: boolean }, command: Command) =>
-      put(command, id, "/alias", { alias: name ?? "" }, flags.json),
+      edit(command, flags.json, (client) =>
+        client.call("PUT /v1/templates/{id}/alias", {
+          params: { id },
+          body: { alias: name ?? "" },
+        }),
+      ),
     );
   withJson(group.command("label").argument("<template>", "id or name"))
     .description("set labels of a template")
@@ -146,7 +157,9 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
           labels: Object.fromEntries(labels.map(parseLabel)),
           ...(flags.replace === true ? { replace: true } : {}),
         };
-        return put(command, id, "/labels", body, flags.json);
+        return edit(command, flags.json, (client) =>
+          client.call("PUT /v1/templates/{id}/labels", { params: { id }, body }),
+        );
       },
     );
   registerProtect(group, context, "template");
@@ -159,7 +172,9 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
     withJson(group.command(name).argument("<template>", "id or name"))
       .description(description)
       .action((id: string, flags: { json?: boolean }, command: Command) =>
-        put(command, id, "/sharing", { shared }, flags.json),
+        edit(command, flags.json, (client) =>
+          client.call("PUT /v1/templates/{id}/sharing", { params: { id }, body: { shared } }),
+        ),
       );
   }
 }
@@ -179,8 +194,10 @@ export function registerProtect(
       .action(async (id: string, flags: { json?: boolean }, command: Command) =>
         context.withClient(command, async (client) => {
           const body = { protected: isProtected };
-          const path = `/v1/${what}s/${encodeURIComponent(id)}/protection`;
-          const one = await client.json(path, { method: "PUT", body });
+          const one = await client.call(`PUT /v1/${what}s/{id}/protection`, {
+            params: { id },
+            body,
+          });
           const state = isProtected ? "protected" : "no longer protected";
           context.io.out(flags.json === true ? json(one) : `${what} ${id} is ${state}\n`);
         }),

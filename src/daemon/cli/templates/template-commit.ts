@@ -1,7 +1,6 @@
 /** `tpl commit`: makes a template from a running sandbox. */
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
-import type { JobInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { pair } from "../kit/create-options.ts";
 import {
@@ -59,8 +58,7 @@ export function registerCommit(group: Command, context: CliContext): void {
           request_id: flags.requestId,
         };
         const headers = { "idempotency-key": newKey() };
-        const call = { method: "POST" as const, body, headers };
-        const job = (await client.json("/v1/templates/commit", call)) as JobInfo;
+        const job = await client.call("POST /v1/templates/commit", { body, headers });
         await showJob(context, client, job, flags);
       }),
     );

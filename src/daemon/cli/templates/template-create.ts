@@ -36,8 +36,7 @@ export function registerCreatePrepared(group: Command, context: CliContext): voi
           ...(flags.name === undefined ? {} : { display_name: flags.name }),
         };
         const headers = { "idempotency-key": newKey() };
-        const call = { method: "POST" as const, body, headers };
-        const one = (await client.json("/v1/templates", call)) as TemplateInfo;
+        const one = await client.call("POST /v1/templates", { body, headers });
         io.out(flags.json === true ? json(one) : createdText(one));
       }),
     );

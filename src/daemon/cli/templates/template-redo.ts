@@ -1,6 +1,6 @@
 /** `tpl redo`: makes a template's replicas again. */
 import type { Command } from "commander";
-import type { JobInfo, RedoRequest } from "../../../domain/index.ts";
+import type { RedoRequest } from "../../../domain/index.ts";
 import { collect, type CliContext } from "../kit/context.ts";
 import { seconds } from "../kit/quantities.ts";
 import { registryPassword } from "../../../client/sandboxes/image-source.ts";
@@ -12,7 +12,6 @@ import {
   withWait,
   type WaitFlags,
 } from "../kit/template-args.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
 
 interface RedoFlags extends WaitFlags {
   readonly templateId?: string;
@@ -57,9 +56,12 @@ export function registerRedo(group: Command, context: CliContext): void {
           ...(password === undefined ? {} : { registry_password: password }),
         };
         const headers = { "idempotency-key": newKey() };
-        const call = { method: "POST" as const, body, headers };
-        const job = await client.json(templatePath(requireTemplateId(id, flags), "/redo"), call);
-        await showJob(context, client, job as JobInfo, flags);
+        const job = await client.call("POST /v1/templates/{id}/redo", {
+          params: { id: requireTemplateId(id, flags) },
+          body,
+          headers,
+        });
+        await showJob(context, client, job, flags);
       }),
     );
 }

@@ -3,7 +3,6 @@ import type { RenderedRequest, SandboxRequest } from "../../../domain/index.ts";
 import type { CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
 import { requireTemplateId, readRequest, withId } from "../kit/template-args.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
 
 interface Flags {
   json?: boolean;
@@ -20,8 +19,10 @@ export function registerRender(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { io } = context;
         const body = flags.file === undefined ? {} : await readRequest(io, flags.file);
-        const path = templatePath(requireTemplateId(id, flags), "/render");
-        const one = (await client.json(path, { method: "POST", body })) as RenderedRequest;
+        const one = await client.call("POST /v1/templates/{id}/render", {
+          params: { id: requireTemplateId(id, flags) },
+          body,
+        });
         io.out(flags.json === true ? json(one) : renderedText(one));
       }),
     );

@@ -7,12 +7,7 @@ import {
   replicaState,
   durationText,
 } from "../../../domain/core.ts";
-import type {
-  JobInfo,
-  ReplicaStatus,
-  SandboxRequest,
-  TemplateInfo,
-} from "../../../domain/index.ts";
+import type { ReplicaStatus, TemplateInfo } from "../../../domain/index.ts";
 import { registerExport } from "./bundle.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
@@ -35,14 +30,14 @@ import {
   withWait,
   type WaitFlags,
 } from "../kit/template-args.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import { registerTemplateEdits } from "./tag.ts";
 import { registerBuild } from "./template-build.ts";
 import { registerCommit } from "./template-commit.ts";
 import { registerCreatePrepared } from "./template-create.ts";
 import { registerRedo } from "./template-redo.ts";
 import { registerRender } from "./template-render.ts";
+import type { ResponseOf } from "../../../client/api/route-types.ts";
 
 const EXAMPLES = `
 Examples:
@@ -92,8 +87,7 @@ function registerCreate(group: Command, context: CliContext): void {
         const name = own.name ?? alias;
         const body = await createRequest(io, { ...own, ...(name === undefined ? {} : { name }) });
         const headers = { "idempotency-key": newKey() };
-        const call = { method: "POST" as const, body, headers };
-        const job = (await client.json("/v1/templates/from-image", call)) as JobInfo;
+        const job = await client.call("POST /v1/templates/from-image", { body, headers });
         await showJob(context, client, job, { ...flags, name });
       }),
     );
@@ -122,12 +116,14 @@ export function registerTemplateList(list: Command, context: CliContext): void {
         if (output !== undefined && !["wide", "json"].includes(output)) {
           throw new AppError("invalid_request", `--output ${output} is unknown: give wide or json`);
         }
-        const items = await allPages<TemplateInfo>(client, "/v1/templates", {
-          status: filter.status,
-          label: filter.label,
-          text: filter.text,
-          project: filter.project,
-          kind: "template",
+        const items = await listAll(client, "GET /v1/templates", {
+          query: {
+            status: filter.status,
+            label: filter.label,
+            text: filter.text,
+            project: filter.project,
+            kind: "template",
+          },
         });
         const asJson = wantsJson === true || output === "json";
         const { printList, TEMPLATE_VIEW } = await import("../lists/views.ts");
@@ -180,9 +176,10 @@ function registerInfo(group: Command, context: CliContext): void {
     .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { include_request: flags.includeRequest };
-        const found = (await client.json(templatePath(requireTemplateId(id, flags)), {
+        const found = await client.call("GET /v1/templates/{id}", {
+          params: { id: requireTemplateId(id, flags) },
           query,
-        })) as TemplateDetail;
+        });
         io.out(flags.json === true ? json(found) : templateText(found));
       }),
     );
@@ -190,21 +187,29 @@ function registerInfo(group: Command, context: CliContext): void {
     .description("print the stored create request, with a fresh request id")
     .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) =>
-        io.out(json(await client.json(templatePath(requireTemplateId(id, flags), "/request")))),
+        io.out(
+          json(
+            await client.call("GET /v1/templates/{id}/request", {
+              params: { id: requireTemplateId(id, flags) },
+            }),
+          ),
+        ),
       ),
     );
   withId(group.command("replicas"))
     .description("list a template's replicas by node")
     .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const response = await client.json(templatePath(requireTemplateId(id, flags), "/replicas"));
-        const { items } = response as { items: ReplicaStatus[] };
+        const response = await client.call("GET /v1/templates/{id}/replicas", {
+          params: { id: requireTemplateId(id, flags) },
+        });
+        const { items } = response;
         io.out(flags.json === true ? json(response) : replicaTable(items));
       }),
     );
 }
 
-type TemplateDetail = TemplateInfo & { create_request?: SandboxRequest };
+type TemplateDetail = ResponseOf<"GET /v1/templates/{id}">;
 
 function templateText(one: TemplateDetail): string {
   const ca = one.cube_egress_ca_baked
@@ -291,8 +296,11 @@ export function registerTemplateDelete(remove: Command, context: CliContext): vo
         const failed: { id: string; error: AppError }[] = [];
         for (const id of all) {
           try {
-            const response = await client.json(templatePath(id), { method: "DELETE", query });
-            const { template_id } = response as { template_id: string };
+            const response = await client.call("DELETE /v1/templates/{id}", {
+              params: { id },
+              query,
+            });
+            const { template_id } = response;
             deleted.push(template_id);
             if (flags.json !== true) context.io.out(`template deleted: ${template_id}\n`);
           } catch (error) {
@@ -342,14 +350,14 @@ async function findJobId(
   const id = positional ?? flags.jobId;
   if (id === undefined || id === "") throw new AppError("invalid_request", "job id is required");
   try {
-    await client.json(`/v1/jobs/${encodeURIComponent(id)}`);
+    await client.call("GET /v1/jobs/{id}", { params: { id } });
     return id;
   } catch (error) {
     // Any other error is left to the caller that uses the id: it may be temporary.
     if (!isAppError(error, "job_not_found")) return id;
   }
-  const template = client.json(`/v1/templates/${encodeURIComponent(id)}`);
-  const { job_id = "" } = (await template.catch(() => ({}))) as Partial<TemplateInfo>;
+  const template = client.call("GET /v1/templates/{id}", { params: { id } });
+  const { job_id = "" } = (await template.catch(() => undefined)) ?? {};
   return job_id === "" ? id : job_id;
 }
 
@@ -361,8 +369,8 @@ function registerStatus(group: Command, context: CliContext): void {
     .action(async (id: string | undefined, flags: JobFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const jobId = await findJobId(client, id, flags);
-        const job = await client.json(`/v1/jobs/${encodeURIComponent(jobId)}`);
-        context.io.out(flags.json === true ? json(job) : jobLines(job as JobInfo));
+        const job = await client.call("GET /v1/jobs/{id}", { params: { id: jobId } });
+        context.io.out(flags.json === true ? json(job) : jobLines(job));
       }),
     );
 }

@@ -25,7 +25,7 @@ function warnOfSilence(io: CliIo, { unanswered }: Pick<UploadList, "unanswered">
 }
 
 const listUploads = async (client: Client, { project }: Flags) =>
-  (await client.json("/v1/uploads", { query: { project } })) as UploadList;
+  await client.call("GET /v1/uploads", { query: { project } });
 
 const uploadTable = ({ items }: UploadList): string =>
   table(
@@ -44,9 +44,11 @@ async function deleteUploads(io: CliIo, client: Client, given: readonly string[]
   const names = [...given, ...unused.filter((one) => one.used_by.length === 0).map(nameOf)];
   for (const reference of names) {
     const { project = flags.project, name } = splitName(reference);
-    const path = `/v1/uploads/${encodeURIComponent(name)}`;
-    const result = await client.json(path, { method: "DELETE", query: { project } });
-    warnOfSilence(io, result as UploadList);
+    const result = await client.call("DELETE /v1/uploads/{sha256}", {
+      params: { sha256: name },
+      query: { project },
+    });
+    warnOfSilence(io, result);
     io.out(`${plain(reference)}\n`);
   }
 }

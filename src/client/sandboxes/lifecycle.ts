@@ -1,0 +1,17 @@
+/** Changes a sandbox's state. */
+import type { Client } from "../api/client.ts";
+import type { BodyOf } from "../api/route-types.ts";
+
+/** Has no time limit: saving or booting a guest can take minutes. */
+export const changeSandbox = <
+  Action extends "stop" | "start" | "pause" | "resume" | "signal" | "fork",
+>(
+  client: Client,
+  id: string,
+  action: Action,
+  body: BodyOf<`POST /v1/sandboxes/{id}/${Action}`>,
+) =>
+  client.call(
+    `POST /v1/sandboxes/{id}/${action}`,
+    ...([{ params: { id }, body, silenceMs: 0 }] as never),
+  );
