@@ -146,8 +146,9 @@ export class SandboxHandOver {
    * Takes the id and the name of an arriving sandbox, until `settle`.
    * @throws AppError sandbox_already_exists
    */
-  expect(info: SandboxInfo): void {
-    const sandbox = this.#context.registry.claim({ info }, { kind: "arriving" });
+  expect(info: SandboxInfo, spec?: SandboxRequest): void {
+    // The proxy needs the request, because the guest runs before `adopt`.
+    const sandbox = this.#context.registry.claim({ info, spec }, { kind: "arriving" });
     sandbox.targetRef = toRef(info, MOVE_TARGET);
   }
 

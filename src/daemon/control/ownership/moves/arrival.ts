@@ -40,7 +40,7 @@ export class Arrival {
       }
       const info = subject.sandbox?.info;
       if (info !== undefined) {
-        sandboxes.handOver.expect(info);
+        sandboxes.handOver.expect(info, subject.sandbox?.spec);
         this.#releases.push(() => sandboxes.handOver.settle(info.sandbox_id));
       }
     } catch (error) {
