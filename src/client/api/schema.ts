@@ -1266,6 +1266,10 @@ export interface Routes {
       params: {
         name: string;
       };
+      query?: {
+        /** CLIENT or CLIENT:ID: sandboxes of this `owner` whose main command does not run lose the network */
+        disconnect?: string | undefined;
+      };
     };
     response: undefined;
   };
@@ -3200,6 +3204,17 @@ export type CommitTemplateRequest = {
       /** addresses and networks that can't be reached */
       deny_out?: ReadonlyArray<string> | undefined;
     }> | undefined;
+    /** in snapshots: as their sandbox was started */
+    default_network?: boolean | undefined;
+    /** in snapshots: the own rules of a sandbox that had no way out */
+    suspended_network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean | undefined;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: ReadonlyArray<string> | undefined;
+      /** addresses and networks that can't be reached */
+      deny_out?: ReadonlyArray<string> | undefined;
+    } | undefined;
     /** the role use has chosen cube_network_config, and may change it in this sandbox */
     network_narrowed?: boolean | undefined;
     [field: string]: unknown;
@@ -3698,6 +3713,17 @@ export type CreateTemplateRequest = {
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   }> | undefined;
+  /** in snapshots: as their sandbox was started */
+  default_network?: boolean | undefined;
+  /** in snapshots: the own rules of a sandbox that had no way out */
+  suspended_network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
   /** the role use has chosen cube_network_config, and may change it in this sandbox */
   network_narrowed?: boolean | undefined;
   /** name that can be used instead of the id */
@@ -5009,6 +5035,17 @@ export type RenderedRequest = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** in snapshots: as their sandbox was started */
+    default_network?: boolean;
+    /** in snapshots: the own rules of a sandbox that had no way out */
+    suspended_network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
     /** the role use has chosen cube_network_config, and may change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
@@ -5232,6 +5269,17 @@ export type RenderedRequest = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** in snapshots: as their sandbox was started */
+    default_network?: boolean;
+    /** in snapshots: the own rules of a sandbox that had no way out */
+    suspended_network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
     /** the role use has chosen cube_network_config, and may change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
@@ -5572,6 +5620,17 @@ export type ResolveResult = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** in snapshots: as their sandbox was started */
+    default_network?: boolean;
+    /** in snapshots: the own rules of a sandbox that had no way out */
+    suspended_network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
     /** the role use has chosen cube_network_config, and may change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
@@ -5776,6 +5835,8 @@ export type RunBatchRequest = {
     address?: string | undefined;
     name: string;
   }> | undefined;
+  /** false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way */
+  default_network?: boolean | undefined;
   /** its main command, which is pending until a request to `start` or `main` */
   main?: {
     /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
@@ -6019,6 +6080,8 @@ export type RunSandboxRequest = {
     address?: string | undefined;
     name: string;
   }> | undefined;
+  /** false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way */
+  default_network?: boolean | undefined;
   /** its main command, which is pending until a request to `start` or `main` */
   main?: {
     /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
@@ -6206,6 +6269,15 @@ export type Sandbox = {
       /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
       variable?: string;
     }>;
+  };
+  /** present while its networks give it no way out: the rules that apply once they do */
+  suspended_network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
   };
   /** rules of its template that hold as well, because the role use cannot lift them */
   inherited_network?: Array<{
@@ -6759,6 +6831,17 @@ export type SandboxRequest = {
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   }>;
+  /** in snapshots: as their sandbox was started */
+  default_network?: boolean;
+  /** in snapshots: the own rules of a sandbox that had no way out */
+  suspended_network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  };
   /** the role use has chosen cube_network_config, and may change it in this sandbox */
   network_narrowed?: boolean;
   [field: string]: unknown;
@@ -7065,6 +7148,17 @@ export type Snapshot = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** in snapshots: as their sandbox was started */
+    default_network?: boolean;
+    /** in snapshots: the own rules of a sandbox that had no way out */
+    suspended_network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    };
     /** the role use has chosen cube_network_config, and may change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;

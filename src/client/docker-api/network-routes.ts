@@ -1,12 +1,15 @@
 /** Routes of `docker network`. */
 import { z } from "zod";
+import { listAll } from "../api/pages.ts";
 import {
   type JoinNetworkRequest,
   type NetworkRecord,
   isMainRunning,
   labelFilter,
+  readOwner,
+  withoutOwnerLabels,
+  isAppError,
 } from "../../domain/index.ts";
-import { memberPath, networkPath } from "../api/sandbox-path.ts";
 import {
   type ContainerConfig,
   endpointSchema,
@@ -14,7 +17,6 @@ import {
   toJoinRequest,
   unsupported,
 } from "./container-config.ts";
-import { CONTAINER_LABEL } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -44,6 +46,8 @@ const connectSchema = z.object({
   EndpointConfig: endpointSchema.optional(),
 });
 
+const OWNER = { client: "docker" };
+
 const COMMON = {
   Scope: "local",
   Driver: "bridge",
@@ -71,7 +75,7 @@ const describe = ({
   subnet,
   internal,
   members,
-  labels: { [CONTAINER_LABEL]: _mark, ...Labels },
+  labels,
 }: NetworkRecord) => ({
   ...COMMON,
   Name: name,
@@ -85,16 +89,14 @@ const describe = ({
       { Name: one.name ?? one.sandbox_id, IPv4Address: subnet.replace(/^[^/]+/, one.address) },
     ]),
   ),
-  Labels,
+  Labels: withoutOwnerLabels(labels),
 });
 
 const listNetworks = async ({ client, project }: Engine) =>
-  ((await client.json("/v1/networks")) as { items: NetworkRecord[] }).items.filter(
-    (one) => one.project === project,
-  );
+  (await client.call("GET /v1/networks")).items.filter((one) => one.project === project);
 
 /** Like volumes, other networks can be used by their name. */
-const isDockers = ({ labels }: NetworkRecord): boolean => CONTAINER_LABEL in labels;
+const isDockers = (network: NetworkRecord): boolean => readOwner(network)?.client === OWNER.client;
 
 async function getNetwork(engine: Engine, text: string, status = 404): Promise<NetworkRecord> {
   const all = await listNetworks(engine);
@@ -130,33 +132,29 @@ export async function listStartNetworks(
   return wanted.size > 0 ? [...wanted.values()] : undefined;
 }
 
-/** For docker, only running containers keep a network in use. */
+/** Docker shows only the containers that run. */
 async function withRunningMembers(
-  { containers }: Engine,
+  { client }: Engine,
   network: NetworkRecord,
 ): Promise<NetworkRecord> {
-  const running = new Set(
-    (await containers.listAllSandboxes())
-      .filter((one) => isMainRunning(one) || !(CONTAINER_LABEL in one.labels))
-      .map(({ sandbox_id }) => sandbox_id),
+  const containers = await listAll(client, "GET /v1/sandboxes", {
+    query: { cluster: true, owner: OWNER.client },
+  });
+  const stopped = new Set(
+    containers.filter((sandbox) => !isMainRunning(sandbox)).map(({ sandbox_id }) => sandbox_id),
   );
   return {
     ...network,
-    members: network.members.filter(({ sandbox_id }) => running.has(sandbox_id)),
+    members: network.members.filter(({ sandbox_id }) => !stopped.has(sandbox_id)),
   };
 }
 
-/** @returns false if it is in use */
-async function remove(engine: Engine, network: NetworkRecord): Promise<boolean> {
-  const { client } = engine;
-  if ((await withRunningMembers(engine, network)).members.length > 0) return false;
-  for (const { sandbox_id } of network.members)
-    await client
-      .json(memberPath(sandbox_id, network.name), { method: "DELETE" })
-      .catch(ignoreErrors("sandbox_not_found"));
-  await client.json(networkPath(network.name), { method: "DELETE" });
-  return true;
-}
+/** For docker, only running containers keep a network in use. */
+const remove = ({ client }: Engine, { name }: NetworkRecord) =>
+  client.call("DELETE /v1/networks/{name}", {
+    params: { name },
+    query: { disconnect: OWNER.client },
+  });
 
 async function changeMember(
   engine: Engine,
@@ -167,26 +165,17 @@ async function changeMember(
   const { client, containers } = engine;
   const { Container, EndpointConfig } = connectSchema.parse(await call.json());
   const { name } = await getNetwork(engine, text);
-  const { id, sandbox, config } = await containers.get(Container);
-  const mode = config.HostConfig.NetworkMode ?? "";
-  if (mode === "none")
+  const { sandbox, config } = await containers.get(Container);
+  if (config.HostConfig.NetworkMode === "none")
     throw new DockerError(400, "a container with the network none cannot be connected to networks");
-  await client.json(memberPath(sandbox.sandbox_id, name), {
-    method,
-    body: method === "PUT" ? toJoinRequest(EndpointConfig) : undefined,
-  });
-  const now = await containers.get(id);
-  const isOpen =
-    !config.NetworkDisabled &&
-    (/^(|default|bridge)$/.test(mode) ||
-      now.stored.networks?.some(({ internal }) => !internal) === true);
-  if (isOpen !== (now.sandbox.network?.allow_internet_access !== false))
-    await containers.withGuest(now, () =>
-      client.json(`${now.path}/network`, {
-        method: "PUT",
-        body: { allow_internet_access: isOpen },
-      }),
-    );
+  const params = { id: sandbox.sandbox_id, network: name };
+  if (method === "DELETE")
+    await client.call("DELETE /v1/sandboxes/{id}/networks/{network}", { params });
+  else
+    await client.call("PUT /v1/sandboxes/{id}/networks/{network}", {
+      params,
+      body: toJoinRequest(EndpointConfig),
+    });
   call.send(200);
 }
 
@@ -223,13 +212,14 @@ export const dockerNetworkRoutes: EngineRoutes = {
       name,
       internal,
       subnet: range?.Subnet || undefined,
-      labels: { ...Labels, [CONTAINER_LABEL]: "" },
+      labels: Labels,
+      owner: OWNER,
     };
-    const { network_id } = (await client
-      .json("/v1/networks", { method: "POST", body })
+    const { network_id } = await client
+      .call("POST /v1/networks", { body })
       .catch(
         replaceError("network_already_exists", 409, `network with name ${name} already exists`),
-      )) as NetworkRecord;
+      );
     call.send(201, {
       Id: toDockerId(network_id),
       Warning: range?.Gateway ? "Gateway has no effect: each container has its own way out" : "",
@@ -238,18 +228,23 @@ export const dockerNetworkRoutes: EngineRoutes = {
   "POST /networks/*/connect": (engine, call, text) => changeMember(engine, call, text, "PUT"),
   "POST /networks/*/disconnect": (engine, call, text) => changeMember(engine, call, text, "DELETE"),
   async "DELETE /networks/*"(engine, _call, text) {
-    if (!(await remove(engine, await getNetwork(engine, text))))
+    await remove(engine, await getNetwork(engine, text)).catch((error: unknown) => {
+      if (!isAppError(error, "network_in_use")) throw error;
       throw new DockerError(
         403,
-        `error while removing network: network ${text} has active endpoints`,
+        `error while removing network: network ${text} has active endpoints: ${error.message}`,
       );
+    });
   },
   async "POST /networks/prune"(engine, call) {
-    const NetworksDeleted = [];
+    const NetworksDeleted: string[] = [];
     for (const network of (await listNetworks(engine))
       .filter(isDockers)
       .filter(compilePrune(engine, call))) {
-      if (await remove(engine, network)) NetworksDeleted.push(network.name);
+      await remove(engine, network).then(
+        () => NetworksDeleted.push(network.name),
+        ignoreErrors("network_in_use", "network_not_found"),
+      );
     }
     return { NetworksDeleted };
   },

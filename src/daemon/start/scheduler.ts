@@ -7,7 +7,7 @@ import {
   type TemplateService,
   type VolumeService,
 } from "../../domain/index.ts";
-import { planNetworks } from "../control/networks/network-starts.ts";
+import { adaptNetworksToNode, planNetworks } from "../control/networks/network-starts.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import { toOrder, type Moves } from "../control/ownership/moves/moves.ts";
 import { countHandovers } from "../control/replicas/only-copies.ts";
@@ -77,7 +77,13 @@ export function createScheduling(
     ...forModule(state, "scheduler"),
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
-    startOn: rpc.start,
+    startOn: async (target, request, context, options) =>
+      rpc.start(
+        target,
+        await adaptNetworksToNode(state, target, request, context),
+        context,
+        options,
+      ),
     findTemplate(idOrName, { caller }) {
       const template_id = idOfTemplateOrSnapshot(state.records, templates, idOrName);
       assertMayRun(caller, () => templateNames(catalog, template_id));

@@ -252,6 +252,7 @@ export function createControl(
     volumes: scheduling.volumes,
     networks: createNetworkService({
       ...state,
+      sandboxRpc,
       networkMembers,
       environments: new Environments({
         ...state,

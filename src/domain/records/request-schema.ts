@@ -112,6 +112,10 @@ export const sandboxRequestSchema = z.looseObject({
     .max(MAX_INHERITED_NETWORKS)
     .optional()
     .describe("rules of earlier templates, each set of which must allow a destination as well"),
+  default_network: z.boolean().optional().describe("in snapshots: as their sandbox was started"),
+  suspended_network: networkConfigSchema
+    .optional()
+    .describe("in snapshots: the own rules of a sandbox that had no way out"),
   network_narrowed: z
     .boolean()
     .optional()

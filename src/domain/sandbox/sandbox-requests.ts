@@ -167,6 +167,12 @@ export const runSandboxSchema = z.strictObject({
   networks: startNetworksSchema
     .optional()
     .describe("private networks of its project, which it joins"),
+  default_network: z
+    .boolean()
+    .optional()
+    .describe(
+      "false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way",
+    ),
   main: mainRequestSchema
     .optional()
     .describe("its main command, which is pending until a request to `start` or `main`"),

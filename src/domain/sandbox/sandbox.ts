@@ -150,6 +150,9 @@ export const sandboxSchema = z.looseObject({
   egress: egressSchema
     .optional()
     .describe("its secrets, HTTP rules and upstream proxy, without values"),
+  suspended_network: networkConfigSchema
+    .optional()
+    .describe("present while its networks give it no way out: the rules that apply once they do"),
   inherited_network: z
     .array(networkConfigSchema)
     .optional()

@@ -13,8 +13,11 @@ export interface NetworkService {
   get(name: string): Promise<NetworkRecord>;
   /** @throws AppError network_already_exists, quota_exceeded, no_quorum */
   create(request: CreateNetworkRequest, context: CallContext): Promise<NetworkRecord>;
-  /** @throws AppError network_not_found, network_in_use */
-  delete(name: string, context: CallContext): Promise<void>;
+  /**
+   * @param disconnect `CLIENT` or `CLIENT:ID`, whose sandboxes count only while their command runs
+   * @throws AppError network_not_found, network_in_use
+   */
+  delete(name: string, context: CallContext, disconnect?: string): Promise<void>;
   /**
    * Adds a sandbox of this node to a network of its project.
    * @throws AppError network_not_found, network_conflict, driver_unsupported

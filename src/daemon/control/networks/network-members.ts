@@ -26,6 +26,7 @@ import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { WorkQueue } from "../work/work-queue.ts";
+import { type AccessDeps, MemberAccess } from "./member-access.ts";
 import { PacketSwitch } from "./packet-switch.ts";
 
 /** A join waits this long for the other members to learn the new name. */
@@ -57,7 +58,7 @@ export interface MemberDeps extends NodeDeps<
   "nodeId" | "clock" | "catalog" | "records" | "queues" | "hub" | "nodes" | "members" | "transport"
 > {
   readonly packets: PacketSwitch;
-  readonly sandboxes: Pick<Sandboxes, "list" | "read" | "ended">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "read" | "ended"> & AccessDeps["sandboxes"];
   readonly sandboxRpc: Pick<SandboxRpc, "find">;
 }
 
@@ -88,10 +89,12 @@ const isOf = (member: NetworkMember) => (other: Pick<NetworkMember, "sandbox_id"
 export class NetworkMembers {
   readonly rpc;
   readonly #deps: MemberDeps;
+  readonly #access: MemberAccess;
   readonly #joins = new KeyedLock();
 
   constructor(deps: MemberDeps) {
     const { records, packets, clock } = (this.#deps = deps);
+    this.#access = new MemberAccess(deps);
     const handlers: RpcHandlers<typeof networkProtocol.methods> = {
       async refresh({ key }) {
         await records.read("network", key);
@@ -133,7 +136,9 @@ export class NetworkMembers {
         (members.has(node_id) ? node_id : members.nodes()[0]) === nodeId;
       for (const key of listKeys()) await this.removeMissing(key, isOwn);
     });
+    const access = this.#access.start();
     return async () => {
+      void access.stop();
       void changes.stop();
       await stopSweeps();
     };
@@ -181,7 +186,9 @@ export class NetworkMembers {
       });
     };
     return this.#joins.run(info.sandbox_id, async () => {
-      const network = await records.update("network", key, add);
+      const network = await this.#access.change(info.sandbox_id, "join", key, () =>
+        records.update("network", key, add),
+      );
       if (network === undefined) throw networkNotFound(key);
       await this.announce(network);
       await packets.connect(info.sandbox_id).catch(async (error: unknown) => {
@@ -198,8 +205,8 @@ export class NetworkMembers {
     const { sandbox_id, project } = this.#deps.sandboxes.read(idOrName).info;
     const key = ownReference(project, name);
     if (!isNetworkKey(key)) throw networkNotFound(key);
-    const network = await this.#change(key, (member) =>
-      member.sandbox_id === sandbox_id ? [] : member,
+    const network = await this.#access.change(sandbox_id, "leave", key, () =>
+      this.#change(key, (member) => (member.sandbox_id === sandbox_id ? [] : member)),
     );
     if (network === undefined) throw networkNotFound(key);
     await this.announce(network);

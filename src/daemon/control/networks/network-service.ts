@@ -15,6 +15,7 @@ import {
   completeOwner,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import { Environments } from "./environments.ts";
 import {
   NetworkMembers,
@@ -22,6 +23,7 @@ import {
   isNetworkKey,
   networkNotFound,
 } from "./network-members.ts";
+import { assertNetworkUnused } from "./network-use.ts";
 
 /** Every node holds all records, so a project without a quota has this limit. */
 const MAX_NETWORKS = 2_048;
@@ -29,6 +31,7 @@ const MAX_NETWORKS = 2_048;
 export interface NetworkServiceDeps extends NodeDeps<"clock" | "random" | "records"> {
   readonly networkMembers: NetworkMembers;
   readonly environments: Environments;
+  readonly sandboxRpc: Pick<SandboxRpc, "list">;
 }
 
 const listOwn = ({ records }: NetworkServiceDeps, project: string | undefined) =>
@@ -147,17 +150,20 @@ export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
           members: [],
         });
       }),
-    async delete(key, context) {
-      assertMayUseNetwork(context, await readNetwork(deps, key));
+    async delete(key, context, owner) {
+      const before = await readNetwork(deps, key);
+      assertMayUseNetwork(context, before);
       await networkMembers.removeMissing(key);
+      const removable =
+        owner === undefined || before.members.length === 0
+          ? []
+          : (await deps.sandboxRpc.list({ owner, project: before.project })).items;
+      // A single write, so that a refusal disconnects nobody.
       await records.update("network", key, (network) => {
-        if (network === undefined || network.members.length === 0) return network && null;
-        const names = network.members.slice(0, 10).map(({ sandbox_id, name = sandbox_id }) => name);
-        throw new AppError(
-          "network_in_use",
-          `network ${network.name} still has sandboxes: ${names.join(", ")}`,
-        );
+        if (network !== undefined) assertNetworkUnused(network, removable, context);
+        return network && null;
       });
+      if (removable.length > 0) await networkMembers.announce(before);
     },
     join: networkMembers.join,
     leave: networkMembers.leave,

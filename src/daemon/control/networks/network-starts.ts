@@ -6,10 +6,37 @@ import {
   candidateOrder,
   ownReference,
   withoutFields,
+  supportsMounts,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { assertMayUseNetwork } from "./network-members.ts";
 import { readNetwork } from "./network-service.ts";
+
+const CLOSED = { allow_internet_access: false };
+
+const readNetworks = (
+  deps: NodeDeps<"records">,
+  { networks = [] }: RunSandboxRequest,
+  { caller }: CallContext,
+) =>
+  Promise.all(networks.map(({ name }) => readNetwork(deps, ownReference(caller?.project, name))));
+
+/** A node with 0.3.0 refuses `default_network`, and gets the rules with that effect instead. */
+export async function adaptNetworksToNode(
+  deps: NodeDeps<"records" | "nodes">,
+  nodeId: string,
+  request: RunSandboxRequest,
+  context: CallContext,
+): Promise<RunSandboxRequest> {
+  const { default_network, ...released } = request;
+  const node = deps.nodes.get(nodeId);
+  // The field and `mounts` came with the same release.
+  if (default_network === undefined || node === undefined || supportsMounts(node)) return request;
+  const hasWayOut =
+    default_network ||
+    (await readNetworks(deps, request, context)).some(({ internal }) => !internal);
+  return hasWayOut ? released : { ...released, network: CLOSED };
+}
 
 /** @throws AppError network_not_found, forbidden, invalid_request */
 export async function planNetworks(
@@ -17,15 +44,13 @@ export async function planNetworks(
   request: RunSandboxRequest,
   context: CallContext,
 ): Promise<{ request: RunSandboxRequest; preferredNode?: string }> {
-  const networks = await Promise.all(
-    (request.networks ?? []).map(({ name }) =>
-      readNetwork(deps, ownReference(context.caller?.project, name)),
-    ),
-  );
+  const networks = await readNetworks(deps, request, context);
   const [first] = networks;
   if (first === undefined) return { request: withoutFields(request, "networks") };
   for (const network of networks) assertMayUseNetwork(context, network);
-  const isClosed = networks.every(({ internal }) => internal);
+  // With `default_network`, the node derives the way out, and keeps the rules apart from it.
+  const isClosed =
+    request.default_network === undefined && networks.every(({ internal }) => internal);
   if (isClosed && (request.network?.allow_out?.length ?? 0) > 0)
     throw new AppError("invalid_request", `network ${first.name} is internal: leave out allow_out`);
   const open = deps.nodes
@@ -39,7 +64,7 @@ export async function planNetworks(
     (a, b) => countOn(b) - countOn(a),
   );
   return {
-    request: isClosed ? { ...request, network: { allow_internet_access: false } } : request,
+    request: isClosed ? { ...request, network: CLOSED } : request,
     preferredNode,
   };
 }

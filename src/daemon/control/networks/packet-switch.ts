@@ -71,6 +71,7 @@ export class PacketSwitch {
   readonly #ports = new Map<string, Port>();
   readonly #pipes: PacketPipes;
   readonly #queue: WorkQueue;
+  readonly #watchers = new Set<(sandboxId: string) => void>();
   readonly #lock = new KeyedLock();
   /** Networks whose packets are dropped, by the id of the operation that needs that. */
   readonly #holds = new Map<string, { networkIds: readonly string[]; timer: { cancel(): void } }>();
@@ -116,6 +117,12 @@ export class PacketSwitch {
     return ids;
   }
 
+  /** Reports each sandbox whose state or networks have changed. @returns how to unsubscribe */
+  watchSandboxes(listener: (sandboxId: string) => void): () => void {
+    this.#watchers.add(listener);
+    return () => this.#watchers.delete(listener);
+  }
+
   /** Resolves when a running guest has its present addresses and names. */
   async connect(id: string): Promise<void> {
     if (this.#ports.has(id)) await this.#lock.run(id, () => this.#connect(id));
@@ -145,6 +152,7 @@ export class PacketSwitch {
     this.#deliver(networkId, packet, false);
 
   #update(id: string): void {
+    for (const listener of this.#watchers) listener(id);
     const known = this.#ports.get(id);
     if (known === undefined && this.index.listById(id).length === 0) return;
     const [info] = this.#deps.sandboxes.list([id]);

@@ -12,7 +12,10 @@ import {
   networkWarning,
   toGuestSpec,
   untilAborted,
-  withChangedNetwork,
+  withOwnRules,
+  findSuspendedRules,
+  hasProcess,
+  isAppError,
 } from "../../../domain/index.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
@@ -22,9 +25,10 @@ const TRUST_MS = 20_000;
 
 /** Describes the network in a sandbox's view, and what this node does not enforce. */
 export function networkFacts(
-  { cube_network_config: network, inherited_network = [], limits, egress }: SandboxRequest,
+  spec: SandboxRequest,
   { driver, isolateGuests }: SandboxContext,
-): Pick<SandboxInfo, "network" | "inherited_network" | "egress" | "warning"> {
+): Pick<SandboxInfo, "network" | "inherited_network" | "suspended_network" | "egress" | "warning"> {
+  const { cube_network_config: network, inherited_network = [], limits, egress } = spec;
   const warning = [
     networkWarning(network, driver, isolateGuests),
     limitsWarning(limits, driver.name, driver.isolation?.()),
@@ -33,6 +37,7 @@ export function networkFacts(
     .join("; ");
   return {
     network,
+    suspended_network: findSuspendedRules(spec),
     egress: egress && describeEgress(egress),
     inherited_network: inherited_network.length === 0 ? undefined : inherited_network,
     warning: warning === "" ? undefined : warning,
@@ -50,11 +55,36 @@ export function changeNetwork(
   { network, caller }: { readonly network: NetworkConfig; readonly caller?: Caller },
 ): Promise<SandboxInfo> {
   const { driver, isolateGuests } = context;
-  const spec = withChangedNetwork(sandbox.requireRunning().spec, network, caller);
+  const spec = withOwnRules(sandbox.requireRunning().spec, network, caller);
   assertCapability(driver, "networkRules");
   const apply = () => driver.setNetwork(sandbox.id, toGuestSpec(spec, isolateGuests));
   return sandbox.reconfigure(spec, networkFacts(spec, context), apply);
 }
+
+/** A sandbox in any state, for the holder of its lock. */
+export interface LockedAccess {
+  readonly info: SandboxInfo;
+  readonly spec: SandboxRequest;
+  /** Stores a request with other rules. A guest without a process gets them when it runs again. */
+  readonly store: (spec: SandboxRequest) => Promise<void>;
+}
+
+export const toLockedAccess = (context: SandboxContext, sandbox: Sandbox): LockedAccess => ({
+  info: sandbox.info,
+  spec: sandbox.requireSpec(),
+  async store(spec) {
+    const before = sandbox.requireSpec().cube_network_config;
+    await sandbox.reconfigure(spec, networkFacts(spec, context), async () => {
+      if (!hasProcess(sandbox.info) || spec.cube_network_config === before) return;
+      await context.driver
+        .setNetwork(sandbox.id, toGuestSpec(spec, context.isolateGuests))
+        .catch((error: unknown) => {
+          // The guest has just ended.
+          if (!isAppError(error, "sandbox_not_found")) throw error;
+        });
+    });
+  },
+});
 
 /**
  * Gives a running guest the certificate of its project's authority. A failure affects only that

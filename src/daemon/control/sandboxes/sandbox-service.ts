@@ -24,7 +24,7 @@ import {
   withPorts,
   withPurposeSettings,
   withSize,
-  withStartNetwork,
+  withStartAccess,
   withoutUndefined,
   completeOwner,
 } from "../../../domain/index.ts";
@@ -128,12 +128,12 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         ),
         defaultSleep: defaults,
         durability: chooseDurability(request, defaults),
-        effective: withStartNetwork(
+        effective: withStartAccess(
           withLimits(
             withSize(withEnvironment(withPorts(configured, published), request.env), request),
             request.limits,
           ),
-          network,
+          request,
           context.caller,
         ),
         startedBy: {
@@ -163,7 +163,10 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         await sandboxes.remove(started.sandbox_id, context.actor);
         throw error;
       }
-      return started;
+      // Its networks may have given it a way out.
+      return started.suspended_network === undefined
+        ? started
+        : (sandboxes.list([started.sandbox_id])[0] ?? started);
     },
     async delete(id, { actor, caller }) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));

@@ -30,7 +30,13 @@ import { RequestGate } from "./request-gate.ts";
 import { resizeSandbox } from "./resize.ts";
 import { bootStopped, restartSandbox, resumeSandbox, wakeSandbox } from "./resume.ts";
 import { SandboxAdmission } from "./sandbox-admission.ts";
-import { changeEgress, changeNetwork, watchFilters } from "./sandbox-network.ts";
+import {
+  changeEgress,
+  changeNetwork,
+  watchFilters,
+  toLockedAccess,
+  type LockedAccess,
+} from "./sandbox-network.ts";
 import { SandboxSleep } from "./sandbox-sleep.ts";
 import { rollBackSandbox, snapshotSandbox } from "./sandbox-snapshots.ts";
 import { measureSandbox } from "./sandbox-stats.ts";
@@ -276,6 +282,12 @@ export class Sandboxes {
       const { fields, spec } = change(this.read(id));
       await sandbox.commit({ type: "update", fields }, { spec });
     });
+  }
+
+  /** Runs work that changes what a sandbox may reach. @throws AppError sandbox_not_found */
+  async changeAccess<T>(id: string, work: (access: LockedAccess) => Promise<T>): Promise<T> {
+    const sandbox = this.#registry.require(id);
+    return sandbox.run("update", () => work(toLockedAccess(this.#context, sandbox)));
   }
 
   /** Like `running`, in any state. */

@@ -72,7 +72,7 @@ export function projectNetworks(scope: ProjectScope): NetworkService {
     list: () => networks.list().filter((network) => maySee(scope, network)),
     get: (name) => networks.get(own(name)),
     create: (request, context) => networks.create(request, context),
-    delete: (name, context) => networks.delete(own(name), context),
+    delete: (name, ...rest) => networks.delete(own(name), ...rest),
     join: async (id, ...rest) => networks.join(scope.sandbox(id).sandbox_id, ...rest),
     leave: async (id, name) => networks.leave(scope.sandbox(id).sandbox_id, name),
     pause: (name, context) => networks.pause(own(name), context),

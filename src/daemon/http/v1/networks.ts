@@ -75,9 +75,15 @@ const remove = route(
     role: "use",
     ...local,
     summary: "Delete a network that has no sandboxes",
+    query: z.strictObject({
+      disconnect: ownerFilterSchema.describe(
+        "CLIENT or CLIENT:ID: sandboxes of this `owner` whose main command does not run lose the network",
+      ),
+    }),
     responses: { 204: { description: "deleted" } },
   },
-  ({ services }, c) => services.networks.delete(param(c, "name"), callContext(c)).then(done),
+  ({ services }, c, { query }) =>
+    services.networks.delete(param(c, "name"), callContext(c), query.disconnect).then(done),
 );
 
 const change = (operation: "pause" | "resume", verb: string) =>
