@@ -22,7 +22,11 @@ import { deleteWebhook } from "./operations/webhooks.ts";
 
 export async function deleteEverything(runner: Runner): Promise<void> {
   const { sandboxes, sources, volumes, uploads, webhooks } = runner.model;
-  for (const sandbox of Object.values(sandboxes)) {
+  // The sandbox with a shared volume's disk goes first, because it may be paused.
+  const byDisk = Object.values(sandboxes).sort(
+    (a, b) => Number(!!a.isServed) - Number(!!b.isServed),
+  );
+  for (const sandbox of byDisk) {
     // This is the last opportunity to compare what was saved.
     if (sandbox.status === "PAUSED") await runner.perform(resumeSandbox, sandbox.key);
     if (fallsAsleep(sandbox)) await runner.perform(readGuestFile, sandbox.key);
@@ -38,6 +42,11 @@ export async function deleteEverything(runner: Runner): Promise<void> {
   for (const owner of runner.model.networks) await runner.perform(deleteNetwork, owner);
   await deleteAll(runner.model.secrets, deleteSecret);
   await deleteAll(volumes, deleteVolume);
+  const api = runner.cluster.api(NODES[0]);
+  for (const { template_id, purpose } of await api.list("/v1/templates")) {
+    if (purpose === "empty")
+      await api.send("DELETE /v1/templates/{id}", { params: [String(template_id)] });
+  }
   await deleteAll(uploads, deleteUpload);
   await deleteAll(webhooks, deleteWebhook);
 }

@@ -1,5 +1,6 @@
 /** Sends requests as the operator or a project, and reads the errors of all four APIs. */
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { Agent, request } from "undici";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { Finding } from "./finding.ts";
@@ -13,7 +14,7 @@ export interface RequestParts {
   /** Values for the parameters in the route's path, in their order. */
   readonly params?: readonly string[];
   readonly query?: Readonly<Record<string, string>>;
-  /** Bytes are sent as they are, with `type`; anything else is sent as JSON. */
+  /** Bytes and streams are sent as they are, with `type`; anything else is sent as JSON. */
   readonly body?: unknown;
   readonly type?: string;
   readonly signal?: AbortSignal;
@@ -58,7 +59,10 @@ export class Client {
       query,
       signal,
       dispatcher: this.#agent(daemon, caller),
-      body: body === undefined || Buffer.isBuffer(body) ? body : JSON.stringify(body),
+      body:
+        body === undefined || Buffer.isBuffer(body) || body instanceof Readable
+          ? body
+          : JSON.stringify(body),
       headers: {
         ...(body !== undefined && { "content-type": type }),
         ...(token && { authorization: `Bearer ${token.secret}` }),

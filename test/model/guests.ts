@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { createInterface } from "node:readline";
 import { RequestError, type Api } from "./client.ts";
 import { Finding } from "./finding.ts";
-import type { Model, Sandbox } from "./model.ts";
+import { reachesVolume, type Model, type Sandbox } from "./model.ts";
 
 export const RUN_PROCESS = "POST /v1/sandboxes/{id}/processes";
 export const VOLUME_PATH = "/data";
@@ -102,16 +102,20 @@ export async function startLoad(api: Api, { id, key }: Sandbox): Promise<() => P
 }
 
 /** Without the cache, the files on the disk and the volume come from the host. */
-const READ = `: > ${LOAD_FLAG}; echo 1 > /proc/sys/vm/drop_caches
+const toReadScript = (
+  files: readonly string[],
+) => `: > ${LOAD_FLAG}; echo 1 > /proc/sys/vm/drop_caches
 [ ! -e ${LOAD_ERROR} ] || { echo "the load has failed:"; busybox cat ${LOAD_ERROR}; exit 1; }
-for file in ${Object.values(FILES).join(" ")}; do
+for file in ${files.join(" ")}; do
   [ -e $file ] || file=/dev/null; files="$files $file"
 done
 exec busybox md5sum $files`;
 
 /** Compares a running sandbox's files with the model, which then knows their exact checksums. */
 export async function checkContents(api: Api, sandbox: Sandbox, model: Model): Promise<void> {
-  const [memory, disk, content] = (await runScript(api, sandbox.id, READ)).match(/^\w+/gm) ?? [];
+  const volume = reachesVolume(model, sandbox) ? model.volumes[sandbox.volume ?? ""] : undefined;
+  const script = toReadScript([FILES.memory, FILES.disk, ...(volume ? [FILES.volume] : [])]);
+  const [memory, disk, content] = (await runScript(api, sandbox.id, script)).match(/^\w+/gm) ?? [];
   const confirm = (place: Place, allowed: readonly string[], found = "no checksum") => {
     if (allowed.includes(found)) return [found];
     const detail = `${sandbox.key} (${sandbox.id}) has ${found}, expected ${allowed.join(" or ")}`;
@@ -119,7 +123,6 @@ export async function checkContents(api: Api, sandbox: Sandbox, model: Model): P
   };
   sandbox.memory = confirm("memory", sandbox.memory, memory);
   sandbox.disk = confirm("disk", sandbox.disk, disk);
-  const volume = model.volumes[sandbox.volume ?? ""];
   if (volume !== undefined) volume.content = confirm("volume", volume.content, content);
 }
 

@@ -12,6 +12,8 @@ import {
   findVolumeUser,
   isRunning,
   isVisible,
+  isSharing,
+  listNeeding,
   listRunning,
   OPERATOR,
   qualify,
@@ -28,10 +30,13 @@ interface Quota {
 }
 
 export async function readLists(api: Api, caller: string) {
+  const sandboxes = await api.list<SandboxInfo>("/v1/sandboxes?cluster=true");
+  const templates = await api.list<TemplateInfo>("/v1/templates");
   return {
     caller,
-    sandboxes: await api.list<SandboxInfo>("/v1/sandboxes?cluster=true"),
-    templates: await api.list<TemplateInfo>("/v1/templates"),
+    // The daemon decides when it needs temporary guests, and their image.
+    sandboxes: sandboxes.filter(({ purpose }) => purpose === undefined),
+    templates: templates.filter(({ purpose }) => purpose !== "empty"),
     snapshots: await api.list<SnapshotInfo>("/v1/snapshots"),
     volumes: await api.list<VolumeInfo>("/v1/volumes"),
     tags: await api.list<TagRecord>("/v1/tags"),
@@ -88,7 +93,10 @@ const compareSandboxes = (lists: Lists, model: Model): string[] =>
       status: [listed.status, sandbox.status],
       unreachable: [listed.unreachable, undefined],
       source: [listed.snapshot_id ?? listed.template_id, model.sources[sandbox.source]?.id],
-      volume: [listed.volumes?.[0]?.name, sandbox.volume?.split("/").at(-1)],
+      volume: [
+        (isSharing(sandbox) ? listed.mounts : listed.volumes)?.[0]?.name,
+        sandbox.volume?.split("/").at(-1),
+      ],
       memory: [listed.memory_mib, sandbox.memoryMib],
       durable: [listed.durable === true, sandbox.isDurable === true],
       sleep: [listed.sleep_after_s, sandbox.sleepAfterS],
@@ -144,9 +152,19 @@ const compareVolumes = (lists: Lists, model: Model): string[] =>
       size: [listed.size_bytes, volume.bytes],
       copies: [listed.copies ?? 1, volume.copies],
       user: [
-        listed.used_by.map(({ sandbox_id }) => sandbox_id).join(),
+        listed.used_by
+          .map(({ sandbox_id }) => sandbox_id)
+          .filter((id) => lists.sandboxes.some(({ sandbox_id }) => sandbox_id === id))
+          .join(),
         findVolumeUser(model, volume.key)?.id ?? "",
       ],
+      "needed by": [
+        listed.needed_by?.map(({ sandbox_id, status }) => `${sandbox_id} ${status}`),
+        listNeeding(model, volume.key)
+          .map(({ id, status }) => `${id} ${status}`)
+          .sort(),
+      ],
+      "use unknown on": [listed.use_unknown_on, undefined],
       snapshots: [
         (listed.snapshots ?? []).map(({ name, size_bytes }) => `${name} ${size_bytes}`).sort(),
         Object.entries(volume.snapshots)

@@ -14,6 +14,12 @@ export const EMPTY = "d41d8cd98f00b204e9800998ecf8427e";
 /** A sandbox with this `sleepAfterS` falls asleep during a sequence. */
 export const SHORT_SLEEP_S = 2;
 
+/**
+ * Sandboxes have this volume in `mounts`, and all others in `volumes`. It is the operator's,
+ * because the temporary guests that serve a volume would count in a project's quota.
+ */
+export const SHARED_VOLUME = "shared";
+
 export interface Owned {
   /** Names the object in every run of a sequence, whereas ids differ between runs. */
   key: string;
@@ -40,6 +46,8 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   /** The key of the template or snapshot of the sandbox's start, or of its latest rollback. */
   source: string;
   volume?: string;
+  /** Another sandbox had the volume's disk at this sandbox's last start. */
+  isServed?: boolean;
   timeout: "none" | "fixed" | "idle";
   pausesAtTimeout: boolean;
   /** It has the restart policy `unless-stopped`. */
@@ -168,9 +176,30 @@ export function exceedsQuota(model: Model, project: string, memoryMib: number, c
   return memoryMib > 0 && sumMemoryMib(running) + memoryMib > maxMemoryMib;
 }
 
-/** A stopped sandbox does not hold its volume. */
+export const isSharing = ({ volume }: Sandbox): boolean => volume === SHARED_VOLUME;
+
+export const listNeeding = (model: Model, volume: string): Sandbox[] =>
+  Object.values(model.sandboxes).filter((one) => one.volume === volume);
+
+/** A stopped sandbox does not use its volume. */
+export const listUsing = (model: Model, volume: string): Sandbox[] =>
+  listNeeding(model, volume).filter(({ status }) => status !== "STOPPED");
+
+/** Finds the sandbox that has the volume's disk. */
 export const findVolumeUser = (model: Model, volume: string): Sandbox | undefined =>
-  Object.values(model.sandboxes).find((one) => one.volume === volume && one.status !== "STOPPED");
+  listUsing(model, volume).find(({ isServed }) => isServed !== true);
+
+/** Access to a served volume waits for as long as the sandbox with its disk is paused. */
+export const reachesVolume = (model: Model, { volume }: Pick<Sandbox, "volume">): boolean =>
+  volume !== undefined && findVolumeUser(model, volume)?.status !== "PAUSED";
+
+/** A sandbox that starts gets its volume's disk from any node, unless another sandbox has it. */
+export function mountVolume(model: Model, sandbox: Sandbox): void {
+  const volume = model.volumes[sandbox.volume ?? ""];
+  if (volume === undefined) return;
+  sandbox.isServed = listUsing(model, volume.key).some((one) => one !== sandbox && !one.isServed);
+  if (!sandbox.isServed) volume.node = sandbox.node;
+}
 
 export const isSourceInUse = (model: Model, { key, hasExternalRef }: Source): boolean =>
   hasExternalRef === true || Object.values(model.sandboxes).some((one) => one.source === key);

@@ -2,6 +2,7 @@
 import type { Operation } from "../operation.ts";
 import { BACKUP_OPERATIONS } from "./backups.ts";
 import { FILE_OPERATIONS } from "./files.ts";
+import { LEASE_OPERATIONS } from "./leases.ts";
 import { MAINTENANCE_OPERATIONS } from "./maintenance.ts";
 import { NETWORK_OPERATIONS } from "./networks.ts";
 import { NODE_OPERATIONS } from "./nodes.ts";
@@ -21,6 +22,7 @@ import { WEBHOOK_OPERATIONS } from "./webhooks.ts";
 export const GROUPS: Readonly<Record<string, readonly Operation[]>> = {
   backups: BACKUP_OPERATIONS,
   files: FILE_OPERATIONS,
+  leases: LEASE_OPERATIONS,
   maintenance: MAINTENANCE_OPERATIONS,
   networks: NETWORK_OPERATIONS,
   nodes: NODE_OPERATIONS,

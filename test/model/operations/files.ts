@@ -9,9 +9,10 @@ import {
   runScript,
   startProcess,
   toChecksum,
+  VOLUME_PATH,
   type Place,
 } from "../guests.ts";
-import { EMPTY, isRunning } from "../model.ts";
+import { EMPTY, isRunning, reachesVolume } from "../model.ts";
 import { changeNothing, onSandbox } from "../operation.ts";
 import { refuseUnlessRunning } from "./sandboxes.ts";
 
@@ -78,13 +79,18 @@ const defineWrite = (name: string, weight: number, routes: string[]) =>
     // A simultaneous save could have half of a file. The load of `guests.ts` writes during saves.
     isExclusive: true,
     prefers: isRunning,
-    plan: ({ id, volume }, { route }) => ({
+    plan: ({ id, volume, isServed }, { route, model: before }) => ({
       async send(api) {
-        const places: Place[] = volume ? ["memory", "disk", "volume"] : ["memory", "disk"];
+        const places: Place[] = reachesVolume(before, { volume })
+          ? ["memory", "disk", "volume"]
+          : ["memory", "disk"];
         const write = async (place: Place) =>
           [place, await WRITERS[route]!(api, route, id, FILES[place])] as const;
         const written = await Promise.all(places.map(write));
         await runScript(api, id, "busybox sync");
+        // Linux passes only fsync on to the server of a volume.
+        if (isServed && places.includes("volume"))
+          await runScript(api, id, `busybox find ${VOLUME_PATH} -exec busybox sync {} +`);
         return written;
       },
       refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
@@ -130,7 +136,7 @@ const writeVolume = onSandbox<string>({
   alsoSends: FOLDER_ROUTES,
   caller: "owner",
   isExclusive: true,
-  accepts: (sandbox) => isRunning(sandbox) && sandbox.volume !== undefined,
+  accepts: (sandbox) => isRunning(sandbox) && sandbox.volume !== undefined && !sandbox.isServed,
   plan: ({ id, volume }, { model, route }) => ({
     async send(api) {
       const [params, body] = [[model.volumes[volume!]!.name], randomBytes(BYTES)];

@@ -138,7 +138,7 @@ const serveVolume = onSandbox({
   weight: 2,
   routes: ["POST /v1/sandboxes/{id}/volume-server"],
   isExclusive: true,
-  accepts: (sandbox) => isRunning(sandbox) && sandbox.volume !== undefined,
+  accepts: (sandbox) => isRunning(sandbox) && sandbox.volume !== undefined && !sandbox.isServed,
   plan: ({ id, volume }, { model, route }) => ({
     async send(api) {
       const response = await api.download(route, {

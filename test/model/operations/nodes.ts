@@ -7,8 +7,11 @@ import {
   fallsAsleep,
   findVolumeUser,
   isRunning,
+  isSharing,
+  listNeeding,
   NODES,
   remove,
+  SHARED_VOLUME,
   stopGuest,
   type Sandbox,
   type Volume,
@@ -89,17 +92,24 @@ const followObjects: Work = ({ cluster, model }, node, member) =>
   });
 
 /**
- * Others may use the volume of a stopped sandbox. The model does not say in which order the two
- * then leave a node, or which version of the volume a recovery brings back.
+ * Others may use the volume of a stopped or served sandbox. The model does not say which version of
+ * the volume a recovery brings back, nor what becomes of the sandboxes that share a lost volume.
  */
-async function deleteStoppedWithVolumes(runner: Runner, node: string): Promise<void> {
-  for (const { key, status, volume } of listOn(runner.model.sandboxes, node)) {
-    if (status === "STOPPED" && volume !== undefined) await runner.perform(deleteSandbox, key);
+async function deleteWithoutDisks(runner: Runner, node: string): Promise<void> {
+  const losesShared = runner.model.volumes[SHARED_VOLUME]?.node === node;
+  for (const sandbox of Object.values(runner.model.sandboxes)) {
+    const lacksDisk =
+      sandbox.volume !== undefined && (sandbox.status === "STOPPED" || sandbox.isServed);
+    if (lacksDisk && (sandbox.node === node || (losesShared && isSharing(sandbox))))
+      await runner.perform(deleteSandbox, sandbox.key);
   }
 }
 
 const emptyNode: Work = async (runner, node, member) => {
-  await deleteStoppedWithVolumes(runner, node);
+  const { model } = runner;
+  const needing = Object.keys(model.volumes)
+    .flatMap((key) => listNeeding(model, key))
+    .filter((sandbox) => sandbox.node === node);
   const api = runner.cluster.api(member);
   await api.send(DRAIN, { params: [node], body: { move: true } });
   await followObjects(runner, node, member);
@@ -108,6 +118,8 @@ const emptyNode: Work = async (runner, node, member) => {
     const isDone = evacuation?.is_active === false && evacuation.failed.length === 0;
     return isDone ? [] : [JSON.stringify({ evacuation })];
   });
+  const apart = needing.find((one) => one.node !== model.volumes[one.volume ?? ""]?.node);
+  if (apart) throw new Finding("drain", `${apart.key} is not on the node of ${apart.volume}`);
 };
 
 function forgetReplicas({ model }: Runner, node: string): void {
@@ -145,7 +157,7 @@ const leaveAndJoin: Work = async (runner, node, member) => {
 
 /** Gives everything that is to survive the node a copy whose content the model knows. */
 async function prepareLoss(runner: Runner, node: string): Promise<void> {
-  await deleteStoppedWithVolumes(runner, node);
+  await deleteWithoutDisks(runner, node);
   for (const { key, copies } of listOn(runner.model.volumes, node)) {
     if (copies > 1) await runner.perform(copyVolume, key);
   }

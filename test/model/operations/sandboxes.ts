@@ -9,7 +9,11 @@ import {
   fallsAsleep,
   findVolumeUser,
   isRunning,
+  isSharing,
+  listUsing,
+  mountVolume,
   NODES,
+  reachesVolume,
   remove,
   stopGuest,
   type Model,
@@ -111,7 +115,7 @@ export const resumeSandbox = defineResume("resume", 40, false, [
 
 const stopSandbox = onSandbox({
   name: "stop",
-  weight: 5,
+  weight: 10,
   routes: ["POST /v1/sandboxes/{id}/stop"],
   isRepeatable: true,
   prefers: isRunning,
@@ -128,40 +132,54 @@ const startSandbox = onSandbox({
   routes: ["POST /v1/sandboxes/{id}/start"],
   isRepeatable: true,
   prefers: ({ status }) => status === "STOPPED",
+  // A start that the quota refuses may have fetched its volume already.
+  accepts: (sandbox, { model }) =>
+    isSharing(sandbox)
+      ? reachesVolume(model, sandbox)
+      : !sandbox.volume || !!findLocalVolume(sandbox, model) || !refuseOverQuota(sandbox, model),
   plan: () => ({
     body: { timeout_s: LONG_TIMEOUT_S },
     refusals: (sandbox, model) => [
       sandbox.status !== "STOPPED" && "wrong_status",
       refuseOverQuota(sandbox, model),
-      !!sandbox.volume && !findLocalVolume(sandbox, model) && "volume_not_found",
-      !!sandbox.volume && !!findVolumeUser(model, sandbox.volume) && "volume_in_use",
+      !!sandbox.volume && !model.volumes[sandbox.volume] && "volume_not_found",
+      !!sandbox.volume &&
+        !isSharing(sandbox) &&
+        !!findVolumeUser(model, sandbox.volume) &&
+        "volume_in_use",
     ],
-    apply(sandbox) {
+    apply(sandbox, model) {
       sandbox.status = "RUNNING";
+      mountVolume(model, sandbox);
       sandbox.timeout = "fixed";
     },
   }),
 });
 
-const moveSandbox = onSandbox({
-  name: "move sandbox",
-  weight: 25,
-  routes: ["POST /v1/sandboxes/{id}/move"],
-  isRepeatable: true,
-  caller: "operator",
-  plan({ node: from }, { dice }) {
-    const node = dice.pick(NODES.filter((other) => other !== from))!;
-    return {
-      body: { node },
-      apply(sandbox, model) {
-        const volume = findLocalVolume(sandbox, model);
-        if (volume && (findVolumeUser(model, volume.key) ?? sandbox) === sandbox)
-          volume.node = node;
-        sandbox.node = node;
-      },
-    };
-  },
-});
+const defineMove = (name: string, weight: number, shares: boolean) =>
+  onSandbox({
+    name,
+    weight,
+    routes: ["POST /v1/sandboxes/{id}/move"],
+    // A served volume follows in a second move, which a kill or another operation may prevent.
+    isRepeatable: !shares,
+    isExclusive: shares,
+    accepts: (sandbox) => isSharing(sandbox) === shares,
+    caller: "operator",
+    plan({ node: from }, { dice }) {
+      const node = dice.pick(NODES.filter((other) => other !== from))!;
+      return {
+        body: { node },
+        apply(sandbox, model) {
+          const volume = findLocalVolume(sandbox, model);
+          sandbox.node = node;
+          if (volume === undefined) return;
+          const isUsed = listUsing(model, volume.key).some((one) => one.node === volume.node);
+          if (!isUsed || findVolumeUser(model, volume.key) === sandbox) volume.node = node;
+        },
+      };
+    },
+  });
 
 const resizeSandbox = onSandbox({
   name: "resize sandbox",
@@ -284,7 +302,9 @@ const fallAsleep: Operation = {
 };
 
 export const SANDBOX_OPERATIONS = [
-  ...[deleteSandbox, pauseSandbox, resumeSandbox, stopSandbox, startSandbox, moveSandbox],
+  ...[deleteSandbox, pauseSandbox, resumeSandbox, stopSandbox, startSandbox],
+  defineMove("move sandbox", 25, false),
+  defineMove("move sharing sandbox", 10, true),
   ...[resizeSandbox, setNetwork, setTimeout, timeOut, fallAsleep],
   definePause("pause without memory", 2, false),
   defineResume("resume with a boot", 2, true, [RESUME]),

@@ -9,10 +9,13 @@ import {
   findVolumeUser,
   isRunning,
   isVisible,
+  mountVolume,
   NODES,
   OPERATOR,
   OWNERS,
   qualify,
+  reachesVolume,
+  SHARED_VOLUME,
   SHORT_SLEEP_S,
   EMPTY,
   type Model,
@@ -30,6 +33,7 @@ import {
 import { LONG_TIMEOUT_S, refuseUnlessCopyable } from "./sandboxes.ts";
 
 const MAX_SANDBOXES = 6;
+const LONG_SLEEP_S = 3_600;
 const BATCH = "POST /v1/sandbox-batches";
 
 const hasRoom = ({ sandboxes }: Model) => Object.keys(sandboxes).length < MAX_SANDBOXES;
@@ -81,21 +85,35 @@ function chooseOptions(
   };
 }
 
-function planStart(context: Context): Action<SandboxInfo[]> | undefined {
+function planStart(context: Context, shares = false): Action<SandboxInfo[]> | undefined {
   const { model, dice, route, newKey } = context;
   const source = dice.pick(Object.values(model.sources));
   if (source === undefined || !hasRoom(model)) return undefined;
   if (source.needsSize && isSdkRoute(route)) return undefined;
-  const caller = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
-  const own = Object.values(model.volumes).filter(({ project }) => project === caller);
-  const volume = source.kind === "template" && dice.below(2) === 0 ? dice.pick(own) : undefined;
+  const drawn = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
+  const caller = shares ? OPERATOR : drawn;
+  const own = Object.values(model.volumes).filter(
+    ({ project, key }) => project === caller && (key === SHARED_VOLUME) === shares,
+  );
+  const volume =
+    source.kind === "template" && (shares || dice.below(2) === 0) ? dice.pick(own) : undefined;
+  if (shares && !reachesVolume(model, { volume: volume?.key })) return undefined;
   const mounts = volume && [{ name: volume.name, path: VOLUME_PATH }];
-  const options = chooseOptions(context, source, caller, volume !== undefined);
+  const options = {
+    ...chooseOptions(context, source, caller, volume !== undefined && !shares),
+    // The model knows neither which restarting sandbox gets the disk, nor when a server is idle.
+    ...(shares && { restart: undefined, sleep_after_s: LONG_SLEEP_S }),
+  };
   const count = route === BATCH && !volume ? chooseCount(context, caller) : 1;
   const keys = [newKey, `${newKey}-2`].slice(0, count);
   const body = isSdkRoute(route)
     ? { templateID: source.id, timeout: LONG_TIMEOUT_S, volumeMounts: mounts }
-    : { template_id: source.id, volumes: mounts, ...options, ...(route === BATCH && { count }) };
+    : {
+        template_id: source.id,
+        [shares ? "mounts" : "volumes"]: mounts,
+        ...options,
+        ...(route === BATCH && { count }),
+      };
   return {
     caller,
     detail: `${keys.join()} from ${source.key} ${JSON.stringify({ ...options, volume: volume?.key })}`,
@@ -120,7 +138,7 @@ function planStart(context: Context): Action<SandboxInfo[]> | undefined {
         isTaken && "sandbox_already_exists",
         exceedsQuota(now, caller, source.memoryMib) && "quota_exceeded",
         !!volume && !now.volumes[volume.key] && "volume_not_found",
-        !!volume && !!findVolumeUser(now, volume.key) && "volume_in_use",
+        !!volume && !shares && !!findVolumeUser(now, volume.key) && "volume_in_use",
       ];
     },
     apply(now, started) {
@@ -147,6 +165,7 @@ function planStart(context: Context): Action<SandboxInfo[]> | undefined {
           pausesAtTimeout: options.on_timeout === "pause",
           maxMemoryMib: max_memory_mib ?? current.memoryMib,
         };
+        mountVolume(now, now.sandboxes[key]);
       }
     },
   };
@@ -157,6 +176,15 @@ const runSandbox: Operation = {
   weight: 90,
   routes: ["POST /v1/sandboxes", BATCH, ...sdkRoutes("POST", "/sandboxes")],
   plan: planStart,
+};
+
+const runSharing: Operation = {
+  name: "run with a shared volume",
+  weight: 40,
+  routes: ["POST /v1/sandboxes"],
+  // A volume that is busy at that moment would be served instead of fetched.
+  isExclusive: true,
+  plan: (context) => planStart(context, true),
 };
 
 const forkSandbox = onSandbox<SandboxInfo[]>({
@@ -189,4 +217,4 @@ const forkSandbox = onSandbox<SandboxInfo[]>({
   },
 });
 
-export const START_OPERATIONS = [runSandbox, forkSandbox];
+export const START_OPERATIONS = [runSandbox, runSharing, forkSandbox];

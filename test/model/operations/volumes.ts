@@ -2,10 +2,14 @@
 import {
   EMPTY,
   findVolumeUser,
+  listNeeding,
+  listUsing,
   NODES,
+  OPERATOR,
   OWNERS,
   qualify,
   remove,
+  SHARED_VOLUME,
   type Model,
   type Volume,
 } from "../model.ts";
@@ -22,6 +26,8 @@ const hasRoom = ({ volumes }: Model): boolean => Object.keys(volumes).length < M
 const isFree = ({ key }: Volume, model: Model): boolean => !findVolumeUser(model, key);
 const hasSnapshots = ({ snapshots }: Volume): boolean => Object.keys(snapshots).length > 0;
 const refuseInUse = (volume: Volume, model: Model) => !isFree(volume, model) && "volume_in_use";
+const refuseNeeded = ({ key }: Volume, model: Model) =>
+  listNeeding(model, key).length > 0 && "volume_in_use";
 const refuseWithout = ({ snapshots }: Volume, name: string) =>
   snapshots[name] === undefined && "snapshot_not_found";
 
@@ -39,8 +45,11 @@ const createVolume: Operation = {
   routes: [CREATE, ...sdkRoutes("POST", "/volumes")],
   isRepeatable: true,
   plan({ model, dice, route, node }): Action | undefined {
-    if (!hasRoom(model)) return undefined;
-    const [project, name] = [dice.pick(OWNERS), dice.pick(NAMES)];
+    const isShared = !(SHARED_VOLUME in model.volumes) && dice.below(2) === 0;
+    if (!hasRoom(model) && !isShared) return undefined;
+    const [project, name] = isShared
+      ? [OPERATOR, SHARED_VOLUME]
+      : [dice.pick(OWNERS), dice.pick(NAMES)];
     const key = qualify(project, name);
     const size_bytes = isSdkRoute(route) ? undefined : BYTES;
     const bytes = size_bytes ?? DEFAULT_BYTES;
@@ -83,7 +92,20 @@ export const deleteVolume = onVolume({
   routes: ["DELETE /v1/volumes/{name}", ...sdkRoutes("DELETE", "/volumes/{name}")],
   isRepeatable: true,
   plan: () => ({
-    refusals: (volume, model) => [refuseInUse(volume, model)],
+    refusals: (volume, model) => [
+      (volume.key === SHARED_VOLUME ? refuseNeeded : refuseInUse)(volume, model),
+    ],
+    apply: ({ key }, model) => remove(model.volumes, key),
+  }),
+});
+
+const pruneVolume = onVolume({
+  name: "delete unused volume",
+  weight: 3,
+  routes: ["DELETE /v1/volumes/{name}"],
+  plan: () => ({
+    query: { if_unused: "true" },
+    refusals: (volume, model) => [refuseNeeded(volume, model)],
     apply: ({ key }, model) => remove(model.volumes, key),
   }),
 });
@@ -168,7 +190,10 @@ const rollBackVolume = onVolume({
     const snapshot = dice.pick(Object.keys(snapshots)) ?? SNAPSHOT_NAMES[0];
     return {
       body: { snapshot },
-      refusals: (volume, model) => [refuseWithout(volume, snapshot), refuseInUse(volume, model)],
+      refusals: (volume, model) => [
+        refuseWithout(volume, snapshot),
+        listUsing(model, volume.key).length > 0 && "volume_in_use",
+      ],
       apply: (volume) => (volume.content = volume.snapshots[snapshot]!.content),
     };
   },
@@ -176,6 +201,6 @@ const rollBackVolume = onVolume({
 
 export const VOLUME_OPERATIONS = [
   ...[createVolume, cloneVolume, deleteVolume, growVolume, moveVolume, copyVolume],
-  ...[snapshotVolume, deleteVolumeSnapshot, rollBackVolume],
+  ...[snapshotVolume, deleteVolumeSnapshot, rollBackVolume, pruneVolume],
   defineCopies("drop volume copies", 1, 1),
 ];
