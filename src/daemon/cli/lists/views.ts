@@ -230,7 +230,8 @@ export const VOLUME_VIEW: ListView<VolumeInfo> = {
     node: (one, typed) => one.node_id === typed,
     owner: (one, typed) => [one.project, one.created_by].includes(typed),
     // A node that does not respond may have users that are not known here.
-    dangling: (one, typed) => String(one.used_by.length === 0 && !one.unreachable) === typed,
+    dangling: ({ used_by, needed_by = [], unreachable, use_unknown_on }, typed) =>
+      String(used_by.length + needed_by.length === 0 && !unreachable && !use_unknown_on) === typed,
   },
 };
 

@@ -40,6 +40,16 @@ const checkpointText = ({ checkpoint }: VolumeInfo): string | undefined =>
   checkpoint &&
   `${checkpoint.taken_at} (${checkpoint.is_current ? "current" : "may lack changes"}) on ${checkpoint.holders.join(", ") || "no other node yet"}`;
 
+const needsText = ({ needed_by = [] }: VolumeInfo): string | undefined =>
+  needed_by.length === 0
+    ? undefined
+    : needed_by
+        .map(
+          (one) =>
+            `${one.name ?? one.sandbox_id} (${one.unreachable ? "UNREACHABLE" : one.status} on ${one.node_id})`,
+        )
+        .join(", ");
+
 const volumeText = (one: VolumeInfo): string =>
   lines([
     ["name", one.name],
@@ -48,6 +58,8 @@ const volumeText = (one: VolumeInfo): string =>
     ["size", formatBytes(one.size_bytes)],
     ["used", usedText(one)],
     ["used_by", usersText(one)],
+    ["needed_by", needsText(one)],
+    ["use_unknown_on", one.use_unknown_on?.join(", ")],
     ["copies", one.copies],
     ["checkpoint", checkpointText(one)],
     ["snapshots", one.snapshots?.map(({ name }) => name).join(", ")],
@@ -123,10 +135,14 @@ export function registerVolume(program: Command, context: CliContext): void {
     .alias("rm")
     .description("delete volumes with everything in them, and their snapshots")
     .argument("<names...>")
-    .action(async (names: string[], _flags: unknown, command: Command) =>
+    .option("--if-unused", "refuse also for stopped sandboxes, and while a node does not respond")
+    .action(async (names: string[], flags: { ifUnused?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {
-          await client.json(volumePath(name), { method: "DELETE" });
+          await client.json(volumePath(name), {
+            method: "DELETE",
+            query: { if_unused: flags.ifUnused },
+          });
           io.out(`volume deleted: ${name}\n`);
         }
       }),
