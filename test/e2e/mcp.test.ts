@@ -92,6 +92,24 @@ test("forks and snapshots end with the server, and a kept sandbox serves the nex
   expect(await listIds()).toEqual([]);
 });
 
+test("servers with one token do not share sandboxes, unless they have one name", async () => {
+  const [first, second, named] = [
+    await connect(),
+    await connect(),
+    await connect("--name", "n", "--keep"),
+  ];
+  const [box, kept] = [await first.call("create_sandbox"), await named.call("create_sandbox")];
+  expect(await second.call("list_sandboxes")).toEqual({ sandboxes: [] });
+  for (const sandbox of [box, kept])
+    await expect(second.call("delete_sandbox", sandbox)).rejects.toThrow("another MCP server");
+  expect(await daemon.items("/v1/sandboxes?label=templatecenter.mcp=")).toHaveLength(2);
+  expect(await daemon.items("/v1/sandboxes?owner=mcp:n")).toMatchObject([kept]);
+  await named.client.close();
+  const next = await connect("--name", "n");
+  expect(await next.call("list_sandboxes")).toMatchObject({ sandboxes: [kept] });
+  await next.call("delete_sandbox", kept);
+});
+
 test("the tools reach neither other sandboxes nor more than the token allows", async () => {
   await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "other" });
   await expect((await connect()).call("delete_sandbox", { sandbox_id: "other" })).rejects.toThrow(

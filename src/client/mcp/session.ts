@@ -1,8 +1,8 @@
 /** The sandboxes, snapshots and forwarded ports of one MCP server, which end with it. */
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { type AddressInfo, type Server, createServer } from "node:net";
 import {
-  AppError,
   type ForkedSandbox,
   type SandboxInfo,
   errorText,
@@ -18,15 +18,15 @@ import { requestSandbox } from "../sandboxes/creation.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
 import type { CliIo } from "../api/io.ts";
+import { MCP_LABEL, type ServerIdentity, assertMayUse, chooseOwner, mayUse } from "./owners.ts";
 
-/** Tools reach only sandboxes with this label, so an agent cannot harm the token's other work. */
-const LABEL = "templatecenter.mcp";
 /** The server renews this timeout, so its sandboxes also end after it was killed. */
 const TIMEOUT = { seconds: 600, renewedMs: 60_000 } as const;
 
 export interface McpFlags {
   readonly image: string;
   readonly keep?: boolean;
+  readonly name?: string;
 }
 
 interface WantedSandbox {
@@ -42,6 +42,7 @@ export class McpSession {
   readonly io: CliIo;
   readonly client: Client;
   readonly #flags: McpFlags;
+  readonly #identity: ServerIdentity;
   readonly #sandboxes = new Set<string>();
   readonly #snapshots = new Set<string>();
   /** By sandbox id and port. */
@@ -54,25 +55,28 @@ export class McpSession {
     this.io = io;
     this.client = client;
     this.#flags = flags;
+    this.#identity = {
+      id: flags.name ?? randomBytes(12).toString("hex"),
+      isNamed: flags.name !== undefined,
+    };
     this.#renewTimeouts();
   }
 
   /** Returns the sandbox's id. @throws AppError sandbox_not_found, forbidden */
   async find(idOrName: string): Promise<string> {
-    const { sandbox_id, labels } = (await this.client.json(sandboxPath(idOrName))) as SandboxInfo;
-    if (LABEL in labels) return sandbox_id;
-    throw new AppError(
-      "forbidden",
-      `sandbox ${idOrName} was not made for agents: it lacks the label ${LABEL}`,
-    );
+    const sandbox = (await this.client.json(sandboxPath(idOrName))) as SandboxInfo;
+    assertMayUse(this.#identity, sandbox, idOrName);
+    return sandbox.sandbox_id;
   }
 
   async list() {
     const all = await allPages<SandboxInfo>(this.client, "/v1/sandboxes", {
       cluster: "true",
-      label: LABEL,
+      label: MCP_LABEL,
     });
-    return all.map(({ sandbox_id, status, created_at }) => ({ sandbox_id, status, created_at }));
+    return all
+      .filter((sandbox) => mayUse(this.#identity, sandbox))
+      .map(({ sandbox_id, status, created_at }) => ({ sandbox_id, status, created_at }));
   }
 
   async create(
@@ -90,7 +94,12 @@ export class McpSession {
       : undefined;
     // The agent starts its own commands, and the image's command does not run.
     const { main: _main, ...fields } = toContainerRequest(target, size);
-    const request = { ...fields, env: wanted.env, egress, labels: { [LABEL]: "" } };
+    const request = {
+      ...fields,
+      env: wanted.env,
+      egress,
+      owner: chooseOwner(this.#identity, keep === true),
+    };
     const start = (timeout_s?: number) =>
       requestSandbox(
         this.io,

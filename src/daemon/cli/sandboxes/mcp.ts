@@ -1,7 +1,12 @@
 /** `mcp`. The SDK is loaded only when the server runs. */
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import type { CliContext } from "../kit/context.ts";
 import type { McpFlags } from "../../../client/mcp/session.ts";
+
+function parseName(name: string): string {
+  if (name.length > 0 && name.length <= 256) return name;
+  throw new InvalidArgumentError("must have 1 to 256 characters");
+}
 
 export function registerMcp(program: Command, context: CliContext): void {
   program
@@ -9,6 +14,11 @@ export function registerMcp(program: Command, context: CliContext): void {
     .description("serve sandboxes to an agent, by MCP on standard input and output")
     .option("--image <image|template>", "for sandboxes whose agent names none", "debian:13")
     .option("--keep", "keep its sandboxes and snapshots when the server ends")
+    .option(
+      "--name <name>",
+      "share sandboxes only with servers of this name, also kept ones",
+      parseName,
+    )
     .action(async (flags: McpFlags, command: Command) => {
       const { serveMcp } = await import("../../../client/mcp/server.ts");
       await context.withClient(command, (client) =>
