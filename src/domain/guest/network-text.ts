@@ -12,6 +12,11 @@ export function formatNetworkRules(config: NetworkConfig = {}): string {
     : `denies ${denied}, except ${allow_out.join(", ")}`;
 }
 
+/** Explains a sandbox's `suspended_network`. */
+export const formatNoWayOut = (suspended: NetworkConfig | undefined): string | undefined =>
+  suspended &&
+  `none until it joins a network that is not internal; then it ${formatNetworkRules(suspended) || "denies nothing"}`;
+
 /** Rows about a sandbox's secrets, HTTP rules and proxy; blank for what it lacks. */
 export const formatEgress = ({ secrets = [], rules = [], proxy }: EgressRequest = {}) => ({
   secrets: secrets.map(({ name, variable }) => `${name} as ${variable}`).join(", "),

@@ -7,6 +7,7 @@ import {
   formatEgress,
   formatLimits,
   formatNetworkRules,
+  formatNoWayOut,
   isMainRunning,
   qualifiedName,
   restartText,
@@ -258,6 +259,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Could not run again", box.restart_error],
         ["Limits", formatLimits(box.limits)],
         ["Network rules", formatNetworkRules(box.network)],
+        ["Way out", formatNoWayOut(box.suspended_network)],
         [
           "Inherited rules",
           box.inherited_network?.map((one) => formatNetworkRules(one)).join("; "),

@@ -1,6 +1,6 @@
 /** `sandbox network`: shows or replaces the rules for what a running sandbox may reach. */
 import type { Command } from "commander";
-import { AppError, formatNetworkRules } from "../../../domain/core.ts";
+import { AppError, formatNetworkRules, formatNoWayOut } from "../../../domain/core.ts";
 import type { NetworkConfig, SandboxInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
@@ -73,6 +73,7 @@ export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined 
 export const networkRows = ({
   network,
   inherited_network = [],
+  suspended_network,
   warning,
 }: SandboxInfo): [string, string | undefined][] => [
   ["allow_out", network?.allow_out?.join(", ")],
@@ -81,6 +82,7 @@ export const networkRows = ({
     network?.allow_internet_access === false ? "everything else" : network?.deny_out?.join(", "),
   ],
   ["inherited", inherited_network.map(formatNetworkRules).join("; ")],
+  ["way_out", formatNoWayOut(suspended_network)],
   ["warning", warning],
 ];
 

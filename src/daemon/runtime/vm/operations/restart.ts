@@ -251,6 +251,7 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
     bootTemplate({
       ...deps,
       ...image,
+      sandboxId: sandbox.sandboxId,
       guest,
       maxSize,
       volumeCount,
