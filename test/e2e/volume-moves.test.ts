@@ -9,6 +9,7 @@ let c: TestDaemon;
 
 beforeAll(async () => {
   [a, b, c] = await startWebCluster();
+  await cli(a, "tpl redo web --node b --node c");
 });
 afterAll(() => Promise.all([a, b, c].map((one) => one.remove())));
 
