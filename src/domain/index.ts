@@ -179,6 +179,7 @@ export * from "./sandbox/sandbox-requests.ts";
 export * from "./sandbox/sandbox-sizes.ts";
 export * from "./sandbox/lifetime.ts";
 
+export * from "./sandbox/released-containers.ts";
 export * from "./sandbox/sandbox.ts";
 export * from "./sandbox/state.ts";
 export * from "./sandbox/snapshot.ts";

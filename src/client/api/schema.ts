@@ -766,6 +766,10 @@ export interface Routes {
       params: {
         id: string;
       };
+      query?: {
+        /** also deletes its anonymous volumes, unless another sandbox needs them */
+        volumes?: boolean | undefined;
+      };
     };
     response: undefined;
   };
@@ -6299,6 +6303,18 @@ export type Sandbox = {
   }>;
   /** volumes that it may share with others */
   mounts?: Array<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    read_only?: boolean;
+    /** an empty volume gets the files, owner and mode that the image has at the path */
+    fill?: boolean;
+    /** the volume is deleted with the sandbox, by delete_when or on request */
+    anonymous?: boolean;
+  }>;
+  /** volumes whose files are still on the disk of a container of 0.3.0 */
+  deferred_mounts?: Array<{
     /** name of a volume */
     name: string;
     /** folder in which the sandbox sees it; created if necessary */

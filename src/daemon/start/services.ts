@@ -50,6 +50,7 @@ import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
 import { forModule } from "./deps.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
+import { type MountWork, createMountWork } from "./mounts.ts";
 import type { Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { guestNetworkMode } from "./guest-network.ts";
@@ -64,6 +65,7 @@ export interface Control {
   /** Connects to the cluster of that key. */
   readonly connect: (presharedKey: string) => Promise<Transport>;
   readonly deletions: Deletions;
+  readonly mountWork: MountWork;
   readonly packets: PacketSwitch;
   readonly volumeMounts: Mounts;
   readonly networkMembers: NetworkMembers;
@@ -208,8 +210,9 @@ export function createControl(
     },
     refuseWhenDraining,
   });
+  const mountWork = createMountWork(state, runtime, local);
   const scheduling = createScheduling(state, runtime, {
-    local,
+    local: mountWork.local,
     templates: templateService,
     host,
     refuseWhenDraining,
@@ -299,6 +302,7 @@ export function createControl(
     retention,
     usage,
     history: history.recorder,
+    mountWork,
     packets,
     volumeMounts,
     networkMembers,

@@ -61,6 +61,7 @@ export async function startWorkers(
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());
+  leaveAtStop(control.mountWork.cleanup.queue.start());
   durability.start();
   opened.push(async () => {
     await Promise.all([durability.stop(), moves.close()]);

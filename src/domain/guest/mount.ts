@@ -5,7 +5,9 @@
 import { z } from "zod";
 import {
   MAX_SANDBOX_VOLUMES,
+  VOLUME_BYTES,
   type VolumeMount,
+  chooseVolumeBytes,
   createVolumeSchema,
   volumeMountSchema,
 } from "./volume.ts";
@@ -46,6 +48,25 @@ export const mountRequestsSchema = z
     `must name at most ${MAX_SANDBOX_VOLUMES} volumes`,
   )
   .describe("volumes that other sandboxes may use at the same time; not together with `volumes`");
+
+/**
+ * Chooses the size of a volume that a start creates. Its volumes without a size divide the free
+ * quota. Anonymous volumes take only a quarter of their part, because each container has its own.
+ * @param all has one mount for each new volume
+ */
+export function chooseMountBytes(
+  { create, anonymous }: MountRequest,
+  all: readonly MountRequest[],
+  freeQuotaBytes: number,
+): number {
+  if (create?.size_bytes !== undefined) return create.size_bytes;
+  const sizes = all.flatMap((mount) => mount.create?.size_bytes ?? []);
+  const part =
+    sizes.reduce((rest, size) => rest - size, freeQuotaBytes) / (all.length - sizes.length);
+  if (anonymous !== true) return chooseVolumeBytes(part);
+  const { min, usual } = VOLUME_BYTES;
+  return Math.min(usual, Math.max(min, Math.floor(part / 4 / min) * min));
+}
 
 interface WithVolumes {
   readonly mounts?: readonly { readonly name: string }[] | undefined;

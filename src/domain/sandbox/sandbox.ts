@@ -159,6 +159,10 @@ export const sandboxSchema = z.looseObject({
     .describe("rules of its template that hold as well, because the role use cannot lift them"),
   volumes: z.array(volumeMountSchema).optional().describe("the disks of its last start"),
   mounts: z.array(mountSchema).optional().describe("volumes that it may share with others"),
+  deferred_mounts: z
+    .array(mountSchema)
+    .optional()
+    .describe("volumes whose files are still on the disk of a container of 0.3.0"),
   owner: managingClientSchema.optional(),
   purpose: shortTextSchema
     .optional()

@@ -60,8 +60,13 @@ export interface SandboxService {
   ): Promise<SandboxInfo>;
   /** Reports sandboxes that start on this node with `isMonitored`, whichever node was asked. */
   onMonitoredStart(listener: (sandbox: SandboxInfo) => void): void;
-  /** @throws AppError sandbox_not_found */
-  delete(id: string, context: CallContext): Promise<void>;
+  /**
+   * @param options.volumes whether its anonymous volumes are deleted as well
+   * @throws AppError sandbox_not_found
+   */
+  delete(id: string, context: CallContext, options?: { readonly volumes?: boolean }): Promise<void>;
+  /** Waits until the node has tried to delete the anonymous volumes of a deleted sandbox. */
+  awaitCleanup?(sandboxId: string): Promise<void>;
   /**
    * Saves a sandbox, by default with its memory, and ends its process.
    * @throws AppError sandbox_not_found; wrong_status, also when it is paused already;

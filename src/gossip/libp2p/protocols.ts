@@ -14,6 +14,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "sandboxes",
   "scheduler",
   "start",
+  "volume-cleanup",
   "network",
   "secret-keys",
   "environment",

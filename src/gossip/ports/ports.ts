@@ -58,6 +58,8 @@ export type Protocol =
   | "scheduler"
   /** Starts of sandboxes that another node has scheduled. */
   | "start"
+  /** Deletions of the anonymous volumes of another node's sandboxes. */
+  | "volume-cleanup"
   /** Quick requests about private networks. */
   | "network"
   /** The keys that encrypt secrets. */

@@ -3,6 +3,7 @@ import type { ForeignSandboxes } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
+import type { DeletionHooks } from "./deletion-hooks.ts";
 import type { SandboxDurability } from "./durability-hooks.ts";
 import type { MemoryAdmission } from "./memory-admission.ts";
 import type { PoolDemand } from "./pool-demand.ts";
@@ -30,6 +31,7 @@ export interface SandboxesDeps
 }
 
 export interface SandboxContext extends SandboxesDeps {
+  readonly deletions: DeletionHooks;
   readonly registry: SandboxRegistry;
   readonly admission: SandboxAdmission;
   readonly durability: SandboxDurability;

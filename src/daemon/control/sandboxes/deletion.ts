@@ -12,10 +12,14 @@ export async function deleteSandbox(
   context: SandboxContext,
   sandbox: Sandbox,
   end: SandboxEnd,
+  withVolumes = false,
 ): Promise<void> {
   const { info } = sandbox;
   if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);
-  await deleteLocally(context, sandbox, end);
+  const remove = () => deleteLocally(context, sandbox, end);
+  if (withVolumes || info.delete_when !== undefined)
+    await context.deletions.withAnonymousVolumes(info, remove);
+  else await remove();
 }
 
 /** The reason and the sandbox's log are kept for a while. */

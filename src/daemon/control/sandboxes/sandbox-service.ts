@@ -168,9 +168,11 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         ? started
         : (sandboxes.list([started.sandbox_id])[0] ?? started);
     },
-    async delete(id, { actor, caller }) {
+    awaitCleanup: (id) => sandboxes.deletions.awaitCleanup(id),
+    async delete(id, { actor, caller }, { volumes } = {}) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
-      await sandboxes.remove(id, actor);
+      // The role `use` can neither create nor delete volumes.
+      await sandboxes.remove(id, actor, caller?.role === "use" ? undefined : volumes);
     },
     async resume(id, request) {
       refuseWhenDraining();

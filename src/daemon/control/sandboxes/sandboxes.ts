@@ -18,6 +18,7 @@ import { checkpointHolding, sandboxHolding, type OwnedHolding } from "../quotas/
 import type { WorkQueue } from "../work/work-queue.ts";
 import { watchAutoStarts } from "./auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
+import { DeletionHooks } from "./deletion-hooks.ts";
 import { deleteSandbox } from "./deletion.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
@@ -104,6 +105,7 @@ export class Sandboxes {
       );
     },
   );
+  readonly deletions = new DeletionHooks();
   readonly handOver: SandboxHandOver;
   readonly gate: RequestGate;
   readonly #context: SandboxContext;
@@ -120,6 +122,7 @@ export class Sandboxes {
     this.#context = {
       ...deps,
       registry: this.#registry,
+      deletions: this.deletions,
       admission: new SandboxAdmission(deps),
       durability: new SandboxDurability(),
       demand: new PoolDemand(deps),
@@ -205,17 +208,24 @@ export class Sandboxes {
   /**
    * Aborts a start, a pause or a resume, and waits for any other operation.
    * @param by who requested the removal
+   * @param withVolumes whether its anonymous volumes are deleted as well
    * @throws AppError sandbox_not_found
    */
-  async remove(idOrName: string, by?: string): Promise<void> {
+  async remove(idOrName: string, by?: string, withVolumes?: boolean): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
     const reason = new AppError("sandbox_not_found", `sandbox ${sandbox.id} is being deleted`);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
     void sandbox.interrupt("deletion", reason);
     await sandbox.run("delete", () => {
       const at = timestampNow(this.#context.clock);
-      return deleteSandbox(this.#context, sandbox, { reason: "killed", ...detail, at });
+      return deleteSandbox(
+        this.#context,
+        sandbox,
+        { reason: "killed", ...detail, at },
+        withVolumes,
+      );
     });
+    await this.deletions.awaitCleanup(sandbox.id);
   }
 
   /** Waits for earlier operations, and keeps later operations from saving or moving the guest. */

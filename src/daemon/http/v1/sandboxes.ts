@@ -314,10 +314,15 @@ const remove = route(
     ownership: "sandbox",
     summary: "End a sandbox",
     tag,
+    query: z.strictObject({
+      volumes: flag
+        .optional()
+        .describe("also deletes its anonymous volumes, unless another sandbox needs them"),
+    }),
     responses: { 204: { description: "the sandbox was deleted" } },
   },
-  async ({ services }, c) => {
-    await services.sandboxes.delete(param(c), callContext(c));
+  async ({ services }, c, { query }) => {
+    await services.sandboxes.delete(param(c), callContext(c), query);
     return new Response(null, { status: 204 });
   },
 );

@@ -1,0 +1,37 @@
+/** Work on volumes that belongs to a sandbox's deletion. `control/mounts` provides it. */
+import { type SandboxInfo, qualifiedName } from "../../../domain/index.ts";
+
+/** Neither function rejects. */
+export interface CleanupPlan {
+  readonly cancel: () => Promise<void>;
+  /** Deletes the volumes that no sandbox needs. Failures are retried in the background. */
+  readonly run: () => Promise<void>;
+}
+
+export class DeletionHooks {
+  planCleanup?: (keys: readonly string[]) => Promise<CleanupPlan>;
+  readonly #cleanups = new Map<string, Promise<void>>();
+
+  /**
+   * Runs a deletion, after which the anonymous volumes follow. The call does not wait for the
+   * volumes, whose deletion may need the locks of sandboxes.
+   */
+  async withAnonymousVolumes(
+    { sandbox_id, project, mounts = [] }: SandboxInfo,
+    remove: () => Promise<void>,
+  ): Promise<void> {
+    const keys = mounts.flatMap(({ name, anonymous }) =>
+      anonymous ? qualifiedName(project, name) : [],
+    );
+    if (keys.length === 0 || this.planCleanup === undefined) return remove();
+    const { run, cancel } = await this.planCleanup(keys);
+    const removed = remove();
+    const cleanup = removed.then(run, cancel).finally(() => this.#cleanups.delete(sandbox_id));
+    this.#cleanups.set(sandbox_id, cleanup);
+    await removed;
+  }
+
+  async awaitCleanup(sandboxId: string): Promise<void> {
+    await this.#cleanups.get(sandboxId);
+  }
+}
