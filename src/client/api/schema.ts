@@ -2984,6 +2984,8 @@ export type CommitTemplateRequest = {
   display_name?: string | undefined;
   labels?: Record<string, string> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
+  /** filesystem takes only the root disk, without memory, so the sandbox may have volumes */
+  mode?: "full" | "filesystem" | undefined;
   /** create request of the template's sandboxes; overrides this sandbox's request */
   create_request?: {
     request_id?: string | undefined;

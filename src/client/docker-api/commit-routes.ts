@@ -5,10 +5,10 @@ import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import {
   type BuildTemplateRequest,
-  type JobInfo,
   fromDockerHealthCheck,
   isMainRunning,
   parseReference,
+  isAppError,
 } from "../../domain/index.ts";
 import { changeArchive } from "../../formats/archives.ts";
 import { requireReady } from "../api/job-follow.ts";
@@ -49,7 +49,7 @@ const toBuild = (dir: string, lines: readonly string[]) => ({
   context: { dir, dockerfile: join(dir, FILE), file: FILE },
 });
 
-/** Gives the work a temporary template with the container's files and variables. */
+/** Gives the work a temporary template with the container's root disk and variables. */
 async function withTemplate<T>(
   { io, client, containers }: Engine,
   container: Container,
@@ -57,11 +57,15 @@ async function withTemplate<T>(
 ): Promise<T> {
   const { sandbox_id, node_id } = container.sandbox;
   const job = await containers.withGuest(container, async () => {
-    const body = { sandbox_id, distribution_scope: [node_id] };
-    const { job_id } = (await client.json("/v1/templates/commit", {
-      method: "POST",
-      body,
-    })) as JobInfo;
+    const submit = (mode?: "filesystem") =>
+      client.call("POST /v1/templates/commit", {
+        body: { sandbox_id, distribution_scope: [node_id], mode },
+      });
+    const { job_id } = await submit("filesystem").catch((error: unknown) => {
+      // A node of 0.3.0 also saves the memory, which the image leaves out.
+      if (!isAppError(error, "upgrade_incomplete")) throw error;
+      return submit();
+    });
     return watchJob(
       client,
       io,
@@ -75,7 +79,7 @@ async function withTemplate<T>(
     return await work(job.template_id);
   } finally {
     await client
-      .json(`/v1/templates/${job.template_id}`, { method: "DELETE", silenceMs: 0 })
+      .call("DELETE /v1/templates/{id}", { params: { id: job.template_id }, silenceMs: 0 })
       .catch(ignoreErrors("template_not_found"));
   }
 }
@@ -86,7 +90,8 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
     .extend({ Image: z.string().optional() })
     .parse(await call.json());
   const container = await engine.containers.get(call.text("container"));
-  const { config: parent } = await getImage(engine.client, container.sandbox.template_id);
+  const { template_id, variant_of = template_id } = container.sandbox;
+  const { config: parent } = await getImage(engine.client, variant_of);
   const { Config: own } = inspectContainer(container, engine.io.clock.now());
   const [user, folder] = [given.User || own.User, given.WorkingDir || own.WorkingDir];
   const lines = [
@@ -144,8 +149,12 @@ export async function importImage(engine: Engine, call: Exchange, dir: string): 
   );
   call.begin();
   const build = toBuild(dir, ["FROM scratch", "ADD root.tar /", ...changes]);
+  // As in docker, each import is a new image.
+  const complete = (request: BuildTemplateRequest) => ({ ...request, force: true });
   await call.line({
-    status: toImageId(await buildImage(engine, call, { ...build, parents: new Map(), names })),
+    status: toImageId(
+      await buildImage(engine, call, { ...build, parents: new Map(), names, complete }),
+    ),
   });
 }
 

@@ -14,6 +14,7 @@ export const FEATURES = [
   "cube_api",
   "disk_layers",
   "containers",
+  "disk_commits",
   "mounts",
 ] as const;
 

@@ -306,7 +306,15 @@ export interface RuntimeDriver {
    *   `note`; snapshot_failed
    */
   snapshotSandbox(
-    input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean; boot?: GuestSpec },
+    input: {
+      sandboxId: string;
+      snapshotId: string;
+      dir: string;
+      sync?: boolean;
+      boot?: GuestSpec;
+      /** The caller only flattens the root disk, so the sandbox may have volumes. */
+      isNeverRestored?: boolean;
+    },
     options?: { signal?: AbortSignal; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot>;
   /**

@@ -71,7 +71,7 @@ export const jobRecordSchema = z.looseObject({
   asked_nodes: z.array(shortTextSchema).optional(),
   /** Nodes that cannot receive it, when all nodes were requested. */
   skipped_nodes: z.array(z.object({ node_id: shortTextSchema, reason: textSchema })).optional(),
-  /** Snapshots only: `filesystem` for a snapshot without the sandbox's memory. */
+  /** Snapshots and commits only: `filesystem` leaves out the sandbox's memory. */
   snapshot_mode: shortTextSchema.optional(),
   /** Snapshots only: the number of nodes that should hold it. */
   snapshot_copies: z.number().int().positive().optional(),

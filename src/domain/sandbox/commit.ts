@@ -27,6 +27,12 @@ export const commitTemplateSchema = z.strictObject({
   display_name,
   labels,
   distribution_scope,
+  mode: z
+    .enum(["full", "filesystem"])
+    .optional()
+    .describe(
+      "filesystem takes only the root disk, without memory, so the sandbox may have volumes",
+    ),
   create_request: sandboxRequestSchema
     .optional()
     .describe("create request of the template's sandboxes; overrides this sandbox's request"),
@@ -44,9 +50,12 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
     })),
   ]);
 
-/** Returns the form that is stored and compared: without request ids and `wait`. */
+/**
+ * Returns the form that is stored and compared: without request ids and `wait`. The mode is a field
+ * of the job, because 0.3.0 refuses unknown fields here.
+ */
 export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequest {
-  const { request_id: _id, wait: _wait, ...stored } = request;
+  const { request_id: _id, wait: _wait, mode: _mode, ...stored } = request;
   const own = { ...stored.create_request };
   delete own.request_id;
   return sortKeys({
@@ -79,7 +88,8 @@ export const isTemplateJob = (job: JobRecord): boolean =>
  * @throws AppError request_id_conflict when the earlier request was different
  */
 export function assertSameCommit(earlier: JobRecord, wanted: JobRecord): void {
-  if (JSON.stringify(earlier.commit) === JSON.stringify(wanted.commit)) return;
+  const hasSameMode = earlier.snapshot_mode === wanted.snapshot_mode;
+  if (hasSameMode && JSON.stringify(earlier.commit) === JSON.stringify(wanted.commit)) return;
   throw new AppError(
     "request_id_conflict",
     `request id ${JSON.stringify(wanted.request_id)} was used before, for another request`,

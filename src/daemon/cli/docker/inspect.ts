@@ -11,6 +11,7 @@ import { listAll } from "../../../client/api/pages.ts";
 import { formatItems } from "../lists/format.ts";
 import { namedFields, type ListView } from "../lists/print.ts";
 import * as views from "../lists/views.ts";
+import { findImageId } from "../../../client/api/image-names.ts";
 
 interface Kind {
   readonly fetch: (client: Client, id: string) => Promise<object>;
@@ -32,7 +33,7 @@ const snapshots: Kind = {
 const templates: Kind = {
   fetch: (client, id) => client.call("GET /v1/templates/{id}", { params: { id } }),
   idKind: "template",
-  view: async () => views.TEMPLATE_VIEW,
+  view: async () => views.templateView(),
 };
 /** In the order in which a name is looked up. */
 const KINDS: readonly Kind[] = [
@@ -54,9 +55,11 @@ const KINDS: readonly Kind[] = [
   },
 ];
 
-/** Returns the newest template that was made from the image. */
+/** Returns the image of that name, or else the newest template that was made from the image. */
 async function findImage(client: Client, text: string): Promise<TemplateInfo | undefined> {
   const reference = absoluteReference(text);
+  const id = await findImageId(client, reference);
+  if (id !== undefined) return client.call("GET /v1/templates/{id}", { params: { id } });
   return (await listAll(client, "GET /v1/templates", { query: { kind: "template" } }))
     .filter(
       ({ image_info, status }) => status.endsWith("READY") && views.isImage(image_info, reference),

@@ -6,6 +6,7 @@ import {
   qualifiedName,
   reachedPercent,
   toExitCode,
+  splitLocalImage,
 } from "../../../domain/core.ts";
 import type {
   JobInfo,
@@ -22,6 +23,8 @@ import { templatePath } from "../../../client/api/sandbox-path.ts";
 import { allPages } from "../../../client/api/pages.ts";
 import { portsText, usedText, usersText } from "./cells.ts";
 import type { ListView } from "./print.ts";
+import type { ImageNames } from "../../../client/api/image-names.ts";
+import { parseReferencePattern } from "../../../formats/oci/reference-pattern.ts";
 
 export { printList } from "./print.ts";
 
@@ -100,6 +103,10 @@ const DOCKER_FIELDS: ListView<SandboxInfo>["fields"] = {
   RestartCount: ({ restart_count = 0 }) => restart_count,
 };
 
+/** Lists leave variants out, and names belong to their template. */
+const getTemplateId = ({ template_id, variant_of }: SandboxInfo): string =>
+  variant_of ?? template_id;
+
 /** Up to this many templates are fetched one by one; the catalog may have thousands. */
 const MAX_SINGLE_READS = 20;
 
@@ -108,7 +115,7 @@ export async function fetchTemplates(
   client: Client,
   sandboxes: readonly SandboxInfo[],
 ): Promise<ReadonlyMap<string, TemplateInfo>> {
-  const ids = [...new Set(sandboxes.map(({ template_id }) => template_id))];
+  const ids = [...new Set(sandboxes.map(getTemplateId))];
   const read = (id: string) => client.json(templatePath(id)).catch(() => []);
   const found =
     ids.length > MAX_SINGLE_READS
@@ -117,15 +124,19 @@ export async function fetchTemplates(
   return new Map(found.map((one) => [one.template_id, one]));
 }
 
-export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListView<SandboxInfo> {
-  const image = (one: SandboxInfo) => templates.get(one.template_id)?.image_info ?? "";
-  const templateName = (one: SandboxInfo) => templates.get(one.template_id)?.display_name ?? "";
+export function sandboxView(
+  templates: ReadonlyMap<string, TemplateInfo>,
+  names?: ImageNames,
+): ListView<SandboxInfo> {
+  const image = (sandbox: SandboxInfo) => templates.get(getTemplateId(sandbox))?.image_info ?? "";
+  const templateName = (sandbox: SandboxInfo) =>
+    templates.get(getTemplateId(sandbox))?.display_name ?? "";
   const volumeNames = ({ mounts, volumes = [] }: SandboxInfo) =>
     (mounts ?? volumes).map(({ name }) => name);
   const isOf = (one: SandboxInfo, typed: string): boolean =>
     templateName(one) === typed ||
-    [one.template_id, one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
-    isImage(image(one), typed);
+    [one.template_id, getTemplateId(one), one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
+    [image(one), ...(names?.get(getTemplateId(one)) ?? [])].some((name) => isImage(name, typed));
   return {
     id: (one) => one.sandbox_id,
     createdAt: (one) => one.created_at,
@@ -170,7 +181,21 @@ const hasOwner = ({ project }: { project?: string | undefined }, typed: string):
 /** Objects without a project belong to the cluster's operator. */
 const ownerText = ({ project }: { project?: string | undefined }): string => project ?? "operator";
 
-export const TEMPLATE_VIEW: ListView<TemplateInfo> = {
+function hasReference(
+  { template_id, display_name, image_info }: TemplateInfo,
+  typed: string,
+  names: ImageNames | undefined,
+): boolean {
+  if (display_name === typed || isImage(image_info, typed)) return true;
+  if (splitLocalImage(typed) !== undefined) return false;
+  // The source of a build begins with the reference of its parent, which is another image.
+  const source = image_info.includes(" + steps ") ? "" : shortImage(image_info);
+  return [display_name, source, ...(names?.get(template_id) ?? [])].some(
+    parseReferencePattern(typed),
+  );
+}
+
+export const templateView = (names?: ImageNames): ListView<TemplateInfo> => ({
   id: (one) => one.template_id,
   createdAt: (one) => one.created_at,
   fields: {
@@ -185,12 +210,12 @@ export const TEMPLATE_VIEW: ListView<TemplateInfo> = {
   filters: {
     id: (one, typed) => isIdOf(one.template_id, typed),
     name: (one, typed) => hasName(one.display_name, typed),
-    reference: (one, typed) => one.display_name === typed || isImage(one.image_info, typed),
+    reference: (template, typed) => hasReference(template, typed, names),
     status: hasStatus,
     label: hasLabel,
     owner: hasOwner,
   },
-};
+});
 
 export const SNAPSHOT_VIEW: ListView<SnapshotInfo> = {
   id: (one) => one.snapshot_id,

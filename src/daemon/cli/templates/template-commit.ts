@@ -21,6 +21,7 @@ interface CommitFlags extends WaitFlags, NetworkFlags {
   readonly label?: string[];
   readonly labelFile?: string[];
   readonly node?: string[];
+  readonly memory: boolean;
   readonly file?: string;
   readonly requestId?: string;
 }
@@ -37,6 +38,7 @@ export function registerCommit(group: Command, context: CliContext): void {
       "-f, --file <file>",
       "create request for its sandboxes as JSON; - reads standard input (default: its own)",
     )
+    .option("--no-memory", "take only the root disk; the sandbox may have volumes")
     .option("--request-id <id>", "repeat a request with the same id to get the same job")
     .option("--interval <seconds>", "pause between polls when there is no event stream", seconds)
     .action(async (sandbox: string | undefined, flags: CommitFlags, command: Command) =>
@@ -48,6 +50,7 @@ export function registerCommit(group: Command, context: CliContext): void {
         if (flags.file === undefined && hasNetworkFlags(flags)) throw needsFile();
         const body = {
           sandbox_id,
+          mode: flags.memory ? undefined : ("filesystem" as const),
           display_name: flags.name,
           labels: await readLabels(flags),
           distribution_scope: flags.node,

@@ -38,6 +38,7 @@ import { registerCreatePrepared } from "./template-create.ts";
 import { registerRedo } from "./template-redo.ts";
 import { registerRender } from "./template-render.ts";
 import type { ResponseOf } from "../../../client/api/route-types.ts";
+import { fetchImageNames, findImageId } from "../../../client/api/image-names.ts";
 
 const EXAMPLES = `
 Examples:
@@ -126,14 +127,15 @@ export function registerTemplateList(list: Command, context: CliContext): void {
           },
         });
         const asJson = wantsJson === true || output === "json";
-        const { printList, TEMPLATE_VIEW } = await import("../lists/views.ts");
+        const { printList, templateView } = await import("../lists/views.ts");
+        const needsNames = flags.filter?.some((text) => text.startsWith("reference="));
         const isWide = output === "wide";
         const io = isWide ? { ...context.io, isOutputTty: false } : context.io;
         const released = (some: readonly TemplateInfo[]) => templateTable(some, isWide);
         const wasReleased = isWide || list.name() === "list";
         printList(
           io,
-          TEMPLATE_VIEW,
+          templateView(needsNames ? await fetchImageNames(client) : undefined),
           { items },
           { ...flags, json: asJson },
           wasReleased ? released : undefined,
@@ -296,11 +298,20 @@ export function registerTemplateDelete(remove: Command, context: CliContext): vo
         const failed: { id: string; error: AppError }[] = [];
         for (const id of all) {
           try {
-            const response = await client.call("DELETE /v1/templates/{id}", {
-              params: { id },
-              query,
-            });
-            const { template_id } = response;
+            const { untagged, deleted: template_id } = await client
+              .call("DELETE /v1/templates/{id}", { params: { id }, query })
+              .then(
+                (response) => ({ untagged: [], deleted: response.template_id }),
+                async (error: unknown) => {
+                  const mayBeImage =
+                    remove.name() === "rmi" && isAppError(error, "template_not_found");
+                  if (!mayBeImage || (await findImageId(client, id)) === undefined) throw error;
+                  return client.call("DELETE /v1/images", { query: { name: id } });
+                },
+              );
+            if (flags.json !== true)
+              for (const name of untagged) context.io.out(`untagged: ${name}\n`);
+            if (template_id === undefined) continue;
             deleted.push(template_id);
             if (flags.json !== true) context.io.out(`template deleted: ${template_id}\n`);
           } catch (error) {

@@ -20,6 +20,7 @@ interface SnapshotOrder {
   readonly dir: string;
   /** See `RuntimeDriver.snapshotSandbox`. */
   readonly sync?: boolean;
+  readonly isNeverRestored?: boolean;
   readonly isDiskOnly?: boolean;
   readonly signal: AbortSignal;
   readonly onStep?: (step: string) => void;
@@ -40,7 +41,7 @@ export function snapshotSandbox(
   { isDiskOnly = false, signal, onStep, ...input }: SnapshotOrder,
 ): Promise<DriverSnapshot> {
   const { info, spec } = sandbox.requireRunning();
-  assertNoVolumes(info, "snapshots and commits");
+  if (input.isNeverRestored !== true) assertNoVolumes(info, "snapshots and commits");
   if (isDiskOnly) assertCapability(driver, "restart");
   const boot = isDiskOnly ? toGuestSpec(spec, isolateGuests) : undefined;
   return driver.snapshotSandbox({ ...input, sandboxId: sandbox.id, boot }, { signal, onStep });

@@ -37,7 +37,7 @@ const commitJobId = (requestId: string): string =>
  * @returns the job's id
  * @throws AppError sandbox_not_found, peer_unreachable, storage_not_writable, request_id_conflict,
  * snapshot_operation_in_progress, no_template_nodes, invalid_request, no_quorum,
- * driver_unsupported
+ * driver_unsupported, upgrade_incomplete
  */
 export async function submitCommit(
   deps: CommitDeps,
@@ -55,6 +55,10 @@ export async function submitCommit(
   }
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
   assertNodeCapability(nodes.get(node_id), "commit");
+  if (request.mode === "filesystem" && !nodes.get(node_id)?.features?.includes("disk_commits")) {
+    const text = `node ${node_id} runs 0.3.0, whose commits always have the memory: upgrade it`;
+    throw new AppError("upgrade_incomplete", text, { meta: { nodes: [node_id] } });
+  }
   assertWritable(node_id, nodes.get(node_id)?.storage);
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);
@@ -87,6 +91,7 @@ function newJob(
       operation: "COMMIT",
       sandbox_id: request.sandbox_id,
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
+      ...(request.mode === "filesystem" && { snapshot_mode: request.mode }),
       commit: storedCommit(request),
       instance_type: "cubebox",
       phase: "SNAPSHOTTING",

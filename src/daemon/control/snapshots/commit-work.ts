@@ -2,11 +2,12 @@
  * Commits a sandbox, on its node: snapshots memory and disk in one pause, writes the disk to a root
  * filesystem of its own, and publishes both. The template's record then lets every wanted node make
  * a replica. Where the snapshot fits, the guest continues from its memory; elsewhere, and after a
- * redo, it boots from the root filesystem.
+ * redo, it boots from the root filesystem. The mode `filesystem` publishes only the disk.
  */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import {
+  AppError,
   type ArtifactRecord,
   COMMITTED,
   type DriverSnapshot,
@@ -28,12 +29,13 @@ import {
   toArtifactId,
   toGuestSpec,
   withArtifact,
+  pickFields,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { targetNodes } from "../records/nodes.ts";
+import { firstNodes } from "../records/nodes.ts";
 import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
@@ -56,6 +58,8 @@ export interface CommitSteps {
   ) => Promise<void>;
   readonly say: (message: string, level?: "info" | "warn") => void;
 }
+
+const isDiskOnly = (job: JobRecord): boolean => job.snapshot_mode === "filesystem";
 
 /** First generation of a commit's replicas. */
 const FIRST = 1;
@@ -105,9 +109,16 @@ export async function commitSandbox(
       snapshotId: id,
       dir,
       sync: true,
+      ...(isDiskOnly(job) && { isNeverRestored: true }),
       signal: steps.signal,
       onStep: (step) => steps.say(step),
     });
+    if (isDiskOnly(job) && frozen.unsynced !== undefined) {
+      throw new AppError(
+        "snapshot_failed",
+        `the disk of ${sandboxId} may lack its last writes: ${frozen.unsynced}`,
+      );
+    }
     const pause = Math.round(frozen.timings["pause_ms"] ?? 0);
     steps.say(
       `memory and disk of ${sandboxId} were snapshotted; the sandbox paused for ${pause} ms`,
@@ -147,7 +158,8 @@ interface Origin {
 
 interface Made {
   readonly artifact: ArtifactRecord;
-  readonly frozen: Frozen;
+  /** Absent without the memory. */
+  readonly frozen?: Frozen;
   readonly request: SandboxRequest;
 }
 
@@ -182,25 +194,46 @@ async function publish(
   };
   const to = await scratchFor(deps, artifactId);
   try {
-    const made = await publishFiles(deps, { id, frozen, to, about }, steps);
+    const made = await (isDiskOnly(job) ? publishDisk : publishFiles)(
+      deps,
+      { id, frozen, to, about },
+      steps,
+    );
     return { ...made, request: withArtifact(request, made.artifact) };
   } finally {
     await deps.folders.remove(to);
   }
 }
 
+interface Publication {
+  readonly id: string;
+  readonly frozen: DriverSnapshot;
+  /** Path to write the root filesystem to, before it is published. */
+  readonly to: string;
+  readonly about: Parameters<typeof publishFile>[2];
+}
+
+async function publishDisk(
+  deps: CommitWorkDeps,
+  { frozen: snapshot, to, about }: Publication,
+  { signal, enter, say }: CommitSteps,
+): Promise<Omit<Made, "request">> {
+  const { rootfs } = await deps.driver.flattenSnapshot({ snapshot, to, keep: true }, { signal });
+  await enter("GENERATING_JSON", 65);
+  const artifact = await publishFile(deps, { path: to, ...rootfs }, about);
+  say(describePublished(artifact));
+  return { artifact };
+}
+
+const describePublished = ({ artifact_id, data_bytes, digest }: ArtifactRecord): string =>
+  `artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`;
+
 /**
  * Publishes the root filesystem, and the files that the driver needs to restore the guest on it.
  */
 async function publishFiles(
   deps: CommitWorkDeps,
-  of: {
-    readonly id: string;
-    readonly frozen: DriverSnapshot;
-    /** Path to write the root filesystem to, before it is published. */
-    readonly to: string;
-    readonly about: Parameters<typeof publishFile>[2];
-  },
+  of: Publication,
   { signal, enter, say }: CommitSteps,
 ): Promise<Omit<Made, "request">> {
   const { driver } = deps;
@@ -220,8 +253,7 @@ async function publishFiles(
       const { artifact_id } = file;
       await publishFile(deps, file, { artifact_id, build_key: `frozen:${artifact_id}` });
     }
-    const { artifact_id, data_bytes, digest } = artifact;
-    say(`artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`);
+    say(describePublished(artifact));
     const as = { generation: FIRST, templateId: "" };
     return { artifact, frozen: describeFrozen(of.frozen, as, exported.description, files) };
   } finally {
@@ -244,6 +276,13 @@ async function define(
   const { artifact, frozen, request, parent, parentId, warning } = made;
   const { display_name, labels = {}, distribution_scope: scope = [] } = parseCommitRequest(job);
   const at = timestampNow(clock);
+  const placement = {
+    distribution_scope: scope,
+    // Without memory to restore, it can start from a base snapshot as its parent does.
+    ...(isDiskOnly(job) &&
+      parent?.on_demand === true &&
+      pickFields(parent, ["on_demand", "copies"])),
+  };
   const record: TemplateRecord = {
     template_id: job.resource_id,
     instance_type: parent?.instance_type ?? job.instance_type,
@@ -257,14 +296,14 @@ async function define(
     origin_node_id: facts.nodeId,
     parent_id: parentId,
     rootfs_size_bytes_at_snapshot: artifact.ext4_size_bytes,
-    frozen,
+    ...(frozen && { frozen }),
     artifact_id: artifact.artifact_id,
     ...(parent?.image_info === undefined ? {} : { image_info: parent.image_info }),
     ...(warning === "" ? {} : { warning }),
     job_id: job.job_id,
     generation: FIRST,
-    desired_nodes: targetNodes(nodes.all(), scope, getArchitecture(request)),
-    distribution_scope: scope,
+    desired_nodes: firstNodes(nodes.all(), placement, artifact, getArchitecture(request)),
+    ...placement,
     request,
     last_error: "",
     created_at: job.created_at,

@@ -25,7 +25,7 @@ export function snapshotSandbox(
   const { sandboxId, snapshotId, dir, sync = false, boot: guest } = input;
   const takenDir = join(vms.deps.sandboxesDir, `.disk-${sandboxId}`);
   const take = (live: LiveSandbox) => {
-    refuseVolumes(live.record.sandbox);
+    if (input.isNeverRestored !== true) refuseVolumes(live.record.sandbox);
     return vms.work.during([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
       try {
         if (guest !== undefined) {
