@@ -148,6 +148,7 @@ export type * from "./records/responses.ts";
 export * from "./records/retention-notice.ts";
 export * from "./records/runtime-ref.ts";
 export * from "./records/tag.ts";
+export * from "./records/template-purpose.ts";
 export * from "./records/template-schema.ts";
 export * from "./records/template.ts";
 export * from "./sandbox/batch.ts";

@@ -65,6 +65,22 @@ test("a published port follows its container to another node", async () => {
   await docker("rm -f site");
 });
 
+test("a wait and lookups at a third node follow a container through its moves", async () => {
+  await docker(`run -d --name roaming ${BOX}`);
+  const waiting = await user.start("wait roaming");
+  const from = (await own("inspect -f {{.node_id}} roaming")).trim();
+  for (const node_id of from === "b" ? ["c", "b", "c"] : ["b", "c", "b"]) {
+    const move = { hasEnded: false };
+    const moving = cli(nodes[0]!, `sandbox move acme/roaming ${node_id}`).finally(
+      () => (move.hasEnded = true),
+    );
+    while (!move.hasEnded) await user.call("GET", "/sandboxes/roaming");
+    await moving;
+  }
+  await docker("rm -f roaming");
+  expect(await waiting.ended).toMatchObject({ code: 0, stdout: "137\n" });
+});
+
 test(
   "100 containers that start at once spread over three nodes",
   { timeout: scaled(600_000) },

@@ -6,8 +6,6 @@ import { z } from "zod";
 import { inspectImageSchema } from "../image/image-inspection.ts";
 import { imageConfigSchema } from "../records/artifact-schema.ts";
 
-export * from "../records/template-purpose.ts";
-
 export const imageTemplateRequestSchema = inspectImageSchema.extend({
   pull: z
     .enum(["missing", "always", "never"])
