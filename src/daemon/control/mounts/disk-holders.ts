@@ -16,16 +16,15 @@ import type { GuestLeases } from "../leases/guest-leases.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { VolumeNeeds } from "../sandboxes/start-hooks.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import type { NodeVolumes } from "../volumes/volume-service.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
+import { sharedVolumeError } from "../volumes/assign-disks.ts";
 
 /** A start waits this long for a copy of files to end. After that, the copy's guest keeps the disk. */
 export const LEASE_WAIT_MS = 60_000;
 
 export interface HolderDeps {
   readonly sandboxes: Pick<Sandboxes, "list">;
-  readonly volumes: Pick<Volumes, "has" | "require" | "hooks">;
-  readonly volumeService: Pick<NodeVolumes, "get">;
+  readonly volumes: Pick<Volumes, "has" | "isHeld" | "require" | "hooks">;
   readonly leases: Pick<GuestLeases, "take" | "evict" | "awaitRelease">;
   /** Does not wait for the guest's own served mounts, which may be waiting for this guest. */
   readonly access: (id: string) => Promise<GuestAccess>;
@@ -79,15 +78,14 @@ export class DiskHolders {
   async withDisks<T>(needs: VolumeNeeds, takes: boolean, boot: () => Promise<T>): Promise<T> {
     const keys = listKeys(needs);
     const isShared = needs.mounts !== undefined;
-    for (const { name } of needs.mounts ?? [])
-      await this.#assertReachable(qualifiedName(needs.project, name));
+    const isTaking = takes || !isShared;
+    // Not under the locks: a start on the other node may be fetching a disk from this node.
+    if (isTaking) for (const key of keys) await this.#fetch(key, isShared);
     const unlock = await this.#lockAll(keys);
     try {
       for (const key of keys) {
-        if (takes || !isShared) {
+        if (isTaking)
           await this.#evict(key, { except: needs.sandbox_id, sparesServers: !isShared });
-          await this.#fetch(key, isShared);
-        }
         // Starts that compete for no disk need not wait for each other.
         if (!isShared || !this.#isFree(key)) unlock.get(key)?.();
       }
@@ -158,10 +156,8 @@ export class DiskHolders {
       const { sandbox_id: id } = holder;
       if (id === except || !runsNoCommand(holder)) continue;
       const servers = [...this.#servers].flatMap(([end, guestId]) => (guestId === id ? end : []));
-      if (sparesServers === true && servers.length > 0) {
-        const what = `other sandboxes share the volume ${splitName(key).name}: stop them, or share the volume too`;
-        throw new AppError("volume_in_use", what, { meta: { sandbox_id: id } });
-      }
+      if (sparesServers === true && servers.length > 0)
+        throw sharedVolumeError(splitName(key).name, id);
       if (await this.hasProcesses(holder).catch(() => false)) continue;
       await Promise.all(servers.map((end) => end()));
       await leases.awaitRelease(id, LEASE_WAIT_MS);
@@ -169,19 +165,9 @@ export class DiskHolders {
     }
   }
 
-  async #assertReachable(key: string): Promise<void> {
-    if (this.#deps.volumes.has(key)) return;
-    const { name, node_id, unreachable } = await this.#deps.volumeService.get(key);
-    if (unreachable === true)
-      throw new AppError(
-        "peer_unreachable",
-        `volume ${name} is on ${node_id}, which does not respond`,
-      );
-  }
-
   async #fetch(key: string, isShared: boolean): Promise<void> {
     const { volumes, closing } = this.#deps;
-    if (volumes.has(key)) return;
+    if (volumes.has(key) && !(isShared && volumes.isHeld(key))) return;
     await volumes.hooks.bringHere?.(key, closing).catch((error: unknown) => {
       // The other node serves a shared volume that cannot move.
       if (!isShared || !isAppError(error)) throw error;

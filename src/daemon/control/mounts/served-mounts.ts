@@ -40,7 +40,7 @@ export interface ServedMountsDeps extends VolumeClientDeps, NodeDeps<"queues" | 
 /** Served volumes are mounted before host folders, and only after every volume is filled. */
 async function hasServedMounts(guest: GuestAccess): Promise<boolean> {
   let list = "";
-  for await (const bytes of await guest.read("/proc/mounts")) {
+  for await (const bytes of await guest.read("/proc/1/mounts")) {
     if ((list += Buffer.from(bytes).toString()).length > MAX_MOUNT_LIST_BYTES) return true;
   }
   return /^client \S+ fuse /m.test(list);

@@ -4,9 +4,9 @@ import { AppError } from "../../../domain/index.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 
 /** The archive is unpacked here, so that a half-filled volume still counts as empty. */
-const PARTIAL = ".templatecenter-filling";
-/** Has all the files. The next start moves the files that an interruption has left here. */
-const COMPLETE = ".templatecenter-filled";
+const PARTIAL = ".templatecenter-fill-partial";
+/** Has all the files. native/guest/mount-volumes uses both names too, and finishes the work. */
+const COMPLETE = ".templatecenter-fill-complete";
 
 /**
  * @param readArchive requests an archive with one folder, if the volume is empty

@@ -3,11 +3,29 @@ import {
   type DriverVolume,
   type SandboxInfo,
   type VolumeMount,
+  AppError,
+  isMainRunning,
   listWantedDisks,
   qualifiedName,
 } from "../../../domain/index.ts";
 import type { Volumes } from "./volume-store.ts";
 import { takeVolumes, volumeUsers } from "./volume-use.ts";
+
+export const sharedVolumeError = (name: string, sandbox_id: string): AppError =>
+  new AppError(
+    "volume_in_use",
+    `other sandboxes share the volume ${name}: stop them, or share the volume too`,
+    { meta: { sandbox_id } },
+  );
+
+/** A served sandbox has no disk, and connects to the volume only when it has a request. */
+function assertNotShared({ project, volumes = [] }: SandboxInfo, others: readonly SandboxInfo[]) {
+  for (const other of others) {
+    const mount = other.mounts?.find(({ name }) => volumes.some((disk) => disk.name === name));
+    if (mount !== undefined && other.project === project && isMainRunning(other))
+      throw sharedVolumeError(mount.name, other.sandbox_id);
+  }
+}
 
 /**
  * A sandbox with `mounts` gets each disk that it writes, and that is free on this node. Nothing may
@@ -20,11 +38,11 @@ export function assignDisks(
   others: readonly SandboxInfo[],
 ): { assigned: VolumeMount[] | undefined; disks: DriverVolume[] } {
   const { project, mounts, purpose } = info;
-  if (mounts === undefined)
-    return {
-      assigned: info.volumes,
-      disks: takeVolumes(info.volumes ?? [], volumes, others, project),
-    };
+  if (mounts === undefined) {
+    const disks = takeVolumes(info.volumes ?? [], volumes, others, project);
+    assertNotShared(info, others);
+    return { assigned: info.volumes, disks };
+  }
   const isFree = (key: string) => volumes.has(key) && volumeUsers(others, key).length === 0;
   // A temporary guest is of no use without the disk.
   const assigned = listWantedDisks(info).filter(
