@@ -12,10 +12,16 @@ import { Exchange } from "./exchange.ts";
 /** Bits of Go's FileMode. */
 const MODE = { folder: 2 ** 31, link: 2 ** 27 };
 
-async function findFile({ client, containers }: Engine, call: Exchange, name: string) {
+async function findFile({ client, containers, signatures }: Engine, call: Exchange, name: string) {
   if (call.text("path") === "") throw new DockerError(400, "bad parameter: path cannot be empty");
   const container = await containers.get(name);
   const path = posix.resolve("/", call.text("path"));
+  const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(posix.join(outer, "/"));
+  const needsBind = container.binds.some(
+    (bind) =>
+      isInside(path, bind.path) || (call.request.method === "GET" && isInside(bind.path, path)),
+  );
+  if (needsBind && container.sandbox.status === "STOPPED") signatures.assertServable(container);
   const missing = replaceError(
     "file_not_found",
     404,

@@ -1,9 +1,7 @@
 /** Routes that create a container, and change its configuration. */
-import { ANY_NODE } from "../../domain/index.ts";
-import { toGuestFolder } from "../folders/host-folder.ts";
-import { splitMounts } from "../sandboxes/mounts.ts";
-import { createMissingVolumes, requestSandbox } from "../sandboxes/creation.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
+import { ANY_NODE, type ImageInfo } from "../../domain/index.ts";
+import { toHostFolder } from "../sandboxes/mounts.ts";
+import { isBindVolume, toBind } from "./bind-volumes.ts";
 import {
   type ContainerConfig,
   MEANINGLESS,
@@ -12,23 +10,16 @@ import {
   isSet,
   unsupported,
 } from "./container-config.ts";
-import { toMounts } from "./container-views.ts";
-import { CONTAINER_LABEL, clientDataSchema } from "./containers.ts";
+import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
+import { OWNER, clientDataSchema } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { findPlatform, getImage } from "./images.ts";
-import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { listStartNetworks } from "./network-routes.ts";
-import {
-  listMounts,
-  toRestart,
-  toSandboxRequest,
-  toSize,
-  withImageDefaults,
-} from "./sandbox-request.ts";
-import { SHARES_LABEL } from "./shared-volumes.ts";
+import { toRestart, toSandboxRequest, toSize, withImageDefaults } from "./sandbox-request.ts";
+import { findVolume } from "./volume-routes.ts";
 
 const nameConflict = (name: string) =>
   replaceError(
@@ -37,105 +28,86 @@ const nameConflict = (name: string) =>
     `Conflict. The container name "/${name}" is already in use. You have to remove (or rename) that container to be able to reuse that name.`,
   );
 
-/** Turns `--volumes-from` into the mounts of those containers. */
-async function withOthersMounts(
-  { containers }: Engine,
-  config: ContainerConfig,
-): Promise<ContainerConfig> {
-  const { VolumesFrom = [], Mounts = [] } = config.HostConfig;
-  if (VolumesFrom.length === 0) return config;
-  const all = [...Mounts];
-  for (const [name = "", mode] of VolumesFrom.map((text) => text.split(":"))) {
+/** Looks up the containers of `--volumes-from`, and the volumes that stand for host folders. */
+async function resolveMounts(
+  { client, containers, signatures }: Engine,
+  { HostConfig: host }: ContainerConfig,
+) {
+  const inherited: ContainerMount[] = [];
+  for (const [name = "", mode] of (host.VolumesFrom ?? []).map((text) => text.split(":"))) {
     const other = await containers.get(name);
-    const mounts = toMounts(other);
-    const anonymous = other.stored.guest?.writable_folders?.find(
-      (path) => !mounts.some((one) => one.Destination === path),
-    );
-    if (anonymous !== undefined)
-      throw unsupported(`VolumesFrom for the anonymous volume ${anonymous}`);
-    for (const { Type, Name, Source, Destination, RW } of mounts)
-      all.push({
-        Type,
-        Source: Name ?? Source,
-        Target: Destination,
-        ReadOnly: !RW || mode === "ro",
-      });
+    // Otherwise another user could choose the folders that the new signature opens.
+    if (other.binds.length > 0) signatures.assertSignedHere(other);
+    inherited.push(...inheritMounts(other, mode));
   }
-  return { ...config, HostConfig: { ...config.HostConfig, Mounts: all } };
+  const mounts = await Promise.all(
+    listMounts(host, inherited).map(async (mount) => {
+      if (mount.bind !== undefined || mount.anonymous === true) return mount;
+      const volume = await findVolume(client, mount.name);
+      return volume && isBindVolume(volume) ? toBind(signatures, volume, mount) : mount;
+    }),
+  );
+  return {
+    volumes: mounts.filter(({ bind }) => bind === undefined),
+    binds: mounts
+      .filter(({ bind }) => bind !== undefined)
+      .map((mount) => ({ ...toHostFolder(mount), volume: mount.volume })),
+  };
 }
 
 /** Starts the container's sandbox, whose command is pending. */
 async function startSandbox(
   engine: Engine,
   call: Exchange,
-  config: ContainerConfig,
-  templateId: string,
+  given: ContainerConfig,
+  image: ImageInfo,
 ) {
-  const { io, client, ports, size, containers } = engine;
-  const { guest, ...request } = toSandboxRequest(config);
+  const { client, ports, size } = engine;
+  const config = withImageDefaults(given, image);
   const networks = await listStartNetworks(engine, config);
-  const { volumes: named, folders: binds } = splitMounts(listMounts(config.HostConfig));
+  const mounts = await resolveMounts(engine, given);
+  const request = toSandboxRequest(given, image, mounts);
   const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
   const name = call.text("name").replace(/^\//, "");
-  return containers.volumes.divide(named, async (volumes, shares) => {
-    const data = clientDataSchema.parse({
-      config: { ...kept, Env: Env.filter((one) => !one.includes("=")) },
-      entrypointLength: Entrypoint.length,
-      ports: await ports.choose(config),
-      binds,
-      shares,
-    });
-    const body = {
-      ...request,
-      template_id: templateId,
-      platform: findPlatform(call),
-      name: name || undefined,
-      networks,
-      guest: { ...guest, folders: [...binds, ...shares].map(toGuestFolder) },
-      ...(volumes.length > 0 ? { volumes } : { node: ANY_NODE }),
-      cpus: request.cpus ?? size.cpus,
-      memory: request.memory ?? size.memory,
-      labels: {
-        ...Labels,
-        [CONTAINER_LABEL]: "",
-        ...(shares.length > 0 && { [SHARES_LABEL]: shares.map((one) => one.name).join() }),
-      },
-      client_data: JSON.stringify(data),
-    };
-    await createMissingVolumes(
-      client,
-      { template_id: templateId, volumes: [...shares, ...volumes] },
-      (volume) => ({
-        ...config.HostConfig.Mounts?.find(({ Source }) => Source === volume)?.VolumeOptions?.Labels,
-        [CONTAINER_LABEL]: "",
-      }),
-    );
-    return {
-      ...data,
-      sandbox: await requestSandbox(io, client, body, { isNew: true, signal: call.signal }).catch(
-        nameConflict(name),
-      ),
-    };
+  const data = clientDataSchema.parse({
+    config: { ...kept, Env: Env.filter((variable) => !variable.includes("=")) },
+    entrypointLength: Entrypoint.length,
+    ports: await ports.choose(config),
+    binds: mounts.binds,
+    shares: [],
   });
+  const body = {
+    ...request,
+    platform: findPlatform(call),
+    name: name || undefined,
+    networks,
+    default_network: networks === undefined || config.HostConfig.NetworkMode === "bridge",
+    node: ANY_NODE,
+    cpus: request.cpus ?? size.cpus,
+    memory: request.memory ?? size.memory,
+    labels: Labels,
+    owner: OWNER,
+    client_data: JSON.stringify(data),
+  };
+  const sandbox = await client
+    .call("POST /v1/sandboxes", { body, signal: call.signal, silenceMs: 0 })
+    .catch(nameConflict(name));
+  return { ...data, sandbox };
 }
 
 async function create(engine: Engine, call: Exchange): Promise<void> {
-  const { client, containers, sign, watch } = engine;
+  const { client, containers, signatures, watch } = engine;
   const given = containerConfigSchema.parse(await call.json());
   const Warnings = checkOptions(given);
-  const image = await getImage(client, given.Image);
-  const made = await startSandbox(
-    engine,
-    call,
-    withImageDefaults(await withOthersMounts(engine, given), image),
-    image.template_id,
-  );
+  const made = await startSandbox(engine, call, given, await getImage(client, given.Image));
   const { sandbox_id, warning = [] } = made.sandbox;
   try {
-    if ([...made.ports, ...made.binds, ...made.shares].length > 0)
-      await containers.store(sandboxPath(sandbox_id), { ...made, signature: sign(made) });
+    if (made.ports.length + made.binds.length > 0) {
+      const signature = signatures.signContainer(made);
+      await containers.store(sandbox_id, { ...made, signature, origin: signatures.origin });
+    }
   } catch (error) {
-    await deleteSandbox(client, sandbox_id, true);
+    await containers.delete(made.sandbox, { volumes: true });
     throw error;
   }
   await watch.refresh(sandbox_id);
@@ -162,7 +134,11 @@ async function update({ containers }: Engine, call: Exchange, name: string) {
   if ((size.cpus ?? size.memory) !== undefined)
     await containers.withGuest(container, () => containers.post(container, "resize", size));
   const config = { ...container.config, HostConfig: { ...before, ...Object.fromEntries(changed) } };
-  await containers.store(container.path, { ...container, config }, { restart: toRestart(given) });
+  await containers.store(
+    container.sandbox.sandbox_id,
+    { ...container, config },
+    { restart: toRestart(given) },
+  );
   return { Warnings };
 }
 
@@ -171,9 +147,9 @@ export const configRoutes: EngineRoutes = {
   "POST /containers/*/update": update,
   async "POST /containers/*/rename"({ client, containers }, call, old) {
     const name = call.text("name").replace(/^\//, "");
-    const { path } = await containers.get(old);
+    const { sandbox_id: id } = (await containers.get(old)).sandbox;
     await client
-      .json(`${path}/settings`, { method: "PUT", body: { name } })
+      .call("PUT /v1/sandboxes/{id}/settings", { params: { id }, body: { name } })
       .catch(nameConflict(name));
   },
 };

@@ -9,7 +9,7 @@ const words = z.union([texts, text.transform((word) => [word])]);
 const pairs = z.record(text, text);
 const keys = z.record(text, z.unknown());
 
-const volumeOptionsSchema = z.looseObject({ Labels: pairs }).partial();
+const volumeOptionsSchema = z.looseObject({ Labels: pairs, NoCopy: z.boolean() }).partial();
 const tmpfsOptionsSchema = z.looseObject({ SizeBytes: z.number(), Mode: z.number() }).partial();
 const bindOptionsSchema = z
   .looseObject({ CreateMountpoint: z.boolean(), Propagation: z.enum(["", "private", "rprivate"]) })

@@ -1,5 +1,11 @@
 /** Describes containers as docker's `inspect` and `ps` do. */
-import { findMainEnd, isMainRunning, toExitCode, wantsRestart } from "../../domain/index.ts";
+import {
+  findMainEnd,
+  isMainRunning,
+  listAllMounts,
+  toExitCode,
+  wantsRestart,
+} from "../../domain/index.ts";
 import type { Container } from "./containers.ts";
 import { describeStartError } from "./errors.ts";
 import { toDockerId, toImageId } from "./ids.ts";
@@ -17,8 +23,10 @@ export function toContainerState({ sandbox, stored }: Container, nowMs: number) 
   const failure =
     main.error && describeStartError(main.error.code, main.error.detail, stored.main?.command[0]);
   const resting = Restarting ? "restarting" : end === undefined ? "created" : "exited";
+  const known = Paused ? "paused" : isRunning ? "running" : resting;
   return {
-    Status: Paused ? "paused" : isRunning ? "running" : resting,
+    // Compose would report a "running" service as fine, and tries to start this one instead.
+    Status: sandbox.unreachable === true ? "unknown" : known,
     Running: isRunning || Restarting,
     Paused,
     Restarting,
@@ -43,14 +51,23 @@ export function toContainerState({ sandbox, stored }: Container, nowMs: number) 
   };
 }
 
-export const toMounts = ({ sandbox: { volumes = [] }, binds, shares }: Container) =>
-  [...volumes, ...shares, ...binds].map((one) => ({
-    ...("name" in one
-      ? { Type: "volume", Name: one.name, Source: "", Driver: "local", Propagation: "" }
-      : { Type: "bind", Name: undefined, Source: one.source, Propagation: "rprivate" }),
-    Destination: one.path,
+export const toMounts = ({ sandbox, stored, binds }: Container) =>
+  [
+    ...listAllMounts(sandbox, stored).map((mount) => ({
+      ...mount,
+      volume: mount.name,
+      source: "",
+    })),
+    ...binds,
+  ].map(({ volume, source, path, read_only }) => ({
+    ...(volume === undefined
+      ? { Type: "bind", Propagation: "rprivate" }
+      : { Type: "volume", Driver: "local", Propagation: "" }),
+    Name: volume,
+    Source: source,
+    Destination: path,
     Mode: "",
-    RW: one.read_only !== true,
+    RW: read_only !== true,
   }));
 
 /** No address of a guest can be reached from the client's machine, so the bridge shows none. */
@@ -164,7 +181,7 @@ export function summarizeContainer(container: Container, nowMs: number) {
     Names: [`/${name}`],
     Image: config.Image,
     ImageID: toImageId(sandbox.variant_of ?? sandbox.template_id),
-    Command: stored.main?.command.join(" "),
+    Command: stored.main?.command.join(" ") ?? "",
     Created: Math.floor(Date.parse(sandbox.created_at) / 1_000),
     Ports: listOpenPorts(container).map(({ port, host, local }) => ({
       IP: host,
@@ -174,7 +191,10 @@ export function summarizeContainer(container: Container, nowMs: number) {
     })),
     Labels: labels,
     State: state.Status,
-    Status: describeStatus(state, nowMs),
+    Status:
+      sandbox.unreachable === true
+        ? `Unknown (node ${sandbox.node_id} does not respond)`
+        : describeStatus(state, nowMs),
     HostConfig: { NetworkMode: config.HostConfig.NetworkMode ?? "default" },
     NetworkSettings: { Networks: toEndpoints(container) },
     Mounts: toMounts(container),

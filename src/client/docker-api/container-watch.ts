@@ -10,6 +10,7 @@ import {
   backoffMs,
   errorText,
   findMainEnd,
+  isAppError,
   isMainRunning,
   toExitCode,
 } from "../../domain/index.ts";
@@ -20,8 +21,10 @@ import { type Container, Containers } from "./containers.ts";
 import { ignoreErrors } from "./errors.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { ServedFolders } from "./served-folders.ts";
+import type { Signatures } from "./signatures.ts";
 
 const MAX_EVENTS_KEPT = 1_000;
+const UNREACHABLE_RETRY_MS = 5_000;
 
 export interface ContainerEvent {
   readonly action: string;
@@ -36,6 +39,7 @@ interface WatchDeps {
   readonly containers: Containers;
   readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
+  readonly signatures: Signatures;
 }
 
 /** One comparison may find several changes. */
@@ -64,6 +68,8 @@ export class ContainerWatch {
   readonly #deps: WatchDeps;
   readonly #known = new Map<string, Container>();
   readonly #listeners = new Set<(event: ContainerEvent) => void>();
+  /** Sandboxes whose next refresh is planned. */
+  readonly #retries = new Set<string>();
   readonly #lock = new KeyedLock();
 
   constructor(deps: WatchDeps) {
@@ -101,15 +107,36 @@ export class ContainerWatch {
       if (isMainRunning(now.sandbox)) await ports.open(now);
       else ports.close(sandboxId);
     };
-    return this.#lock.run(sandboxId, compare).catch(ignoreErrors("forbidden")).catch(this.#warn);
+    return this.#lock
+      .run(sandboxId, compare)
+      .catch(ignoreErrors("forbidden"))
+      .catch((error: unknown) => {
+        if (isAppError(error, "peer_unreachable")) this.#refreshLater(sandboxId);
+        else this.#warn(error);
+      });
+  }
+
+  /** A node that returns sends no event about an unchanged container, whose ports must open. */
+  #refreshLater(sandboxId: string): void {
+    if (this.#retries.has(sandboxId)) return;
+    this.#retries.add(sandboxId);
+    this.#deps.io.clock.after(UNREACHABLE_RETRY_MS, () => {
+      this.#retries.delete(sandboxId);
+      void this.refresh(sandboxId);
+    });
   }
 
   /** Resolves when the ports of running containers listen again. */
   async start(): Promise<void> {
     for (const container of await this.#deps.containers.list()) {
       this.#known.set(container.sandbox.sandbox_id, container);
-      if (isMainRunning(container.sandbox))
-        await this.#deps.ports.open(container).catch(this.#warn);
+      if (!isMainRunning(container.sandbox)) continue;
+      try {
+        this.#deps.signatures.assertServable(container);
+        await this.#deps.ports.open(container);
+      } catch (error) {
+        this.#warn(error);
+      }
     }
     void this.#follow();
   }
@@ -138,8 +165,13 @@ export class ContainerWatch {
       let response: IncomingMessage | undefined;
       try {
         response = await client.open("/v1/events", { query: { types: "sandbox" } });
-        const listed = (await containers.list()).map(({ sandbox }) => sandbox.sandbox_id);
-        for (const id of new Set([...this.#known.keys(), ...listed])) await this.refresh(id);
+        const listed = new Map(
+          (await containers.list()).map(({ sandbox }) => [sandbox.sandbox_id, sandbox]),
+        );
+        for (const id of new Set([...this.#known.keys(), ...listed.keys()])) {
+          if (listed.get(id)?.unreachable === true) this.#refreshLater(id);
+          else await this.refresh(id);
+        }
         failures = 1;
         const parser = createParser({ onEvent });
         for await (const text of response.setEncoding("utf8")) parser.feed(text as string);

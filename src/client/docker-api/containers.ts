@@ -1,18 +1,27 @@
 /** Finds the sandboxes that are the caller's containers. */
 import PQueue from "p-queue";
 import { z } from "zod";
-import { type SandboxConfig, type SandboxInfo, isMainRunning } from "../../domain/index.ts";
+import {
+  type SandboxConfig,
+  type SandboxInfo,
+  isAppError,
+  isMainRunning,
+  readOwner,
+  withoutOwnerLabels,
+  SERVED_LABEL,
+} from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
-import type { CliIo } from "../api/io.ts";
-import { allPages } from "../api/pages.ts";
+import { takeLease } from "../api/lease.ts";
+import { listAll } from "../api/pages.ts";
 import { sandboxPath } from "../api/sandbox-path.ts";
+import { deleteContainer } from "../sandboxes/container-deletion.ts";
 import { containerConfigSchema } from "./container-config.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
-import { findByShortId, fromDockerId, toDockerId } from "./ids.ts";
-import { SHARES_LABEL, SharedVolumes } from "./shared-volumes.ts";
+import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
+import type { Signatures } from "./signatures.ts";
 
 /** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
-export const CONTAINER_LABEL = "templatecenter.docker";
+export const OWNER = { client: "docker" } as const;
 
 export const clientDataSchema = z.object({
   /** Without variables, labels and the command, which the sandbox has. */
@@ -20,6 +29,8 @@ export const clientDataSchema = z.object({
   entrypointLength: z.number(),
   /** Of the docker-api that has created it, which alone opens its machine to the container. */
   signature: z.string().optional(),
+  /** Where that docker-api has run, for messages. Containers of 0.3.0 lack it. */
+  origin: z.object({ host: z.string(), socket: z.string() }).optional(),
   ports: z.array(z.object({ port: z.number(), host: z.string(), local: z.number() })),
   binds: z.array(
     z.object({
@@ -27,9 +38,11 @@ export const clientDataSchema = z.object({
       path: z.string(),
       is_file: z.boolean().optional(),
       read_only: z.boolean().optional(),
+      /** The volume that stands for the folder. */
+      volume: z.string().optional(),
     }),
   ),
-  /** Volumes that another sandbox serves, because only one guest can have a volume's disk. */
+  /** Empty in new containers. Release 0.3.0 requires the field, and its signatures cover it. */
   shares: z.array(
     z.object({ name: z.string(), path: z.string(), read_only: z.boolean().optional() }),
   ),
@@ -47,77 +60,105 @@ export interface Container extends ClientData {
   readonly path: string;
 }
 
+/** Describes a container as far as a list of sandboxes does: without its configuration. */
+function toOutline(sandbox: SandboxInfo): Container {
+  const { sandbox_id, name = sandbox_id, variant_of, template_id } = sandbox;
+  const { [SERVED_LABEL]: _shares, ...labels } = withoutOwnerLabels(sandbox.labels);
+  return {
+    id: toDockerId(sandbox_id),
+    name,
+    labels,
+    sandbox,
+    path: sandboxPath(sandbox_id),
+    stored: { env: [] },
+    config: { Image: toImageId(variant_of ?? template_id), HostConfig: {} },
+    entrypointLength: 0,
+    ports: [],
+    binds: [],
+    shares: [],
+  };
+}
+
 export class Containers {
-  readonly volumes: SharedVolumes;
   readonly #client: Client;
   readonly #project: string | undefined;
+  readonly #signatures: Signatures;
 
-  constructor(io: CliIo, client: Client, project: string | undefined) {
-    this.volumes = new SharedVolumes({
-      io,
-      client,
-      listAllSandboxes: () => this.listAllSandboxes(),
-    });
+  constructor(client: Client, project: string | undefined, signatures: Signatures) {
+    this.#signatures = signatures;
     this.#client = client;
     this.#project = project;
   }
 
-  #isOwn = ({ labels, project }: SandboxInfo): boolean =>
-    CONTAINER_LABEL in labels && project === this.#project;
+  #isOwn = (sandbox: SandboxInfo): boolean =>
+    readOwner(sandbox)?.client === OWNER.client && sandbox.project === this.#project;
 
   async #listSandboxes(): Promise<SandboxInfo[]> {
-    const all = await allPages<SandboxInfo>(this.#client, "/v1/sandboxes", {
-      cluster: "true",
-      label: CONTAINER_LABEL,
-    });
-    return all.filter(this.#isOwn);
+    const query = { cluster: true, owner: OWNER.client };
+    return (await listAll(this.#client, "GET /v1/sandboxes", { query })).filter(this.#isOwn);
   }
 
   /** Also those that are no containers, or that the caller cannot read now. */
   async listAllSandboxes(): Promise<SandboxInfo[]> {
-    const all = await allPages<SandboxInfo>(this.#client, "/v1/sandboxes", { cluster: "true" });
+    const all = await listAll(this.#client, "GET /v1/sandboxes", { query: { cluster: true } });
     return all.filter(({ project }) => project === this.#project);
   }
 
   /** Replaces the data that the cluster keeps for this client, and changes other settings. */
-  async store(path: string, data: ClientData, settings: object = {}): Promise<void> {
+  async store(id: string, data: ClientData, settings: { restart?: string } = {}): Promise<void> {
     const body = { ...settings, client_data: JSON.stringify(clientDataSchema.parse(data)) };
-    await this.#client.json(`${path}/settings`, { method: "PUT", body });
+    await this.#client.call("PUT /v1/sandboxes/{id}/settings", { params: { id }, body });
   }
+
+  /** @param options.volumes also deletes the anonymous volumes that nobody else needs */
+  delete = ({ sandbox_id }: SandboxInfo, options: { volumes: boolean }) =>
+    deleteContainer(this.#client, sandbox_id, { ...options, force: true });
 
   /** Undefined if it is gone, or was not created by docker-api. */
   async #complete(sandbox: SandboxInfo): Promise<Container | undefined> {
-    const { sandbox_id, name = sandbox_id } = sandbox;
-    const { [CONTAINER_LABEL]: _mark, [SHARES_LABEL]: _shares, ...labels } = sandbox.labels;
-    const path = sandboxPath(sandbox_id);
-    const stored = (await this.#client
-      .json(`${path}/config`)
-      .catch(ignoreErrors("sandbox_not_found"))) as SandboxConfig | undefined;
+    const stored = await this.#client
+      .call("GET /v1/sandboxes/{id}/config", { params: { id: sandbox.sandbox_id } })
+      .catch(ignoreErrors("sandbox_not_found"));
     if (stored?.client_data === undefined) return undefined;
     try {
       const data = clientDataSchema.parse(JSON.parse(stored.client_data));
-      return { ...data, id: toDockerId(sandbox_id), name, labels, sandbox, stored, path };
+      return { ...toOutline(sandbox), ...data, stored };
     } catch {
       return undefined;
     }
   }
 
-  /** Newest first, without those that the caller may not use, or whose node does not respond. */
-  async list(): Promise<Container[]> {
-    const tasks = (await this.#listSandboxes()).map(
-      (sandbox) => () =>
-        this.#complete(sandbox).catch(
-          ignoreErrors("forbidden", "peer_unreachable", "sandbox_unavailable"),
-        ),
-    );
-    return (await new PQueue({ concurrency: 8 }).addAll(tasks)).filter((one) => one !== undefined);
+  async #completeListed(sandbox: SandboxInfo): Promise<Container | undefined> {
+    try {
+      return sandbox.unreachable === true ? toOutline(sandbox) : await this.#complete(sandbox);
+    } catch (error) {
+      if (isAppError(error, "peer_unreachable"))
+        return toOutline({ ...sandbox, unreachable: true });
+      if (isAppError(error, "sandbox_unavailable")) return toOutline(sandbox);
+      if (isAppError(error, "forbidden")) return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * Newest first, without those that the caller may not use. A container whose node does not
+   * respond has no configuration.
+   * @param mayFit selects containers before their configuration is fetched
+   */
+  async list(mayFit: (outline: Container) => boolean = () => true): Promise<Container[]> {
+    const tasks = (await this.#listSandboxes())
+      .filter((sandbox) => mayFit(toOutline(sandbox)))
+      .map((sandbox) => () => this.#completeListed(sandbox));
+    const listed = await new PQueue({ concurrency: 8 }).addAll(tasks);
+    return listed.filter((container) => container !== undefined);
   }
 
   /** @param text an id, its beginning, or a name */
   async find(text: string): Promise<Container | undefined> {
-    const path = sandboxPath(fromDockerId("sb", text.replace(/^\//, "")));
-    const named = (await this.#client.json(path).catch(ignoreErrors("sandbox_not_found"))) as
-      SandboxInfo | undefined;
+    const params = { id: fromDockerId("sb", text.replace(/^\//, "")) };
+    const named = await this.#client
+      .call("GET /v1/sandboxes/{id}", { params })
+      .catch(ignoreErrors("sandbox_not_found"));
     const sandbox =
       named ??
       (await findByShortId(
@@ -146,20 +187,18 @@ export class Containers {
   post = ({ path }: Pick<Container, "path">, action: string, body: object = {}) =>
     this.#client.json(`${path}/${action}`, { method: "POST", body, silenceMs: 0 });
 
-  /** Leaves the command pending. */
-  boot = (container: Container) =>
-    this.volumes.withDisks(container.sandbox.volumes ?? [], () =>
-      this.post(container, "start", { idle: true }),
-    );
-
   /** Gives a stopped container a guest for the work, in which its command does not run. */
   async withGuest<T>(container: Container, work: () => Promise<T>): Promise<T> {
-    if (container.sandbox.status !== "STOPPED") return work();
-    await this.boot(container);
-    return work().finally(async () => {
-      const now = await this.find(container.id);
-      if (now?.sandbox.main?.pending === true)
-        await this.post(container, "stop", { grace_s: 0, keep: true });
-    });
+    const { sandbox_id, node_id, status } = container.sandbox;
+    if (status === "STOPPED" && container.binds.length > 0)
+      this.#signatures.assertServable(container);
+    // A node of 0.3.0 lacks the route.
+    const release = await takeLease(this.#client, sandbox_id).catch(ignoreErrors("not_found"));
+    if (release === undefined && status === "STOPPED")
+      throw new DockerError(
+        409,
+        `start container ${container.name}, or upgrade its node ${node_id}`,
+      );
+    return work().finally(release);
   }
 }

@@ -7,7 +7,7 @@ import { Containers } from "./containers.ts";
 import { Exchange } from "./exchange.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { ServedFolders } from "./served-folders.ts";
-import type { Signer } from "./signatures.ts";
+import type { Signatures } from "./signatures.ts";
 
 export interface Engine {
   readonly io: CliIo;
@@ -17,7 +17,7 @@ export interface Engine {
   /** For containers and builds that choose none. */
   readonly size: { readonly cpus?: string; readonly memory?: string };
   readonly containers: Containers;
-  readonly sign: Signer;
+  readonly signatures: Signatures;
   readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
   readonly watch: ContainerWatch;

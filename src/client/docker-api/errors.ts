@@ -26,10 +26,14 @@ export function toDockerError(error: unknown): DockerError {
   )
     return new DockerError(400, error.message);
   if (!isAppError(error)) return new DockerError(500, errorText(error));
-  const fields = (error.meta.errors ?? []).map(({ pointer, detail }) => `${pointer} ${detail}`);
+  const text = errorText(error);
+  // The message usually has the first problem already.
+  const fields = (error.meta.errors ?? [])
+    .filter(({ pointer, detail }) => !text.includes(`${pointer.slice(1)} ${detail}`))
+    .map(({ pointer, detail }) => `${pointer} ${detail}`);
   return new DockerError(
     error.row.status === 422 ? 400 : error.row.status,
-    [errorText(error), ...fields].join(": "),
+    [text, ...fields].join("; "),
   );
 }
 

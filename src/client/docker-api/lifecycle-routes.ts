@@ -9,7 +9,6 @@ import {
   toExitCode,
 } from "../../domain/index.ts";
 import { signalNumber } from "../sandboxes/signal-number.ts";
-import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { relayProcess } from "./attachments.ts";
 import { unsupported } from "./container-config.ts";
 import { toContainerState } from "./container-views.ts";
@@ -23,18 +22,39 @@ const SIGKILL = 9;
 /** A wait outlasts a move, and a restart of a daemon. */
 const WAIT_RETRY = { times: 60, pauseMs: 500 };
 
-async function start(
-  { client, containers, folders, ports, watch, waiting }: Engine,
-  container: Container,
-): Promise<void> {
+/** @throws DockerError if the container would lack a port, a bind or a volume */
+function assertStartable({ signatures }: Engine, container: Container): void {
+  const { name, shares, sandbox } = container;
+  signatures.assertServable(container);
+  if (shares.length > 0 && sandbox.mounts === undefined) {
+    throw new DockerError(
+      409,
+      `container ${name} shares a volume: upgrade its node ${sandbox.node_id}, or use the docker-api of 0.3.0`,
+    );
+  }
+}
+
+async function start(engine: Engine, container: Container): Promise<void> {
+  const { client, containers, folders, ports, watch, waiting } = engine;
   const { id, path, sandbox, config, stored } = container;
   const attachments = [...(waiting.get(id) ?? [])];
   waiting.delete(id);
   const endAll = () => attachments.forEach(({ call }) => call.end());
+  try {
+    assertStartable(engine, container);
+  } catch (error) {
+    endAll();
+    throw error;
+  }
   await watch.change(container, async () => {
     try {
       await ports.open(container);
-      if (sandbox.status === "STOPPED") await containers.boot(container);
+      // `main` boots a guest itself, but not on a node of 0.3.0, and binds would connect late.
+      const bootsFirst = sandbox.mounts === undefined || container.binds.length > 0;
+      if (sandbox.status === "STOPPED" && bootsFirst)
+        await containers
+          .post(container, "start", { idle: true })
+          .catch(ignoreErrors("wrong_status"));
       folders.open(container);
       const response = await client.open(`${path}/main`, { method: "POST", silenceMs: 0 });
       if (attachments.length === 0) response.destroy();
@@ -43,7 +63,7 @@ async function start(
       endAll();
       // After `wrong_status`, another client has started it.
       if (config.HostConfig.AutoRemove && !isAppError(error, "wrong_status"))
-        await deleteSandbox(client, sandbox.sandbox_id, true);
+        await containers.delete(sandbox, { volumes: true });
       if (!isAppError(error) || !error.code.startsWith("command_")) throw error;
       throw new DockerError(
         400,
@@ -124,6 +144,7 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "POST /containers/*/restart"(engine, call, name) {
     const container = await engine.containers.get(name);
+    assertStartable(engine, container);
     if (isMainRunning(container.sandbox))
       await stop(engine, container, { ...readStop(call), keep: true });
     await start(engine, await engine.containers.get(container.id));
@@ -150,7 +171,7 @@ export const lifecycleRoutes: EngineRoutes = {
       throw new DockerError(409, `Container ${container.id} is not paused`);
     await watch.change(container, () => containers.post(container, "resume"));
   },
-  async "DELETE /containers/*"({ io, client, containers, watch }, call, name) {
+  async "DELETE /containers/*"({ io, containers, watch }, call, name) {
     if (call.flag("link")) throw unsupported("a link");
     const container = await containers.get(name);
     const { Running, Status } = toContainerState(container, io.clock.now());
@@ -159,6 +180,7 @@ export const lifecycleRoutes: EngineRoutes = {
         409,
         `cannot remove container "/${container.name}": container is ${Status}: stop the container before removing or force remove`,
       );
-    await watch.change(container, () => deleteSandbox(client, container.sandbox.sandbox_id, true));
+    const volumes = call.flag("v") || container.config.HostConfig.AutoRemove === true;
+    await watch.change(container, () => containers.delete(container.sandbox, { volumes }));
   },
 };

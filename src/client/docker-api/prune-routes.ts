@@ -1,13 +1,13 @@
 /** Routes that remove what is unused. Sandboxes and volumes that docker has not created stay. */
 import { type SandboxStats, labelFilter } from "../../domain/index.ts";
-import { deleteSandbox } from "../sandboxes/deletion.ts";
+import { ANONYMOUS_LABEL } from "./container-mounts.ts";
 import { toContainerState } from "./container-views.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { compileFilters, isTrue, readFilters } from "./filters.ts";
 import { listImages, removeImage } from "./images.ts";
-import { ANONYMOUS_LABEL, listVolumes, removeVolume } from "./volume-routes.ts";
+import { listVolumes, removeVolume } from "./volume-routes.ts";
 
 interface Prunable {
   readonly labels?: Readonly<Record<string, string>>;
@@ -38,13 +38,13 @@ export const pruneRoutes: EngineRoutes = {
     const { io, client, containers, watch } = engine;
     const fits = compilePrune(engine, call);
     const result = { ContainersDeleted: [] as string[], SpaceReclaimed: 0 };
-    for (const { id } of await containers.list()) {
+    for (const { id } of await containers.list(({ sandbox }) => !sandbox.unreachable)) {
       // The earlier deletions have taken time, in which it may have been started.
       const one = await containers.find(id);
       if (one === undefined || toContainerState(one, io.clock.now()).Running || !fits(one.sandbox))
         continue;
       const { disk_host_bytes = 0 } = (await client.json(`${one.path}/stats`)) as SandboxStats;
-      await watch.change(one, () => deleteSandbox(client, one.sandbox.sandbox_id, true));
+      await watch.change(one, () => containers.delete(one.sandbox, { volumes: false }));
       result.ContainersDeleted.push(id);
       result.SpaceReclaimed += disk_host_bytes;
     }
@@ -79,12 +79,15 @@ export const pruneRoutes: EngineRoutes = {
   async "POST /volumes/prune"(engine, call) {
     const fits = compilePrune(engine, call, "all");
     const takesNamed = readFilters(call)["all"]?.some(isTrue) === true;
-    const VolumesDeleted = [];
+    const VolumesDeleted: string[] = [];
     for (const volume of await listVolumes(engine)) {
       const isAnonymous = ANONYMOUS_LABEL in (volume.labels ?? {});
       if (!volume.isUnused || !(takesNamed || isAnonymous) || !fits(volume)) continue;
-      await removeVolume(engine, volume.name);
-      VolumesDeleted.push(volume.name);
+      // The daemon checks again, because the use may have changed since the list.
+      await removeVolume(engine, volume.name).then(
+        () => VolumesDeleted.push(volume.name),
+        ignoreErrors("volume_in_use", "volume_not_found", "peer_unreachable"),
+      );
     }
     // Volumes share their layers, which a collector removes later.
     return { VolumesDeleted, SpaceReclaimed: 0 };

@@ -8,7 +8,7 @@ import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import type { ClientData, Container } from "./containers.ts";
 import { DockerError } from "./errors.ts";
-import type { Signer } from "./signatures.ts";
+import type { Signatures } from "./signatures.ts";
 
 async function listenOn(host: string, port: number): Promise<Server> {
   const server = createServer({ allowHalfOpen: true, noDelay: true });
@@ -23,17 +23,17 @@ async function listenOn(host: string, port: number): Promise<Server> {
 }
 
 export class PublishedPorts {
-  readonly #sign: Signer;
+  readonly #signatures: Signatures;
   readonly #io: CliIo;
   readonly #client: Client;
   readonly #servers = new Map<string, Server[]>();
   /** Free ports that were chosen for containers, which need not listen yet. */
   readonly #chosen = new Set<number>();
 
-  constructor(io: CliIo, client: Client, sign: Signer) {
+  constructor(io: CliIo, client: Client, signatures: Signatures) {
     this.#io = io;
     this.#client = client;
-    this.#sign = sign;
+    this.#signatures = signatures;
   }
 
   async #findFreePort(host: string): Promise<number> {
@@ -72,11 +72,14 @@ export class PublishedPorts {
   /** @throws DockerError if a port is taken */
   async open(container: Container): Promise<void> {
     const {
-      signature,
       ports,
       sandbox: { sandbox_id: sandboxId },
     } = container;
-    if (ports.length === 0 || this.#servers.has(sandboxId) || signature !== this.#sign(container))
+    if (
+      ports.length === 0 ||
+      this.#servers.has(sandboxId) ||
+      !this.#signatures.isSignedHere(container)
+    )
       return;
     const servers: Server[] = [];
     this.#servers.set(sandboxId, servers);

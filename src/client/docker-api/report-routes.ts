@@ -10,54 +10,17 @@ import { isSameName } from "../../formats/oci/reference.ts";
 import { fetchFirstArchitecture } from "../api/node-architectures.ts";
 import { allPages } from "../api/pages.ts";
 import { unsupported } from "./container-config.ts";
-import {
-  inspectContainer,
-  summarizeContainer,
-  toContainerState,
-  toMounts,
-} from "./container-views.ts";
+import { inspectContainer, toContainerState } from "./container-views.ts";
 import type { ContainerEvent } from "./container-watch.ts";
-import type { Container } from "./containers.ts";
+import { listContainers } from "./container-list.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { ignoreErrors } from "./errors.ts";
 import { API_VERSION, Exchange } from "./exchange.ts";
-import { compileFilters, readFilters } from "./filters.ts";
-import { toDockerId } from "./ids.ts";
-import { findImage, listImages } from "./images.ts";
+import { compileFilters } from "./filters.ts";
+import { listImages } from "./images.ts";
 
 /** The release of docker that has `API_VERSION`. Some clients refuse older releases. */
 const ENGINE_VERSION = "25.0.0";
-
-async function list({ io, client, containers }: Engine, call: Exchange) {
-  const ancestors = new Map<string, string | undefined>();
-  for (const text of readFilters(call)["ancestor"] ?? [])
-    ancestors.set(text, (await findImage(client, text))?.template_id);
-  const state = (one: Container) => toContainerState(one, io.clock.now());
-  const fits = compileFilters<Container>(call, {
-    id: ({ id }, value) => id.startsWith(value),
-    name: ({ name }, value) => [name, `/${name}`].some((one) => new RegExp(value).test(one)),
-    label: ({ labels }, value) => labelFilter(value)(labels),
-    status: (one, value) => state(one).Status === value,
-    exited: (one, value) => state(one).Status === "exited" && state(one).ExitCode === Number(value),
-    health: (one, value) => (state(one).Health?.Status ?? "none") === value,
-    ancestor: ({ config, sandbox: { template_id, variant_of: imageId = template_id } }, value) =>
-      ancestors.get(value) === imageId ||
-      isSameName(config.Image, value) ||
-      toDockerId(imageId).startsWith(value.replace("sha256:", "")),
-    volume: (one, value) =>
-      toMounts(one).some(({ Name, Destination }) => Name === value || Destination === value),
-    network: ({ stored: { networks = [] } }, value) =>
-      networks.some(
-        ({ name, network_id }) => name === value || toDockerId(network_id).startsWith(value),
-      ),
-  });
-  const limit = Math.max(0, Number(call.text("limit"))) || undefined;
-  const showsAll = call.flag("all") || limit !== undefined || "status" in readFilters(call);
-  return (await containers.list())
-    .filter((one) => (showsAll || state(one).Running) && fits(one))
-    .slice(0, limit)
-    .map((one) => summarizeContainer(one, io.clock.now()));
-}
 
 async function stats(
   { io, client, containers }: Engine,
@@ -172,7 +135,7 @@ export const reportRoutes: EngineRoutes = {
   }),
   "GET /info": info,
   "GET /events": events,
-  "GET /containers/json": list,
+  "GET /containers/json": listContainers,
   "GET /containers/*/json": async ({ io, containers }, _call, name) =>
     inspectContainer(await containers.get(name), io.clock.now()),
   "GET /containers/*/stats": stats,

@@ -1,16 +1,23 @@
 /** Translates the configuration of a container into the request for its sandbox. */
-import { posix } from "node:path";
-import type { Mount } from "../sandboxes/mounts.ts";
 import {
+  type ContainerOptions,
+  type ContainerVolume,
+  resolveContainerCommand,
+  toContainerRequest,
+} from "../../domain/core.ts";
+import {
+  type GuestFolder,
   type ImageInfo,
   MIN_GUEST_MEMORY_MIB,
-  fromDockerHealthCheck,
+  type RunSandboxRequest,
+  ULIMIT_NAMES,
+  tcpPorts,
   toDockerHealthCheck,
 } from "../../domain/index.ts";
-import { splitPair } from "../../daemon/cli/kit/pair-files.ts";
-import { signalNumber } from "../sandboxes/signal-number.ts";
-import { parseExtraHost } from "../../daemon/cli/sandboxes/guest-flags.ts";
+import { toGuestFolder } from "../folders/host-folder.ts";
+import { parseExtraHost } from "../sandboxes/extra-host.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
+import { toAnonymousMount } from "./container-mounts.ts";
 import { DockerError } from "./errors.ts";
 
 type Host = ContainerConfig["HostConfig"];
@@ -19,11 +26,30 @@ export const toKeys = (names: readonly string[] = []) =>
   Object.fromEntries(names.map((name) => [name, {}]));
 
 export const toEnvironment = (pairs: readonly string[] = []): Record<string, string> =>
-  Object.fromEntries(pairs.filter((one) => one.indexOf("=") > 0).map((one) => splitPair(one)));
+  Object.fromEntries(
+    pairs.flatMap((pair) => {
+      const at = pair.indexOf("=");
+      return at > 0 ? [[pair.slice(0, at), pair.slice(at + 1)]] : [];
+    }),
+  );
 
 export const toTerminal = ([rows, columns]: readonly number[] = []) => ({
   rows: rows || 24,
   columns: columns || 80,
+});
+
+const toContainerImage = (image: ImageInfo["config"]) => ({
+  ...image,
+  exposed_ports: tcpPorts(image.exposed_ports),
+});
+
+const toCommandOptions = (given: ContainerConfig): ContainerOptions => ({
+  entrypoint: given.Entrypoint,
+  args: given.Cmd,
+  stopSignal: given.StopSignal,
+  healthCheck: given.Healthcheck,
+  inheritsStopSignal: true,
+  inheritsHealthCheck: true,
 });
 
 /** Adds the settings of the image, as `inspect` shows them. */
@@ -31,55 +57,32 @@ export function withImageDefaults(
   given: ContainerConfig,
   { config: image }: ImageInfo,
 ): ContainerConfig {
-  const { Entrypoint, Cmd = [] } = given;
-  const check = fromDockerHealthCheck(given.Healthcheck, image);
+  const { entrypoint, args, stopSignal, healthCheck } = resolveContainerCommand(
+    toContainerImage(image),
+    toCommandOptions(given),
+  );
   return {
     ...given,
-    Entrypoint: Entrypoint?.join() === "" ? [] : (Entrypoint ?? image.entrypoint),
-    Cmd: Cmd.length > 0 || Entrypoint?.length ? Cmd : image.cmd,
+    Entrypoint: entrypoint,
+    Cmd: args,
     User: given.User || image.user,
     WorkingDir: given.WorkingDir || image.working_dir,
     Labels: { ...image.labels, ...given.Labels },
     ExposedPorts: { ...toKeys(image.exposed_ports), ...given.ExposedPorts },
     Volumes: { ...toKeys(image.volumes), ...given.Volumes },
-    StopSignal: given.StopSignal || image.stop_signal,
-    Healthcheck: check && toDockerHealthCheck(check),
+    StopSignal: stopSignal,
+    Healthcheck: healthCheck && toDockerHealthCheck(healthCheck),
   };
 }
 
-export function listMounts({ Binds = [], Mounts = [] }: Host): Mount[] {
-  const bound = Binds.map((text): Mount => {
-    const [name = "", path = "", modes = "rw"] = text.split(":");
-    if (!path.startsWith("/"))
-      throw new DockerError(400, `invalid volume specification: '${text}'`);
-    for (const mode of modes.split(","))
-      if (!/^(ro|rw|z|Z|r?private|cached|delegated|consistent)$/.test(mode))
-        throw unsupported(`the mode ${mode} of a volume`);
-    return {
-      name,
-      path,
-      read_only: modes.split(",").includes("ro"),
-      ...(name.startsWith("/") && { bind: "created" }),
-    };
-  });
-  const others = Mounts.filter(
-    ({ Type, Source }) => Type === "bind" || (Type === "volume" && Source !== ""),
-  ).map(({ Type, Source, Target, ReadOnly, BindOptions }): Mount => {
-    if (Type === "bind" && !Source.startsWith("/"))
-      throw new DockerError(400, `invalid mount path: '${Source}' mount path must be absolute`);
-    return {
-      name: Source,
-      path: Target,
-      read_only: ReadOnly,
-      ...(Type === "bind" && { bind: BindOptions?.CreateMountpoint ? "created" : "existing" }),
-    };
-  });
-  return [...bound, ...others].map((one) => ({ ...one, path: posix.resolve("/", one.path) }));
+function toUlimit({ Name, Soft: soft, Hard: hard }: NonNullable<Host["Ulimits"]>[number]) {
+  const name = ULIMIT_NAMES.find((known) => known === Name);
+  if (name === undefined) throw unsupported(`the ulimit ${Name}`);
+  return { name, soft, hard };
 }
 
-function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerConfig) {
-  const unnamed = (type: string) =>
-    (host.Mounts ?? []).filter(({ Type, Source }) => Type === type && Source === "");
+function toGuestOptions({ Hostname, HostConfig: host }: ContainerConfig) {
+  const tmpfsMounts = (host.Mounts ?? []).filter(({ Type }) => Type === "tmpfs");
   return {
     hostname: Hostname || undefined,
     hosts: host.ExtraHosts?.map(parseExtraHost),
@@ -91,7 +94,7 @@ function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerC
         path,
         options: options || undefined,
       })),
-      ...unnamed("tmpfs").map(({ Target, ReadOnly, TmpfsOptions: { SizeBytes, Mode } = {} }) => ({
+      ...tmpfsMounts.map(({ Target, ReadOnly, TmpfsOptions: { SizeBytes, Mode } = {} }) => ({
         path: Target,
         options:
           [ReadOnly && "ro", SizeBytes && `size=${SizeBytes}`, Mode && `mode=${Mode.toString(8)}`]
@@ -101,12 +104,7 @@ function toGuestOptions({ Hostname, Volumes = {}, HostConfig: host }: ContainerC
     ],
     shm_bytes: host.ShmSize || undefined,
     read_only: host.ReadonlyRootfs,
-    writable_folders: [
-      ...Object.keys(Volumes),
-      ...unnamed("volume").map(({ Target }) => Target),
-    ].filter((path) => !listMounts(host).some((one) => one.path === path)),
-    fill_volumes: true,
-    ulimits: host.Ulimits?.map(({ Name, Soft, Hard }) => ({ name: Name, soft: Soft, hard: Hard })),
+    ulimits: host.Ulimits?.map(toUlimit),
     pids_limit: Math.max(0, host.PidsLimit ?? 0) || undefined,
     groups: host.GroupAdd,
     sysctls: host.Sysctls,
@@ -134,31 +132,43 @@ export const toRestart = ({ RestartPolicy: policy }: Host): string | undefined =
     : policy?.Name || undefined;
 
 /** @throws DockerError */
-export function toSandboxRequest(config: ContainerConfig) {
-  const { Entrypoint = [], Cmd = [], HostConfig: host, StopSignal, StopTimeout } = config;
-  const command = [...Entrypoint, ...Cmd];
-  if (command.length === 0) throw new DockerError(400, "no command specified");
-  return {
-    idle: true,
-    env: toEnvironment(config.Env),
-    main: {
-      command,
-      user: config.User || undefined,
-      working_dir: config.WorkingDir || undefined,
-      stdin: config.OpenStdin,
-      terminal: config.Tty ? toTerminal(host.ConsoleSize) : undefined,
-      stop_signal: StopSignal ? signalNumber(StopSignal) : undefined,
-      stop_grace_s: StopTimeout && toGrace(StopTimeout),
-      health_check: fromDockerHealthCheck(config.Healthcheck, {}),
+export function toSandboxRequest(
+  config: ContainerConfig,
+  { template_id: templateId, config: image }: ImageInfo,
+  { volumes, binds }: { volumes: readonly ContainerVolume[]; binds: readonly GuestFolder[] },
+): RunSandboxRequest {
+  const { HostConfig: host, StopTimeout } = config;
+  const guest = { ...toGuestOptions(config), folders: binds.map(toGuestFolder) };
+  const request = toContainerRequest(
+    { templateId, image: toContainerImage(image) },
+    {
+      ...toCommandOptions(config),
+      ...toSize(host),
+      process: {
+        user: config.User || image.user || undefined,
+        working_dir: config.WorkingDir || image.working_dir || undefined,
+        stdin: config.OpenStdin,
+        terminal: config.Tty ? toTerminal(host.ConsoleSize) : undefined,
+        stop_grace_s: StopTimeout && toGrace(StopTimeout),
+      },
+      volumes,
+      anonymousVolumes: {
+        paths: Object.keys(config.Volumes ?? {}),
+        mountedPaths: [...guest.tmpfs, ...binds].map(({ path }) => path),
+        describe: toAnonymousMount,
+      },
     },
-    guest: toGuestOptions(config),
-
+  );
+  if (request.main === undefined) throw new DockerError(400, "no command specified");
+  return {
+    ...request,
+    env: toEnvironment(config.Env),
+    guest,
     network:
       host.NetworkMode === "none" || config.NetworkDisabled
         ? { allow_internet_access: false }
         : undefined,
     delete_when: host.AutoRemove ? "stopped" : undefined,
     restart: toRestart(host),
-    ...toSize(host),
   };
 }

@@ -25,7 +25,7 @@ import { pruneRoutes } from "./prune-routes.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { reportRoutes } from "./report-routes.ts";
 import { ServedFolders } from "./served-folders.ts";
-import { createSigner } from "./signatures.ts";
+import { Signatures } from "./signatures.ts";
 import { volumeRoutes } from "./volume-routes.ts";
 
 function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
@@ -98,17 +98,17 @@ export async function serveEngine(
 ): Promise<void> {
   const { io, client } = deps;
   const { project } = (await client.json("/v1/caller")) as { project?: string };
-  const containers = new Containers(io, client, project);
-  const sign = createSigner(io, path);
-  const ports = new PublishedPorts(io, client, sign);
-  const folders = new ServedFolders({ io, client, containers, sign });
-  const watch = new ContainerWatch({ io, folders, client, containers, ports });
+  const signatures = new Signatures(io, path);
+  const containers = new Containers(client, project, signatures);
+  const ports = new PublishedPorts(io, client, signatures);
+  const folders = new ServedFolders({ io, client, signatures });
+  const watch = new ContainerWatch({ io, folders, client, containers, ports, signatures });
   const handle = createRouter({
     ...deps,
     folders,
     project,
     containers,
-    sign,
+    signatures,
     ports,
     watch,
     waiting: new Map(),

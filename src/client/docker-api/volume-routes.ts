@@ -1,15 +1,21 @@
 /** Routes of `docker volume`. */
-import { randomBytes } from "node:crypto";
 import { z } from "zod";
-import { type VolumeInfo, type VolumeList, labelFilter } from "../../domain/index.ts";
+import {
+  AppError,
+  type VolumeInfo,
+  isAppError,
+  labelFilter,
+  withoutOwnerLabels,
+} from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
+import { isBindVolume, readBindData, toBindVolumeFields } from "./bind-volumes.ts";
 import { unsupported } from "./container-config.ts";
-import { CONTAINER_LABEL } from "./containers.ts";
+import { describeAnonymousVolume } from "./container-mounts.ts";
+import { OWNER } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { compileFilters, isTrue } from "./filters.ts";
 import { toDockerId } from "./ids.ts";
-import { usesVolume } from "./shared-volumes.ts";
 
 const pairs = z.record(z.string(), z.string());
 const createSchema = z.object({
@@ -19,51 +25,83 @@ const createSchema = z.object({
   Labels: pairs.optional(),
 });
 
-export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
-
-const toPath = (name: string): string => `/v1/volumes/${encodeURIComponent(name)}`;
 const missing = (name: string) =>
   replaceError("volume_not_found", 404, `get ${name}: no such volume`);
 
-const describe = ({
-  name,
-  created_at,
-  labels: { [CONTAINER_LABEL]: _mark, ...labels } = {},
-}: VolumeInfo) => ({
-  Name: name,
-  Driver: "local",
-  Mountpoint: "",
-  CreatedAt: created_at,
-  Labels: Object.keys(labels).length > 0 ? labels : null,
-  Options: null,
-  Scope: "local",
-});
+const getVolume = (client: Client, name: string) =>
+  client.call("GET /v1/volumes/{name}", { params: { name } });
 
-const inspect = async (client: Client, name: string) =>
-  describe((await client.json(toPath(name)).catch(missing(name))) as VolumeInfo);
+export const findVolume = (client: Client, name: string) =>
+  getVolume(client, name).catch(ignoreErrors("volume_not_found"));
 
-/** Like sandboxes, other volumes stay hidden. They can be used by their name. */
-export async function listVolumes({ client, containers, project }: Engine) {
-  const { items } = (await client.json("/v1/volumes")) as VolumeList;
-  const sandboxes = await containers.listAllSandboxes();
-  return items
-    .filter((one) => one.project === project && CONTAINER_LABEL in (one.labels ?? {}))
-    .map((one) => ({
-      ...one,
-      isUnused: !one.unreachable && !sandboxes.some(usesVolume(one.name)),
-    }));
+function describe(volume: VolumeInfo) {
+  const labels = withoutOwnerLabels(volume.labels);
+  return {
+    Name: volume.name,
+    Driver: "local",
+    Mountpoint: "",
+    CreatedAt: volume.created_at,
+    Labels: Object.keys(labels).length > 0 ? labels : null,
+    Options: readBindData(volume)?.options ?? null,
+    Scope: "local",
+  };
 }
 
-/** A node lets the volume of a stopped sandbox be deleted, and docker does not. */
-export async function removeVolume({ client, containers }: Engine, name: string): Promise<void> {
-  const users = (await containers.listAllSandboxes())
-    .filter(usesVolume(name))
-    .map(({ sandbox_id }) => toDockerId(sandbox_id));
-  if (users.length > 0)
-    throw new DockerError(409, `remove ${name}: volume is in use - [${users.join(", ")}]`);
-  await containers.volumes.withDisks([{ name }], () =>
-    client.json(toPath(name), { method: "DELETE" }),
+async function inspect(client: Client, name: string) {
+  const volume = await getVolume(client, name).catch(missing(name));
+  // Compose would take a volume without its labels for another project's.
+  if (volume.unreachable === true)
+    throw new DockerError(503, `get ${name}: its node ${volume.node_id} does not respond`);
+  return describe(volume);
+}
+
+/** The daemon names the users of a volume, except for binds, which it does not know. */
+async function withUsers({ containers }: Engine, volumes: readonly VolumeInfo[]) {
+  const candidates = volumes.some(isBindVolume) ? await containers.list() : [];
+  return volumes.map((volume) => {
+    const { name, needed_by, use_unknown_on, unreachable } = volume;
+    const users = [
+      ...(needed_by ?? []).map(({ sandbox_id }) => toDockerId(sandbox_id)),
+      ...candidates
+        .filter(({ binds }) => binds.some((bind) => bind.volume === name))
+        .map(({ id }) => id),
+    ];
+    const isKnown = needed_by !== undefined && use_unknown_on === undefined && !unreachable;
+    return { ...volume, users, isUnused: isKnown && users.length === 0 };
+  });
+}
+
+/** Like sandboxes, other volumes stay hidden. They can be used by their name. */
+export async function listVolumes(engine: Engine) {
+  const { items } = await engine.client.call("GET /v1/volumes", { query: { owner: OWNER.client } });
+  return withUsers(
+    engine,
+    items.filter(({ project }) => project === engine.project),
   );
+}
+
+/** @throws AppError volume_in_use, volume_not_found; peer_unreachable if the use is unknown */
+export async function removeVolume(engine: Engine, name: string): Promise<void> {
+  const send = (query: { if_unused?: boolean }) =>
+    engine.client.call("DELETE /v1/volumes/{name}", { params: { name }, query });
+  try {
+    await send({ if_unused: true });
+  } catch (error) {
+    if (!isAppError(error, "invalid_request")) throw error;
+    // A node of 0.3.0 refuses the query, but the node that this client asks knows the users.
+    const [volume] = await withUsers(engine, [await getVolume(engine.client, name)]);
+    if (volume?.isUnused !== true)
+      throw new AppError("volume_in_use", `the volume ${name} may be in use`);
+    await send({});
+  }
+}
+
+async function remove(engine: Engine, name: string): Promise<void> {
+  const [volume] = await withUsers(engine, [await getVolume(engine.client, name)]);
+  // Clients test for docker's text.
+  if (volume?.users.length)
+    throw new DockerError(409, `remove ${name}: volume is in use - [${volume.users.join(", ")}]`);
+  await removeVolume(engine, name);
 }
 
 export const volumeRoutes: EngineRoutes = {
@@ -77,19 +115,21 @@ export const volumeRoutes: EngineRoutes = {
     return { Volumes: (await listVolumes(engine)).filter(fits).map(describe), Warnings: null };
   },
   "GET /volumes/*": ({ client }, _call, name) => inspect(client, name),
-  async "POST /volumes/create"({ client }, call) {
+  async "POST /volumes/create"({ client, signatures }, call) {
     const { Name, Driver, DriverOpts, Labels } = createSchema.parse(await call.json());
     if (Driver && Driver !== "local") throw unsupported(`the volume driver ${Driver}`);
-    if (Object.keys(DriverOpts).length > 0) throw unsupported("the option DriverOpts");
-    const name = Name || randomBytes(32).toString("hex");
-    const labels = { ...Labels, [CONTAINER_LABEL]: "", ...(!Name && { [ANONYMOUS_LABEL]: "" }) };
+    const { name, labels } = Name
+      ? { name: Name, labels: Labels }
+      : describeAnonymousVolume(Labels);
+    const hasOptions = Object.keys(DriverOpts).length > 0;
+    const fields = hasOptions ? toBindVolumeFields(signatures, name, DriverOpts) : { owner: OWNER };
     await client
-      .json("/v1/volumes", { method: "POST", body: { name, labels } })
+      .call("POST /v1/volumes", { body: { name, labels, ...fields } })
       .catch(ignoreErrors("volume_already_exists"));
     call.send(201, await inspect(client, name));
   },
   async "DELETE /volumes/*"(engine, call, name) {
-    await removeVolume(engine, name).catch(
+    await remove(engine, name).catch(
       call.flag("force") ? ignoreErrors("volume_not_found") : missing(name),
     );
   },

@@ -38,7 +38,7 @@ export interface LinkDeps {
   readonly signal: AbortSignal;
 }
 
-export const openDuplex = (
+const openDuplex = (
   client: Client,
   path: string,
   query: Record<string, string | boolean | undefined>,
@@ -59,7 +59,7 @@ export const openDuplex = (
  * @param connect its signal ends with that connection
  * @throws AppError for a refusal that lasts
  */
-export async function keepConnected(
+async function keepConnected(
   { io, client, sandbox, signal }: LinkDeps,
   connect: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {

@@ -14,11 +14,7 @@ export type StartRequest = Pick<
 > &
   Readonly<Record<string, unknown>>;
 
-export async function createMissingVolumes(
-  client: Client,
-  { volumes = [], node }: StartRequest,
-  getLabels?: (name: string) => Record<string, string>,
-) {
+export async function createMissingVolumes(client: Client, { volumes = [], node }: StartRequest) {
   let home = node;
   const missing: string[] = [];
   for (const { name } of volumes) {
@@ -34,7 +30,7 @@ export async function createMissingVolumes(
     try {
       const made = await client.json("/v1/volumes", {
         method: "POST",
-        body: { name, node: home, labels: getLabels?.(name) },
+        body: { name, node: home },
       });
       home = (made as { node_id: string }).node_id;
     } catch (error) {

@@ -24,6 +24,8 @@ export const isInventoryId = (factId: string): boolean => factId.startsWith(INVE
 
 /** Longer labels stay on the sandbox's node, so that the facts stay small. */
 const MAX_LABEL_CHARACTERS = 256;
+/** Compose finds its containers by their labels, also those of a node that is down. */
+const MAX_OWNED_LABEL_CHARACTERS = 4_096;
 
 const sandboxFields = z.object({
   sandbox_id: z.string(),
@@ -86,7 +88,8 @@ function ownerField(object: Pick<VolumeInfo, "owner" | "labels">) {
 
 export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
   const characters = Object.entries(info.labels).flat().join("").length;
-  const hasLabels = characters > 0 && characters <= MAX_LABEL_CHARACTERS;
+  const limit = readOwner(info) === undefined ? MAX_LABEL_CHARACTERS : MAX_OWNED_LABEL_CHARACTERS;
+  const hasLabels = characters > 0 && characters <= limit;
   const { labels, ...others } = info;
   const fields = sandboxFields.parse(hasLabels ? info : others);
   const needed = listNeededVolumes(info);

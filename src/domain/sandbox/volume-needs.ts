@@ -5,7 +5,7 @@ import type { VolumeNeed } from "../guest/volume.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 /** 0.3.0's docker-api lists the volumes that it serves to a container in this label. */
-const SERVED_LABEL = "templatecenter.docker.shares";
+export const SERVED_LABEL = "templatecenter.docker.shares";
 
 export interface NeededVolume {
   readonly name: string;

@@ -15,6 +15,8 @@ async function detach(io: CliIo, logPath: string): Promise<void> {
   const { child, readLog } = await startInBackground(withoutDetach(), logPath, { isPrivate: true });
   for await (const line of child.stdout ?? []) {
     io.out(String(line));
+    // These are warnings about containers whose ports or binds are not served.
+    io.err(await readLog());
     return io.err(`its log is ${logPath}; stop it with: kill ${child.pid}\n`);
   }
   io.err(await readLog());

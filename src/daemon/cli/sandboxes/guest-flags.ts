@@ -2,6 +2,7 @@
 import { Command, InvalidArgumentError } from "commander";
 import { parseSizeBytes } from "../../../domain/core.ts";
 import { type HostFolder, toGuestFolder } from "../../../client/folders/host-folder.ts";
+import { parseExtraHost } from "../../../client/sandboxes/extra-host.ts";
 import { collect } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 
@@ -14,12 +15,6 @@ export interface GuestFlags {
   readonly ulimit?: object[];
   readonly pidsLimit?: number;
   readonly readOnly?: boolean;
-}
-
-/** Reads `NAME:ADDRESS` or `NAME=ADDRESS`, of which the address may have colons. */
-export function parseExtraHost(text: string) {
-  const [name, ...address] = text.split(/[:=]/);
-  return { name, address: address.join(":") };
 }
 
 function parseUlimit(text: string, before: readonly object[] = []): object[] {

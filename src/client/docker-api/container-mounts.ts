@@ -1,0 +1,98 @@
+/** Reads the volumes and binds in a container's configuration. */
+import { randomBytes } from "node:crypto";
+import { posix } from "node:path";
+import { listAllMounts } from "../../domain/index.ts";
+import { type Mount, toMount } from "../sandboxes/mounts.ts";
+import type { ContainerConfig } from "./container-config.ts";
+import type { Container } from "./containers.ts";
+import { DockerError } from "./errors.ts";
+
+type Host = ContainerConfig["HostConfig"];
+type Labels = Record<string, string>;
+
+/** A bind has `volume` if a volume stands for its folder. */
+export type ContainerMount = Mount & { readonly volume?: string };
+
+/** Docker's own mark, which `volume prune` and scripts read. */
+export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
+
+export const describeAnonymousVolume = (labels?: Labels) => ({
+  name: randomBytes(32).toString("hex"),
+  labels: { ...labels, [ANONYMOUS_LABEL]: "" },
+});
+
+export function toAnonymousMount(path: string, givenLabels?: Labels): Mount {
+  const { name, labels } = describeAnonymousVolume(givenLabels);
+  return { name, path, share: true, anonymous: true, create: { labels } };
+}
+
+function readBind(text: string): Mount {
+  if (/^\/[^:]*$/.test(text)) return toAnonymousMount(text);
+  const [, source, path, modes] = /^([^.:][^:]*):(\/[^:]*)(?::([^:]+))?$/.exec(text) ?? [];
+  if (source === undefined || path === undefined)
+    throw new DockerError(400, `invalid volume specification: '${text}'`);
+  const mount = toMount(source, path, modes);
+  return mount.bind === undefined ? { ...mount, share: true, create: {} } : mount;
+}
+
+function readMount(mount: NonNullable<Host["Mounts"]>[number]): Mount {
+  const { Type, Source: name, Target: path, ReadOnly: read_only, BindOptions } = mount;
+  if (Type === "bind") {
+    if (!name.startsWith("/"))
+      throw new DockerError(400, `invalid mount path: '${name}' mount path must be absolute`);
+    return { name, path, read_only, bind: BindOptions?.CreateMountpoint ? "created" : "existing" };
+  }
+  const { Labels: labels, NoCopy: nocopy } = mount.VolumeOptions ?? {};
+  const volume =
+    name === "" ? toAnonymousMount(path, labels) : { name, path, share: true, create: { labels } };
+  return { ...volume, read_only, nocopy };
+}
+
+/** Returns what `--volumes-from` takes over. @throws DockerError */
+export function inheritMounts(
+  { sandbox, stored, binds }: Pick<Container, "sandbox" | "stored" | "binds">,
+  mode = "rw",
+): ContainerMount[] {
+  if (mode !== "ro" && mode !== "rw") throw new DockerError(400, `invalid mode: ${mode}`);
+  const volumes = listAllMounts(sandbox, stored).map(({ fill: _fill, ...mount }): Mount => ({
+    ...mount,
+    share: true,
+    nocopy: true,
+    create: {},
+  }));
+  const folders = binds.map(({ source, path, read_only, volume }): ContainerMount => ({
+    name: source,
+    path,
+    read_only,
+    volume,
+    bind: "existing",
+  }));
+  return [...volumes, ...folders].map((mount) =>
+    mode === "ro" ? { ...mount, read_only: true } : mount,
+  );
+}
+
+/**
+ * The container's own mounts replace inherited mounts of the same path.
+ * @throws DockerError, AppError invalid_request
+ */
+export function listMounts(
+  { Binds = [], Mounts = [], Tmpfs = {} }: Host,
+  inherited: readonly ContainerMount[] = [],
+): ContainerMount[] {
+  const own = [
+    ...Binds.map(readBind),
+    ...Mounts.filter(({ Type }) => Type !== "tmpfs").map(readMount),
+  ].map((mount) => ({ ...mount, path: posix.resolve("/", mount.path) }));
+  const tmpfsPaths = [
+    ...Object.keys(Tmpfs),
+    ...Mounts.filter(({ Type }) => Type === "tmpfs").map(({ Target }) => Target),
+  ];
+  const taken = new Set(tmpfsPaths.map((path) => posix.resolve("/", path)));
+  for (const { path } of own) {
+    if (taken.has(path)) throw new DockerError(400, `Duplicate mount point: ${path}`);
+    taken.add(path);
+  }
+  const lastByPath = new Map(inherited.map((mount) => [mount.path, mount]));
+  return [...own, ...[...lastByPath.values()].filter(({ path }) => !taken.has(path))];
+}

@@ -1,0 +1,110 @@
+/** Volumes with docker's own client, and the ports and binds of a `docker-api` that has moved. */
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { BOX, DockerUser } from "../support/docker.ts";
+import { useDockerNode } from "./setup/docker-node.ts";
+
+const user = new DockerUser();
+const { dir, docker, own, expectFailure } = user;
+useDockerNode(user);
+
+const sh = (options: string, script: string) => docker(`run ${options} ${BOX} sh -ec`, script);
+const toWords = (text: string) => text.split(/\s+/).filter(Boolean).sort();
+const listVolumes = async () => toWords(await docker("volume ls -q"));
+const listMounted = async (container: string) =>
+  toWords(await docker(`inspect ${container} -f`, "{{range .Mounts}}{{.Name}} {{end}}"));
+const pruneAll = () => docker("volume prune -f --filter all=true");
+
+test("anonymous volumes are listed, passed on, and removed as docker does", async () => {
+  await sh("--name first -v /data --mount dst=/more -v named:/named", "echo row >/more/table");
+  const names = await listMounted("first");
+  expect(names.join()).toMatch(/^([0-9a-f]{64},){2}named$/);
+  expect(await listVolumes()).toEqual(names);
+  expect(await sh("--rm --volumes-from first -v /own", "cat /more/table /data/*")).toBe(
+    "row\nfrom the image",
+  );
+  await expect.poll(listVolumes).toEqual(names);
+  for (const value of [names[0], "/named"])
+    expect(await docker(`ps -a --format {{.Names}} --filter volume=${value}`)).toBe("first");
+  expect(await docker("ps -aq --filter volume=other")).toBe("");
+  await expectFailure("volume rm named", 1, `in use - [${await docker("ps -aq --no-trunc")}]`);
+  await pruneAll();
+  expect(await listVolumes()).toEqual(names);
+  await docker("rm -v first");
+  expect(await listVolumes()).toEqual(["named"]);
+
+  await docker(`rm ${await docker(`create -v /data ${BOX}`)}`);
+  expect(toWords(await docker("volume ls -q --filter dangling=true"))).toHaveLength(2);
+  await docker("volume prune -f");
+  expect(await listVolumes()).toEqual(["named"]);
+  await pruneAll();
+  expect(await listVolumes()).toEqual([]);
+});
+
+test("an empty volume is filled, also for a reader, except with nocopy", async () => {
+  expect(await sh("--rm -v site:/data:nocopy,z", "ls -A /data")).toBe("");
+  expect(await sh("--rm -v site:/data:ro", "cat /data/*; ! touch /data/new")).toBe(
+    "from the image",
+  );
+});
+
+test("a container has 16 volumes, one of them at two paths", async () => {
+  const sixteen = Array.from({ length: 16 }, (_, index) => `-v v${index}:/v/${index}`).join(" ");
+  const script =
+    "echo both >/v/15/f; cat /again/f; ! rm /again/f; grep -c ' /v/.* ext4' /proc/mounts";
+  expect(await sh(`--rm ${sixteen} -v v15:/again:ro`, script)).toBe("both\n16");
+  await pruneAll();
+  const { stderr } = await user.attempt(`create ${sixteen} -v /more ${BOX}`);
+  expect(stderr.match(/at most 16 volumes/g)).toHaveLength(1);
+  await expectFailure(`create -v one:/a -v two:/a/ ${BOX}`, 1, "Duplicate mount point: /a");
+  expect(await listVolumes()).toEqual([]);
+});
+
+test("a volume stands for a host folder only if this user has said so", async () => {
+  const device = join(dir, "kept");
+  mkdirSync(device);
+  await docker(`volume create -o type=none -o o=bind -o device=${device} host`);
+  expect(await docker("volume inspect -f {{.Options.device}} host")).toBe(device);
+  await sh("--name writer -v host:/out", "echo written >/out/file");
+  expect(await listMounted("writer")).toEqual(["host"]);
+  await expectFailure("volume rm host", 1, "in use");
+  await docker("rm writer");
+
+  const { client_data } = await user.call("GET", "/volumes/host");
+  await user.call("POST", "/volumes", { name: "copied", client_data });
+  await expectFailure(`create -v copied:/out ${BOX}`, 1, "another user or machine");
+  await docker("volume rm host copied");
+  expect(readFileSync(join(device, "file"), "utf8")).toBe("written\n");
+  await expectFailure("volume create -o type=tmpfs -o device=tmpfs", 1, "o=bind");
+});
+
+test("run shares a volume with a container on request", async () => {
+  await docker(`run -d --name holder -v both:/data ${BOX}`);
+  const run = `run --name native --cpus 1 -m 160m -v both:/both:share -v new:/data:share,nocopy`;
+  expect(await own(`${run} ${BOX} sh -ec`, "echo native >/both/note; ls -A /data")).toBe("");
+  expect(await docker("exec holder cat /data/note")).toBe("native");
+  expect(await own("sandbox info native")).toContain("both:/both:share, new:/data:share");
+  expect(await own("ps -a --format {{.Name}} --filter volume=new")).toBe("native\n");
+  await own("rm -f native holder");
+});
+
+test("a docker-api on another socket names the socket that has the ports and binds", async () => {
+  writeFileSync(join(dir, "note"), "bound");
+  await docker(`run -d --name web -p 80 -v ${dir}/note:/note ${BOX}`);
+  await user.killApi();
+  const socket = join(dir, "other.sock");
+  const moved = await user.start("docker-api --socket", socket);
+  try {
+    await moved.shows("export DOCKER_HOST=");
+    await expectFailure(`-H unix://${socket} restart -t 0 web`, 1, `--socket ${user.socket}`);
+    await docker(`-H unix://${socket} kill web`);
+    await expectFailure(`-H unix://${socket} start web`, 1, `--socket ${user.socket}`);
+  } finally {
+    moved.child.kill();
+  }
+  expect((await moved.ended).stderr).toMatch(/^warning: .* container web .*docker\.sock/);
+  await user.startApi();
+  await docker("start web");
+  expect(await docker("exec web cat /note")).toBe("bound");
+});
