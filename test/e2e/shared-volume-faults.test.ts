@@ -126,7 +126,7 @@ it("gives the disk back to a container that its policy restarts", async () => {
 
 it("serves another node through restarts of both daemons, and follows its last user", async () => {
   const shared = await createShared("far");
-  await cli("tpl", "redo", "web", "--node", "b");
+  await cli("tpl", "redo", "web", "--node", "b", "--wait");
   await create("near", shared);
   await create("remote", { ...shared, node: "b" });
   const sum = await sh("remote", "head -c 3000000 /dev/urandom | tee /data/big | md5sum");

@@ -4,45 +4,43 @@ import { createReadStream, createWriteStream } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import type { ArchiveEntry } from "../../domain/index.ts";
+import type { ArchiveEntry, SandboxInfo } from "../../domain/index.ts";
 import { changeArchive, listArchive } from "../../formats/archives.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { ARCHIVE_END } from "../../formats/tar/tar-writer.ts";
 import type { Client } from "../api/client.ts";
-import { requestSandbox } from "../sandboxes/creation.ts";
 import { runTar } from "../../system/tar-program.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
-import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { toMounts } from "./container-views.ts";
 import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { Exchange } from "./exchange.ts";
 import { getImage, listTags, toDockerConfig, withScratchFolder } from "./images.ts";
+import { takeLease } from "../api/lease.ts";
 
 const KERNEL_FOLDERS = ["dev", "proc", "sys", "lost+found"];
 /** Each guest has files of its own at these paths. */
 const IDENTITY_FILES = /^etc\/(hosts|hostname|resolv\.conf|machine-id)$/;
 const CHANGE_KINDS = { modified: 0, added: 1, deleted: 2 };
-/** Removes the sandbox of an image if this process is killed. */
-const READER_TIMEOUT_S = 3_600;
 
 /** Yields an archive of the sandbox's files, without what is mounted. */
 async function* readRoot(
   client: Client,
-  path: string,
+  id: string,
   signal: AbortSignal,
   mounts: readonly string[] = [],
 ) {
-  const { items } = (await client.json(`${path}/files/list`, {
+  const { items } = await client.call("GET /v1/sandboxes/{id}/files/list", {
+    params: { id },
     query: { path: "/" },
     signal,
     silenceMs: 0,
-  })) as { items: { name: string }[] };
+  });
   const isOwn = ({ name }: ArchiveEntry) =>
     !IDENTITY_FILES.test(name) && !mounts.some((mount) => `/${name}`.startsWith(`${mount}/`));
   for (const { name } of items) {
     if (KERNEL_FOLDERS.includes(name) || mounts.includes(`/${name}`)) continue;
-    const archive = await client.open(`${path}/files`, {
+    const archive = await client.stream("GET /v1/sandboxes/{id}/files", {
+      params: { id },
       query: { path: `/${name}`, archive: true },
       signal,
       silenceMs: 0,
@@ -58,16 +56,27 @@ function readContainer({ client }: Engine, container: Container, signal: AbortSi
     ...toMounts(container).map(({ Destination }) => Destination),
     ...Object.keys(container.config.HostConfig.Tmpfs ?? {}),
   ];
-  return readRoot(client, container.path, signal, mounts);
+  return readRoot(client, container.sandbox.sandbox_id, signal, mounts);
 }
 
-async function* readImage({ io, client, size }: Engine, template_id: string, signal: AbortSignal) {
-  const body = { template_id, idle: true, timeout_s: READER_TIMEOUT_S, ...size };
-  const { sandbox_id } = await requestSandbox(io, client, body, { isNew: true, signal });
+async function* readImage(
+  { client, size }: Engine,
+  { template_id, architecture = "amd64" }: Pick<SandboxInfo, "template_id" | "architecture">,
+  signal: AbortSignal,
+) {
+  // Without the platform, a node of the other architecture would start the image's variant.
+  const body = {
+    template_id,
+    platform: `linux/${architecture}`,
+    purpose: "image",
+    ...size,
+  } as const;
+  const { sandbox_id } = await client.call("POST /v1/sandboxes", { body, signal, silenceMs: 0 });
+  const release = await takeLease(client, sandbox_id);
   try {
-    yield* readRoot(client, sandboxPath(sandbox_id), signal);
+    yield* readRoot(client, sandbox_id, signal);
   } finally {
-    await deleteSandbox(client, sandbox_id, true);
+    await release();
   }
 }
 
@@ -82,7 +91,7 @@ const describeFiles = async (archive: AsyncIterable<Uint8Array>) =>
 
 async function listChanges(engine: Engine, { signal }: Exchange, name: string) {
   const container = await engine.containers.get(name);
-  const before = await describeFiles(readImage(engine, container.sandbox.template_id, signal));
+  const before = await describeFiles(readImage(engine, container.sandbox, signal));
   const now = await describeFiles(readContainer(engine, container, signal));
   const mounts = toMounts(container).map(({ Destination }) => `${Destination}/`);
   const kinds = new Map<string, number>();
@@ -106,13 +115,13 @@ async function save(
   const manifest = [];
   for (const [index, name] of names.entries()) {
     const image = await getImage(engine.client, name);
+    const { architecture, os } = image.config;
     const [layer, Config, hash] = [`${index}.tar`, `${index}.json`, createHash("sha256")];
     await pipeline(
-      readImage(engine, image.template_id, call.signal),
+      readImage(engine, { template_id: image.template_id, architecture }, call.signal),
       createWriteStream(join(dir, layer)),
     );
     await pipeline(createReadStream(join(dir, layer)), hash);
-    const { architecture, os } = image.config;
     const rootfs = { type: "layers", diff_ids: [`sha256:${hash.digest("hex")}`] };
     await writeFile(
       join(dir, Config),

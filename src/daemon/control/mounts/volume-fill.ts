@@ -35,8 +35,10 @@ export async function fillIfEmpty(
     }
   }
   const folder = await guest.stat(complete);
+  // The sandbox with the disk may have written meanwhile.
+  const written = new Set((await folders.list(root)).map(({ name }) => name));
   for (const { name, path } of await folders.list(complete))
-    await folders.move(path, posix.join(root, name));
+    if (!written.has(name)) await folders.move(path, posix.join(root, name));
   await folders.setOwner(root, folder);
   await folders.setMode(root, folder.mode);
   await folders.remove(complete);

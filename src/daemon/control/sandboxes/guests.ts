@@ -232,7 +232,11 @@ export function createGuests({
       const sandboxId = sandboxes.resolveId(idOrName);
       if (!sandboxes.isStopped(sandboxId)) return fileAccess(sandboxId);
       if (driver.stoppedFiles === undefined) throw unsupportedError(driver.name, "restart");
-      return driver.stoppedFiles(sandboxId);
+      const { info, spec } = sandboxes.findRow(sandboxId) ?? {};
+      const mountPaths = [...(info?.mounts ?? []), ...(spec?.guest?.folders ?? [])].map(
+        ({ path }) => path,
+      );
+      return driver.stoppedFiles(sandboxId, { mountPaths });
     },
     defaults,
     tokens: (idOrName, recipient) => sandboxes.tokens(idOrName, recipient),

@@ -1,0 +1,102 @@
+import { duplexPair } from "node:stream";
+import { expect, it, onTestFinished, vi } from "vitest";
+import {
+  MAX_SILENCE_MS,
+  MountRelay,
+} from "../../../../../src/daemon/control/mounts/mount-relay.ts";
+import { VolumeChannel } from "../../../../../src/daemon/control/mounts/volume-channel.ts";
+import { waitFor } from "../../../../support/daemon.ts";
+import { steppedClock } from "../../../../support/stepped-clock.ts";
+
+const [LOOKUP, FORGET, EIO] = [1, 2, -5];
+
+function toMessage(bytes: number, code: number, id: number): Buffer {
+  const message = Buffer.alloc(bytes);
+  message.writeInt32LE(code, message.writeUInt32LE(bytes));
+  message.writeUInt32LE(id, 8);
+  return message;
+}
+
+function startRelay() {
+  const clock = steppedClock();
+  const servers: VolumeChannel[] = [];
+  /** Ids with their errors. The id of a keep-alive is -1. */
+  const responses: [number, number][] = [];
+  let take: (request: Uint8Array) => void;
+  const close = vi.fn<() => void>();
+  const closed = new Promise<void>((resolve) => close.mockImplementation(resolve));
+  const onFailure = vi.fn();
+  const { link } = new MountRelay({
+    clock,
+    onFailure,
+    isStopping: () => false,
+    attach(onRequest) {
+      take = onRequest;
+      const send = (bytes: Uint8Array) =>
+        void responses.push([Buffer.from(bytes).readInt32LE(8), Buffer.from(bytes).readInt32LE(4)]);
+      return { send, close, closed, backlog: () => 0, drained: async () => undefined };
+    },
+    async connect() {
+      const [own, other] = duplexPair();
+      servers.push(new VolumeChannel(other));
+      return new VolumeChannel(own);
+    },
+  });
+  onTestFinished(() => link.close());
+  return {
+    ...{ clock, servers, responses, close, onFailure },
+    request: (id: number, opcode = LOOKUP) => take(toMessage(40, opcode, id)),
+    awaitServer: (index: number) => waitFor("a connection", async () => servers[index]),
+  };
+}
+
+const readId = async ({ messages }: VolumeChannel) => (await messages.next()).value?.[8];
+
+it("connects only for a request that needs a response", () => {
+  const { request, servers } = startRelay();
+  request(1, FORGET);
+  expect(servers).toHaveLength(0);
+  request(2);
+  expect(servers).toHaveLength(1);
+});
+
+it("gives the next server only the requests without a response", async () => {
+  const { request, awaitServer, responses } = startRelay();
+  request(1);
+  request(2);
+  const first = await awaitServer(0);
+  await first.send(toMessage(16, 0, 1));
+  void first.end();
+  expect(await readId(await awaitServer(1))).toBe(2);
+  expect(responses).toEqual([[1, 0]]);
+});
+
+it("keeps the guest waiting, then fails its request, and never sends that request again", async () => {
+  const { request, awaitServer, responses, clock, onFailure } = startRelay();
+  request(1);
+  await readId(await awaitServer(0));
+  clock.advance(MAX_SILENCE_MS - 1);
+  expect(new Set(responses.map(([id]) => id))).toEqual(new Set([-1]));
+  clock.advance(1);
+  expect(responses.at(-1)).toEqual([1, EIO]);
+  expect(onFailure).toHaveBeenCalledOnce();
+  await new Promise(setImmediate);
+  request(2);
+  expect(await readId(await awaitServer(1))).toBe(2);
+});
+
+it("passes on no message that the guest has not requested", async () => {
+  const { request, awaitServer, responses } = startRelay();
+  request(1);
+  await (await awaitServer(0)).send(toMessage(16, 0, 0));
+  await awaitServer(1);
+  expect(responses).toEqual([]);
+});
+
+it("ends the link of a guest that has too many requests under way", () => {
+  const { request, close } = startRelay();
+  for (let id = 1; id <= 128; id++) request(id);
+  expect(close).not.toHaveBeenCalled();
+  request(129);
+  expect(close).toHaveBeenCalled();
+});
