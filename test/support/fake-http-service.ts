@@ -635,6 +635,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
     sandboxes: {
       listLocal: () => service.sandboxes,
       onMonitoredStart: () => undefined,
+      awaitCleanup: () => Promise.resolve(),
       stats: async (id) => ({
         sandbox_id: id,
         at: "2026-01-02T03:04:05.000Z",

@@ -1,6 +1,7 @@
 /** Holds a lease of a guest that runs no command. */
 import { PassThrough } from "node:stream";
 import { finished } from "node:stream/promises";
+import { isAppError } from "../../domain/core.ts";
 import type { Client } from "./client.ts";
 
 /**
@@ -9,12 +10,19 @@ import type { Client } from "./client.ts";
  */
 export async function takeLease(client: Client, id: string): Promise<() => Promise<void>> {
   const stream = new PassThrough();
-  const response = await client.stream("POST /v1/sandboxes/{id}/lease", {
-    params: { id },
-    headers: { "content-type": "application/octet-stream" },
-    stream,
-    silenceMs: 0,
-  });
+  const response = await client
+    .stream("POST /v1/sandboxes/{id}/lease", {
+      params: { id },
+      headers: { "content-type": "application/octet-stream" },
+      stream,
+      silenceMs: 0,
+    })
+    .catch((error: unknown) => {
+      stream.end();
+      // A node with 0.3.0 has no such route. Its running sandboxes need no lease.
+      if (!isAppError(error, "not_found")) throw error;
+    });
+  if (response === undefined) return () => Promise.resolve();
   // Work that needs the guest reports a lost lease by its own error.
   const ended = finished(response.resume()).catch(() => undefined);
   return () => {

@@ -174,6 +174,7 @@ export function createControl(
     volumeService,
     templates: templateService,
     run: (request, context) => local.run(request, context),
+    prepare: (id) => mountWork.prepare(id),
     stop: (id) =>
       local.stop(id, { grace_s: 0, keep: true }, { requestId: "lease", actor: "lease" }),
   });
@@ -210,7 +211,7 @@ export function createControl(
     },
     refuseWhenDraining,
   });
-  const mountWork = createMountWork(state, runtime, local);
+  const mountWork: MountWork = createMountWork(state, runtime, local, volumeMounts.leaseUnprepared);
   const scheduling = createScheduling(state, runtime, {
     local: mountWork.local,
     templates: templateService,

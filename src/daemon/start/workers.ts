@@ -62,6 +62,7 @@ export async function startWorkers(
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());
   leaveAtStop(control.mountWork.cleanup.queue.start());
+  leaveAtStop(control.mountWork.rows.queue.start());
   durability.start();
   opened.push(async () => {
     await Promise.all([durability.stop(), moves.close()]);

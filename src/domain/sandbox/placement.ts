@@ -25,6 +25,8 @@ export interface Candidate {
   readonly capabilities: DriverCapabilities;
   /** The sandbox's architecture, if the node does not run it. */
   readonly lacksArchitecture?: string | undefined;
+  /** The node runs 0.3.0. */
+  readonly lacksMounts?: boolean;
   /** The node prefers another architecture than the sandbox's. */
   readonly isEmulated?: boolean;
   /** Its replica of the sandbox's template or snapshot. */
@@ -37,6 +39,8 @@ export interface Candidate {
 
 export interface PlacementNeeds {
   readonly capabilities: readonly DriverCapability[];
+  /** The request has `mounts` or a `purpose`. */
+  readonly needsMounts?: boolean;
   /** Labels that the node must have, with these values. */
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
@@ -81,6 +85,11 @@ const FILTERS: readonly Filter[] = [
     code: "driver_unsupported",
     reason: (node, needs) =>
       `has a driver that cannot ${capabilityAction(missingCapability(node, needs) ?? "runsGuests")}`,
+  },
+  {
+    passes: ({ lacksMounts }, { needsMounts }) => lacksMounts !== true || needsMounts !== true,
+    code: "driver_unsupported",
+    reason: () => "runs 0.3.0, which has neither shared volumes nor temporary guests",
   },
   {
     passes: ({ replica }) => replica !== "none",

@@ -16,7 +16,7 @@ export interface NeededVolume {
 /** A temporary guest needs no volume: it works for another sandbox or for a request. */
 export function listNeededVolumes(info: SandboxInfo): NeededVolume[] {
   if (info.purpose !== undefined) return [];
-  const names = listVolumeNames(info);
+  const names = [...listVolumeNames(info), ...listVolumeNames({ mounts: info.deferred_mounts })];
   const served = info.labels[SERVED_LABEL]?.split(",") ?? [];
   return [...new Set([...names, ...served])].map((name) => ({
     name,

@@ -66,7 +66,7 @@ export interface SandboxService {
    */
   delete(id: string, context: CallContext, options?: { readonly volumes?: boolean }): Promise<void>;
   /** Waits until the node has tried to delete the anonymous volumes of a deleted sandbox. */
-  awaitCleanup?(sandboxId: string): Promise<void>;
+  awaitCleanup(sandboxId: string): Promise<void>;
   /**
    * Saves a sandbox, by default with its memory, and ends its process.
    * @throws AppError sandbox_not_found; wrong_status, also when it is paused already;

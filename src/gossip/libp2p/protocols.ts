@@ -15,6 +15,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "scheduler",
   "start",
   "volume-cleanup",
+  "folder-volumes",
   "network",
   "secret-keys",
   "environment",

@@ -60,6 +60,8 @@ export type Protocol =
   | "start"
   /** Deletions of the anonymous volumes of another node's sandboxes. */
   | "volume-cleanup"
+  /** Requests to turn the folders of a container of 0.3.0 into volumes. */
+  | "folder-volumes"
   /** Quick requests about private networks. */
   | "network"
   /** The keys that encrypt secrets. */

@@ -3,6 +3,7 @@ import { bundleProtocol } from "../../../src/daemon/control/bundles/relay.ts";
 import { auditProtocol } from "../../../src/daemon/control/access/audit-trail.ts";
 import { storageProtocol } from "../../../src/daemon/control/disk/disk-rpc.ts";
 import { jobProtocol } from "../../../src/daemon/control/jobs/job-rpc.ts";
+import { folderVolumeProtocol } from "../../../src/daemon/control/mounts/deferred-mounts.ts";
 import { volumeCleanupProtocol } from "../../../src/daemon/control/mounts/volume-cleanup.ts";
 import { refProtocol } from "../../../src/daemon/control/refs/ref-rpc.ts";
 import { compatProtocol } from "../../../src/daemon/control/replicas/compat.ts";
@@ -23,6 +24,7 @@ const PROTOCOLS = [
   auditProtocol,
   bundleProtocol,
   compatProtocol,
+  folderVolumeProtocol,
   jobProtocol,
   refProtocol,
   sandboxProtocol,

@@ -7,7 +7,7 @@ import { ExitCode } from "../../../client/api/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { signalNumber } from "../../../client/sandboxes/signal-number.ts";
 import { plain } from "../../../client/api/plain-text.ts";
-import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
+import { deleteContainer } from "../../../client/sandboxes/container-deletion.ts";
 import { changeSandbox } from "../../../client/sandboxes/lifecycle.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
@@ -117,19 +117,28 @@ export function registerDockerStart(program: Command, context: CliContext): void
 export function registerDockerRemove(program: Command, context: CliContext): void {
   program
     .command("rm")
-    .description("delete stopped sandboxes with their disks; volumes stay")
+    .description("delete stopped sandboxes with their disks; named volumes stay")
     .argument("<sandboxes...>", "sandbox ids or names")
     .option("-f, --force", "also running and paused ones; a missing one is no error")
-    .action((ids: string[], { force = false }: { force?: boolean }, command: Command) =>
-      forEachSandbox(context, command, ids, async (client, id) => {
-        // Users of docker clean up with `rm $(ps -aq)`, and rely on this.
-        const one = force
-          ? undefined
-          : await client.call("GET /v1/sandboxes/{id}", { params: { id } });
-        if (one !== undefined && one.status !== "STOPPED") {
-          throw new AppError("wrong_status", `sandbox ${id} is ${one.status}: add -f to delete it`);
-        }
-        await deleteSandbox(client, id, force);
-      }),
+    .option("-v, --volumes", "also their anonymous volumes, unless other sandboxes need them")
+    .action(
+      (
+        ids: string[],
+        { force = false, volumes = false }: { force?: boolean; volumes?: boolean },
+        command: Command,
+      ) =>
+        forEachSandbox(context, command, ids, async (client, id) => {
+          // Users of docker clean up with `rm $(ps -aq)`, and rely on this.
+          const one = force
+            ? undefined
+            : await client.call("GET /v1/sandboxes/{id}", { params: { id } });
+          if (one !== undefined && one.status !== "STOPPED") {
+            throw new AppError(
+              "wrong_status",
+              `sandbox ${id} is ${one.status}: add -f to delete it`,
+            );
+          }
+          await deleteContainer(client, id, { force, volumes });
+        }),
     );
 }

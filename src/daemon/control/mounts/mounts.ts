@@ -17,12 +17,16 @@ export interface MountsDeps
   readonly volumes: Volumes;
   readonly volumeService: NodeVolumes;
   readonly driver: RuntimeDriver;
+  /** Completes the `mounts` of a sandbox before its start or lease. */
+  readonly prepare: (id: string) => Promise<void>;
 }
 
 export interface Mounts {
   readonly starts: StartHooks;
   readonly temporary: TemporaryGuests;
   readonly server: VolumeServer;
+  /** Takes a lease without `prepare`. */
+  readonly leaseUnprepared: TemporaryGuests["lease"];
   /** @returns the function that stops the background work */
   start(): () => Promise<void>;
 }
@@ -74,9 +78,13 @@ export function createMounts(deps: MountsDeps): Mounts {
       }),
   };
   return {
-    starts,
+    starts: {
+      ...starts,
+      start: (id, ...steps) => deps.prepare(id).then(() => starts.start(id, ...steps)),
+    },
+    leaseUnprepared: (id, options) => leases.take(id, options),
     temporary: {
-      lease: (id, options) => leases.take(id, options),
+      lease: (id, options) => deps.prepare(id).then(() => leases.take(id, options)),
       openVolume: (key) => holders.open(key),
     },
     server,

@@ -9,6 +9,8 @@ export interface CleanupPlan {
 }
 
 export class DeletionHooks {
+  /** Runs without the sandbox's lock, and may refuse the deletion. */
+  prepare?: (sandboxId: string, withVolumes: boolean | undefined) => Promise<void>;
   planCleanup?: (keys: readonly string[]) => Promise<CleanupPlan>;
   readonly #cleanups = new Map<string, Promise<void>>();
 
@@ -17,10 +19,10 @@ export class DeletionHooks {
    * volumes, whose deletion may need the locks of sandboxes.
    */
   async withAnonymousVolumes(
-    { sandbox_id, project, mounts = [] }: SandboxInfo,
+    { sandbox_id, project, mounts = [], deferred_mounts = [] }: SandboxInfo,
     remove: () => Promise<void>,
   ): Promise<void> {
-    const keys = mounts.flatMap(({ name, anonymous }) =>
+    const keys = [...mounts, ...deferred_mounts].flatMap(({ name, anonymous }) =>
       anonymous ? qualifiedName(project, name) : [],
     );
     if (keys.length === 0 || this.planCleanup === undefined) return remove();

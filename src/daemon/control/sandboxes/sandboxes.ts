@@ -213,6 +213,8 @@ export class Sandboxes {
    */
   async remove(idOrName: string, by?: string, withVolumes?: boolean): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
+    if (this.deletions.prepare && sandbox.state.kind !== "starting")
+      await this.deletions.prepare(sandbox.id, withVolumes);
     const reason = new AppError("sandbox_not_found", `sandbox ${sandbox.id} is being deleted`);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
     void sandbox.interrupt("deletion", reason);

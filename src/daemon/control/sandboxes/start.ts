@@ -51,7 +51,7 @@ import type { Sandbox } from "./sandbox.ts";
 import { assignDisks } from "../volumes/assign-disks.ts";
 
 export interface RunInput {
-  readonly request: RunSandboxRequest;
+  readonly request: RunSandboxRequest & Pick<SandboxInfo, "deferred_mounts">;
   readonly templateId: string;
   readonly variantOf?: string | undefined;
   readonly effective: SandboxRequest;
@@ -84,7 +84,7 @@ const REQUEST_FIELDS = [
   ] as const),
   ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode"] as const),
   ...(["auto_resume", "auto_resume_timeout_s", "restart"] as const),
-  ...(["public_ports", "request_host", "https_ports"] as const),
+  ...(["public_ports", "request_host", "https_ports", "deferred_mounts"] as const),
 ];
 
 /** A copy has its own name, lifetime and history. */

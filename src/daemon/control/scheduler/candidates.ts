@@ -17,6 +17,7 @@ import {
   requireVariant,
   runsArchitecture,
   startsOnDemand,
+  supportsMounts,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -83,6 +84,7 @@ export class Candidates {
       replica: isCold || startsFromImage ? "ready" : verdict,
       isCold,
       lacksArchitecture: runsArchitecture(fact, needed) ? undefined : needed,
+      lacksMounts: !supportsMounts(fact),
       isEmulated: needed !== getPreferredArchitecture(fact),
       isTroubled:
         startsFromImage ||

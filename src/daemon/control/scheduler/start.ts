@@ -163,6 +163,7 @@ export class Scheduler {
       },
       needs: {
         capabilities: neededCapabilities(request, options),
+        needsMounts: (request.mounts ?? request.purpose) !== undefined,
         labels: node_labels,
         nodeId,
         among,

@@ -54,6 +54,7 @@ export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsD
 }
 
 export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
+  readonly surveyNeeds: ClusterNeeds["survey"];
   /**
    * Those of this node, or only the one of that name.
    * @param user a sandbox that is about to use that volume
@@ -194,6 +195,11 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       const key = qualifiedName(info.project, name);
       const [here] = await own(key, user);
       const { node_id, unreachable, copies } = here ?? (await find(key, user));
+      if (unreachable !== true && node_id !== self && !deps.publishesNeeds(node_id)) {
+        const what = `the volume ${name} is on node ${node_id}, which runs 0.3.0`;
+        const advice = "upgrade that node, or move the volume";
+        throw new AppError("volume_elsewhere", `${what}: ${advice}`, { meta: { node_id } });
+      }
       if (unreachable !== true) continue;
       // Also a sandbox that only reads takes a lost volume over.
       if (copies !== undefined) await volumes.hooks.bringHere?.(key);
@@ -206,6 +212,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     ...createVolumeChanges(deps, describe, whileUnneeded),
     own,
     find,
+    surveyNeeds: (key) => needs.survey(key),
     async get(reference) {
       const { key } = parseReference(reference);
       return needs.withNeeds(...(await Promise.all([find(reference), needs.survey(key)])));

@@ -32,8 +32,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     start: async (id, ...rest) => sandboxes.start(own(id), ...rest),
     stop: async (id, ...rest) => sandboxes.stop(own(id), ...rest),
     delete: async (id, ...rest) => sandboxes.delete(own(id), ...rest),
-    awaitCleanup: async (id) =>
-      sandboxes.awaitCleanup?.(scope.sandbox(id, { all: true }).sandbox_id),
+    awaitCleanup: async (id) => sandboxes.awaitCleanup(scope.sandbox(id, { all: true }).sandbox_id),
     pause: async (id, ...rest) => sandboxes.pause(own(id), ...rest),
     resume: async (id, ...rest) => sandboxes.resume(own(id), ...rest),
     fork: async (id, ...rest) => sandboxes.fork(own(id), ...rest),

@@ -85,7 +85,7 @@ const wait = route(
       ms,
       signals: [c.req.raw.signal, streams.closing],
     });
-    if (latest.status === "DELETED") await services.sandboxes.awaitCleanup?.(id);
+    if (latest.status === "DELETED") await services.sandboxes.awaitCleanup(id);
     return json(latest);
   },
 );

@@ -1,0 +1,191 @@
+/**
+ * Turns the anonymous volumes of a container of 0.3.0, which are folders of its disk, into volumes.
+ * The container gets mounts with `fill`, boots once, and then loses `fill`. Until that last step no
+ * other sandbox gets the volumes, so after a crash the steps are simply repeated.
+ */
+import {
+  AppError,
+  KeyedLock,
+  type SandboxInfo,
+  type SandboxMount,
+  type SandboxService,
+  VOLUME_BYTES,
+  chooseMountBytes,
+  convertReleased,
+  errorText,
+  findSourceSandbox,
+  isMainRunning,
+  listFolderVolumes,
+  qualifiedName,
+  toErrorCode,
+  withoutFields,
+} from "../../../domain/index.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+import type { Quotas } from "../quotas/quotas.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import type { TemporaryGuests } from "../sandboxes/temporary-guests.ts";
+import type { NodeVolumes } from "../volumes/volume-service.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
+import { assertUnused } from "../volumes/volume-use.ts";
+import type { ReleasedRows } from "./released-rows.ts";
+
+const ACTOR = "upgrade";
+const CONTEXT = { requestId: ACTOR, actor: ACTOR };
+const LABELS = { "com.docker.volume.anonymous": "" };
+
+interface FolderDeps extends Pick<TemporaryGuests, "lease"> {
+  readonly sandboxes: Pick<Sandboxes, "list" | "findRow" | "read" | "update" | "measureDisk">;
+  readonly local: Pick<SandboxService, "stop" | "resume">;
+  readonly volumes: Pick<Volumes, "get" | "remove" | "assertNotHeld">;
+  readonly volumeService: Pick<NodeVolumes, "create" | "surveyNeeds">;
+  readonly inventory: Pick<Inventory, "updateVolume">;
+  readonly quotas: Pick<Quotas, "measureFreeDisk">;
+  readonly rows: Pick<ReleasedRows, "convert">;
+}
+
+const isFilling = (id: string, { name, fill }: SandboxMount): boolean =>
+  fill === true && findSourceSandbox(name) === id;
+
+const busyError = (id: string): AppError =>
+  new AppError("volume_busy", `sandbox ${id} or its volumes are in use: try again`);
+
+export class FolderVolumes {
+  readonly #deps: FolderDeps;
+  readonly #lock = new KeyedLock();
+
+  constructor(deps: FolderDeps) {
+    this.#deps = deps;
+  }
+
+  /** Lists the volumes that do not have the files of the container's folders yet. */
+  listUnsaved(id: string): SandboxMount[] {
+    const { info, spec } = this.#deps.sandboxes.findRow(id) ?? {};
+    if (info === undefined || spec === undefined) return [];
+    const filling = (info.mounts ?? []).filter((mount) => isFilling(id, mount));
+    return [...filling, ...listFolderVolumes(info, spec)];
+  }
+
+  /**
+   * Saves the folders if the caller wants to keep its volumes, or if another sandbox awaits them.
+   * @param withVolumes absent from the clients of 0.3.0, which expect the folders to be deleted
+   */
+  async beforeDeletion(id: string, withVolumes: boolean | undefined): Promise<void> {
+    const { sandboxes, volumeService } = this.#deps;
+    const folders = this.listUnsaved(id);
+    if (folders.length === 0) return;
+    const { project, delete_when } = sandboxes.read(id).info;
+    let isKept = withVolumes === false && delete_when === undefined;
+    for (const key of folders.map(({ name }) => qualifiedName(project, name))) {
+      const needs = isKept ? [] : (await volumeService.surveyNeeds(key)).needsByKey.get(key);
+      isKept ||= needs?.some(({ sandbox_id }) => sandbox_id !== id) === true;
+    }
+    if (!isKept) return;
+    await this.save(id, { kills: true }).catch((error: unknown) => {
+      const what = `sandbox ${id} is kept, because its anonymous volumes could not be saved`;
+      const advice = "`rm -v` deletes them too, unless another sandbox needs them";
+      throw new AppError(toErrorCode(error), `${what}: ${errorText(error)}; ${advice}`);
+    });
+  }
+
+  /**
+   * @param options.kills ends a main command that runs
+   * @returns false if the main command runs
+   * @throws AppError as `VolumeService.create` and `SandboxService.start`; the folders then stay
+   */
+  save(id: string, { kills = false } = {}): Promise<boolean> {
+    const { sandboxes, rows } = this.#deps;
+    return this.#lock.run(id, async () => {
+      await rows.convert(id);
+      if (this.listUnsaved(id).length === 0) return true;
+      const { info, spec } = sandboxes.read(id);
+      if (convertReleased(info, spec) !== undefined) {
+        const what = `sandbox ${id} has a volume on a node with 0.3.0: upgrade that node first`;
+        throw new AppError("volume_elsewhere", what);
+      }
+      if (isMainRunning(info) && !kills) return false;
+      await this.powerOff(id);
+      const folders = listFolderVolumes(info, spec);
+      try {
+        await this.#createVolumes(info, folders);
+        await this.#fill(id, folders);
+      } catch (error) {
+        // What cannot be undone is continued by the next call.
+        await this.#undo(info, folders).catch(() => undefined);
+        throw error;
+      }
+      return true;
+    });
+  }
+
+  /** Ends a guest, so that its next boot can get further disks. */
+  async powerOff(id: string): Promise<void> {
+    const { sandboxes, local } = this.#deps;
+    const { status } = sandboxes.read(id).info;
+    if (status === "PAUSED") await local.resume(id, {}, CONTEXT);
+    if (status !== "STOPPED") await local.stop(id, { grace_s: 0, keep: true }, CONTEXT);
+  }
+
+  async #createVolumes(info: SandboxInfo, folders: readonly SandboxMount[]): Promise<void> {
+    const { sandboxes, quotas, volumeService } = this.#deps;
+    const { project, owner } = info;
+    const { min, max } = VOLUME_BYTES;
+    const freeBytes = await quotas.measureFreeDisk(project);
+    // Any of the folders may have all that the container has written.
+    const wanted = Math.min(
+      2 * (await sandboxes.measureDisk(info)),
+      freeBytes / folders.length,
+      max,
+    );
+    const context = { ...CONTEXT, caller: { actor: ACTOR, project } };
+    for (const folder of folders) {
+      const { name } = folder;
+      await this.#discard(qualifiedName(project, name));
+      const usual = chooseMountBytes(folder, folders, freeBytes);
+      const size_bytes = Math.max(usual, Math.floor(wanted / min) * min);
+      await volumeService.create({ name, size_bytes, owner, labels: LABELS }, context);
+    }
+  }
+
+  /**
+   * Removes the volume of a failed attempt, which would miss the container's later changes. The
+   * volume service would refuse that while a successor awaits the volume.
+   */
+  async #discard(key: string): Promise<void> {
+    const { volumes, inventory, sandboxes } = this.#deps;
+    if (volumes.get(key)?.created_by !== ACTOR) return;
+    volumes.assertNotHeld(key);
+    assertUnused(sandboxes.list(), key, "stop that first");
+    await inventory.updateVolume(await volumes.remove(key), false);
+  }
+
+  async #fill(id: string, folders: readonly SandboxMount[]): Promise<void> {
+    const { sandboxes, lease } = this.#deps;
+    await sandboxes.update(id, ({ info: { status, mounts = [] } }) => {
+      if (status !== "STOPPED") throw busyError(id);
+      return { fields: { mounts: [...mounts, ...folders.map((one) => ({ ...one, fill: true }))] } };
+    });
+    const release = await lease(id, { boots: true });
+    try {
+      await sandboxes.update(id, ({ info: { status, mounts = [], volumes = [] } }) => {
+        const hasDisk = ({ name }: SandboxMount) => volumes.some((disk) => disk.name === name);
+        if (status !== "RUNNING" || !this.listUnsaved(id).every(hasDisk)) throw busyError(id);
+        const filled = mounts.map((one) => (isFilling(id, one) ? withoutFields(one, "fill") : one));
+        return { fields: { mounts: filled } };
+      });
+    } finally {
+      await release();
+    }
+  }
+
+  /** Lets the container start as before, unless its command has used the volumes meanwhile. */
+  async #undo(before: SandboxInfo, folders: readonly SandboxMount[]): Promise<void> {
+    const { sandboxes } = this.#deps;
+    const { sandbox_id: id, project, mounts, volumes, main } = before;
+    await sandboxes.update(id, ({ info }) => {
+      if (info.status !== "STOPPED" || info.main?.started_at !== main?.started_at)
+        throw busyError(id);
+      return { fields: { mounts, volumes } };
+    });
+    for (const { name } of folders) await this.#discard(qualifiedName(project, name));
+  }
+}
