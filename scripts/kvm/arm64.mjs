@@ -56,6 +56,7 @@ async function check() {
   assert.equal(await shell("sleep 1; cat /dev/shm/note"), "kept\n");
   assert.equal(await page((await post("fork")).items[0].sandbox, "/cgi-bin/note"), "kept");
   done("two pauses and a fork");
+  await host.checkManyVolumes(box.template_id, DATA);
 }
 
 try {

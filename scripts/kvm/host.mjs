@@ -57,3 +57,20 @@ export const start = (template_id, sandbox_id, more = {}) =>
 export const end = (sandbox_id) => callApi("DELETE", `/v1/sandboxes/${sandbox_id}`);
 export const snapshot = async (sandbox_id) =>
   (await callApi("POST", `/v1/sandboxes/${sandbox_id}/snapshots`, {})).snapshot_id;
+
+/** Runs a sandbox on the machine with the most drives, each of which has its own interrupt. */
+export async function checkManyVolumes(templateId, dataDir) {
+  const names = Array.from({ length: 16 }, (_, index) => `v${index + 10}`);
+  for (const name of names) await callApi("POST", "/v1/volumes", { name, size_bytes: 2 ** 24 });
+  await start(templateId, "sb-many", {
+    volumes: names.map((name) => ({ name, path: `/v/${name}` })),
+  });
+  await callApi("POST", "/v1/sandboxes/sb-many/pause");
+  await callApi("POST", "/v1/sandboxes/sb-many/resume", {});
+  const script =
+    "cd /v; for name in *; do echo $name >$name/note; done; sync; echo 1 >/proc/sys/vm/drop_caches; cat */note";
+  const exec = [PROGRAM, "--data-dir", dataDir, "exec", "sb-many", "busybox", "sh", "-c", script];
+  assert.equal(await output(process.execPath, ...exec), `${names.join("\n")}\n`);
+  await end("sb-many");
+  done("16 volumes");
+}

@@ -55,6 +55,7 @@ async function operations() {
   assert.equal(template.status, "READY");
   const { template_id: id } = template;
   done("boot");
+  await host.checkManyVolumes(id, DATA);
 
   const first = await start(id, "sb-first");
   assert.equal(await page(first, "/"), "hello from a sandbox");

@@ -2,6 +2,7 @@
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import type { DriverVolume, GuestOptions } from "../../../src/domain/index.ts";
+import { scaled } from "../../support/time-scale.ts";
 import { shareGuests, shell } from "./guests.ts";
 import { VOLUME_BYTES, prepareVolume, stopSandbox } from "./mounted-volumes.ts";
 
@@ -59,6 +60,10 @@ test("an empty volume gets an exact copy from the root disk, also below another 
     chown -hR 70:71 . /owned; chmod 4751 file; chmod 2750 . /owned; touch -t 200101010000 file sub`,
   );
   expect(made).toBe("");
+  const attributes = { "user.kind": "kept" };
+  await (
+    await on.driver.guest("filled")
+  ).folders.setAttributes("/o/data/file", "user.", attributes);
   const describe = `cd /o/data; stat -c '%N %A %u:%g %h %Y %t:%T' * sub/*; stat -c '%A %u:%g' . /owned
     ls -A; cat file; stat -c %s sparse; dd if=sparse bs=4 skip=268435456 count=1`;
   const before = await sh("filled", describe);
@@ -70,6 +75,9 @@ test("an empty volume gets an exact copy from the root disk, also below another 
   ];
   const second = await restart("filled", volumes);
   expect(await sh("filled", describe)).toBe(before);
+  expect(await (await on.driver.guest("filled")).stat("/o/data/file")).toMatchObject({
+    attributes,
+  });
   await sh("filled", "echo changed > /not/yet/file; rm /o/data/pipe");
   await stopSandbox(on, second);
   await restart("filled", volumes);
@@ -96,6 +104,27 @@ test("a volume that is too small stays empty, and is filled once it is larger", 
   await on.images.grow(small.path, 4 * VOLUME_BYTES);
   await restart("large", [small]);
   expect(await sh("large", sum)).toBe(before);
+});
+
+test("a guest that is killed during a copy leaves nothing that passes for the files", async () => {
+  const first = await start("killed");
+  const sum = "cd /big; ls -A; cat * | md5sum";
+  await sh("killed", "mkdir /big; for n in 1 2 3 4 5 6; do cp /bin/busybox /big/$n; done");
+  const before = await sh("killed", sum);
+  await stopSandbox(on, first);
+  const volumes = [await volume("killed", "/big:fill")];
+  const measure = async () => (await on.images.measure(volumes[0]!.path)).usedBytes;
+  const [emptyBytes, abort] = [await measure(), new AbortController()];
+  // This probe never passes, so the start cannot end before the abort.
+  const guest = { ...on.guest, probe: { ...on.guest.probe!, path: "/missing" } };
+  const starting = on.driver.restart!({ sandboxId: "killed", guest, volumes }, abort);
+  await expect
+    .poll(measure, { interval: 2, timeout: scaled(60_000) })
+    .toBeGreaterThan(emptyBytes + 2_000_000);
+  abort.abort(new Error("interrupted"));
+  await expect(starting).rejects.toThrow("interrupted");
+  await restart("killed", volumes);
+  expect(await sh("killed", sum)).toBe(before);
 });
 
 test("an interrupted copy is made again, and an interrupted move into place is completed", async () => {
