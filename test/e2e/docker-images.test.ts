@@ -9,7 +9,7 @@ import { buildExecutable } from "../support/build.ts";
 import { startCli } from "../support/cli-process.ts";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
 import { BOX, DockerUser, writeArchive } from "../support/docker.ts";
-import { startMember } from "../support/guest-daemon.ts";
+import { joinMember, startMember } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { awaitVariant, succeed, writeImageFor } from "../support/two-architectures.ts";
 
@@ -17,6 +17,8 @@ const [user, other] = [new DockerUser(), new DockerUser()];
 const { dir, docker } = user;
 let arm: TestDaemon;
 let x86: TestDaemon;
+/** Keeps the quorum when x86 is down. */
+let voter: TestDaemon;
 let webId: string;
 
 const own = (line: string) => succeed(arm, ...line.split(" "));
@@ -30,19 +32,21 @@ function serve(client: DockerUser, { dataDir }: TestDaemon): Promise<void> {
 }
 
 beforeAll(async () => {
-  const flags = "--node-id arm --architectures arm64 --p2p-listen /ip4/127.0.0.1/tcp/0";
-  arm = await TestDaemon.make("rootfs", flags.split(" "));
+  const flags = ["--architectures", "arm64", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+  const makeNode = (id: string) => TestDaemon.make("rootfs", ["--node-id", id, ...flags]);
+  arm = await makeNode("arm");
   await arm.start();
   webId = await own(`pull -q ${await writeImageFor(join(dir, "both"), "amd64", "arm64")}`);
   for (const name of ["web:1", "team/site:2"])
     await arm.request("PUT", "/v1/images", { name, image: webId });
   x86 = await startMember(arm, "x86");
+  voter = await joinMember(arm, await makeNode("voter"), "voter");
   await awaitVariant(arm, webId);
   await Promise.all([serve(user, arm), serve(other, x86), writeArchive(dir)]);
   await docker("load -i box.tar");
 }, scaled(300_000));
 afterAll(async () => {
-  await Promise.all([user.close(), other.close(), arm.remove(), x86.remove()]);
+  await Promise.all([user.close(), other.close(), arm.remove(), x86.remove(), voter.remove()]);
 });
 
 test("patterns select images by their names, and our commands know docker's names", async () => {
