@@ -94,7 +94,7 @@ export default tseslint.config(
   { files: ["**/*.mjs", "vitest.config.ts"], ...tseslint.configs.disableTypeChecked },
   {
     files: ["src/**"],
-    ignores: ["src/daemon/host/effects/**"],
+    ignores: ["src/daemon/host/effects/**", "src/system/clock.ts"],
     rules: {
       "no-restricted-properties": ["error", ...impure],
       "no-console": "error",
@@ -118,7 +118,7 @@ export default tseslint.config(
   ]),
   refuseFiles(
     "move the file into a folder that names its job",
-    ["src/{domain,daemon}/*.ts", "src/daemon/{cli,http,runtime}/*.ts"],
+    ["src/{client,domain,daemon}/*.ts", "src/daemon/{cli,http,runtime}/*.ts"],
     ["src/domain/{core,index}.ts", "src/daemon/{main,cli/run,runtime/drivers}.ts"],
   ),
   {

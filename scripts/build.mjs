@@ -3,6 +3,7 @@ import { chmodSync, cpSync, readFileSync, readdirSync, rmSync, writeFileSync } f
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { bundle, ENTRIES } from "./lib/bundle.mjs";
+import { buildLibrary } from "./lib/library.mjs";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
@@ -19,7 +20,7 @@ function licences(packages) {
 
 const dist = join(root, "dist");
 rmSync(dist, { recursive: true, force: true });
-const packages = await bundle(ENTRIES, dist);
+const [packages] = await Promise.all([bundle(ENTRIES, dist), buildLibrary(dist)]);
 writeFileSync(join(dist, "third-party-licences.txt"), licences(packages));
 for (const assets of ["ui/assets", "daemon/runtime/assets"]) {
   cpSync(join(root, "src", assets), join(dist, assets), { recursive: true });

@@ -7,7 +7,8 @@ import { listProjectFiles } from "./lib/project-files.mjs";
 const MAX_FILE_BYTES = 200_000;
 /** For images, lock files, and files that are generated from the whole API. */
 const MAX_GENERATED_BYTES = 900_000;
-const GENERATED = /^docs\/images\/|(^|\/)(openapi|api|package-lock)\.json$/;
+const GENERATED =
+  /^src\/client\/api\/schema\.ts$|^docs\/images\/|(^|\/)(openapi|api|package-lock)\.json$/;
 /** Most of a release's fixtures is the memory of guests, which must survive an upgrade. */
 const MAX_RELEASE_BYTES = 15_000_000;
 

@@ -67,7 +67,10 @@ function parameterFields(field, place, parameters, scope) {
 function bodyFields(body, scope) {
   if (body === undefined) return [];
   const json = body.content["application/json"];
-  if (json === undefined) return ["stream: AsyncIterable<Uint8Array>;"];
+  if (json === undefined)
+    return [
+      `${comment(`content-type: ${Object.keys(body.content)}`)}stream: AsyncIterable<Uint8Array>;`,
+    ];
   return [`body${body.required ? "" : "?"}: ${toType(json.schema, scope)};`];
 }
 

@@ -95,6 +95,7 @@ export const NEEDS = {
   utilities: packages(
     ...["bzip2", "cpio", "curl", "git", "openssl", "zstd"].map((name) => withProgram(name)),
     withProgram("attr", "getfattr"),
+    withProgram("libarchive-tools", "bsdtar"),
     withProgram("libcap2-bin", "getcap"),
     withProgram("procps", "pgrep"),
     withProgram("xz-utils", "xz"),

@@ -13,7 +13,7 @@ import { registerLocal } from "./cli/host/local.ts";
 import { runCli } from "./cli/run.ts";
 import { plain } from "../client/api/plain-text.ts";
 import { unexpectedText } from "./cli/kit/unexpected.ts";
-import { realClock } from "./host/effects/clock.ts";
+import { realClock } from "../system/clock.ts";
 import { realRandom } from "./host/effects/random.ts";
 
 // A piece of work has one signal and as many waits as it has requests under way.

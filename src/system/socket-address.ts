@@ -1,8 +1,8 @@
 import { closeSync, openSync } from "node:fs";
 import { basename, dirname } from "node:path";
 
-/** Linux would cut a longer path off. */
-export const MAX_SOCKET_BYTES = 107;
+/** The kernel would cut a longer path off. */
+export const MAX_SOCKET_BYTES = process.platform === "linux" ? 107 : 103;
 
 /** Returns an address for a Unix socket with a path of any length. It is valid until `close`. */
 export function openSocketAddress(path: string): { path: string; close: () => void } {

@@ -16,7 +16,10 @@ export async function runTar(
   args: string[],
   use: (streams: TarStreams) => Promise<unknown>,
 ): Promise<void> {
-  const child = spawn("tar", args, { stdio: ["pipe", "pipe", "inherit"] });
+  // The tar of macOS would add its file attributes, as pax headers and as `._` files.
+  const format = process.platform === "darwin" && args[0] === "-c" ? ["--format=gnutar"] : [];
+  const env = { ...process.env, COPYFILE_DISABLE: "1" };
+  const child = spawn("tar", [...format, ...args], { env, stdio: ["pipe", "pipe", "inherit"] });
   const done = new Promise<void>((resolve, reject) => {
     child.once("error", (cause) =>
       reject(new AppError("internal", "the program tar cannot be run", { cause })),

@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { CLUSTER, CONFIG_ID, type Log } from "../../src/domain/index.ts";
 import { connectPeers } from "../../src/gossip/connect.ts";

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { generateKeyPair } from "@libp2p/crypto/keys";
 import { peerIdFromPrivateKey } from "@libp2p/peer-id";
 import { Level } from "level";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import {
   CONFIG_ID,

@@ -9,7 +9,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { CLUSTER, type Entry, type Log, type TemplateRecord } from "../../src/domain/index.ts";
 import { createLiveness } from "../../src/gossip/members/liveness.ts";
 import { createMembers } from "../../src/gossip/members/members.ts";

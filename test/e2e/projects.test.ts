@@ -3,7 +3,7 @@
  */
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { createUi } from "../../src/ui/index.ts";
 import { buildExecutable } from "../support/build.ts";

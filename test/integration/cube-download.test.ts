@@ -9,7 +9,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { downloadRootfs } from "../../src/daemon/cli/import-cubesandbox/download.ts";
 import { readExt4, ensureFreeSpace } from "../../src/daemon/cli/import-cubesandbox/rootfs.ts";
 import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { collectGarbage } from "../support/collect-garbage.ts";
 import {
   createArtifact,

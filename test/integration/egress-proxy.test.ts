@@ -15,7 +15,7 @@ import { buffer, text } from "node:stream/consumers";
 import { connect as connectTls, createSecureContext } from "node:tls";
 import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { createAddressCheck } from "../../src/daemon/proxy/address-rules.ts";
 import { createAuthority, issueCertificate } from "../../src/daemon/proxy/certificates.ts";
 import { Masking } from "../../src/daemon/proxy/masking.ts";

@@ -4,7 +4,7 @@
  * Their only network leads to the test's HTTPS server, which responds for every name.
  */
 import { once } from "node:events";
-import { appendFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { appendFile, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
@@ -34,7 +34,10 @@ async function prepareFolders(dir: string, certificate: string): Promise<void> {
   await appendFile(join(dir, "etc/ssl/certs/ca-certificates.crt"), certificate);
   await writeFile(join(dir, "bin/systemctl"), SYSTEMCTL, { mode: 0o755 });
   await symlink(join(CLIENTS_DIR, "node_modules"), join(dir, "home/node_modules"));
-  await symlink(join(ROOT, "node_modules"), join(dir, "node_modules"));
+  await mkdir(join(dir, "node_modules"));
+  for (const name of await readdir(join(ROOT, "node_modules")))
+    await symlink(join(ROOT, "node_modules", name), join(dir, "node_modules", name));
+  await symlink(ROOT, join(dir, "node_modules/templatecenter"));
   await writeFile(join(dir, "variables"), "");
 }
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { hashChunks, readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
 import { createCheckpointFiles } from "../../src/daemon/host/effects/checkpoint-files.ts";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
 import {

@@ -7,7 +7,7 @@ import { guestDir } from "../../scripts/lib/tools.mjs";
 import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
-import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
 import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";

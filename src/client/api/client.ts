@@ -12,19 +12,13 @@ import {
 } from "node:http";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
-import {
-  AppError,
-  ERRORS,
-  errorText,
-  parseBearerToken,
-  type ErrorCode,
-} from "../../domain/core.ts";
+import { AppError, errorText, parseBearerToken, isErrorCode } from "../../domain/core.ts";
 import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../system/data-folder.ts";
 import { openSocketAddress } from "../../system/socket-address.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import type { CliIo } from "./io.ts";
 import type { OverloadRetry } from "./retry.ts";
-import { startCommand } from "./start-hint.ts";
+import { startCommand, REMOTE_HINT } from "./start-hint.ts";
 import type {
   CallOptions,
   JsonRoute,
@@ -59,7 +53,7 @@ interface Call extends CallOptions {
     Record<string, string | number | boolean | readonly string[] | undefined>
   >;
   readonly body?: unknown;
-  /** A body that is streamed instead of `body`; the headers give its type. */
+  /** A body that is streamed instead of `body`; the headers may give its type. */
   readonly stream?: AsyncIterable<Uint8Array>;
 }
 
@@ -151,7 +145,12 @@ export function createClient(
     ).catch((error: unknown) => Promise.reject(unreachable(target, error, call.signal)));
     const status = response.statusCode ?? 0;
     if (status < 400) return response;
-    const error = problemError(status, await readBody(response));
+    const error = problemError(
+      status,
+      await readBody(response).catch((cause: unknown) =>
+        Promise.reject(unreachable(target, cause, call.signal)),
+      ),
+    );
     // A streamed body can't be read a second time.
     if (retry === undefined || call.stream !== undefined) throw error;
     const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
@@ -179,7 +178,13 @@ export function createClient(
 
 function fillRoute(route: Route, call: Call = {}): [string, Call] {
   const [method, path = ""] = route.split(" ");
-  const fill = (_: string, name: string) => encodeURIComponent(call.params?.[name] ?? "");
+  const fill = (_: string, name: string) => {
+    const value = String(call.params?.[name] ?? "");
+    // A server resolves these parts of a path, and would then serve another route.
+    if (/^\.{0,2}$/.test(value))
+      throw new AppError("not_found", `nothing has the ${name} "${value}"`);
+    return encodeURIComponent(value);
+  };
   return [path.replaceAll(/\{(\w+)\}/g, fill), { ...call, method }];
 }
 
@@ -218,6 +223,7 @@ function requestOptions(target: Target, path: string, call: Call, agent: Agent):
   const headers: Record<string, string> = { accept: "application/json", ...call.headers };
   if (target.token !== undefined) headers["authorization"] = `Bearer ${target.token}`;
   if (call.body !== undefined) headers["content-type"] = "application/json";
+  if (call.stream !== undefined) headers["content-type"] ??= "application/octet-stream";
   const { hostname, port } = new URL(target.origin);
   return {
     // `hostname` takes an IPv6 address without the brackets that it has in a URL.
@@ -276,7 +282,9 @@ function unreachable(target: Target, cause: unknown, signal: AbortSignal | undef
     ? "the socket belongs to another user: run as root or join the templatecenter group, or start a daemon of your own"
     : target.socketPath === undefined
       ? "check the address and that the daemon listens there"
-      : `start it with: ${startCommand(target.dataDir)}`;
+      : process.platform === "linux"
+        ? `start it with: ${startCommand(target.dataDir)}`
+        : REMOTE_HINT;
   return new AppError("daemon_unreachable", `no daemon responds at ${target.name}`, {
     cause,
     meta: { hint },
@@ -290,17 +298,17 @@ function unreachable(target: Target, cause: unknown, signal: AbortSignal | undef
 function problemError(status: number, body: string): AppError {
   let value: Record<string, unknown> = {};
   try {
-    value = JSON.parse(body) as Record<string, unknown>;
+    value = (JSON.parse(body) as Record<string, unknown> | null) ?? {};
   } catch {
     // The body is not JSON: the status is all that is known.
   }
   const { code, detail, type, title, instance, retryable, status: _status, ...meta } = value;
-  if (typeof code !== "string" || !(code in ERRORS)) {
+  if (typeof code !== "string" || !isErrorCode(code)) {
     return new AppError("internal", `the server returned ${status} without a known error code`, {
       meta: { hint: "another service may listen there: check --server" },
     });
   }
   const message = typeof detail === "string" ? detail : undefined;
   const request = typeof instance === "string" ? { request_id: instance } : {};
-  return new AppError(code as ErrorCode, message, { meta: { ...meta, ...request } });
+  return new AppError(code, message, { meta: { ...meta, ...request } });
 }

@@ -4,6 +4,9 @@ import { join, resolve } from "node:path";
 import { shellWord } from "../../domain/core.ts";
 import { SYSTEM_DATA_DIR, daemonDataDir } from "../../system/data-folder.ts";
 
+export const REMOTE_HINT =
+  "run the daemon on a Linux host, and give its address with --server or TEMPLATECENTER_SERVER";
+
 const UNIT_FOLDERS = ["/etc", "/usr/local/lib", "/usr/lib"];
 
 const hasUnit = (): boolean =>

@@ -102,5 +102,6 @@ export interface ImageFlags {
   readonly platform?: string;
   readonly writableLayerSize?: string;
   readonly registryUsername?: string;
+  readonly registryPassword?: string;
   readonly registryPasswordFile?: string;
 }

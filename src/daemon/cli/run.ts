@@ -17,6 +17,7 @@ import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { plain } from "../../client/api/plain-text.ts";
 import { unexpectedText } from "./kit/unexpected.ts";
+import { requireLinuxForHostCommands } from "./host/linux-only.ts";
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
@@ -119,6 +120,7 @@ function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[])
   addExamples(program);
   inheritSettings(program);
   groupHelp(program);
+  requireLinuxForHostCommands(program);
   requireOptionsLast(program);
   expandIdArguments(program, context);
   return program;

@@ -2,7 +2,7 @@
 import { createSecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
 import type { ProxyClients } from "../../domain/index.ts";
-import { realClock } from "../host/effects/clock.ts";
+import { realClock } from "../../system/clock.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ProxyServer, type ProxyServerDeps } from "./server.ts";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect } from "vitest";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { ExecDriver } from "../../../src/daemon/runtime/exec/driver.ts";
 import type { DriverSandbox, DriverSnapshot, RuntimeDriver } from "../../../src/domain/index.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { TIMER_MARK } from "../../../src/daemon/runtime/guest/guest-init.ts";
 import { MICROVM } from "../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { measureTscKhz } from "../../../src/daemon/runtime/qemu/tsc-frequency.ts";

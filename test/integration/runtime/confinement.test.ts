@@ -14,7 +14,7 @@ import { text } from "node:stream/consumers";
 import { getSystemErrorName } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { NETFILTER } from "../../../scripts/lib/native.mjs";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rules.ts";
 import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";

@@ -3,7 +3,7 @@ import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { assertExecutable, Executable } from "../../../src/daemon/runtime/exec/call.ts";
 import { endLeftCall, keepCall } from "../../../src/daemon/runtime/exec/call-record.ts";
 import { waitFor } from "../../support/daemon.ts";

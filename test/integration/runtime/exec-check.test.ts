@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { runCli } from "../../../src/daemon/cli/run.ts";
 import { registerRuntime } from "../../../src/daemon/cli/host/runtime.ts";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { writeGuestRootfs } from "../../../src/daemon/runtime/exec/check/guest-rootfs.ts";
 import { CHECKS } from "../../../src/daemon/runtime/exec/check/run.ts";
 import { CAPABILITIES } from "../../../src/daemon/runtime/exec/contract.ts";

@@ -17,7 +17,7 @@ import type { Duplex } from "node:stream";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { AGENT } from "../../../scripts/lib/native.mjs";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { ExecDriver } from "../../../src/daemon/runtime/exec/driver.ts";
 import type { DriverSandbox, DriverSnapshot } from "../../../src/domain/index.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect } from "vitest";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { Executable } from "../../../src/daemon/runtime/exec/call.ts";
 import { DEFAULT_GUEST } from "../../../src/daemon/runtime/exec/check/default-guest.ts";
 import { checkGuest } from "../../../src/daemon/runtime/exec/check/guest-rootfs.ts";

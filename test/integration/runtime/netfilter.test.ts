@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { BINARIES, NETFILTER } from "../../../scripts/lib/native.mjs";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
 import {
   formatGuestRules,

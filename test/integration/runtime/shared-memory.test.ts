@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 import type { Duplex } from "node:stream";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { writeLayer } from "../../../src/daemon/runtime/memory/layer-writer.ts";
 import { MemoryDigests } from "../../../src/daemon/runtime/memory/memory-digests.ts";
 import {

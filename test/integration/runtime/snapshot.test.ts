@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import { removeForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import type { SnapshotExport } from "../../../src/domain/index.ts";

@@ -5,7 +5,7 @@ import { createEventHub } from "../../../src/daemon/control/records/events.ts";
 import type { Records } from "../../../src/daemon/control/records/records.ts";
 import type { PostResult } from "../../../src/daemon/control/webhooks/ports.ts";
 import { startWebhooks } from "../../../src/daemon/control/webhooks/webhooks.ts";
-import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../src/system/clock.ts";
 import {
   AppError,
   CLUSTER,

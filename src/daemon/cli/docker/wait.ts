@@ -1,20 +1,10 @@
 /** `wait`: prints the exit codes of sandboxes when they end. */
-import { isAppError, toExitCode } from "../../../domain/core.ts";
+import { isAppError } from "../../../domain/core.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import { awaitExitCode } from "../../../client/sandboxes/exit-code.ts";
 
-async function awaitExitCode(client: Client, typed: string): Promise<number> {
-  for (let id = typed; ;) {
-    const { sandbox_id, status, end } = await client.call("GET /v1/sandboxes/{id}/wait", {
-      params: { id },
-      silenceMs: 0,
-    });
-    if (status === "STOPPED" || status === "DELETED") return toExitCode(end);
-    // Another sandbox may get the name.
-    id = sandbox_id;
-  }
-}
 
 /** Prints in the order of `ids`. @throws ExitCode if a sandbox was not found */
 export async function printExitCodes(

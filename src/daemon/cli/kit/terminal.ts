@@ -1,11 +1,12 @@
-import { constants } from "node:os";
 import type { CliTerminal } from "../../../client/api/io.ts";
+import { signalNumber } from "../../../client/sandboxes/signal-number.ts";
 
 const CAUGHT = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
 
 /** See `CliIo.catchSignals`. */
 export function catchSignals(listener: (signal: number) => void): () => void {
-  const onSignal = (name: NodeJS.Signals) => listener(constants.signals[name]);
+  // macOS has other numbers than the guest.
+  const onSignal = (name: NodeJS.Signals) => listener(signalNumber(name));
   for (const name of CAUGHT) process.on(name, onSignal);
   return () => CAUGHT.forEach((name) => process.off(name, onSignal));
 }

@@ -130,7 +130,9 @@ async function send(io: CliIo, client: Client, source: string, to: SandboxPath):
     await sendFile(client, { local, found }, { ...to, path });
     return;
   }
-  const args = isInto ? ["-C", dirname(local), "--", basename(local)] : ["-C", local, "."];
+  // The tar of macOS takes @NAME for an archive.
+  const name = basename(local).replace(/^@/, "./@");
+  const args = isInto ? ["-C", dirname(local), "--", name] : ["-C", local, "."];
   await runTar(["-c", "-f", "-", ...args], ({ output }) =>
     put(client, to, output, { archive: true, create: true }),
   );

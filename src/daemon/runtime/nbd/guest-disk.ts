@@ -4,7 +4,7 @@
  */
 import { connect, type Socket } from "node:net";
 import { MAX_START_CHUNKS, digestToHex, isHole } from "../../../domain/core.ts";
-import { realClock as clock } from "../../host/effects/clock.ts";
+import { realClock as clock } from "../../../system/clock.ts";
 import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
 import { NbdSession, REPLY_HEAD_BYTES, createReply, type NbdEvent } from "./protocol.ts";
 import type { ServedImage } from "./served-image.ts";

@@ -19,7 +19,7 @@ import {
   wholeFilePath,
   type ChunkManifest,
 } from "../../../domain/core.ts";
-import { realClock as clock } from "../../host/effects/clock.ts";
+import { realClock as clock } from "../../../system/clock.ts";
 import type { FromServer } from "./messages.ts";
 
 const readAt = promisify(read);

@@ -9,7 +9,7 @@ import { rm } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { backoffMs, errorText } from "../../../domain/core.ts";
-import { realClock as clock } from "../../host/effects/clock.ts";
+import { realClock as clock } from "../../../system/clock.ts";
 import { isAlive } from "../../host/process-id.ts";
 import { GuestDisk } from "./guest-disk.ts";
 import {

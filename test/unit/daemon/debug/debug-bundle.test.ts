@@ -4,7 +4,7 @@ import { redactLogLine } from "../../../../src/daemon/debug/log-lines.ts";
 import { configText, listSecrets } from "../../../../src/daemon/debug/settings.ts";
 import { createCleanText } from "../../../../src/daemon/debug/texts.ts";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
-import { realClock as clock } from "../../../../src/daemon/host/effects/clock.ts";
+import { realClock as clock } from "../../../../src/system/clock.ts";
 import { createLog } from "../../../../src/daemon/host/log.ts";
 import { createRecentLog } from "../../../../src/daemon/host/recent-log.ts";
 

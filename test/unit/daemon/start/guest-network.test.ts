@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
-import { realClock } from "../../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../../src/system/clock.ts";
 import {
   guestNetworkMode,
   markNewDataFolder,

@@ -10,7 +10,7 @@ import {
   takeVolumes,
   beforeMounting,
 } from "../../../../../src/daemon/control/volumes/volume-use.ts";
-import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../../../src/system/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import { readDisk } from "../../../../../src/daemon/runtime/disk/disk-folder.ts";
 import { flattenInPlace } from "../../../../../src/daemon/runtime/disk/disk-transfer.ts";

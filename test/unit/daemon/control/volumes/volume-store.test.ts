@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
-import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
+import { realClock } from "../../../../../src/system/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import {
   groupByVolumes,

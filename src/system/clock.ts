@@ -1,4 +1,4 @@
-import type { Clock } from "../../../domain/index.ts";
+import type { Clock } from "../domain/index.ts";
 
 /** Longest time that setTimeout takes (24 days); longer timers would fire at once. */
 const TIMER_MS = 2 ** 31 - 1;

@@ -1,0 +1,38 @@
+/** Builds what users import from the package: one ES module, and its type declarations. */
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { build } from "rolldown";
+import { isolatedDeclarationSync } from "rolldown/experimental";
+import { COMPILER } from "./bundle.mjs";
+
+const ENTRY = "client/library/index.ts";
+
+/**
+ * Derives each declaration from its own file, which takes milliseconds where the type checker takes
+ * many seconds. The files that public types import must therefore spell out their exports' types.
+ */
+function writeDeclarations(folder) {
+  const paths = new Set([ENTRY]);
+  for (const path of paths) {
+    const source = readFileSync(join(COMPILER.cwd, "src", path), "utf8");
+    const { code, errors } = isolatedDeclarationSync(path, source);
+    if (errors.length > 0) throw new Error(`src/${path}: ${errors[0].message}`);
+    const declaration = code.replaceAll(
+      /^((?:import|export) .* from) "(.+)";$/gm,
+      (_, start, name) => {
+        if (!name.startsWith(".")) throw new Error(`src/${path}: users have no types of ${name}`);
+        paths.add(join(dirname(path), name));
+        return `${start} "${name.replace(/\.ts$/, ".mjs")}";`;
+      },
+    );
+    const target = join(folder, path.replace(/\.ts$/, ".d.mts"));
+    mkdirSync(dirname(target), { recursive: true });
+    writeFileSync(target, declaration);
+  }
+}
+
+export async function buildLibrary(folder) {
+  const file = join(folder, ENTRY.replace(/\.ts$/, ".mjs"));
+  await build({ ...COMPILER, input: `src/${ENTRY}`, output: { file, codeSplitting: false } });
+  writeDeclarations(folder);
+}

@@ -1,0 +1,96 @@
+/** The client for users' programs. */
+import { type Client as ApiClient, createClient, findTarget } from "../api/client.ts";
+import { listAll } from "../api/pages.ts";
+import { createOverloadRetry } from "../api/retry.ts";
+import type {
+  JsonRoute,
+  QueryOf,
+  RequestArguments,
+  ResponseOf,
+  Route,
+} from "../api/route-types.ts";
+import type * as Api from "../api/schema.ts";
+import { SILENT_IO, preferAbortReason, readResponse } from "./connection.ts";
+import { toNetwork } from "./network.ts";
+import { runSandbox } from "./run.ts";
+import { toSandbox } from "./sandbox.ts";
+import type { ClientOptions, Network, RunOptions, Sandbox } from "./types.ts";
+
+/** Keeps no connection between calls, so it needs no closing. Calls reject with an `AppError`. */
+export class Client {
+  readonly #options: ClientOptions;
+  #api: ApiClient | undefined;
+
+  constructor(options: ClientOptions = {}) {
+    this.#options = options;
+  }
+
+  /** Starts a sandbox of an image, template or snapshot, as `templatecenter run -d` does. */
+  async run(image: string, options: RunOptions = {}): Promise<Sandbox> {
+    const api = await this.#connect();
+    const id = await runSandbox(api, image, options).catch(preferAbortReason(options.signal));
+    return toSandbox(api, id);
+  }
+
+  async getSandbox(idOrName: string): Promise<Sandbox> {
+    const { sandbox_id } = await this.call("GET /v1/sandboxes/{id}", { params: { id: idOrName } });
+    return toSandbox(await this.#connect(), sandbox_id);
+  }
+
+  /** Lists the sandboxes of all nodes, unless the filter names a node. */
+  async listSandboxes(
+    filter: Omit<QueryOf<"GET /v1/sandboxes">, "limit" | "next_token"> = {},
+  ): Promise<Api.Sandbox[]> {
+    const query = { cluster: filter.node === undefined, ...filter };
+    return listAll(await this.#connect(), "GET /v1/sandboxes", { query });
+  }
+
+  async createNetwork(
+    name: string,
+    options: Omit<Api.CreateNetworkRequest, "name"> = {},
+  ): Promise<Network> {
+    const network = await this.call("POST /v1/networks", { body: { ...options, name } });
+    return toNetwork(await this.#connect(), network);
+  }
+
+  async getNetwork(name: string): Promise<Network> {
+    const network = await this.call("GET /v1/networks/{name}", { params: { name } });
+    return toNetwork(await this.#connect(), network);
+  }
+
+  async listNetworks(): Promise<Api.Network[]> {
+    return (await this.call("GET /v1/networks")).items;
+  }
+
+  /** Calls any route that responds with JSON, or with nothing. */
+  async call<R extends JsonRoute>(
+    route: R,
+    ...request: RequestArguments<R>
+  ): Promise<ResponseOf<R>> {
+    const api = await this.#connect();
+    return api.call(route, ...request).catch(preferAbortReason(request[0]?.signal));
+  }
+
+  /** Reads the bytes of any route's response. The request is sent when the iteration begins. */
+  async *stream<R extends Route>(
+    route: R,
+    ...request: RequestArguments<R>
+  ): AsyncIterable<Uint8Array> {
+    const api = await this.#connect();
+    const signal = request[0]?.signal;
+    yield* readResponse(
+      api,
+      await api.stream(route, ...request).catch(preferAbortReason(signal)),
+      signal,
+    );
+  }
+
+  async #connect(): Promise<ApiClient> {
+    this.#api ??= createClient(
+      await findTarget(SILENT_IO, this.#options),
+      undefined,
+      createOverloadRetry(SILENT_IO),
+    );
+    return this.#api;
+  }
+}

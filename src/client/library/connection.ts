@@ -1,0 +1,42 @@
+/** Adapts the commands' client to a program: no output, no terminal, and standard abort errors. */
+import { Readable } from "node:stream";
+import { AppError } from "../../domain/core.ts";
+import { realClock } from "../../system/clock.ts";
+import type { Client } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
+
+export const SILENT_IO: CliIo = {
+  out: () => undefined,
+  err: () => undefined,
+  write: async () => undefined,
+  readStdin: async () => "",
+  stdin: () => Readable.from([]),
+  env: process.env,
+  isTty: false,
+  columns: 0,
+  interrupted: NEVER_ABORTED,
+  clock: realClock,
+};
+
+/** Makes a handler for `catch` that throws the reason of an aborted signal, as `fetch` does. */
+export const preferAbortReason =
+  (signal: AbortSignal | undefined) =>
+  (error: unknown): never => {
+    signal?.throwIfAborted();
+    throw error;
+  };
+
+/** @throws AppError daemon_unreachable if the response breaks off */
+export async function* readResponse(
+  { target }: Client,
+  response: AsyncIterable<Uint8Array>,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array> {
+  try {
+    yield* response;
+  } catch (cause) {
+    signal?.throwIfAborted();
+    throw new AppError("daemon_unreachable", `the response of ${target.name} broke off`, { cause });
+  }
+}

@@ -1,0 +1,29 @@
+/** The calls on a private network. */
+import { qualifiedName } from "../../domain/core.ts";
+import type { Client } from "../api/client.ts";
+import type * as Api from "../api/schema.ts";
+import type { Network } from "./types.ts";
+
+export function toNetwork(client: Client, { project, name }: Api.Network): Network {
+  const network = qualifiedName(project, name);
+  const params = { name: network };
+  return {
+    name,
+    info: () => client.call("GET /v1/networks/{name}", { params }),
+    connect: ({ id }, body = {}) =>
+      client.call("PUT /v1/sandboxes/{id}/networks/{network}", { params: { id, network }, body }),
+    disconnect: ({ id }) =>
+      client.call("DELETE /v1/sandboxes/{id}/networks/{network}", { params: { id, network } }),
+    pause: () => client.call("POST /v1/networks/{name}/pause", { params, silenceMs: 0 }),
+    resume: () => client.call("POST /v1/networks/{name}/resume", { params, silenceMs: 0 }),
+    async fork(body = {}) {
+      const { items } = await client.call("POST /v1/networks/{name}/fork", {
+        params,
+        body,
+        silenceMs: 0,
+      });
+      return items.map((copy) => toNetwork(client, copy));
+    },
+    delete: () => client.call("DELETE /v1/networks/{name}", { params }),
+  };
+}
