@@ -26,6 +26,16 @@ export default {
       from: { path: "^src/", pathNot: "^src/gossip/libp2p/" },
       to: { path: "node_modules/(libp2p|@libp2p|@chainsafe|@multiformats)/" },
     },
+    only("system", ["system", "domain"], "system knows the domain only"),
+    only("formats", ["formats", "domain"], "formats know the domain only"),
+    only("client", ["client", "formats", "system", "domain"], "clients use only the daemon's API"),
+    {
+      name: "only-commands-are-clients",
+      comment: "the service never calls itself through a client",
+      severity: "error",
+      from: { path: "^src/daemon/", pathNot: "^src/daemon/(cli/|main\\.ts$)" },
+      to: { path: "^src/client/" },
+    },
     only("ui", ["ui", "domain"], "ui knows the domain only"),
     {
       name: "domain-is-pure",
@@ -36,7 +46,7 @@ export default {
     {
       name: "across-folders-through-index",
       severity: "error",
-      from: { path: "^src/(storage|gossip|ui|daemon)/" },
+      from: { path: "^src/(storage|gossip|ui|daemon|client|formats|system)/" },
       to: { path: "^src/domain/", pathNot: "^src/domain/(index|core)\\.ts$" },
     },
     {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import { type ImageInfo, type ImageInspection, labelFilter } from "../../domain/index.ts";
-import { openArchive } from "../../daemon/images/source/archive.ts";
+import { openArchive } from "../../formats/oci/archive.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { createUpload } from "../dockerfile/archive.ts";
 import { sendUploads } from "../dockerfile/build-calls.ts";
@@ -34,6 +34,7 @@ import {
   type ReferencePattern,
   parseReferencePattern,
 } from "../../formats/oci/reference-pattern.ts";
+import { open } from "node:fs/promises";
 
 const manifestSchema = z.array(z.object({ RepoTags: z.array(z.string()).nullish() }));
 
@@ -93,7 +94,7 @@ async function load(engine: Engine, call: Exchange, dir: string): Promise<void> 
   const path = join(dir, "image");
   await pipeline(call.request, createWriteStream(path));
   call.begin();
-  const archive = await openArchive(path, dir, call.signal);
+  const archive = await openArchive(path, () => open(join(dir, "plain"), "wx+"), call.signal);
   const manifest = await archive
     .find("manifest.json")
     .then((file) => file.read())

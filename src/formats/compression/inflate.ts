@@ -8,7 +8,7 @@ import { gunzipError, trailingData } from "./decompress.ts";
 import { CONTENT_PIECE_BYTES, type Lend } from "./pieces.ts";
 
 /**
- * Raise it when test/unit/daemon/images passes with a newer version. A wrong call ends the process.
+ * Raise it when test/unit/formats passes with a newer version. A wrong call ends the process.
  */
 const NEWEST_TESTED_NODE = 26;
 

@@ -15,7 +15,7 @@ import { applyLayer } from "../../../src/daemon/images/layers/layer-stream.ts";
 import { LAYER_LIMITS } from "../../../src/formats/tar/limits.ts";
 import { Overlay } from "../../../src/daemon/images/layers/overlay.ts";
 import type { RootfsTree } from "../../../src/daemon/images/rootfs-tree.ts";
-import { openArchive } from "../../../src/daemon/images/source/archive.ts";
+import { openArchive } from "../../../src/formats/oci/archive.ts";
 import { decompress } from "../../../src/formats/compression/decompress.ts";
 import { ownMemory } from "../../../src/formats/compression/pieces.ts";
 import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
@@ -36,6 +36,7 @@ import {
   type Input,
   type Target,
 } from "../target.ts";
+import { openScratch } from "../../../src/daemon/images/source/prefetch.ts";
 
 const SPARSE = { "GNU.sparse.major": "1", "GNU.sparse.minor": "0", "GNU.sparse.realsize": "900" };
 const OLD_SPARSE = [
@@ -106,7 +107,9 @@ export const tar: Target = () => ({
   "image archive": {
     ...layer,
     async read({ bytes }) {
-      const archive = await openArchive(writeInputFile(bytes), scratchPath(""));
+      const archive = await openArchive(writeInputFile(bytes), () =>
+        openScratch(scratchPath(""), "archive.part"),
+      );
       await archive.close();
       return archive;
     },

@@ -4,7 +4,7 @@ import { rootCertificates } from "node:tls";
 import { readCertificates } from "../../../src/daemon/host/certificates.ts";
 import { readPublicKeys } from "../../../src/daemon/host/public-keys.ts";
 import { bundleContains, parseCa } from "../../../src/daemon/images/layers/ca.ts";
-import { openArchive, type ArchiveFiles } from "../../../src/daemon/images/source/archive.ts";
+import { openArchive, type ArchiveFiles } from "../../../src/formats/oci/archive.ts";
 import { readDockerArchive } from "../../../src/daemon/images/source/docker-archive.ts";
 import {
   joinLayers,
@@ -27,6 +27,7 @@ import {
   type Parsers,
   type Target,
 } from "../target.ts";
+import { openScratch } from "../../../src/daemon/images/source/prefetch.ts";
 
 const PLATFORM = hostPlatform("x64");
 const describe = (type: string, bytes: Buffer) => ({
@@ -66,7 +67,9 @@ const member = (
     const tar = new TarBuilder().file(name, bytes);
     tar.file("oci-layout", '{"imageLayoutVersion":"1.0.0"}');
     for (const blob of [LAYER, CONFIG, MANIFEST]) tar.file(blobPath(blob), blob);
-    const files = await openArchive(writeInputFile(tar.build()), scratchPath(""));
+    const files = await openArchive(writeInputFile(tar.build()), () =>
+      openScratch(scratchPath(""), "archive.part"),
+    );
     return read(files).finally(() => files.close());
   },
 });

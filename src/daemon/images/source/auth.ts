@@ -8,7 +8,7 @@ import { parseChallenges } from "./challenge.ts";
 import type { Challenge } from "./challenge.ts";
 import { networkFailure, unavailable } from "./http.ts";
 import type { HttpResponse, HttpClient } from "./http.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import { refusedLogin, type Login, type LoginSearch } from "./login.ts";
 import { readLimited, statusFailure } from "./status.ts";
 

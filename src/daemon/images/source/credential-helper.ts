@@ -3,7 +3,7 @@
  * `docker-credential-ecr-login`. They run as the user of this process, with its environment.
  */
 import { toLogin, type Login } from "./login.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 
 export interface HelperOptions {
   /** File that names the helper, for messages. */

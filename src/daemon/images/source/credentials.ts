@@ -6,7 +6,7 @@ import { readFile, stat } from "node:fs/promises";
 import { AppError, decodeText, isAppError } from "../../../domain/index.ts";
 import type { Log } from "../../../domain/index.ts";
 import { callHelper, HelperFailure } from "./credential-helper.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import { toLogin, type Login, type LoginSearch } from "./login.ts";
 import type { RegistryReference } from "../../../formats/oci/reference.ts";
 

@@ -8,13 +8,14 @@
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
 import type { LayerDescriptor, Platform } from "../../../domain/index.ts";
-import type { ArchiveFiles } from "./archive.ts";
+import type { ArchiveFiles } from "../../../formats/oci/archive.ts";
 import { MAGIC_BYTES, sniffCompression } from "../../../formats/compression/compression.ts";
 import { computeDigest, isDigest, limitStream, wrongDigest } from "../../../formats/oci/digest.ts";
-import type { ImageFile } from "./file-set.ts";
+import type { ImageFile } from "../../../formats/oci/file-set.ts";
 import type { ImageContent } from "./image.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
-import { joinLayers, parseConfig, parseDocument, parseJson, refused } from "./manifest.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
+import { joinLayers, parseConfig, parseDocument, parseJson } from "./manifest.ts";
+import { refused } from "../../../formats/oci/refusals.ts";
 import { severalImages } from "./oci-layout.ts";
 import { isSameName } from "../../../formats/oci/reference.ts";
 

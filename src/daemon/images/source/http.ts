@@ -6,7 +6,7 @@ import { BlockList, isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 import { AppError, type ProjectReach } from "../../../domain/index.ts";
 import { guardServer } from "./address-guard.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import type { Proxies } from "./proxies.ts";
 import { TransientFailure } from "./retry.ts";
 import type { HttpTimeouts, Received, Transport, TransportOptions } from "./transport.ts";

@@ -1,8 +1,9 @@
 /** Reads manifest and config of an image for a platform, beginning with its first document. */
 import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
 import { computeDigest, verifyBytes } from "../../../formats/oci/digest.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
-import { joinLayers, parseConfig, parseManifest, refused } from "./manifest.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
+import { joinLayers, parseConfig, parseManifest } from "./manifest.ts";
+import { refused, documentTooLarge } from "../../../formats/oci/refusals.ts";
 import type { Descriptor } from "./manifest.ts";
 import { choosePlatform } from "./platform.ts";
 
@@ -66,6 +67,3 @@ export function checkSize(descriptor: Descriptor): void {
   if (descriptor.size <= SOURCE_LIMITS.documentBytes) return;
   throw documentTooLarge(descriptor.digest);
 }
-
-export const documentTooLarge = (what: string): Error =>
-  refused("document_too_large", `${what} is larger than ${SOURCE_LIMITS.documentBytes} bytes`);

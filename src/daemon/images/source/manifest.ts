@@ -4,7 +4,6 @@
  */
 import { z } from "zod";
 import {
-  AppError,
   type ImageExtras,
   dockerHealthCheckSchema,
   fromDockerHealthCheck,
@@ -13,8 +12,9 @@ import {
 } from "../../../domain/index.ts";
 import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
 import { isDigest } from "../../../formats/oci/digest.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import { isForPlatform, platformMissing, platformText } from "./platform.ts";
+import { refused } from "../../../formats/oci/refusals.ts";
 
 export const INDEX_TYPE = "application/vnd.oci.image.index.v1+json";
 const INDEX_TYPES = [INDEX_TYPE, "application/vnd.docker.distribution.manifest.list.v2+json"];
@@ -111,9 +111,6 @@ export interface Index {
   readonly kind: "index";
   readonly manifests: readonly Descriptor[];
 }
-
-export const refused = (reason: string, message: string, cause?: unknown): AppError =>
-  new AppError("image_refused", message, { meta: { reason }, cause });
 
 /** @throws AppError image_refused reason `invalid_json` | `invalid_digest` | `invalid_<what>` */
 export function parseDocument<T>(schema: z.ZodType<T>, value: unknown, what: string): T {

@@ -4,17 +4,11 @@ import { AppError } from "../../../domain/index.ts";
 import type { LayerDescriptor, Platform } from "../../../domain/index.ts";
 import { MAGIC_BYTES, sniffCompression } from "../../../formats/compression/compression.ts";
 import { digestHex, limitStream } from "../../../formats/oci/digest.ts";
-import type { FileSet } from "./file-set.ts";
+import type { FileSet } from "../../../formats/oci/file-set.ts";
 import { readChild, readImage } from "./image.ts";
 import type { Documents, ImageContent } from "./image.ts";
-import {
-  INDEX_TYPE,
-  isForeign,
-  parseDocument,
-  parseJson,
-  parseManifest,
-  refused,
-} from "./manifest.ts";
+import { INDEX_TYPE, isForeign, parseDocument, parseJson, parseManifest } from "./manifest.ts";
+import { refused } from "../../../formats/oci/refusals.ts";
 import type { Descriptor } from "./manifest.ts";
 import { choosePlatform, isAttestation } from "./platform.ts";
 import { isSameName } from "../../../formats/oci/reference.ts";

@@ -8,7 +8,8 @@ import type { FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
+import { writeAll } from "../../../formats/oci/local-file.ts";
 
 export interface OpenOptions {
   readonly signal?: AbortSignal;
@@ -33,19 +34,6 @@ export async function openScratch(dir: string, name: string): Promise<FileHandle
   } catch (error) {
     await handle.close();
     throw error;
-  }
-}
-
-/** @throws AppError disk_space_low if the disk is full */
-export async function writeAll(handle: FileHandle, bytes: Uint8Array, at: number): Promise<void> {
-  try {
-    for (let done = 0; done < bytes.length;) {
-      done += (await handle.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
-    }
-  } catch (cause) {
-    const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
-    if (code !== "ENOSPC" && code !== "EDQUOT") throw cause;
-    throw new AppError("disk_space_low", "no space left for downloaded layers", { cause });
   }
 }
 

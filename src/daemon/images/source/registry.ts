@@ -16,7 +16,7 @@ import type { HttpResponse, HttpOptions } from "./http.ts";
 import type { Document } from "./image.ts";
 import { checkSize, readImage } from "./image.ts";
 import type { ImageContent } from "./image.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import type { LoginSearch } from "./login.ts";
 import type { ManifestCache } from "./manifest-cache.ts";
 import { ACCEPTED_MANIFESTS, INDEX_TYPE } from "./manifest.ts";

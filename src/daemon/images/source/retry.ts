@@ -4,7 +4,7 @@
  */
 import { backoffMs } from "../../../domain/core.ts";
 import type { AppError, Clock, Random } from "../../../domain/index.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 
 /**
  * Failure that may disappear after a retry. `failure` is the error for the caller if it does not.

@@ -21,22 +21,22 @@ import type {
   RegistryMirror,
   ResolvedImage,
 } from "../../../domain/index.ts";
-import { openArchive, type ArchiveFiles } from "./archive.ts";
+import { openArchive, type ArchiveFiles } from "../../../formats/oci/archive.ts";
 import { sniffCompression } from "../../../formats/compression/compression.ts";
 import { findLogin } from "./credentials.ts";
 import type { LoginPaths } from "./credentials.ts";
 import { limitStream } from "../../../formats/oci/digest.ts";
 import { openDockerLayer, readDockerArchive } from "./docker-archive.ts";
-import { FolderFiles } from "./file-set.ts";
-import type { FileSet } from "./file-set.ts";
+import { FolderFiles } from "../../../formats/oci/file-set.ts";
+import type { FileSet } from "../../../formats/oci/file-set.ts";
 import type { HttpTimeouts } from "./transport.ts";
 import type { ImageContent } from "./image.ts";
-import { SOURCE_LIMITS } from "./limits.ts";
+import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import { findLocal } from "./local-path.ts";
 import { ManifestCache } from "./manifest-cache.ts";
 import { MirroredRegistry } from "./mirrors.ts";
 import { openLayoutLayer, readLayout } from "./oci-layout.ts";
-import { LayerPrefetch, parsePrefetch } from "./prefetch.ts";
+import { LayerPrefetch, parsePrefetch, openScratch } from "./prefetch.ts";
 import type { OpenOptions } from "./prefetch.ts";
 import { normalizedReference, parseReference } from "../../../formats/oci/reference.ts";
 import type { LocalReference, RegistryReference } from "../../../formats/oci/reference.ts";
@@ -279,7 +279,7 @@ async function resolveLocal(
   if (kind === "oci") {
     return await layoutImage(new FolderFiles(path), displayName, select, platform);
   }
-  const archive = await openArchive(path, scratchDir, signal);
+  const archive = await openArchive(path, () => openScratch(scratchDir, "archive.part"), signal);
   // Docker and podman write both kinds of archive, and docker 25 writes archives that are both at
   // once.
   const isDocker =

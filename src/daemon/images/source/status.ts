@@ -2,7 +2,7 @@ import { AppError } from "../../../domain/index.ts";
 import type { Clock } from "../../../domain/index.ts";
 import { unavailable } from "./http.ts";
 import type { HttpResponse } from "./http.ts";
-import { documentTooLarge } from "./image.ts";
+import { documentTooLarge } from "../../../formats/oci/refusals.ts";
 import { parseRetryAfter, TransientFailure } from "./retry.ts";
 
 /**

@@ -1,14 +1,13 @@
 /** Reads an image from a tar file, which may be compressed. */
 import type { FileHandle } from "node:fs/promises";
-import { AppError, errorText, isAppError } from "../../../domain/index.ts";
-import { indexTar, memberName, type TarMember } from "../../../formats/tar/tar-index.ts";
-import { MAGIC_BYTES, sniffCompression } from "../../../formats/compression/compression.ts";
-import { decompress } from "../../../formats/compression/decompress.ts";
+import { AppError, errorText, isAppError } from "../../domain/index.ts";
+import { indexTar, memberName, type TarMember } from "../tar/tar-index.ts";
+import { MAGIC_BYTES, sniffCompression } from "../compression/compression.ts";
+import { decompress } from "../compression/decompress.ts";
 import type { FileSet, ImageFile } from "./file-set.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
-import { openRegular, readRange, readSmallRange } from "./local-file.ts";
-import { refused } from "./manifest.ts";
-import { openScratch, writeAll } from "./prefetch.ts";
+import { openRegular, readRange, readSmallRange, writeAll } from "./local-file.ts";
+import { refused } from "./refusals.ts";
 
 /** The members of an open archive. */
 export class ArchiveFiles implements FileSet {
@@ -57,18 +56,18 @@ export class ArchiveFiles implements FileSet {
 }
 
 /**
- * @param scratchDir folder for the decompressed copy, which has no name
+ * @param openScratch opens an empty file for the decompressed copy
  * @throws AppError image_not_found, image_refused (`invalid_archive`, `archive_too_large`),
  * disk_space_low
  */
 export async function openArchive(
   path: string,
-  scratchDir: string,
+  openScratch: () => Promise<FileHandle>,
   signal?: AbortSignal,
 ): Promise<ArchiveFiles> {
   const handle = await uncompressed(
     await openRegular(path, "the image archive"),
-    scratchDir,
+    openScratch,
     signal,
   );
   try {
@@ -81,7 +80,7 @@ export async function openArchive(
 
 async function uncompressed(
   handle: FileHandle,
-  scratchDir: string,
+  openScratch: () => Promise<FileHandle>,
   signal: AbortSignal | undefined,
 ): Promise<FileHandle> {
   let scratch: FileHandle | undefined;
@@ -91,7 +90,7 @@ async function uncompressed(
     const magic = await readSmallRange(handle, start, "the image archive");
     if (magic[0] === 0xff && magic[1] === 0xfe) throw wasText();
     if ((sniffCompression(magic) ?? "none") === "none") return handle;
-    scratch = await openScratch(scratchDir, "archive.part");
+    scratch = await openScratch();
     await inflate(readRange(handle, range, signal), scratch, signal);
   } catch (error) {
     await Promise.allSettled([scratch?.close(), handle.close()]);

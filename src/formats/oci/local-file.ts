@@ -1,9 +1,9 @@
-/** Reads local files whose paths come from requests. */
+/** Reads local files whose paths come from requests, and writes scratch files. */
 import { constants } from "node:fs";
 import { open } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
-import { AppError } from "../../../domain/index.ts";
-import { documentTooLarge } from "./image.ts";
+import { AppError } from "../../domain/index.ts";
+import { documentTooLarge } from "./refusals.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 
 const WHY: Readonly<Record<string, string>> = {
@@ -60,4 +60,17 @@ export async function readSmallRange(
   const parts: Uint8Array[] = [];
   for await (const bytes of readRange(handle, range)) parts.push(bytes);
   return Buffer.concat(parts);
+}
+
+/** @throws AppError disk_space_low if the disk is full */
+export async function writeAll(handle: FileHandle, bytes: Uint8Array, at: number): Promise<void> {
+  try {
+    for (let done = 0; done < bytes.length;) {
+      done += (await handle.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
+    }
+  } catch (cause) {
+    const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
+    if (code !== "ENOSPC" && code !== "EDQUOT") throw cause;
+    throw new AppError("disk_space_low", "no space left for downloaded layers", { cause });
+  }
 }
