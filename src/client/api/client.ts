@@ -69,12 +69,6 @@ export interface Client {
     route: R,
     ...request: RequestArguments<R>
   ): Promise<StreamedResponse<LineOf<R>>>;
-  /** @throws AppError from the daemon's response, or daemon_unreachable */
-  json(path: string, call?: Call): Promise<unknown>;
-  /**
-   * Returns the response as a stream, for downloads and event streams. @throws AppError as `json`
-   */
-  open(path: string, call?: Call): Promise<IncomingMessage>;
   close(): void;
 }
 
@@ -125,7 +119,7 @@ export async function findTarget(io: CliIo, options: ConnectionOptions): Promise
 
 /**
  * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
- * @param interrupted aborts calls of `json` that have no signal of their own
+ * @param interrupted aborts each `call` that has no signal of its own
  * @param retry waits for an overloaded daemon; if absent, the overload error is thrown at once
  */
 export function createClient(
@@ -156,24 +150,22 @@ export function createClient(
     const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
     return open(path, call, waitedMs + (await retry(failure, call.signal ?? interrupted)));
   };
-  const client: Client = {
+  return {
     target,
-    call: async (route, ...[call]) => (await client.json(...fillRoute(route, call))) as never,
     stream: async (route, ...[call]) => open(...fillRoute(route, call)),
-    open,
-    async json(path, given) {
-      const call = { ...given, signal: given?.signal ?? interrupted };
+    async call(route, ...[given]) {
+      const [path, call] = fillRoute(route, { ...given, signal: given?.signal ?? interrupted });
       const response = await open(path, call);
       const body = await readBody(response).catch((error: unknown) =>
         Promise.reject(unreachable(target, error, call.signal)),
       );
       const type = response.headers["content-type"] ?? "";
       const isJsonPromised = response.statusCode !== 204 && type.includes("json");
-      return body === "" && !isJsonPromised ? undefined : parse(target, body);
+      // The daemon's tests check its responses against the same schemas.
+      return (body === "" && !isJsonPromised ? undefined : parse(target, body)) as never;
     },
     close: () => agent?.destroy(),
   };
-  return client;
 }
 
 function fillRoute(route: Route, call: Call = {}): [string, Call] {
@@ -192,7 +184,6 @@ function fillRoute(route: Route, call: Call = {}): [string, Call] {
 export const withCallOptions = (client: Client, options: CallOptions): Client => ({
   ...client,
   call: (route, ...[call]) => client.call(route, ...([{ ...options, ...call }] as never)),
-  json: (path, call) => client.json(path, { ...options, ...call }),
 });
 
 /** Uses events, because the stream's iterator takes longer to load than a response to read. */

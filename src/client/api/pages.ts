@@ -1,23 +1,6 @@
 /** Lists that the API returns in pages. */
-import type { Page } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
 import type { CallOptions, ItemOf, ListRoute, RequestArguments } from "./route-types.ts";
-
-/** Fetches all pages of a list. */
-export async function allPages<T>(
-  client: Client,
-  path: string,
-  query: Record<string, string | number | undefined> = {},
-): Promise<T[]> {
-  const items: T[] = [];
-  let next_token: string | undefined;
-  do {
-    const page = (await client.json(path, { query: { ...query, next_token } })) as Page<T>;
-    items.push(...page.items);
-    next_token = page.next_token;
-  } while (next_token !== undefined);
-  return items;
-}
 
 /** Fetches all pages of a list. */
 export async function listAll<R extends ListRoute>(

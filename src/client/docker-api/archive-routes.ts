@@ -1,8 +1,7 @@
 /** Routes of `docker cp`. */
 import { posix } from "node:path";
 import { Readable } from "node:stream";
-import type { z } from "zod";
-import { type ArchiveChange, isAppError, sandboxFileSchema } from "../../domain/index.ts";
+import { type ArchiveChange, isAppError } from "../../domain/index.ts";
 import { changeArchive } from "../../formats/archives.ts";
 import { unsupported } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
@@ -27,9 +26,13 @@ async function findFile({ client, containers, signatures }: Engine, call: Exchan
     404,
     `Could not find the file ${call.text("path")} in container ${name}`,
   );
-  const file = (await client
-    .json(`${container.path}/files/info`, { query: { path }, silenceMs: 0 })
-    .catch(missing)) as z.infer<typeof sandboxFileSchema>;
+  const file = await client
+    .call("GET /v1/sandboxes/{id}/files/info", {
+      params: container.params,
+      query: { path },
+      silenceMs: 0,
+    })
+    .catch(missing);
   const type = file.target !== undefined ? MODE.link : file.type === "folder" ? MODE.folder : 0;
   const linkTarget = file.target === undefined ? "" : posix.resolve(path, "..", file.target);
   const described = {
@@ -64,7 +67,8 @@ export const archiveRoutes: EngineRoutes = {
   },
   async "GET /containers/*/archive"(engine, call, name) {
     const { container, path, headers } = await findFile(engine, call, name);
-    const archive = await engine.client.open(`${container.path}/files`, {
+    const archive = await engine.client.stream("GET /v1/sandboxes/{id}/files", {
+      params: container.params,
       query: { path, archive: true },
       signal: call.signal,
       silenceMs: 0,
@@ -81,15 +85,16 @@ export const archiveRoutes: EngineRoutes = {
       throw unsupported("copyUIDGID for a container with a user");
     // This decompresses the archive, and leaves only the numbers of its owners.
     const stream = Readable.from(changeArchive(call.request, (entry) => entry));
-    const request = {
-      method: "PUT",
-      query: { path, archive: true, owners: true },
-      stream,
-      headers: { "content-type": "application/octet-stream" },
-      silenceMs: 0,
-    } as const;
     await engine.containers
-      .withGuest(container, () => engine.client.json(`${container.path}/files`, request))
+      .withGuest(container, () =>
+        engine.client.call("PUT /v1/sandboxes/{id}/files", {
+          params: container.params,
+          query: { path, archive: true, owners: true },
+          stream,
+          headers: { "content-type": "application/octet-stream" },
+          silenceMs: 0,
+        }),
+      )
       .catch((error: unknown) => {
         throw isAppError(stream.errored) ? stream.errored : error;
       });

@@ -1,14 +1,16 @@
 /** Connects docker's clients to the input and output of a process in a sandbox. */
-import type { IncomingMessage } from "node:http";
 import { PassThrough, Readable } from "node:stream";
 import type { ProcessEvent } from "../../domain/index.ts";
-import type { Client } from "../api/client.ts";
+import type { Client, StreamedResponse } from "../api/client.ts";
 import { untilDetachKeys } from "../sandboxes/detach-keys.ts";
 import { readJsonLines } from "../api/json-lines.ts";
 import { SIGNALLED } from "../sandboxes/process-stream.ts";
 import { ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toTerminal } from "./sandbox-request.ts";
+import type { RequestOf } from "../api/route-types.ts";
+
+type ProcessParams = RequestOf<"PUT /v1/sandboxes/{id}/processes/{pid}">["params"];
 
 export interface Attachment {
   readonly call: Exchange;
@@ -23,7 +25,7 @@ export interface Attachment {
 
 function sendInput(
   client: Client,
-  processPath: string,
+  params: ProcessParams,
   { call, stdin, isTerminal, endsInput, detachKeys }: Attachment,
 ): void {
   if (!stdin) return;
@@ -36,8 +38,8 @@ function sendInput(
     : own;
   const headers = { "content-type": "application/octet-stream" };
   client
-    .json(`${processPath}/input`, {
-      method: "POST",
+    .call("POST /v1/sandboxes/{id}/processes/{pid}/input", {
+      params,
       query: { end: endsInput && !isTerminal },
       stream,
       headers,
@@ -54,10 +56,14 @@ function sendInput(
 export async function relayProcess(
   client: Client,
   {
-    path,
+    params,
     response,
     onStarted,
-  }: { path: string; response: IncomingMessage; onStarted?: (pid: number) => void },
+  }: {
+    params: { id: string };
+    response: StreamedResponse<ProcessEvent>;
+    onStarted?: (pid: number) => void;
+  },
   attachments: readonly Attachment[],
 ): Promise<number | undefined> {
   const write = (source: "stdout" | "stderr", bytes: Buffer) =>
@@ -67,10 +73,10 @@ export async function relayProcess(
         .map(({ call, isTerminal }) => call.output(source, bytes, isTerminal)),
     );
   try {
-    for await (const { started, stdout, stderr, exited } of readJsonLines<ProcessEvent>(response)) {
+    for await (const { started, stdout, stderr, exited } of readJsonLines(response)) {
       if (started !== undefined) {
         onStarted?.(started.pid);
-        for (const one of attachments) sendInput(client, `${path}/processes/${started.pid}`, one);
+        for (const one of attachments) sendInput(client, { ...params, pid: started.pid }, one);
       }
       if (stdout !== undefined) await write("stdout", Buffer.from(stdout, "base64"));
       if (stderr !== undefined) await write("stderr", Buffer.from(stderr, "base64"));
@@ -84,10 +90,10 @@ export async function relayProcess(
   return undefined;
 }
 
-export const resizeTerminal = async (client: Client, processPath: string, call: Exchange) => {
+export const resizeTerminal = async (client: Client, params: ProcessParams, call: Exchange) => {
   const terminal = toTerminal([Number(call.text("h")), Number(call.text("w"))]);
   await client
-    .json(processPath, { method: "PUT", body: { terminal } })
+    .call("PUT /v1/sandboxes/{id}/processes/{pid}", { params, body: { terminal } })
     .catch(ignoreErrors("not_found"));
   call.send(200);
 };

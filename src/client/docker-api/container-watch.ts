@@ -95,9 +95,9 @@ export class ContainerWatch {
       let now = await containers.find(sandboxId);
       if (now === undefined) {
         if (before === undefined) return;
-        const ended = (await client
-          .json(before.path, { query: { all: true } })
-          .catch(() => before.sandbox)) as SandboxInfo;
+        const ended = await client
+          .call("GET /v1/sandboxes/{id}", { params: before.params, query: { all: true } })
+          .catch(() => before.sandbox);
         now = { ...before, sandbox: { ...ended, status: "DELETED" } };
         this.#known.delete(sandboxId);
       } else this.#known.set(sandboxId, now);
@@ -164,7 +164,7 @@ export class ContainerWatch {
     for (let failures = 1; !io.interrupted.aborted; failures++) {
       let response: IncomingMessage | undefined;
       try {
-        response = await client.open("/v1/events", { query: { types: "sandbox" } });
+        response = await client.stream("GET /v1/events", { query: { types: "sandbox" } });
         const listed = new Map(
           (await containers.list()).map(({ sandbox }) => [sandbox.sandbox_id, sandbox]),
         );

@@ -13,12 +13,13 @@ import {
 import type { Client } from "../api/client.ts";
 import { takeLease } from "../api/lease.ts";
 import { listAll } from "../api/pages.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
 import { deleteContainer } from "../sandboxes/container-deletion.ts";
 import { containerConfigSchema } from "./container-config.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
 import type { Signatures } from "./signatures.ts";
+import { changeSandbox, type SandboxAction } from "../sandboxes/lifecycle.ts";
+import type { BodyOf } from "../api/route-types.ts";
 
 /** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
 export const OWNER = { client: "docker" } as const;
@@ -56,8 +57,8 @@ export interface Container extends ClientData {
   readonly labels: Readonly<Record<string, string>>;
   readonly sandbox: SandboxInfo;
   readonly stored: SandboxConfig;
-  /** The sandbox's path in /v1. */
-  readonly path: string;
+  /** Names the sandbox in a route. */
+  readonly params: { readonly id: string };
 }
 
 /** Describes a container as far as a list of sandboxes does: without its configuration. */
@@ -69,7 +70,7 @@ function toOutline(sandbox: SandboxInfo): Container {
     name,
     labels,
     sandbox,
-    path: sandboxPath(sandbox_id),
+    params: { id: sandbox_id },
     stored: { env: [] },
     config: { Image: toImageId(variant_of ?? template_id), HostConfig: {} },
     entrypointLength: 0,
@@ -184,8 +185,11 @@ export class Containers {
     return found;
   }
 
-  post = ({ path }: Pick<Container, "path">, action: string, body: object = {}) =>
-    this.#client.json(`${path}/${action}`, { method: "POST", body, silenceMs: 0 });
+  post = <Action extends SandboxAction>(
+    { params }: Container,
+    action: Action,
+    body: BodyOf<`POST /v1/sandboxes/{id}/${Action}`>,
+  ) => changeSandbox(this.#client, params.id, action, body);
 
   /** Gives a stopped container a guest for the work, in which its command does not run. */
   async withGuest<T>(container: Container, work: () => Promise<T>): Promise<T> {

@@ -31,7 +31,7 @@ const execSchema = z.object({
 const startSchema = z.object({ Detach: option, Tty: option, ConsoleSize });
 
 interface Exec {
-  readonly container: Pick<Container, "id" | "path">;
+  readonly container: Pick<Container, "id" | "params">;
   readonly config: z.infer<typeof execSchema>;
   /** Present from its start on. Resolves when it has a `pid`, or has failed. */
   started?: Promise<void>;
@@ -47,7 +47,7 @@ async function runExec(
 ): Promise<void> {
   const {
     config,
-    container: { path },
+    container: { params },
   } = exec;
   const body = {
     command: config.Cmd,
@@ -64,9 +64,13 @@ async function runExec(
     settle();
   };
   try {
-    const response = await client.open(`${path}/processes`, { method: "POST", body, silenceMs: 0 });
+    const response = await client.stream("POST /v1/sandboxes/{id}/processes", {
+      params,
+      body,
+      silenceMs: 0,
+    });
     exec.exitCode =
-      (await relayProcess(client, { path, response, onStarted }, attachments)) ??
+      (await relayProcess(client, { params, response, onStarted }, attachments)) ??
       toExitCode(undefined);
   } catch (error) {
     const { exitCode, text } = describeStartError(
@@ -94,9 +98,9 @@ export function createExecRoutes(): EngineRoutes {
   return {
     async "POST /containers/*/exec"({ containers }, call, name) {
       const config = execSchema.parse(await call.json());
-      const { id, path } = await containers.getRunning(name);
+      const { id, params } = await containers.getRunning(name);
       const Id = randomBytes(32).toString("hex");
-      execs.set(Id, { container: { id, path }, config });
+      execs.set(Id, { container: { id, params }, config });
       for (const [oldest, exec] of execs) {
         if (execs.size <= MAX_EXECS_KEPT) break;
         if (!isRunning(exec)) execs.delete(oldest);
@@ -134,7 +138,7 @@ export function createExecRoutes(): EngineRoutes {
       const exec = get(id);
       await exec.started;
       if (exec.pid === undefined) throw new DockerError(409, "exec process is not started");
-      await resizeTerminal(client, `${exec.container.path}/processes/${exec.pid}`, call);
+      await resizeTerminal(client, { ...exec.container.params, pid: exec.pid }, call);
     },
     "GET /exec/*/json"(_engine, _call, ID) {
       const exec = get(ID);

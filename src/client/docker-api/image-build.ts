@@ -3,7 +3,6 @@ import {
   type BuildStep,
   type BuildTemplateRequest,
   DEFAULT_ARCHITECTURE,
-  type JobInfo,
 } from "../../domain/index.ts";
 import { cancelBuild, sendUploads } from "../dockerfile/build-calls.ts";
 import { prepareBuild } from "../dockerfile/prepare.ts";
@@ -74,10 +73,7 @@ export async function buildImage(
     memory: size.memory,
     image_changes: plan.image_changes,
   });
-  const { job_id: jobId } = (await client.json("/v1/templates/build", {
-    method: "POST",
-    body,
-  })) as JobInfo;
+  const { job_id: jobId } = await client.call("POST /v1/templates/build", { body });
   const progress = new BuildProgress(files.stages, files.labels);
   let lastStep: BuildStep | undefined;
   const job = await followLog({ ...io, interrupted: call.signal }, client, {

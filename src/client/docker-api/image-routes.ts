@@ -3,7 +3,7 @@ import { createReadStream, createWriteStream } from "node:fs";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import { type ImageInfo, type ImageInspection, labelFilter } from "../../domain/index.ts";
+import { type ImageInfo, labelFilter } from "../../domain/index.ts";
 import { openArchive } from "../../formats/oci/archive.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { createUpload } from "../dockerfile/archive.ts";
@@ -168,10 +168,7 @@ export const imageRoutes: EngineRoutes = {
   },
   async "GET /distribution/*/json"({ client }, call, image) {
     const body = { image, ...loginSchema.parse(readJsonHeader(call, "x-registry-auth")) };
-    const { digest, architecture } = (await client.json("/v1/images/inspect", {
-      method: "POST",
-      body,
-    })) as ImageInspection;
+    const { digest, architecture } = await client.call("POST /v1/images/inspect", { body });
     // The node reads only the first platform that the cluster runs.
     return { Descriptor: { digest }, Platforms: [{ architecture, os: "linux" }] };
   },

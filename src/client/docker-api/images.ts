@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { z } from "zod";
 import {
   type ImageInfo,
-  type ImageTemplate,
   type JobInfo,
   type RemoveImageOptions,
   isAppError,
@@ -42,7 +41,7 @@ export const loginSchema = z.record(z.string(), z.unknown()).transform((given) =
 });
 
 export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
-  ((await client.json("/v1/images", { query: { name } })) as { items: ImageInfo[] }).items;
+  (await client.call("GET /v1/images", { query: { name } })).items;
 
 /** @param text a name, an id, or the beginning of an id */
 export async function findImage(client: Client, text: string): Promise<ImageInfo | undefined> {
@@ -73,7 +72,7 @@ export async function publishImage(
   names: readonly string[],
 ): Promise<ImageInfo> {
   for (const name of names)
-    await client.json("/v1/images", { method: "PUT", body: { name, image: templateId } });
+    await client.call("PUT /v1/images", { body: { name, image: templateId } });
   return getImage(client, templateId);
 }
 
@@ -87,12 +86,11 @@ export async function convertImage(
 ): Promise<ImageInfo> {
   const { io, client } = engine;
   const { signal } = call;
-  const { template_id, job_id } = (await client.json("/v1/images/template", {
-    method: "POST",
+  const { template_id, job_id } = await client.call("POST /v1/images/template", {
     body: { ...request, pull: "always", platform: findPlatform(call) },
     signal,
     silenceMs: 0,
-  })) as ImageTemplate;
+  });
   if (job_id !== undefined)
     requireReady(await watchJob(client, io, job_id, { onJob }, { signal, intervalMs: 1_000 }));
   return publishImage(engine, template_id, names);

@@ -1,6 +1,5 @@
 /** Routes that start, stop and remove containers, and wait for them. */
 import {
-  type SandboxInfo,
   type StopSandboxRequest,
   errorText,
   findMainEnd,
@@ -36,7 +35,7 @@ function assertStartable({ signatures }: Engine, container: Container): void {
 
 async function start(engine: Engine, container: Container): Promise<void> {
   const { client, containers, folders, ports, watch, waiting } = engine;
-  const { id, path, sandbox, config, stored } = container;
+  const { id, params, sandbox, config, stored } = container;
   const attachments = [...(waiting.get(id) ?? [])];
   waiting.delete(id);
   const endAll = () => attachments.forEach(({ call }) => call.end());
@@ -56,9 +55,12 @@ async function start(engine: Engine, container: Container): Promise<void> {
           .post(container, "start", { idle: true })
           .catch(ignoreErrors("wrong_status"));
       folders.open(container);
-      const response = await client.open(`${path}/main`, { method: "POST", silenceMs: 0 });
+      const response = await client.stream("POST /v1/sandboxes/{id}/main", {
+        params,
+        silenceMs: 0,
+      });
       if (attachments.length === 0) response.destroy();
-      else void relayProcess(client, { path, response }, attachments).then(endAll);
+      else void relayProcess(client, { params, response }, attachments).then(endAll);
     } catch (error) {
       endAll();
       // After `wrong_status`, another client has started it.
@@ -78,7 +80,7 @@ async function stop(
   container: Container,
   request: StopSandboxRequest,
 ): Promise<void> {
-  if (container.sandbox.status === "PAUSED") await containers.post(container, "resume");
+  if (container.sandbox.status === "PAUSED") await containers.post(container, "resume", {});
   await containers.post(container, "stop", request).catch(ignoreErrors("sandbox_not_found"));
   await watch.refresh(container.sandbox.sandbox_id);
 }
@@ -107,10 +109,11 @@ async function wait(
   call.begin();
   for (let failures = 0; !isOver();) {
     try {
-      sandbox = (await client.json(`${container.path}/wait`, {
+      sandbox = await client.call("GET /v1/sandboxes/{id}/wait", {
+        params: container.params,
         query,
         signal: call.signal,
-      })) as SandboxInfo;
+      });
       failures = 0;
     } catch (error) {
       if (++failures > WAIT_RETRY.times)
@@ -163,13 +166,13 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "POST /containers/*/pause"({ containers, watch }, _call, name) {
     const container = await containers.getRunning(name);
-    await watch.change(container, () => containers.post(container, "pause"));
+    await watch.change(container, () => containers.post(container, "pause", {}));
   },
   async "POST /containers/*/unpause"({ containers, watch }, _call, name) {
     const container = await containers.get(name);
     if (container.sandbox.status !== "PAUSED")
       throw new DockerError(409, `Container ${container.id} is not paused`);
-    await watch.change(container, () => containers.post(container, "resume"));
+    await watch.change(container, () => containers.post(container, "resume", {}));
   },
   async "DELETE /containers/*"({ io, containers, watch }, call, name) {
     if (call.flag("link")) throw unsupported("a link");

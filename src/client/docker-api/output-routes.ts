@@ -1,6 +1,6 @@
 /** Routes for the log and the streams of a container's main command. */
 import { once } from "node:events";
-import { type LogEvent, type ProcessInfo, isMainRunning } from "../../domain/index.ts";
+import { type LogEvent, isMainRunning } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { parseDetachKeys } from "../sandboxes/detach-keys.ts";
 import { readJsonLines } from "../api/json-lines.ts";
@@ -22,14 +22,18 @@ interface Line {
 /** Yields the stored lines at once, and then later output. Messages of the kernel are left out. */
 async function* readLines(
   { io, client, containers }: Engine,
-  { id, path }: Container,
+  { id, params }: Container,
   follow: boolean,
   signal: AbortSignal,
 ): AsyncGenerator<Line[]> {
   const unfinished = new Map<string, Line>();
   let [lines, next, isLive] = [new Set<Line>(), 0, false];
   for (;;) {
-    const response = await client.open(`${path}/log`, { query: { events: true, follow }, signal });
+    const response = await client.stream("GET /v1/sandboxes/{id}/log", {
+      params,
+      query: { events: true, follow },
+      signal,
+    });
     for await (const { source, at = "", position = 0, bytes = "" } of readJsonLines<
       Partial<LogEvent>
     >(response)) {
@@ -88,10 +92,10 @@ async function sendLog(
 }
 
 /** Undefined if the command has ended. */
-async function findMainPath(client: Client, { path }: Container): Promise<string | undefined> {
-  const { items } = (await client.json(`${path}/processes`)) as { items: ProcessInfo[] };
+async function findMainProcess(client: Client, { params }: Container) {
+  const { items } = await client.call("GET /v1/sandboxes/{id}/processes", { params });
   const main = items.find((one) => one.main !== undefined);
-  return main && `${path}/processes/${main.pid}`;
+  return main && { ...params, pid: main.pid };
 }
 
 async function attachToRunning(
@@ -99,13 +103,14 @@ async function attachToRunning(
   container: Container,
   attachment: Attachment,
 ): Promise<void> {
-  const main = await findMainPath(client, container);
+  const main = await findMainProcess(client, container);
   if (main === undefined) return;
-  const response = await client.open(`${main}/output`, {
+  const response = await client.stream("GET /v1/sandboxes/{id}/processes/{pid}/output", {
+    params: main,
     signal: attachment.call.signal,
     silenceMs: 0,
   });
-  await relayProcess(client, { path: container.path, response }, [attachment]);
+  await relayProcess(client, { params: container.params, response }, [attachment]);
 }
 
 async function attach(engine: Engine, call: Exchange, name: string): Promise<void> {
@@ -165,7 +170,7 @@ export const outputRoutes: EngineRoutes = {
     await sendLog(engine, call, container, call.flag("follow"));
   },
   async "POST /containers/*/resize"({ client, containers }, call, name) {
-    const main = await findMainPath(client, await containers.getRunning(name));
+    const main = await findMainProcess(client, await containers.getRunning(name));
     return main === undefined ? call.send(200) : resizeTerminal(client, main, call);
   },
 };

@@ -1,5 +1,5 @@
 /** Routes that remove what is unused. Sandboxes and volumes that docker has not created stay. */
-import { type SandboxStats, labelFilter } from "../../domain/index.ts";
+import { labelFilter } from "../../domain/index.ts";
 import { ANONYMOUS_LABEL } from "./container-mounts.ts";
 import { toContainerState } from "./container-views.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
@@ -43,7 +43,9 @@ export const pruneRoutes: EngineRoutes = {
       const one = await containers.find(id);
       if (one === undefined || toContainerState(one, io.clock.now()).Running || !fits(one.sandbox))
         continue;
-      const { disk_host_bytes = 0 } = (await client.json(`${one.path}/stats`)) as SandboxStats;
+      const { disk_host_bytes = 0 } = await client.call("GET /v1/sandboxes/{id}/stats", {
+        params: one.params,
+      });
       await watch.change(one, () => containers.delete(one.sandbox, { volumes: false }));
       result.ContainersDeleted.push(id);
       result.SpaceReclaimed += disk_host_bytes;

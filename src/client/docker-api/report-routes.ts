@@ -1,14 +1,8 @@
 /** Routes that describe containers and the cluster. */
-import {
-  ARCHITECTURES,
-  type NodeFact,
-  type ProcessRow,
-  type SandboxStats,
-  labelFilter,
-} from "../../domain/index.ts";
+import { ARCHITECTURES, type SandboxStats, labelFilter } from "../../domain/index.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { fetchFirstArchitecture } from "../api/node-architectures.ts";
-import { allPages } from "../api/pages.ts";
+import { listAll } from "../api/pages.ts";
 import { unsupported } from "./container-config.ts";
 import { inspectContainer, toContainerState } from "./container-views.ts";
 import type { ContainerEvent } from "./container-watch.ts";
@@ -27,8 +21,8 @@ async function stats(
   call: Exchange,
   text: string,
 ): Promise<void> {
-  const { id, name, path } = await containers.get(text);
-  const measure = async () => (await client.json(`${path}/stats`)) as SandboxStats;
+  const { id, name, params } = await containers.get(text);
+  const measure = async () => await client.call("GET /v1/sandboxes/{id}/stats", { params });
   const first = await measure();
   const toCpu = ({ cpu_ms = 0, cpu_count, at }: SandboxStats) => ({
     cpu_usage: { total_usage: Math.round(cpu_ms * 1e6) },
@@ -91,8 +85,7 @@ async function events({ io: { clock }, watch }: Engine, call: Exchange): Promise
 
 async function info({ io, client, containers }: Engine) {
   // A project's token may not list the nodes.
-  const nodes =
-    (await allPages<NodeFact>(client, "/v1/nodes").catch(ignoreErrors("forbidden"))) ?? [];
+  const nodes = (await listAll(client, "GET /v1/nodes").catch(ignoreErrors("forbidden"))) ?? [];
   const states = (await containers.list()).map((one) => toContainerState(one, io.clock.now()));
   return {
     Name: "templatecenter",
@@ -141,9 +134,9 @@ export const reportRoutes: EngineRoutes = {
   "GET /containers/*/stats": stats,
   async "GET /containers/*/top"({ client, containers }, call, name) {
     if (!["", "-ef"].includes(call.text("ps_args"))) throw unsupported("ps_args");
-    const { items } = (await client.json(`${(await containers.getRunning(name)).path}/top`)) as {
-      items: ProcessRow[];
-    };
+    const { items } = await client.call("GET /v1/sandboxes/{id}/top", {
+      params: (await containers.getRunning(name)).params,
+    });
     return {
       Titles: ["UID", "PID", "PPID", "CMD"],
       Processes: items.map((one) => [one.user, one.pid, one.parent_pid, one.command].map(String)),

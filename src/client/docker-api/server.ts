@@ -97,7 +97,7 @@ export async function serveEngine(
   onReady: () => void,
 ): Promise<void> {
   const { io, client } = deps;
-  const { project } = (await client.json("/v1/caller")) as { project?: string };
+  const { project } = await client.call("GET /v1/caller");
   const signatures = new Signatures(io, path);
   const containers = new Containers(client, project, signatures);
   const ports = new PublishedPorts(io, client, signatures);

@@ -1,7 +1,6 @@
 /** Keeps a connection to a sandbox's mount, through pauses, moves and restarts. */
 import { once } from "node:events";
-import type { IncomingMessage } from "node:http";
-import { PassThrough, type Readable } from "node:stream";
+import { PassThrough } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   MessageReader,
@@ -14,7 +13,6 @@ import {
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
 import { FolderServer } from "./folder-server.ts";
 import { REQUEST_BYTES } from "./fuse-messages.ts";
 import type { HostFolder } from "./host-folder.ts";
@@ -38,22 +36,6 @@ export interface LinkDeps {
   readonly signal: AbortSignal;
 }
 
-const openDuplex = (
-  client: Client,
-  path: string,
-  query: Record<string, string | boolean | undefined>,
-  stream: Readable,
-  signal: AbortSignal,
-): Promise<IncomingMessage> =>
-  client.open(path, {
-    method: "POST",
-    query,
-    headers: { "content-type": "application/octet-stream" },
-    stream,
-    signal,
-    silenceMs: 0,
-  });
-
 /**
  * Repeats a connection until the signal, or until the sandbox is gone.
  * @param connect its signal ends with that connection
@@ -68,9 +50,10 @@ async function keepConnected(
     const end = () => ended.abort();
     signal.addEventListener("abort", end);
     try {
-      const { status, created_at } = (await client.json(sandboxPath(sandbox.sandbox_id), {
+      const { status, created_at } = await client.call("GET /v1/sandboxes/{id}", {
+        params: { id: sandbox.sandbox_id },
         signal: ended.signal,
-      })) as SandboxInfo;
+      });
       // Another sandbox may have got the id.
       if (created_at !== sandbox.created_at) return;
       if (status === "RUNNING") await connect(ended.signal);
@@ -93,13 +76,13 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
   const server = new FolderServer(folder);
   await keepConnected(deps, async (signal) => {
     const responses = new PassThrough({ highWaterMark: BUFFER_BYTES }).on("error", () => undefined);
-    const requests = await openDuplex(
-      deps.client,
-      sandboxPath(deps.sandbox.sandbox_id, "folder"),
-      { path: folder.path },
-      responses,
+    const requests = await deps.client.stream("POST /v1/sandboxes/{id}/folder", {
+      params: { id: deps.sandbox.sandbox_id },
+      query: { path: folder.path },
+      stream: responses,
       signal,
-    );
+      silenceMs: 0,
+    });
     const lost = new AbortController();
     requests.socket.setNoDelay().once("close", () => lost.abort());
     const sendNotices = (): void => {

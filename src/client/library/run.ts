@@ -30,13 +30,13 @@ export async function runSandbox(
   };
   const target = await findRunTarget(io, withCallOptions(client, { signal }), image, {
     flags,
-    size: { cpus: cpus?.toString(), memory },
+    size: { cpus, memory },
   });
   const fields = toContainerRequest(target, {
     entrypoint,
     args: toWords(command ?? []),
     process: { user, working_dir },
-    cpus: cpus?.toString(),
+    cpus,
     memory,
     ports: request.ports?.slice(),
   });

@@ -1,7 +1,6 @@
 /** Runs commands and reads files for an agent, with bounded time and output. */
 import { isUtf8 } from "node:buffer";
 import type { CliIo } from "../api/io.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
 import { runProcess } from "../sandboxes/process-stream.ts";
 import { BoundedOutput } from "./bounded-output.ts";
 import { McpSession } from "./session.ts";
@@ -65,7 +64,8 @@ export async function readForAgent(
 ) {
   const parts: Buffer[] = [];
   let position = 0;
-  for await (const part of (await client.open(sandboxPath(id, "files"), {
+  for await (const part of (await client.stream("GET /v1/sandboxes/{id}/files", {
+    params: { id },
     query: { path },
     signal,
   })) as AsyncIterable<Buffer>) {

@@ -2,23 +2,17 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { type AddressInfo, type Server, createServer } from "node:net";
-import {
-  type ForkedSandbox,
-  type SandboxInfo,
-  errorText,
-  isAppError,
-  parseSecretUse,
-} from "../../domain/index.ts";
+import { errorText, isAppError, parseSecretUse } from "../../domain/index.ts";
 import { toContainerRequest } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
-import { allPages } from "../api/pages.ts";
+import { listAll } from "../api/pages.ts";
 import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 import { requestSandbox } from "../sandboxes/creation.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
 import type { CliIo } from "../api/io.ts";
 import { MCP_LABEL, type ServerIdentity, assertMayUse, chooseOwner, mayUse } from "./owners.ts";
+import { withCallOptions } from "../api/client.ts";
 
 /** The server renews this timeout, so its sandboxes also end after it was killed. */
 const TIMEOUT = { seconds: 600, renewedMs: 60_000 } as const;
@@ -64,15 +58,17 @@ export class McpSession {
 
   /** Returns the sandbox's id. @throws AppError sandbox_not_found, forbidden */
   async find(idOrName: string): Promise<string> {
-    const sandbox = (await this.client.json(sandboxPath(idOrName))) as SandboxInfo;
+    const sandbox = await this.client.call("GET /v1/sandboxes/{id}", { params: { id: idOrName } });
     assertMayUse(this.#identity, sandbox, idOrName);
     return sandbox.sandbox_id;
   }
 
   async list() {
-    const all = await allPages<SandboxInfo>(this.client, "/v1/sandboxes", {
-      cluster: "true",
-      label: MCP_LABEL,
+    const all = await listAll(this.client, "GET /v1/sandboxes", {
+      query: {
+        cluster: true,
+        label: MCP_LABEL,
+      },
     });
     return all
       .filter((sandbox) => mayUse(this.#identity, sandbox))
@@ -124,9 +120,10 @@ export class McpSession {
   /** The copies end when their original does. */
   fork = (id: string, count: number) =>
     this.#track(async () => {
-      const { items } = (await this.#send("POST", sandboxPath(id, "fork"), { count })) as {
-        items: ForkedSandbox[];
-      };
+      const { items } = await this.#send("POST /v1/sandboxes/{id}/fork", {
+        params: { id },
+        body: { count },
+      });
       const sandbox_ids = items.flatMap(({ sandbox }) => sandbox?.sandbox_id ?? []);
       if (this.#sandboxes.has(id)) for (const copy of sandbox_ids) this.#sandboxes.add(copy);
       return { sandbox_ids, errors: items.flatMap(({ error }) => error?.detail ?? []) };
@@ -134,9 +131,10 @@ export class McpSession {
 
   snapshot = (id: string, keep = this.#flags.keep) =>
     this.#track(async () => {
-      const { snapshot_id } = (await this.#send("POST", sandboxPath(id, "snapshots"), {})) as {
-        snapshot_id: string;
-      };
+      const { snapshot_id } = await this.#send("POST /v1/sandboxes/{id}/snapshots", {
+        params: { id },
+        body: {},
+      });
       if (!keep) this.#snapshots.add(snapshot_id);
       return { snapshot_id };
     });
@@ -156,7 +154,7 @@ export class McpSession {
   }
 
   async delete(id: string): Promise<void> {
-    await this.#send("DELETE", sandboxPath(id));
+    await this.#send("DELETE /v1/sandboxes/{id}", { params: { id } });
     this.#sandboxes.delete(id);
     for (const [key, server] of this.#listeners) {
       if (key.startsWith(`${id} `) && this.#listeners.delete(key)) server.close();
@@ -171,12 +169,14 @@ export class McpSession {
     await Promise.allSettled(this.#creations);
     await Promise.all([...this.#sandboxes].map((id) => this.delete(id).catch(warn)));
     await Promise.all(
-      [...this.#snapshots].map((id) => this.#send("DELETE", `/v1/snapshots/${id}`).catch(warn)),
+      [...this.#snapshots].map((id) =>
+        this.#send("DELETE /v1/snapshots/{id}", { params: { id } }).catch(warn),
+      ),
     );
   }
 
-  #send = (method: "POST" | "PUT" | "DELETE", path: string, body?: object) =>
-    this.client.json(path, { method, body, signal: NEVER_ABORTED, silenceMs: 0 });
+  #send: Client["call"] = (route, ...request) =>
+    withCallOptions(this.client, { signal: NEVER_ABORTED, silenceMs: 0 }).call(route, ...request);
 
   #track<T>(create: () => Promise<T>): Promise<T> {
     const creation: Promise<T> = create().finally(() => this.#creations.delete(creation));
@@ -189,7 +189,10 @@ export class McpSession {
     // After a failure, the next renewal is still in time.
     void Promise.allSettled(
       [...this.#sandboxes].map((id) =>
-        this.#send("PUT", sandboxPath(id, "timeout"), { timeout_s: TIMEOUT.seconds }),
+        this.#send("PUT /v1/sandboxes/{id}/timeout", {
+          params: { id },
+          body: { timeout_s: TIMEOUT.seconds },
+        }),
       ),
     );
   }

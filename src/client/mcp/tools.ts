@@ -3,7 +3,6 @@ import { Readable } from "node:stream";
 import type { McpServer } from "@modelcontextprotocol/server";
 import { z } from "zod";
 import { AppError, MAX_FORKS, errorText } from "../../domain/index.ts";
-import { sandboxPath } from "../api/sandbox-path.ts";
 import { MAX_OUTPUT_BYTES } from "./bounded-output.ts";
 import { MAX_READ_BYTES, readForAgent, runForAgent } from "./guest-calls.ts";
 import { McpSession } from "./session.ts";
@@ -109,8 +108,8 @@ export function registerTools(server: McpServer, session: McpSession): void {
       if (encoding === "base64" && !/^[\w+/\s-]*={0,2}\s*$/.test(content))
         throw new AppError("invalid_request", "content is not base64");
       const bytes = Buffer.from(content, encoding);
-      await session.client.json(sandboxPath(await session.find(input.sandbox_id), "files"), {
-        method: "PUT",
+      await session.client.call("PUT /v1/sandboxes/{id}/files", {
+        params: { id: await session.find(input.sandbox_id) },
         query: { path: input.path },
         headers: { "content-type": "application/octet-stream" },
         stream: Readable.from([bytes]),

@@ -1,26 +1,22 @@
 /** Requests a new sandbox. */
 import { isAppError } from "../../domain/core.ts";
-import type { RunSandboxRequest, SandboxInfo } from "../../domain/index.ts";
+import type { SandboxInfo } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
+import type { BodyOf } from "../api/route-types.ts";
 
 /** Polls for what another node has just done. */
 export const POLL = { times: 20, pauseMs: 250 } as const;
 
-/** A start request whose values the daemon has yet to check. */
-export type StartRequest = Pick<
-  RunSandboxRequest,
-  "template_id" | "ports" | "volumes" | "node" | "cpus" | "memory"
-> &
-  Readonly<Record<string, unknown>>;
+export type StartRequest = BodyOf<"POST /v1/sandboxes">;
 
 export async function createMissingVolumes(client: Client, { volumes = [], node }: StartRequest) {
   let home = node;
   const missing: string[] = [];
   for (const { name } of volumes) {
     try {
-      const found = await client.json(`/v1/volumes/${encodeURIComponent(name)}`);
-      home = (found as { node_id: string }).node_id;
+      const found = await client.call("GET /v1/volumes/{name}", { params: { name } });
+      home = found.node_id;
     } catch (error) {
       if (!isAppError(error, "volume_not_found")) throw error;
       missing.push(name);
@@ -28,11 +24,8 @@ export async function createMissingVolumes(client: Client, { volumes = [], node 
   }
   for (const name of missing) {
     try {
-      const made = await client.json("/v1/volumes", {
-        method: "POST",
-        body: { name, node: home },
-      });
-      home = (made as { node_id: string }).node_id;
+      const made = await client.call("POST /v1/volumes", { body: { name, node: home } });
+      home = made.node_id;
     } catch (error) {
       if (!isAppError(error, "volume_already_exists")) throw error;
     }
@@ -48,8 +41,7 @@ export async function requestSandbox(
 ): Promise<SandboxInfo> {
   for (let left = isNew ? POLL.times : 0; ; left--) {
     try {
-      const call = { method: "POST", body, signal, silenceMs: 0 } as const;
-      return (await client.json("/v1/sandboxes", call)) as SandboxInfo;
+      return await client.call("POST /v1/sandboxes", { body, signal, silenceMs: 0 });
     } catch (error) {
       if (left === 0 || !isAppError(error, "template_has_no_ready_replica")) throw error;
       await clock.sleep(POLL.pauseMs, { signal });

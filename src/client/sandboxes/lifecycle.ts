@@ -2,10 +2,10 @@
 import type { Client } from "../api/client.ts";
 import type { BodyOf } from "../api/route-types.ts";
 
+export type SandboxAction = "stop" | "start" | "pause" | "resume" | "resize" | "signal" | "fork";
+
 /** Has no time limit: saving or booting a guest can take minutes. */
-export const changeSandbox = <
-  Action extends "stop" | "start" | "pause" | "resume" | "signal" | "fork",
->(
+export const changeSandbox = <Action extends SandboxAction>(
   client: Client,
   id: string,
   action: Action,

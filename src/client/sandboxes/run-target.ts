@@ -1,12 +1,11 @@
 /** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
 import { AppError, isAppError, splitLocalImage } from "../../domain/core.ts";
-import type { ImageTemplate, TemplateInfo } from "../../domain/index.ts";
+import type { ImageTemplate } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { followJob, requireReady } from "../api/job-follow.ts";
 import { absoluteReference, registryPassword } from "./image-source.ts";
 import { expandId } from "../api/id-prefix.ts";
 import { plain } from "../api/plain-text.ts";
-import { templatePath } from "../api/sandbox-path.ts";
 import type { CliIo } from "../api/io.ts";
 import { findImageId } from "../api/image-names.ts";
 
@@ -19,7 +18,7 @@ export interface RunTarget {
 interface WantedImage {
   readonly flags: ImageFlags & { readonly quiet?: boolean };
   /** The size of the sandbox, as its request has it. */
-  readonly size?: { readonly cpus?: unknown; readonly memory?: unknown };
+  readonly size?: { readonly cpus?: string | number; readonly memory?: string };
 }
 
 /**
@@ -39,12 +38,11 @@ export async function prepareImage(
     pull: flags.pull,
     platform: flags.platform,
     writable_layer_size: flags.writableLayerSize,
-    cpus: size?.cpus,
+    cpus: size?.cpus?.toString(),
     memory: size?.memory,
     ...(registry_username === undefined ? {} : { registry_username, registry_password: password }),
   };
-  const call = { method: "POST", body, silenceMs: 0 } as const;
-  const image = (await client.json("/v1/images/template", call)) as ImageTemplate;
+  const image = await client.call("POST /v1/images/template", { body, silenceMs: 0 });
   if (image.job_id === undefined) return image;
   const { quiet = false } = flags;
   if (!quiet) io.err(`converting ${plain(reference)}; later runs reuse its template\n`);
@@ -77,8 +75,10 @@ export async function findRunTarget(
   }
   const mayBeTemplate = splitLocalImage(typed) === undefined && /^[\w.:/-]+$/.test(typed);
   try {
-    const found = mayBeTemplate ? await client.json(templatePath(typed)) : undefined;
-    if (found !== undefined) return { templateId: (found as TemplateInfo).template_id };
+    const found = mayBeTemplate
+      ? await client.call("GET /v1/templates/{id}", { params: { id: typed } })
+      : undefined;
+    if (found !== undefined) return { templateId: found.template_id };
   } catch (error) {
     if (!isAppError(error, "template_not_found")) throw error;
   }
@@ -98,7 +98,7 @@ export async function findRunTarget(
 export interface ImageFlags {
   readonly entrypoint?: string;
   readonly publishAll?: boolean;
-  readonly pull?: string;
+  readonly pull?: "missing" | "always" | "never";
   readonly platform?: string;
   readonly writableLayerSize?: string;
   readonly registryUsername?: string;

@@ -58,16 +58,5 @@ export function withWaitNotices(io: CliIo, client: Client): Client {
       streams++;
       return response.once("close", () => streams--);
     },
-    json: (path, call) =>
-      withWaitNotice(io, describe(`${call?.method ?? "GET"} ${path}`), client.json(path, call)),
-    async open(path, call) {
-      const response = await withWaitNotice(
-        io,
-        describe(`${call?.method ?? "GET"} ${path}`),
-        client.open(path, call),
-      );
-      streams++;
-      return response.once("close", () => streams--);
-    },
   };
 }

@@ -19,8 +19,7 @@ import type {
 } from "../../../domain/index.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { splitPair } from "../kit/pair-files.ts";
-import { templatePath } from "../../../client/api/sandbox-path.ts";
-import { allPages } from "../../../client/api/pages.ts";
+import { listAll } from "../../../client/api/pages.ts";
 import { portsText, usedText, usersText } from "./cells.ts";
 import type { ListView } from "./print.ts";
 import type { ImageNames } from "../../../client/api/image-names.ts";
@@ -116,11 +115,12 @@ export async function fetchTemplates(
   sandboxes: readonly SandboxInfo[],
 ): Promise<ReadonlyMap<string, TemplateInfo>> {
   const ids = [...new Set(sandboxes.map(getTemplateId))];
-  const read = (id: string) => client.json(templatePath(id)).catch(() => []);
+  const read = (id: string) =>
+    client.call("GET /v1/templates/{id}", { params: { id } }).catch(() => []);
   const found =
     ids.length > MAX_SINGLE_READS
-      ? await allPages<TemplateInfo>(client, "/v1/templates", { kind: "template" })
-      : ((await Promise.all(ids.map(read))).flat() as TemplateInfo[]);
+      ? await listAll(client, "GET /v1/templates", { query: { kind: "template" } })
+      : (await Promise.all(ids.map(read))).flat();
   return new Map(found.map((one) => [one.template_id, one]));
 }
 

@@ -27,7 +27,6 @@ import type { CommandFlags } from "./run-flags.ts";
 import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { findRunTarget, type RunTarget } from "../../../client/sandboxes/run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import { POLL, createMissingVolumes, requestSandbox } from "../../../client/sandboxes/creation.ts";
 import type { StartRequest } from "../../../client/sandboxes/creation.ts";
 
@@ -59,10 +58,14 @@ function assertNeedsNoCommand({ image }: RunTarget, { flags }: Run): void {
 
 /** Returns the sandbox if the connection to its command was lost because it has ended. */
 async function findEnded({ clock }: CliIo, client: Client, id: string) {
-  const call = { query: { all: true }, signal: NEVER_ABORTED };
   for (let left = POLL.times; left > 0; left--) {
-    const one = (await client.json(sandboxPath(id), call).catch(() => undefined)) as
-      SandboxInfo | undefined;
+    const one = await client
+      .call("GET /v1/sandboxes/{id}", {
+        params: { id },
+        query: { all: true },
+        signal: NEVER_ABORTED,
+      })
+      .catch(() => undefined);
     if (one === undefined || one.end !== undefined) return one?.end;
     await clock.sleep(POLL.pauseMs);
   }
@@ -73,8 +76,9 @@ async function findEnded({ clock }: CliIo, client: Client, id: string) {
 async function finish(io: CliIo, client: Client, id: string, action: "delete" | "stop") {
   const call = { signal: NEVER_ABORTED, silenceMs: 0 };
   try {
-    if (action === "delete") await client.json(sandboxPath(id), { ...call, method: "DELETE" });
-    else await client.json(sandboxPath(id, "stop"), { ...call, method: "POST" });
+    if (action === "delete")
+      await client.call("DELETE /v1/sandboxes/{id}", { params: { id }, ...call });
+    else await client.call("POST /v1/sandboxes/{id}/stop", { params: { id }, ...call });
   } catch (error) {
     if (!isAppError(error)) throw error;
     if (error.code === "sandbox_not_found" || error.code === "daemon_unreachable") return;
@@ -159,16 +163,16 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     publishesAll: flags.publishAll,
     cpus,
     memory,
-    ports,
+    ports: ports?.slice(),
   });
   if (main === undefined) assertNeedsNoCommand(target, run);
   const command = main?.command ?? [];
   const isAttached = command.length > 0 && !detach;
-  const request = {
+  const request: StartRequest = {
     ...run.request,
     ...fields,
     // A guest with a read-only root must know the command's folder at its start.
-    main: onlyCreates || run.request["guest"] ? main : undefined,
+    main: onlyCreates || run.request.guest ? main : undefined,
     delete_when: flags.rm === true ? (isAttached ? "detached" : "stopped") : undefined,
   };
   if (count !== undefined) {

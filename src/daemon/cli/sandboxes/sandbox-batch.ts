@@ -5,21 +5,22 @@ import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { readJsonLines } from "../../../client/api/json-lines.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import type { BodyOf } from "../../../client/api/route-types.ts";
 
 /** @throws AppError with the code of the first failure, unless all sandboxes have started */
 export async function runBatch(
   io: CliIo,
   client: Client,
-  body: { readonly count: number; readonly sandbox_id?: unknown },
+  body: BodyOf<"POST /v1/sandbox-batches"> & { readonly sandbox_id?: unknown },
   isJson: boolean,
 ): Promise<void> {
   if (body.sandbox_id !== undefined) {
     throw new AppError("invalid_request", "--id names one sandbox: with --count, use --name");
   }
-  const response = await client.open("/v1/sandbox-batches", { method: "POST", body, silenceMs: 0 });
+  const response = await client.stream("POST /v1/sandbox-batches", { body, silenceMs: 0 });
   let failure: BatchEvent["error"];
   const warnings = new Set<string>();
-  for await (const event of readJsonLines<BatchEvent>(response)) {
+  for await (const event of readJsonLines(response)) {
     const { index, sandbox, error, done } = event;
     failure ??= error;
     if (isJson && (index ?? done) !== undefined) io.out(`${JSON.stringify(event)}\n`);

@@ -1,7 +1,7 @@
 /** Commands and flags for a sandbox's lifecycle: timeout, pause, resume, start and fork. */
 import type { Command } from "commander";
 import { AppError, isErrorCode } from "../../../domain/core.ts";
-import type { SandboxInfo } from "../../../domain/index.ts";
+import type { SandboxInfo, RunSandboxRequest } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
@@ -21,7 +21,7 @@ const timeoutOrNone = (text: string): number | null =>
 export interface LifecycleFlags {
   readonly name?: string;
   readonly timeout?: number;
-  readonly onTimeout?: string;
+  readonly onTimeout?: RunSandboxRequest["on_timeout"];
   readonly autoResume?: boolean;
   readonly restart?: string;
   readonly diskSync?: boolean;

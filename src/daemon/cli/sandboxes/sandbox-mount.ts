@@ -1,7 +1,6 @@
 /** `sandbox mount`, which `run` also starts in the background for a sandbox that outlives it. */
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
-import type { SandboxInfo } from "../../../domain/index.ts";
 import { startInBackground } from "../kit/background.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
@@ -9,7 +8,6 @@ import type { CliIo } from "../../../client/api/io.ts";
 import { toStatePath } from "../../../client/api/state-folder.ts";
 import { type Mount, splitMounts } from "../../../client/sandboxes/mounts.ts";
 import { volumeFlag } from "./mount-flag.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import type { HostFolder } from "../../../client/folders/host-folder.ts";
 
 export function registerMount(group: Command, context: CliContext): void {
@@ -24,7 +22,7 @@ export function registerMount(group: Command, context: CliContext): void {
         const { volumes, folders } = splitMounts(mounts);
         if (volumes.length > 0)
           throw new AppError("invalid_request", "a source must begin with / or ./");
-        const sandbox = (await client.json(sandboxPath(id))) as SandboxInfo;
+        const sandbox = await client.call("GET /v1/sandboxes/{id}", { params: { id } });
         const { serveFolder } = await import("../../../client/folders/folder-link.ts");
         await Promise.all(
           folders.map((folder) =>

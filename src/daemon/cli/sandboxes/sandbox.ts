@@ -37,7 +37,6 @@ import {
   withLabelFile,
 } from "../kit/pair-files.ts";
 import { registerExec, registerLogs } from "./sandbox-exec.ts";
-import { sandboxPath } from "../../../client/api/sandbox-path.ts";
 import {
   addLifecycleFlags,
   lifecycleFields,
@@ -104,7 +103,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { all: true };
-        const one = (await client.json(sandboxPath(id), { query })) as SandboxInfo;
+        const one = await client.call("GET /v1/sandboxes/{id}", { params: { id }, query });
         context.io.out(flags.json === true ? json(one) : sandboxText(one));
       }),
     );
@@ -168,7 +167,7 @@ function registerList(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { all, cluster, node, project, label, status } = flags;
         const query = { all, cluster, node, project, label, status };
-        const page = (await client.json("/v1/sandboxes", { query })) as SandboxPage;
+        const page = await client.call("GET /v1/sandboxes", { query });
         await printSandboxes(context.io, client, page, flags, sandboxTable);
       }),
     );
@@ -314,12 +313,11 @@ export function registerRun(
           }
           const { count, json: isJson = false } = flags;
           if (count !== undefined) return runBatch(context.io, client, { ...body, count }, isJson);
-          const made = (await client.json("/v1/sandboxes", {
-            method: "POST",
+          const made = await client.call("POST /v1/sandboxes", {
             body,
             // A start without the snapshot's memory waits for a boot.
             silenceMs: 0,
-          })) as SandboxInfo;
+          });
           context.io.out(isJson ? json(made) : sandboxText(made));
         }),
     );

@@ -5,8 +5,6 @@ import type { VolumeSnapshot } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
 
-export const volumePath = (name: string): string => `/v1/volumes/${encodeURIComponent(name)}`;
-
 interface Flags {
   readonly json?: boolean;
 }

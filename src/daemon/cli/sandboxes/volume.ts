@@ -1,14 +1,15 @@
 /** `volume`: folders that outlive sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
 import { formatBytes, parseSizeBytes, qualifiedName } from "../../../domain/core.ts";
-import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
+import type { VolumeInfo, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { usedText, usersText } from "../lists/cells.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
-import { registerVolumeSnapshot, volumePath } from "./volume-snapshot.ts";
+import { registerVolumeSnapshot } from "./volume-snapshot.ts";
+import type { Client } from "../../../client/api/client.ts";
 
 const EXAMPLES = `
 Examples:
@@ -101,11 +102,7 @@ export function registerVolume(program: Command, context: CliContext): void {
             from: flags.from,
             node: flags.node,
           };
-          const made = (await client.json("/v1/volumes", {
-            method: "POST",
-            body,
-            silenceMs: 0,
-          })) as VolumeInfo;
+          const made = await client.call("POST /v1/volumes", { body, silenceMs: 0 });
           io.out(flags.json === true ? json(made) : volumeText(made));
         }),
     );
@@ -114,7 +111,7 @@ export function registerVolume(program: Command, context: CliContext): void {
     .action(async (flags: ListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { printList, VOLUME_VIEW } = await import("../lists/views.ts");
-        const list = (await client.json("/v1/volumes")) as VolumeList;
+        const list = await client.call("GET /v1/volumes");
         printList(io, VOLUME_VIEW, list, flags, volumeTable);
         for (const { node_id, reason } of list.unanswered ?? []) {
           io.err(`warning: no response from ${node_id}: ${reason}\n`);
@@ -126,7 +123,7 @@ export function registerVolume(program: Command, context: CliContext): void {
     .argument("<name>")
     .action(async (name: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const one = (await client.json(volumePath(name))) as VolumeInfo;
+        const one = await client.call("GET /v1/volumes/{name}", { params: { name } });
         io.out(flags.json === true ? json(one) : volumeText(one));
       }),
     );
@@ -139,8 +136,8 @@ export function registerVolume(program: Command, context: CliContext): void {
     .action(async (names: string[], flags: { ifUnused?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {
-          await client.json(volumePath(name), {
-            method: "DELETE",
+          await client.call("DELETE /v1/volumes/{name}", {
+            params: { name },
             query: { if_unused: flags.ifUnused },
           });
           io.out(`volume deleted: ${name}\n`);
@@ -153,8 +150,11 @@ export function registerVolume(program: Command, context: CliContext): void {
     .argument("<size>", "new capacity, such as 40GiB", size)
     .action(async (name: string, size_bytes: number, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const call = { method: "POST", body: { size_bytes }, silenceMs: 0 } as const;
-        const after = (await client.json(`${volumePath(name)}/resize`, call)) as VolumeInfo;
+        const after = await client.call("POST /v1/volumes/{name}/resize", {
+          params: { name },
+          body: { size_bytes },
+          silenceMs: 0,
+        });
         io.out(flags.json === true ? json(after) : volumeText(after));
       }),
     );
@@ -164,9 +164,9 @@ export function registerVolume(program: Command, context: CliContext): void {
 }
 
 function registerCopies(group: Command, context: CliContext): void {
-  const send = (path: string, method: "PUT" | "POST", body: object, command: Command) =>
+  const send = (command: Command, change: (client: Client) => Promise<VolumeInfo>) =>
     context.withClient(command, async (client) => {
-      const after = (await client.json(path, { method, body, silenceMs: 0 })) as VolumeInfo;
+      const after = await change(client);
       context.io.out(command.opts()["json"] === true ? json(after) : volumeText(after));
     });
   withJson(group.command("copies"))
@@ -174,18 +174,25 @@ function registerCopies(group: Command, context: CliContext): void {
     .argument("<name>")
     .argument("<n>", "number of nodes, with its own", positive)
     .action((name: string, copies: number, _flags: unknown, command: Command) =>
-      send(`${volumePath(name)}/copies`, "PUT", { copies }, command),
+      send(command, (client) =>
+        client.call("PUT /v1/volumes/{name}/copies", {
+          params: { name },
+          body: { copies },
+          silenceMs: 0,
+        }),
+      ),
     );
   withJson(group.command("recover"))
     .description("give a volume of a lost node to another node, as of its last copy")
     .argument("<name>")
     .option("--accept-data-loss", "also if it was written to since; make sure that its node is off")
     .action((name: string, flags: { acceptDataLoss?: true }, command: Command) =>
-      send(
-        `${volumePath(name)}/recover`,
-        "POST",
-        { accept_data_loss: flags.acceptDataLoss },
-        command,
+      send(command, (client) =>
+        client.call("POST /v1/volumes/{name}/recover", {
+          params: { name },
+          body: { accept_data_loss: flags.acceptDataLoss },
+          silenceMs: 0,
+        }),
       ),
     );
 }

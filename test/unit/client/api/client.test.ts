@@ -24,7 +24,7 @@ test("a character that is split between two parts of a body is read whole", asyn
     response.write(body.subarray(0, 2), () => response.end(body.subarray(2)));
   });
   const { signal } = new AbortController();
-  expect(await client.json("/", { signal })).toBe("ü");
+  expect(await client.call("GET /healthz", { signal })).toBe("ü");
   await expect
     .poll(() => getEventListeners(signal, "abort"), { timeout: scaled(10_000) })
     .toEqual([]);
@@ -34,22 +34,22 @@ test("a body that breaks off means that the daemon is unreachable", async () => 
   const client = await connect((_, response) => {
     response.write("[1", () => response.destroy());
   });
-  await expect(client.json("/")).rejects.toMatchObject({ code: "daemon_unreachable" });
+  await expect(client.call("GET /healthz")).rejects.toMatchObject({ code: "daemon_unreachable" });
 });
 
 test("a signal ends a call before the request, and while it waits for the response", async () => {
   const waiting = new AbortController();
   const client = await connect(() => waiting.abort("late"));
-  const early = client.json("/", { signal: AbortSignal.abort("early") });
+  const early = client.call("GET /healthz", { signal: AbortSignal.abort("early") });
   await expect(early).rejects.toMatchObject({ cause: "early" });
-  const late = client.json("/", { signal: waiting.signal });
+  const late = client.call("GET /healthz", { signal: waiting.signal });
   await expect(late).rejects.toMatchObject({ cause: "late" });
 });
 
 test("a signal ends the stream of a response", async () => {
   const reading = new AbortController();
   const client = await connect((_, response) => void response.write("first"));
-  const body = text(await client.open("/", { signal: reading.signal }));
+  const body = text(await client.stream("GET /metrics", { signal: reading.signal }));
   reading.abort();
   await expect(body).rejects.toThrow("aborted");
 });
