@@ -87,7 +87,10 @@ function daemonFile(dataDir: string): { socket?: string } | undefined {
 }
 
 /** @throws AppError config_invalid for a token that HTTP cannot carry */
-async function findToken(io: CliIo, options: ConnectionOptions): Promise<string | undefined> {
+async function findToken(
+  io: Pick<CliIo, "env">,
+  options: ConnectionOptions,
+): Promise<string | undefined> {
   const { tokenFile: file, token } = options;
   if (file !== undefined) {
     const name = "the token file";
@@ -99,7 +102,10 @@ async function findToken(io: CliIo, options: ConnectionOptions): Promise<string 
 }
 
 /** @throws AppError config_invalid when --server is not an HTTP address */
-export async function findTarget(io: CliIo, options: ConnectionOptions): Promise<Target> {
+export async function findTarget(
+  io: Pick<CliIo, "env">,
+  options: ConnectionOptions,
+): Promise<Target> {
   const dataDir = namedDataDir(io.env, options.dataDir) ?? commandDataDir(io.env);
   const server = options.server ?? io.env["TEMPLATECENTER_SERVER"];
   if (server !== undefined && server !== "") {

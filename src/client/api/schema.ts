@@ -138,6 +138,7 @@ export interface Routes {
       params: {
         sha256: string;
       };
+      /** content-type: application/x-tar */
       stream: AsyncIterable<Uint8Array>;
     };
     response: {
@@ -545,6 +546,7 @@ export interface Routes {
         /** peer ids of additional trusted keys, besides the members' */
         trust?: string | undefined;
       };
+      /** content-type: application/x-tar */
       stream: AsyncIterable<Uint8Array>;
     };
     response: Imported;
@@ -565,6 +567,7 @@ export interface Routes {
         /** add what is missing, although there are templates already */
         merge?: boolean | undefined;
       };
+      /** content-type: application/x-tar */
       stream: AsyncIterable<Uint8Array>;
     };
     response: Restored;
@@ -944,6 +947,7 @@ export interface Routes {
         /** ends the input after the body */
         end?: boolean | undefined;
       };
+      /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
     };
     response: undefined;
@@ -991,6 +995,7 @@ export interface Routes {
         /** octal mode of a single file; by default a new file gets 644, and others keep theirs */
         mode?: string | undefined;
       };
+      /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
     };
     response: undefined;
@@ -1059,6 +1064,7 @@ export interface Routes {
       params: {
         id: string;
       };
+      /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
     };
     line: Record<string, never>;
@@ -1106,6 +1112,7 @@ export interface Routes {
         id: string;
         port: number;
       };
+      /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
     };
   };
@@ -1379,6 +1386,7 @@ export interface Routes {
       query: {
         path: string;
       };
+      /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
     };
   };
@@ -1392,6 +1400,7 @@ export interface Routes {
         volume: string;
         read_only?: boolean | undefined;
       };
+      /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
     };
   };

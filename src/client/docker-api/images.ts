@@ -36,7 +36,7 @@ export const loginSchema = z.record(z.string(), z.unknown()).transform((given) =
   const [username, password] = [
     given["username"] ?? given["Username"],
     given["password"] ?? given["Password"],
-  ];
+  ].map((value) => z.string().nullish().parse(value));
   return username && password ? { registry_username: username, registry_password: password } : {};
 });
 

@@ -38,8 +38,8 @@ const OWN = { id: "rfs-b", digest: `sha256:${HEX}`, fingerprint: HEX, sizeBytes:
 
 /** A daemon without templates. */
 const client = {
-  json: (path: string) =>
-    path === "/v1/templates"
+  call: (route: string) =>
+    route === "GET /v1/templates"
       ? Promise.resolve({ items: [] })
       : Promise.reject(new AppError("template_not_found")),
 } as unknown as Client;

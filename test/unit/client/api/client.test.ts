@@ -1,10 +1,14 @@
 import { getEventListeners, once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
+import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
-import { createClient } from "../../../../src/client/api/client.ts";
+import { createClient, findTarget } from "../../../../src/client/api/client.ts";
 import { scaled } from "../../../support/time-scale.ts";
+import { listAll } from "../../../../src/client/api/pages.ts";
+import { createOverloadRetry } from "../../../../src/client/api/retry.ts";
+import { realClock } from "../../../../src/system/clock.ts";
 
 async function connect(respond: RequestListener) {
   const server = createServer(respond).listen(0, "127.0.0.1");
@@ -52,4 +56,83 @@ test("a signal ends the stream of a response", async () => {
   const body = text(await client.stream("GET /metrics", { signal: reading.signal }));
   reading.abort();
   await expect(body).rejects.toThrow("aborted");
+});
+
+test("a route gives the method and path, and parameters cannot leave their place", async () => {
+  const seen: string[] = [];
+  const client = await connect(({ method, url }, response) => {
+    seen.push(`${method} ${url}`);
+    response.writeHead(204).end();
+  });
+  const remove = (id: string) =>
+    client.call("DELETE /v1/sandboxes/{id}/files", { params: { id }, query: { path: "/a&b" } });
+  await remove("acme/$&?{id}");
+  for (const id of ["", ".", ".."])
+    await expect(remove(id)).rejects.toMatchObject({ code: "not_found" });
+  expect(seen).toEqual(["DELETE /v1/sandboxes/acme%2F%24%26%3F%7Bid%7D/files?path=%2Fa%26b"]);
+});
+
+test("each page of a list is fetched with the same filter", async () => {
+  const client = await connect(({ url = "" }, response) => {
+    response.end(
+      JSON.stringify({ items: [url], next_token: url.includes("next") ? undefined : "2" }),
+    );
+  });
+  const query = { label: ["a", "b"], all: false, name: undefined };
+  const first = "/v1/sandboxes?label=a&label=b&all=false";
+  expect(await listAll(client, "GET /v1/sandboxes", { query })).toEqual([
+    first,
+    `${first}&next_token=2`,
+  ]);
+});
+
+test.each([
+  [
+    404,
+    '{"code":"job_not_found","detail":"no job","instance":"r1","hint":"list"}',
+    { code: "job_not_found", message: "no job", meta: { request_id: "r1", hint: "list" } },
+  ],
+  [502, "<html>", { code: "internal" }],
+  [500, "null", { code: "internal" }],
+  [500, '{"code":"constructor"}', { code: "internal" }],
+  [200, "<html>", { code: "daemon_unreachable" }],
+])("status %i with the body %s becomes an error with a code", async (status, body, error) => {
+  const client = await connect((_, response) => void response.writeHead(status).end(body));
+  await expect(client.call("GET /v1/jobs")).rejects.toMatchObject(error);
+});
+
+test("only a request that an overloaded daemon has refused is repeated, and no upload", async () => {
+  const reasons = ["overloaded", "overloaded", "quota", "overloaded", "unused"];
+  const { target } = await connect((_, response) => {
+    response
+      .writeHead(429)
+      .end(JSON.stringify({ code: "too_many_requests", reason: reasons.shift() }));
+  });
+  const clock = { ...realClock, sleep: () => Promise.resolve() };
+  const client = createClient(
+    target,
+    undefined,
+    createOverloadRetry({ clock, err: () => undefined }),
+  );
+  await expect(client.call("POST /v1/gc")).rejects.toMatchObject({ meta: { reason: "quota" } });
+  await expect(client.call("POST /v1/import", { stream: Readable.from([]) })).rejects.toMatchObject(
+    { meta: { reason: "overloaded" } },
+  );
+});
+
+test("options precede the environment, and the local socket gets no token", async () => {
+  const find = (env: Record<string, string>, options = {}) =>
+    findTarget(
+      { env: { TEMPLATECENTER_TOKEN: "variable", ...env } },
+      { dataDir: "/missing", ...options },
+    );
+  const env = { TEMPLATECENTER_SERVER: "http://a.test:1/" };
+  expect(await find(env)).toMatchObject({ origin: "http://a.test:1", token: "variable" });
+  expect(await find(env, { server: "https://b.test", token: "option" })).toMatchObject({
+    origin: "https://b.test",
+    token: "option",
+  });
+  expect(await find({})).toMatchObject({ socketPath: "/missing/templatecenter.sock" });
+  expect(await find({})).not.toHaveProperty("token");
+  await expect(find({}, { server: "a.test:1" })).rejects.toMatchObject({ code: "config_invalid" });
 });
