@@ -177,7 +177,7 @@ export * from "./sandbox/restart-policy.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./sandbox/sandbox-list.ts";
 export * from "./sandbox/sandbox-requests.ts";
-export * from "./sandbox/sandbox-sizes.ts";
+export * from "./sandbox/request-limits.ts";
 export * from "./sandbox/lifetime.ts";
 
 export * from "./sandbox/released-containers.ts";

@@ -90,7 +90,7 @@ const parseRow =
 const COMPILE_AFTER = 500;
 const parsers = new Map<EntryKind, { schema: z.ZodType<EntryValues[EntryKind]>; uses: number }>();
 
-/** Compiling these takes 50 ms, which only a start can afford. */
+/** Compiling these schemas blocks for 50 ms, so do it only while the daemon starts. */
 const LARGE: ReadonlySet<EntryKind> = new Set(["template", "job", "artifact"]);
 
 /** @throws ZodError when the value does not fit the schema of its kind */

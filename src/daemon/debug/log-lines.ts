@@ -53,7 +53,7 @@ export function redactLogLine(line: string, clean: CleanText): string {
   return `${JSON.stringify(redacted)}\n`;
 }
 
-/** Lines that the daemon writes at level info, which commands and output of build steps share. */
+/** Build output also has the level info. These patterns identify the daemon's own lines. */
 const OWN_LINE = new RegExp(
   `^(${[
     ...["phase [A-Z_4]+$", "requested by \\S+$", "building on \\S+$", "image \\S+ is sha256:"],

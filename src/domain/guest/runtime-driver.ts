@@ -102,7 +102,10 @@ export interface GuestProbe {
   readonly failureThreshold: number;
 }
 
-/** A VM snapshot of a template or a sandbox. Its files are local and never leave the node. */
+/**
+ * A VM snapshot of a template or a sandbox. The paths are valid only on this node.
+ * `exportSnapshot` lists the files for a transfer.
+ */
 export interface DriverSnapshot {
   readonly templateId: string;
   /** Only for a snapshot of a running sandbox. */
@@ -253,8 +256,8 @@ export interface RuntimeDriver {
    * @param input.from leaves out the snapshot's memory, and with `image` also its written files;
    *   needs the capability `bootSnapshot`
    * @param options.onRefusal gets the messages about refused connections, instead of its log
-   * @param options.onPoolKind learns which warm processes serve such a start, if any do; without
-   *   a call, those of its snapshot and guest
+   * @param options.onPoolKind called with the warm pool that can serve this start, if there is one.
+   *   Without a call, the pool is that of the snapshot and guest
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
    *   template_stale_needs_redo, driver_unsupported; with `sizing` also size_unavailable; where the
    *   command starts anew also command_not_found, command_not_executable, guest_probe_failed

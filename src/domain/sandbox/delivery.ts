@@ -34,7 +34,7 @@ export const requestedNodes = ({ nodes }: Pick<DeliverSnapshotRequest, "nodes">)
 
 type Refused = NonNullable<JobRecord["skipped_nodes"]>[number];
 
-export interface DeliverySight {
+export interface DeliveryState {
   /** The record that a majority agrees on. */
   readonly snapshot: TemplateRecord | undefined;
   readonly replicas: readonly ReplicaStatus[];
@@ -63,9 +63,9 @@ export interface DeliveryPlan {
  *   the error names them all and has the code of the first: peer_unreachable, invalid_request,
  *   snapshot_incompatible, storage_not_writable, disk_space_low
  */
-export function planDelivery(sight: DeliverySight, requested: readonly string[]): DeliveryPlan {
-  const snapshot = assertDeliverable(sight.snapshot);
-  const { nodes, replicas, selfId } = sight;
+export function planDelivery(state: DeliveryState, requested: readonly string[]): DeliveryPlan {
+  const snapshot = assertDeliverable(state.snapshot);
+  const { nodes, replicas, selfId } = state;
   const holding = new Set(
     replicas.filter(({ status }) => status === "READY").map(({ node_id }) => node_id),
   );
@@ -84,7 +84,7 @@ export function planDelivery(sight: DeliverySight, requested: readonly string[])
   const bound = findBoundVersions(snapshot, carrier, replicas);
   const wanted = requested.length === 0 ? [...nodes] : namedNodes(nodes, requested);
   const refused = wanted.flatMap((node) => {
-    const error = holding.has(node.node_id) ? undefined : obstacle(sight, snapshot, bound, node);
+    const error = holding.has(node.node_id) ? undefined : obstacle(state, snapshot, bound, node);
     return error === undefined ? [] : [{ node_id: node.node_id, error }];
   });
   const targets = wanted
@@ -98,11 +98,11 @@ export function planDelivery(sight: DeliverySight, requested: readonly string[])
 }
 
 /** Explains why the node cannot get the snapshot now. @throws AppError as `assertDeliverable` */
-export function findDeliveryObstacle(sight: DeliverySight, node: NodeFact): AppError | undefined {
-  const snapshot = assertDeliverable(sight.snapshot);
-  const ready = sight.replicas.find(({ status }) => status === "READY");
-  const holder = sight.nodes.find(({ node_id }) => node_id === ready?.node_id) ?? node;
-  return obstacle(sight, snapshot, findBoundVersions(snapshot, holder, sight.replicas), node);
+export function findDeliveryObstacle(state: DeliveryState, node: NodeFact): AppError | undefined {
+  const snapshot = assertDeliverable(state.snapshot);
+  const ready = state.replicas.find(({ status }) => status === "READY");
+  const holder = state.nodes.find(({ node_id }) => node_id === ready?.node_id) ?? node;
+  return obstacle(state, snapshot, findBoundVersions(snapshot, holder, state.replicas), node);
 }
 
 const byId = (a: NodeFact, b: NodeFact): number => (a.node_id < b.node_id ? -1 : 1);
@@ -151,7 +151,7 @@ function namedNodes(nodes: readonly NodeFact[], requested: readonly string[]): N
 
 /** Explains why the node cannot have the snapshot now, as far as this node knows. */
 function obstacle(
-  { rootfsBytes, nodes, isForBoot }: DeliverySight,
+  { rootfsBytes, nodes, isForBoot }: DeliveryState,
   snapshot: TemplateRecord,
   bound: Bound,
   node: NodeFact,

@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { MAX_COPIES } from "../records/request-schema.ts";
 import { chooseHolders } from "../template/holders.ts";
-import { assertDeliverable, findDeliveryObstacle, type DeliverySight } from "./delivery.ts";
+import { assertDeliverable, findDeliveryObstacle, type DeliveryState } from "./delivery.ts";
 
 export const copiesSchema = z.number().int().min(1).max(MAX_COPIES);
 
@@ -21,41 +21,41 @@ export interface CopiesPlan {
 }
 
 /**
- * Chooses as for the image of an on-demand template.
+ * Chooses the nodes that get a copy, using `chooseHolders`.
  * @param isAwaited reports whether a holder that is down has been away too briefly to be replaced
  * @throws AppError snapshot_not_found, snapshot_deleting, wrong_status
  */
 export function planCopies(
-  sight: DeliverySight,
+  state: DeliveryState,
   copies: number,
   isAwaited: (nodeId: string) => boolean,
 ): CopiesPlan {
-  const { template_id, desired_nodes, request } = assertDeliverable(sight.snapshot);
-  const findReplica = (id: string) => sight.replicas.find(({ node_id }) => node_id === id);
+  const { template_id, desired_nodes, request } = assertDeliverable(state.snapshot);
+  const findReplica = (id: string) => state.replicas.find(({ node_id }) => node_id === id);
   const isWhole = (id: string): boolean => findReplica(id)?.status === "READY";
-  const skipped = sight.nodes.flatMap((node) => {
+  const skipped = state.nodes.flatMap((node) => {
     const { node_id, healthy, drained } = node;
     if (isWhole(node_id) && healthy && !drained) return [];
     const replica = findReplica(node_id);
     // A node whose attempt has failed retries by itself, and may never succeed.
     const failure = replica?.phase === "FAILED" ? (replica.error_message ?? "failed") : undefined;
     const reason =
-      findDeliveryObstacle(sight, node)?.message ?? (failure && `node ${node_id}: ${failure}`);
+      findDeliveryObstacle(state, node)?.message ?? (failure && `node ${node_id}: ${failure}`);
     return reason ? [{ node_id, reason }] : [];
   });
   const isOpen = (id: string): boolean => !skipped.some(({ node_id }) => node_id === id);
-  const findNode = (id: string) => sight.nodes.find(({ node_id }) => node_id === id);
+  const findNode = (id: string) => state.nodes.find(({ node_id }) => node_id === id);
   const chosen = chooseHolders(
     { copies, desired_nodes, request },
     {
-      nodes: sight.nodes.filter(({ node_id, healthy }) => !healthy || isOpen(node_id)),
+      nodes: state.nodes.filter(({ node_id, healthy }) => !healthy || isOpen(node_id)),
       artifact: { build_key: template_id },
       isMember: (id) => findNode(id) !== undefined,
       isWhole,
       isAwaited: (id) => findNode(id)?.healthy === false && isWhole(id) && isAwaited(id),
     },
   );
-  const open = sight.nodes.map(({ node_id }) => node_id).filter(isOpen);
+  const open = state.nodes.map(({ node_id }) => node_id).filter(isOpen);
   return {
     holders: open.filter(isWhole).sort(),
     targets: chosen.filter((id) => isOpen(id) && !isWhole(id)),

@@ -48,7 +48,7 @@ export function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
  * Waits briefly, and returns the address of the result, or the one that shows the progress.
  * @throws AppError the operation's error, if it fails in time
  */
-async function soon<T>(
+async function redirectWhenDone<T>(
   { clock, log }: Ui,
   operation: Promise<T>,
   done: (result: T) => string,
@@ -104,7 +104,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       const name = (form["display_name"] ?? "").trim();
       const named = name === "" ? {} : { display_name: name };
       const request = { ...named, ...toRequest([COPIES], form, createSnapshotSchema) };
-      return soon(
+      return redirectWhenDone(
         ui,
         services.snapshots.create(id, request, context),
         (done) => withNotice(`/ui/snapshots/${done.snapshot_id}`, "snapshot-taken"),
@@ -144,7 +144,7 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
       const { snapshot_id: id, origin_sandbox_id: sandbox } = services.snapshots.get(
         c.req.param("id"),
       );
-      return soon(
+      return redirectWhenDone(
         ui,
         services.snapshots.rollback(sandbox, { snapshot_id: id }, context),
         () => withNotice(`/ui/snapshots/${id}`, "sandbox-rolled-back"),
@@ -179,7 +179,7 @@ function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<stri
       if (nodes.length === 0) {
         throw new AppError("invalid_request", "no node is selected: go back and choose one");
       }
-      return soon(
+      return redirectWhenDone(
         ui,
         services.snapshots.deliver(id, { nodes }, context),
         () => withNotice(`/ui/snapshots/${id}`, "snapshot-delivered"),
@@ -211,7 +211,12 @@ function registerCopies(app: Hono<UiEnv>, ui: Ui): void {
     submit(request, context, c) {
       const id = c.req.param("id") ?? "";
       const page = withNotice(`/ui/snapshots/${id}`, "copies-saved");
-      return soon(ui, services.snapshots.setCopies(id, request, context), () => page, page);
+      return redirectWhenDone(
+        ui,
+        services.snapshots.setCopies(id, request, context),
+        () => page,
+        page,
+      );
     },
   });
 }
@@ -238,7 +243,7 @@ function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
   });
   app.post("/snapshots/:id/delete", (c) =>
     act(c, submissions, (_form, context) =>
-      soon(
+      redirectWhenDone(
         ui,
         services.snapshots.delete(c.req.param("id"), {}, context),
         () => withNotice("/ui/snapshots", "snapshot-deleted"),

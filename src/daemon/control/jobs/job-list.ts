@@ -8,7 +8,7 @@ import {
   type JobRecord,
 } from "../../../domain/index.ts";
 import type { Row } from "../records/pages.ts";
-import type { Records } from "../records/records.ts";
+import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
 import { SortedIndex } from "../records/sort-order.ts";
 
 export interface JobList {
@@ -46,7 +46,7 @@ export async function trimJobs(records: Records): Promise<number> {
     ({ retried_by = "" }) => records.get("job", retried_by)?.status !== "PENDING",
   );
   for (const job of old) {
-    await records.update("job", job.job_id, (current) => (current ? null : undefined));
+    await records.update("job", job.job_id, (current) => (current ? DELETE : UNCHANGED));
   }
   return old.length;
 }

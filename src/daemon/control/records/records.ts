@@ -29,6 +29,10 @@ import {
 } from "../../../domain/index.ts";
 import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
 
+/** Results of the change function of `Records.update`. */
+export const DELETE = null;
+export const UNCHANGED = undefined;
+
 /** Returns each node's published replica of the template or snapshot. */
 export const listReplicas = (catalog: Catalog, templateId: string): ReplicaStatus[] =>
   [...catalog.list("replica", { id: templateId })].flatMap(({ value }) => value ?? []);
@@ -48,9 +52,8 @@ export interface Records {
    */
   read<K extends LogicalKind>(kind: K, id: string): Promise<LogicalValues[K] | undefined>;
   /**
-   * Reads, changes and durably writes one record. The change function returns the new value, `null`
-   * for a tombstone, or `undefined` to leave the record alone. It may be called several times, and
-   * its errors are thrown here.
+   * Reads, changes and durably writes one record. The change function returns the new value,
+   * `DELETE` or `UNCHANGED`. It may be called several times, and its errors are thrown here.
    * @param options.isNew the caller has just created the random id, so nobody else knows it
    * @param options.everywhere also a record that stays as it is overrules earlier changes that
    * ended with no_quorum. Costs as much as a write.

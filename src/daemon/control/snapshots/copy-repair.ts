@@ -3,7 +3,7 @@ import { planCopies, type TemplateRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { HolderSights } from "../replicas/holder-sight.ts";
 import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
-import { toDeliverySight, type DeliveryDeps } from "./delivery-request.ts";
+import { toDeliveryState, type DeliveryDeps } from "./delivery-request.ts";
 import { ensureCopies } from "./snapshot-copies.ts";
 
 export interface CopyRepairDeps extends DeliveryDeps, NodeDeps<"log" | "queues"> {
@@ -46,13 +46,13 @@ export function startCopyRepair(deps: CopyRepairDeps): WorkQueue {
     isDue(id) {
       const snapshot = records.get("template", id);
       if (!wantsCopies(snapshot) || snapshot.status !== "READY") return false;
-      const sight = toDeliverySight(deps, snapshot);
-      const [first] = sight.replicas
+      const state = toDeliveryState(deps, snapshot);
+      const [first] = state.replicas
         .filter(({ node_id, status }) => status === "READY" && nodes.get(node_id)?.healthy === true)
         .map(({ node_id }) => node_id)
         .sort();
       // Also the other holders plan, because that begins the wait for a node that is down.
-      const { targets } = planCopies(sight, snapshot.copies ?? 1, sights.isAwaited);
+      const { targets } = planCopies(state, snapshot.copies ?? 1, sights.isAwaited);
       return first === nodes.self && targets.length > 0;
     },
     async run(id, signal) {

@@ -13,7 +13,7 @@ import {
   type CallContext,
   type DeliverSnapshotRequest,
   type DeliveryPlan,
-  type DeliverySight,
+  type DeliveryState,
   type JobRecord,
   type SnapshotOperation,
   type TemplateRecord,
@@ -88,13 +88,13 @@ async function plan(
   if (snapshot?.kind !== "snapshot") {
     throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
   }
-  return planDelivery({ ...toDeliverySight(deps, snapshot), isForBoot }, requested);
+  return planDelivery({ ...toDeliveryState(deps, snapshot), isForBoot }, requested);
 }
 
-export function toDeliverySight(
+export function toDeliveryState(
   { catalog, records, nodes }: DeliveryDeps,
   snapshot: TemplateRecord,
-): DeliverySight {
+): DeliveryState {
   const rootfs = records.get("artifact", snapshot.artifact_id ?? "");
   return {
     snapshot,

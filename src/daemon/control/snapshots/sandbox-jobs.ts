@@ -9,6 +9,7 @@ import {
   type JobRecord,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import { DELETE, UNCHANGED } from "../records/records.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
 import { dropDelivery } from "./delivery-work.ts";
@@ -81,7 +82,7 @@ async function dropCommit(
 ): Promise<void> {
   // The node may have died after writing the record, and the job was cancelled meanwhile.
   await records.update("template", resource_id, (current) =>
-    current?.job_id === job_id ? null : undefined,
+    current?.job_id === job_id ? DELETE : UNCHANGED,
   );
   const job = await records.read("job", job_id);
   for (const id of [job?.artifact_id ?? "", ...(job?.artifact_ids ?? [])]) {

@@ -9,7 +9,7 @@ import {
   type CallContext,
   type CopiesPlan,
 } from "../../../domain/index.ts";
-import { deliverSnapshot, toDeliverySight, type DeliveryDeps } from "./delivery-request.ts";
+import { deliverSnapshot, toDeliveryState, type DeliveryDeps } from "./delivery-request.ts";
 import { findSnapshot } from "./snapshot-reads.ts";
 import { operationEnd, operationId } from "./snapshots.ts";
 
@@ -54,9 +54,9 @@ export async function ensureCopies(
         await operationEnd(deps, job, context).catch(() => signal?.throwIfAborted());
       }
       const snapshot = assertDeliverable(await records.read("template", id));
-      const sight = toDeliverySight(deps, snapshot);
+      const state = toDeliveryState(deps, snapshot);
       const { copies = 1 } = snapshot;
-      const { targets, skipped, ...plan } = planCopies(sight, copies, isAwaited);
+      const { targets, skipped, ...plan } = planCopies(state, copies, isAwaited);
       const request = { nodes: [...targets], request_id: nextRequestId(deps, id) };
       if (targets.length > 0) await deliverSnapshot(deps, id, request, context);
       const holders = [...plan.holders, ...targets].sort();

@@ -28,7 +28,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { templateIds } from "../records/records.ts";
+import { DELETE, UNCHANGED, templateIds } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { WorkKind } from "../work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
@@ -326,7 +326,7 @@ class ClusterDeletions implements Deletions {
     const { template_id: id, artifact_id, frozen } = template;
     const jobs = await this.#dropJobs(id);
     const left = await this.#deps.records.update("template", id, (current) =>
-      current?.deletion?.id === claim.id ? null : undefined,
+      current?.deletion?.id === claim.id ? DELETE : UNCHANGED,
     );
     if (left !== undefined) {
       throw new AppError("template_attempt_in_progress", `${id} is being deleted by another node`);
@@ -354,7 +354,7 @@ class ClusterDeletions implements Deletions {
     await dropForgottenTags(records);
     // If the leadership is still in use, it is deleted after its session, see
     // gossip/leaders/leftovers.ts.
-    await records.update("leader", id, (current) => (current?.released ? null : undefined));
+    await records.update("leader", id, (current) => (current?.released ? DELETE : UNCHANGED));
   }
 
   /**
@@ -368,7 +368,7 @@ class ClusterDeletions implements Deletions {
     for (const { job_id } of latest.sort((a, b) => b.attempt_no - a.attempt_no)) {
       for (;;) {
         const left = await records.update("job", job_id, (current) =>
-          current !== undefined && harmless.has(current.retried_by) ? null : undefined,
+          current !== undefined && harmless.has(current.retried_by) ? DELETE : UNCHANGED,
         );
         const redo = left?.retried_by;
         if (redo === undefined) break;
@@ -382,7 +382,9 @@ class ClusterDeletions implements Deletions {
   async #dropJobs(templateId: string) {
     const jobs = this.#jobs(templateId);
     for (const job of jobs) {
-      await this.#deps.records.update("job", job.job_id, (current) => (current ? null : undefined));
+      await this.#deps.records.update("job", job.job_id, (current) =>
+        current ? DELETE : UNCHANGED,
+      );
     }
     return jobs;
   }

@@ -25,7 +25,7 @@ import {
   type RemoveImageOptions,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Records } from "../records/records.ts";
+import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
 
 export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random" | "catchUp"> {
   readonly normalizeReference: (reference: string) => string;
@@ -171,7 +171,7 @@ export class ImageNames {
     await this.#deps.records.update(
       "tag",
       toTagName(this.#project, name),
-      (tag) => (tag ? null : undefined),
+      (tag) => (tag ? DELETE : UNCHANGED),
       { everywhere: true },
     );
   }

@@ -27,7 +27,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
-import { listReplicas, type Records } from "../records/records.ts";
+import { DELETE, UNCHANGED, listReplicas, type Records } from "../records/records.ts";
 
 export interface RedoDeps extends NodeDeps<"clock" | "random" | "catalog" | "records" | "nodes"> {
   readonly templates: Pick<TemplateService, "get">;
@@ -157,7 +157,7 @@ export async function submitRedo(
     // A node that has begun the job ends it. Without the job record the template would stay
     // PENDING.
     await records.update("job", job.job_id, (current) =>
-      current?.status === "PENDING" ? null : undefined,
+      current?.status === "PENDING" ? DELETE : UNCHANGED,
     );
     throw error;
   }
@@ -253,7 +253,7 @@ export async function dropLateRedo(
   template: TemplateRecord | undefined,
 ): Promise<boolean> {
   if (template !== undefined || (await claimFailedBuild(records, job)) === undefined) return false;
-  await records.update("job", job.job_id, (current) => (current ? null : undefined));
+  await records.update("job", job.job_id, (current) => (current ? DELETE : UNCHANGED));
   return true;
 }
 

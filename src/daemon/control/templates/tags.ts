@@ -29,7 +29,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pageSize } from "../records/pages.ts";
-import type { Records } from "../records/records.ts";
+import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
 import { findTag } from "./template-names.ts";
 
 export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "records"> {
@@ -233,7 +233,7 @@ async function releaseName(records: Records, name: string, at: string): Promise<
         : undefined,
     );
   }
-  await records.update("tag", name, (current) => (current ? null : undefined), FINAL);
+  await records.update("tag", name, (current) => (current ? DELETE : UNCHANGED), FINAL);
 }
 
 /**
@@ -287,7 +287,7 @@ export async function dropForgottenTags(records: Records): Promise<void> {
       if (known === undefined) gone.add(id);
     }
     await records.update("tag", name, (current) =>
-      current !== undefined && isForgotten(current, (id) => !gone.has(id)) ? null : undefined,
+      current !== undefined && isForgotten(current, (id) => !gone.has(id)) ? DELETE : UNCHANGED,
     );
   }
 }

@@ -11,7 +11,7 @@ import {
   planDelivery,
   snapshotOperation,
   snapshotStatus,
-  type DeliverySight,
+  type DeliveryState,
   type NodeFact,
   type ReplicaStatus,
 } from "../../../../src/domain/index.ts";
@@ -41,7 +41,7 @@ const replica = (node_id: string, more: Partial<ReplicaStatus> = {}): ReplicaSta
   versions_extra: MACHINE,
   ...more,
 });
-const sight = (more: Partial<DeliverySight> = {}): DeliverySight => ({
+const state = (more: Partial<DeliveryState> = {}): DeliveryState => ({
   snapshot: aSnapshot("snap-1", { rootfs_size_bytes_at_snapshot: 1_000 }),
   replicas: [replica("b")],
   nodes: [node("a"), node("b"), node("c")],
@@ -49,9 +49,9 @@ const sight = (more: Partial<DeliverySight> = {}): DeliverySight => ({
   rootfsBytes: () => 500,
   ...more,
 });
-const rejection = (of: Partial<DeliverySight>, requested: readonly string[] = ["c"]): unknown => {
+const rejection = (of: Partial<DeliveryState>, requested: readonly string[] = ["c"]): unknown => {
   try {
-    return planDelivery(sight(of), requested);
+    return planDelivery(state(of), requested);
   } catch (error) {
     return error;
   }
@@ -61,22 +61,22 @@ it("the copies of an arm64 snapshot go to the nodes that run arm64", () => {
   const arm = { architectures: ["arm64"] };
   const snapshot = aSnapshot("snap-1", { request: { architecture: "arm64" } });
   const nodes = [node("a"), node("b", arm), node("c", arm)];
-  expect(planCopies(sight({ snapshot, nodes }), 3, () => false).targets).toEqual(["c"]);
+  expect(planCopies(state({ snapshot, nodes }), 3, () => false).targets).toEqual(["c"]);
 });
 
 describe("receivers of a delivery, and the node that carries it out", () => {
   it("this node carries it out if it has the snapshot, otherwise another holder", () => {
-    expect(planDelivery(sight(), ["c"])).toEqual({ carrier: "b", targets: ["c"], skipped: [] });
+    expect(planDelivery(state(), ["c"])).toEqual({ carrier: "b", targets: ["c"], skipped: [] });
     const held = { replicas: [replica("b"), replica("a")] };
-    expect(planDelivery(sight(held), ["c"]).carrier).toBe("a");
-    expect(planDelivery(sight({ ...held, selfId: "c" }), ["c"]).carrier).toBe("a");
-    expect(planDelivery(sight({ ...held, selfId: "b" }), ["c"]).carrier).toBe("b");
+    expect(planDelivery(state(held), ["c"]).carrier).toBe("a");
+    expect(planDelivery(state({ ...held, selfId: "c" }), ["c"]).carrier).toBe("a");
+    expect(planDelivery(state({ ...held, selfId: "b" }), ["c"]).carrier).toBe("b");
   });
 
   it("receivers are given by id or address, and counted once, including holders", () => {
     const requested = requestedNodes({ nodes: ["c", "10.0.0.99", "b", "c"] });
     expect(requested).toEqual(["10.0.0.99", "b", "c"]);
-    expect(planDelivery(sight(), requested).targets).toEqual(["b", "c"]);
+    expect(planDelivery(state(), requested).targets).toEqual(["b", "c"]);
     expect(requestedNodes({ nodes: "ALL" })).toEqual([]);
     expect(deliverSnapshotSchema.safeParse({ nodes: [] }).success).toBe(false);
     expect(deliverSnapshotSchema.safeParse({ nodes: "all" }).success).toBe(false);
@@ -103,7 +103,7 @@ describe("receivers of a delivery, and the node that carries it out", () => {
       node("d", { healthy: false }),
       node("e", { driver: "rootfs" }),
     ];
-    const { targets, skipped } = planDelivery(sight({ nodes }), []);
+    const { targets, skipped } = planDelivery(state({ nodes }), []);
     expect(targets).toEqual(["a", "b"]);
     expect(skipped.map(({ node_id, reason }) => `${node_id}: ${reason}`)).toEqual([
       "c: node c is drained",
@@ -112,7 +112,7 @@ describe("receivers of a delivery, and the node that carries it out", () => {
     ]);
     const nobody = [node("b"), node("c", { drained: true })];
     expect(rejection({ nodes: nobody }, [])).toMatchObject({ code: "invalid_request" });
-    expect(planDelivery(sight({ nodes: [node("b")] }), []).targets).toEqual(["b"]);
+    expect(planDelivery(state({ nodes: [node("b")] }), []).targets).toEqual(["b"]);
   });
 });
 
@@ -192,7 +192,7 @@ describe("errors before anything is copied", () => {
 
   it("exclude nodes without published versions, which check for themselves", () => {
     const silent = node("c", { guest_image_version: "", agent_version: "" });
-    expect(planDelivery(sight({ nodes: [node("b"), silent] }), ["c"]).targets).toEqual(["c"]);
+    expect(planDelivery(state({ nodes: [node("b"), silent] }), ["c"]).targets).toEqual(["c"]);
   });
 
   it("the snapshot's record counts more than the report of a node that has it", () => {
