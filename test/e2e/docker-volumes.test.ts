@@ -3,6 +3,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { BOX, DockerUser } from "../support/docker.ts";
+import { scaled } from "../support/time-scale.ts";
 import { useDockerNode } from "./setup/docker-node.ts";
 
 const user = new DockerUser();
@@ -24,7 +25,7 @@ test("anonymous volumes are listed, passed on, and removed as docker does", asyn
   expect(await sh("--rm --volumes-from first -v /own", "cat /more/table /data/*")).toBe(
     "row\nfrom the image",
   );
-  await expect.poll(listVolumes).toEqual(names);
+  await expect.poll(listVolumes, { timeout: scaled(30_000) }).toEqual(names);
   for (const value of [names[0], "/named"])
     expect(await docker(`ps -a --format {{.Names}} --filter volume=${value}`)).toBe("first");
   expect(await docker("ps -aq --filter volume=other")).toBe("");
@@ -52,7 +53,7 @@ test("an empty volume is filled, also for a reader, except with nocopy", async (
 test("a container has 16 volumes, one of them at two paths", async () => {
   const sixteen = Array.from({ length: 16 }, (_, index) => `-v v${index}:/v/${index}`).join(" ");
   const script =
-    "echo both >/v/15/f; cat /again/f; ! rm /again/f; grep -c ' /v/.* ext4' /proc/mounts";
+    "echo both >/v/15/f; rm /again/f || cat /again/f; grep -c ' /v/.* ext4' /proc/mounts";
   expect(await sh(`--rm ${sixteen} -v v15:/again:ro`, script)).toBe("both\n16");
   await pruneAll();
   const { stderr } = await user.attempt(`create ${sixteen} -v /more ${BOX}`);

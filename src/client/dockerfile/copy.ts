@@ -134,7 +134,7 @@ export function volumeSteps(
   if (folders.length === 0) findings.refuse(line, "VOLUME needs a folder");
   const { extras } = scope.image;
   extras.volumes = [...(extras.volumes ?? []), ...folders.map((one) => scope.silently(line, one))];
-  findings.note(line, "VOLUME is an ordinary folder here; it belongs to its sandbox");
+  findings.note(line, "VOLUME is an ordinary folder here, except in containers of docker-api");
   return folders.map((folder) => ({
     ...emptyCopy(findings.location(line), line),
     to: folder.endsWith("/") ? folder : `${folder}/`,

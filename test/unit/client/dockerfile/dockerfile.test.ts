@@ -390,7 +390,7 @@ CMD ['node', 'x']
   expect(problems(text)).toEqual([
     "Dockerfile:2: EXPOSE 53/udp has no effect: ports of sandboxes are TCP",
     "Dockerfile:3: STOPSIGNAL has no effect: sandboxes end without a signal",
-    "Dockerfile:4: VOLUME is an ordinary folder here; it belongs to its sandbox",
+    "Dockerfile:4: VOLUME is an ordinary folder here, except in containers of docker-api",
     "Dockerfile:5: CMD ['node', 'x'] is not JSON, so a shell gets it; use double quotes",
   ]);
 });
