@@ -17,6 +17,7 @@ import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../system/data-fol
 import { openSocketAddress } from "../../system/socket-address.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import type { CliIo } from "./io.ts";
+import { withUpgradeAdvice } from "./older-daemon.ts";
 import type { OverloadRetry } from "./retry.ts";
 import { startCommand, REMOTE_HINT } from "./start-hint.ts";
 import type {
@@ -305,7 +306,7 @@ function problemError(status: number, body: string): AppError {
       meta: { hint: "another service may listen there: check --server" },
     });
   }
-  const message = typeof detail === "string" ? detail : undefined;
+  const message = typeof detail === "string" ? withUpgradeAdvice(detail) : undefined;
   const request = typeof instance === "string" ? { request_id: instance } : {};
   return new AppError(code, message, { meta: { ...meta, ...request } });
 }
