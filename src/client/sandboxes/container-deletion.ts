@@ -17,7 +17,8 @@ export async function deleteContainer(
     });
   } catch (error) {
     // A node with 0.3.0 refuses the parameter, and has no anonymous volumes.
-    if (isAppError(error, "invalid_request")) return deleteSandbox(client, id, force);
+    if (isAppError(error, "invalid_request") && error.message.includes("/volumes is not a known"))
+      return deleteSandbox(client, id, force);
     if (!force || !isAppError(error, "sandbox_not_found")) throw error;
   }
 }
