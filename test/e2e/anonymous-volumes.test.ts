@@ -1,8 +1,10 @@
-/** Volumes that a start creates, and that a deletion takes along, on two nodes with real guests. */
-import { expect, test } from "vitest";
+/** Volumes that a start creates, and that a deletion takes along, with real guests. */
+import { expect, onTestFinished, test } from "vitest";
 import { callsWith } from "../support/customers.ts";
 import type { Row } from "../support/daemon.ts";
-import { a, b, cli, sh, useVolumePair } from "./setup/volume-pair.ts";
+import { guestDaemon, joinMember } from "../support/guest-daemon.ts";
+import { freePort } from "../support/registry.ts";
+import { a, cli, sh, useVolumePair } from "./setup/volume-pair.ts";
 
 useVolumePair();
 
@@ -64,19 +66,6 @@ test("delete_when deletes the volume before wait reports the removal", async () 
   expect(await left).toEqual([]);
 });
 
-test("a volume on a silent node is deleted after its return, also after a restart", async () => {
-  await start("far", [anonymous("r-far")]);
-  await cli("kill", "far");
-  await cli("volume", "move", "r-far", "b");
-  await b.stop();
-  await cli("rm", "-v", "far");
-  expect(await listVolumes("r-")).toEqual(["r-far"]);
-  await a.stop();
-  await a.start();
-  await b.start();
-  await expect.poll(() => listVolumes("r-")).toEqual([]);
-});
-
 test("under a disk quota, several containers fit with several volumes each", async () => {
   await a.request("POST", "/v1/projects", { name: "small", max_disk_bytes: 1_024 * MIB });
   await cli("tpl", "share", "web");
@@ -103,4 +92,22 @@ test("the role use neither creates nor deletes volumes, and gets folders instead
   expect(await sh("user", "echo kept > /u-new/note; cat /u-new/note")).toContain("kept");
   expect(await call(0, "DELETE", "/v1/sandboxes/user?volumes=true")).toMatchObject({ status: 204 });
   expect(await listVolumes("u-")).toEqual(["u-old"]);
+});
+
+test("a volume on a silent node is deleted after its return, also after a restart", async () => {
+  // Nodes that both restart find each other again only at a former port.
+  const flags = ["--node-id", "far", "--p2p-listen", `/ip4/127.0.0.1/tcp/${await freePort()}`];
+  const far = await guestDaemon([...flags, "--swarm-port", "0"]);
+  onTestFinished(() => far.remove());
+  await joinMember(a, far, "far");
+  await start("far", [anonymous("r-far")]);
+  await cli("kill", "far");
+  await cli("volume", "move", "r-far", "far");
+  await far.stop();
+  await cli("rm", "-v", "far");
+  expect(await listVolumes("r-")).toEqual(["r-far"]);
+  await a.stop();
+  await a.start();
+  await far.start();
+  await expect.poll(() => listVolumes("r-")).toEqual([]);
 });
