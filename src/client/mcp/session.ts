@@ -7,7 +7,6 @@ import { toContainerRequest } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import { listAll } from "../api/pages.ts";
 import { forwardSocket } from "../sandboxes/port-tunnel.ts";
-import { requestSandbox } from "../sandboxes/creation.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
 import type { CliIo } from "../api/io.ts";
@@ -97,12 +96,11 @@ export class McpSession {
       owner: chooseOwner(this.#identity, keep === true),
     };
     const start = (timeout_s?: number) =>
-      requestSandbox(
-        this.io,
-        this.client,
-        { ...request, timeout_s },
-        { isNew: target.image !== undefined, signal: NEVER_ABORTED },
-      );
+      this.client.call("POST /v1/sandboxes", {
+        body: { ...request, timeout_s },
+        signal: NEVER_ABORTED,
+        silenceMs: 0,
+      });
     return this.#track(async () => {
       const { sandbox_id } = await start(keep ? undefined : TIMEOUT.seconds).catch(
         (error: unknown) => {

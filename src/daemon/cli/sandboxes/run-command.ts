@@ -27,7 +27,7 @@ import type { CommandFlags } from "./run-flags.ts";
 import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { findRunTarget, type RunTarget } from "../../../client/sandboxes/run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
-import { POLL, createMissingVolumes, requestSandbox } from "../../../client/sandboxes/creation.ts";
+import { createMissingVolumes } from "../../../client/sandboxes/creation.ts";
 import type { StartRequest } from "../../../client/sandboxes/creation.ts";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
@@ -56,20 +56,19 @@ function assertNeedsNoCommand({ image }: RunTarget, { flags }: Run): void {
   throw new AppError("invalid_request", "--user and --workdir need a command after the template");
 }
 
-/** Returns the sandbox if the connection to its command was lost because it has ended. */
-async function findEnded({ clock }: CliIo, client: Client, id: string) {
-  for (let left = POLL.times; left > 0; left--) {
-    const one = await client
-      .call("GET /v1/sandboxes/{id}", {
-        params: { id },
-        query: { all: true },
-        signal: NEVER_ABORTED,
-      })
-      .catch(() => undefined);
-    if (one === undefined || one.end !== undefined) return one?.end;
-    await clock.sleep(POLL.pauseMs);
-  }
-  return undefined;
+/** A connection can also be lost while the sandbox continues. */
+const END_TIMEOUT_S = 5;
+
+/** Returns the sandbox's end if that is why the connection to its command was lost. */
+async function findEnd(client: Client, id: string) {
+  const call = {
+    params: { id },
+    query: { timeout_s: END_TIMEOUT_S },
+    signal: NEVER_ABORTED,
+    silenceMs: 0,
+  };
+  const sandbox = await client.call("GET /v1/sandboxes/{id}/wait", call).catch(() => undefined);
+  return sandbox?.end;
 }
 
 /** Resolves when the sandbox is gone or stopped, so that the next command of a script sees that. */
@@ -114,7 +113,7 @@ async function runMainCommand(
     return code;
   } catch (error) {
     const isLost = state.hasStarted && !signal.aborted && isAppError(error, "sandbox_unavailable");
-    const end = isLost ? await findEnded(io, client, sandboxId) : undefined;
+    const end = isLost ? await findEnd(client, sandboxId) : undefined;
     // A sandbox whose command never ran has nothing to keep.
     if (flags.rm === true || !state.hasStarted) await finish(io, client, sandboxId, "delete");
     else if (end === undefined)
@@ -189,8 +188,11 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   const signals = catchSignals(io);
   const ended = new AbortController();
   try {
-    const isNew = target.image?.job_id !== undefined;
-    const sandbox = await requestSandbox(io, client, request, { isNew, signal: signals.signal });
+    const sandbox = await client.call("POST /v1/sandboxes", {
+      body: request,
+      signal: signals.signal,
+      silenceMs: 0,
+    });
     const { sandbox_id: sandboxId, warning } = sandbox;
     if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
