@@ -2,6 +2,7 @@
 import { expect, it } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import {
+  api,
   create,
   createContainer,
   createVolume,
@@ -16,6 +17,9 @@ import {
 import { a, b, cli, sh } from "./setup/volume-pair.ts";
 
 useSharedVolumes();
+
+const fork = (id: string) =>
+  api().call("POST /v1/sandboxes/{id}/fork", { params: { id }, body: { count: 2 }, silenceMs: 0 });
 
 async function createShared(name: string) {
   await createVolume(name);
@@ -122,6 +126,27 @@ it("gives the disk back to a container that its policy restarts", async () => {
   await expectFileSystem("crashing", "ext4");
   await sh("crashing", "echo back > /data/next; mv /data/next /data/end");
   expect(await reading).toBe("back\n");
+});
+
+it("gives each fork its own anonymous volume, with the files that were not flushed yet", async () => {
+  const shared = await createShared("pages");
+  await create("author", shared);
+  await expect(fork("author")).rejects.toMatchObject({ code: "sandbox_has_volumes" });
+  const own = { name: "own", path: "/data", anonymous: true, create: { size_bytes: 2 ** 25 } };
+  await create("original", { mounts: [{ name: "pages", path: "/pages", read_only: true }, own] });
+  await sh("original", "echo before > /data/log");
+  const volumesBefore = await cli("volume", "list", "-q");
+  const ids = (await fork("original")).items.map(({ sandbox }) => sandbox?.sandbox_id ?? "");
+  await sh("author", "echo page > /data/new");
+  for (const id of [...ids, "original"]) await sh(id, `echo ${id} >> /data/log`);
+  for (const id of [...ids, "original"]) {
+    expect(await sh(id, "cat /pages/new")).toBe("page\n");
+    await stop(id);
+    await start(id);
+    expect(await sh(id, "cat /data/log")).toBe(`before\n${id}\n`);
+  }
+  await cli("sandbox", "delete", ...ids);
+  expect(await cli("volume", "list", "-q")).toBe(volumesBefore);
 });
 
 it("serves another node through restarts of both daemons, and follows its last user", async () => {

@@ -1,7 +1,7 @@
 /** Reads the volumes and binds in a container's configuration. */
 import { randomBytes } from "node:crypto";
 import { posix } from "node:path";
-import { listAllMounts } from "../../domain/index.ts";
+import { ANONYMOUS_LABEL, listAllMounts } from "../../domain/index.ts";
 import { type Mount, toMount } from "../sandboxes/mounts.ts";
 import type { ContainerConfig } from "./container-config.ts";
 import type { Container } from "./containers.ts";
@@ -12,9 +12,6 @@ type Labels = Record<string, string>;
 
 /** A bind has `volume` if a volume stands for its folder. */
 export type ContainerMount = Mount & { readonly volume?: string };
-
-/** Docker's own mark, which `volume prune` and scripts read. */
-export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
 
 export const describeAnonymousVolume = (labels?: Labels) => ({
   name: randomBytes(32).toString("hex"),

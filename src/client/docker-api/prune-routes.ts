@@ -1,6 +1,5 @@
 /** Routes that remove what is unused. Sandboxes and volumes that docker has not created stay. */
-import { labelFilter } from "../../domain/index.ts";
-import { ANONYMOUS_LABEL } from "./container-mounts.ts";
+import { ANONYMOUS_LABEL, labelFilter } from "../../domain/index.ts";
 import { toContainerState } from "./container-views.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";

@@ -9,6 +9,7 @@ import type { TemporaryGuests } from "../control/sandboxes/temporary-guests.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
+import { createForkVolumes } from "../control/mounts/fork-volumes.ts";
 
 export interface MountWork {
   /** Also provides the volumes of a start. */
@@ -32,6 +33,7 @@ export function createMountWork(
   const folderVolumes = new FolderVolumes({ ...deps, rows, local, lease });
   const deferred = new DeferredMounts({ ...deps, sandboxRpc, created, folderVolumes });
   sandboxes.deletions.prepare = (id, withVolumes) => folderVolumes.beforeDeletion(id, withVolumes);
+  state.volumes.hooks.withForkVolumes = createForkVolumes({ ...deps, cleanup });
   sandboxes.deletions.planCleanup = (keys) => cleanup.plan(keys);
   const run: LocalSandboxService["run"] = async (given, context) => {
     const request = await deferred.defer(given, context);

@@ -15,6 +15,9 @@ import type { GuestOptions } from "./guest-options.ts";
 
 const MAX_MOUNTS = 32;
 
+/** Docker's own mark of a volume whose name nobody has chosen. */
+export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
+
 export const mountSchema = z.object({
   name: volumeMountSchema.shape.name,
   path: volumeMountSchema.shape.path,

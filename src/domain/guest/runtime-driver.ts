@@ -275,6 +275,8 @@ export interface RuntimeDriver {
       mayStartAnew?: boolean;
       /** Other guests may serve volumes to the sandbox. */
       hasMounts?: boolean;
+      /** The snapshot's guest has mounted the volumes already, as in a fork. */
+      areMounted?: boolean;
       /** Those of `guest.options` that the snapshot's memory does not have yet. */
       newOptions?: GuestOptions;
       from?: "disk" | "image";
@@ -390,7 +392,12 @@ export interface RuntimeDriver {
   fork(
     input: {
       sandboxId: string;
-      copies: readonly { readonly sandboxId: string; readonly dir: string }[];
+      copies: readonly {
+        readonly sandboxId: string;
+        readonly dir: string;
+        /** Their images are replaced by copies of the original's volumes at the same folders. */
+        readonly volumes?: readonly DriverVolume[];
+      }[];
       guest: GuestSpec;
     },
     options?: { signal?: AbortSignal },

@@ -4,6 +4,7 @@
  * other sandbox gets the volumes, so after a crash the steps are simply repeated.
  */
 import {
+  ANONYMOUS_LABEL,
   AppError,
   KeyedLock,
   type SandboxInfo,
@@ -31,7 +32,7 @@ import type { ReleasedRows } from "./released-rows.ts";
 
 const ACTOR = "upgrade";
 const CONTEXT = { requestId: ACTOR, actor: ACTOR };
-const LABELS = { "com.docker.volume.anonymous": "" };
+const LABELS = { [ANONYMOUS_LABEL]: "" };
 
 interface FolderDeps extends Pick<TemporaryGuests, "lease"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "findRow" | "read" | "update" | "measureDisk">;

@@ -12,7 +12,8 @@ export async function deleteSandbox(
   context: SandboxContext,
   sandbox: Sandbox,
   end: SandboxEnd,
-  withVolumes = false,
+  // A fork's anonymous volumes were made for that fork alone.
+  withVolumes = sandbox.info.forked_from !== undefined,
 ): Promise<void> {
   const { info } = sandbox;
   if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);

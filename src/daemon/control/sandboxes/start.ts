@@ -9,6 +9,7 @@ import {
   type PoolKind,
   type RunSandboxRequest,
   type SandboxInfo,
+  type SandboxMount,
   type SandboxRequest,
   type Sizing,
   type SleepSetting,
@@ -267,28 +268,56 @@ export async function forkSandbox(
   request: ForkSandboxRequest,
   signal: AbortSignal,
 ): Promise<ForkedSandbox[]> {
-  const { driver, admission } = context;
-  const { info, spec } = original.requireRunning();
+  const { hooks } = context.volumes;
+  const { info } = original.requireRunning();
+  const start = (mounts: readonly SandboxMount[][]) =>
+    startCopies(context, original, { ...request, mounts }, signal);
+  if (info.mounts !== undefined && hooks.withForkVolumes !== undefined)
+    return hooks.withForkVolumes(info, request.count ?? 1, start);
   assertNoVolumes(info, "forks");
+  return start([]);
+}
+
+async function startCopies(
+  context: SandboxContext,
+  original: Sandbox,
+  request: ForkSandboxRequest & { readonly mounts: readonly SandboxMount[][] },
+  signal: AbortSignal,
+): Promise<ForkedSandbox[]> {
+  const { driver, admission, registry } = context;
+  const { info, spec } = original.requireRunning();
   const labels = { ...info.labels, ...request.labels };
   if (request.labels !== undefined) assertNoProblems(sandboxLabelProblems(labels));
   assertCapability(driver, "fork");
   assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
-  const describe = (): SandboxInfo => ({
+  const describe = (index: number): SandboxInfo => ({
     ...withoutFields(info, ...UNCOPIED_FIELDS),
     ...describeNew(context),
     // No client is attached to a copy.
     delete_when: info.delete_when && "stopped",
     forked_from: original.id,
+    mounts: request.mounts[index],
+    volumes: undefined,
     labels,
     timeout_s: request.timeout_s ?? info.timeout_s,
   });
-  const [first, more] = [describe(), Array.from({ length: (request.count ?? 1) - 1 }, describe)];
+  const [first, more] = [
+    describe(0),
+    Array.from({ length: (request.count ?? 1) - 1 }, (_, index) => describe(index + 1)),
+  ];
   const sandboxes = [first, ...more].map((copy) => claim(context, copy, spec));
   // The work begins after the admission, when each copy below has taken its lock.
   const forked = withReservation(admission.reserve(first, ...more), async () => {
-    for (const sandbox of sandboxes) await sandbox.commit({ type: "start" });
-    const copies = sandboxes.map(({ id }) => ({ sandboxId: id, dir: join(context.dir, id) }));
+    const copies = [];
+    for (const sandbox of sandboxes) {
+      const others = info.mounts === undefined ? [] : registry.infos();
+      const { assigned, disks } = assignDisks(sandbox.info, context.volumes, others);
+      await beforeMounting(
+        await sandbox.commit({ type: "start", volumes: assigned }),
+        context.volumes,
+      );
+      copies.push({ sandboxId: sandbox.id, dir: join(context.dir, sandbox.id), volumes: disks });
+    }
     const guest = toGuestSpec(spec, context.isolateGuests);
     return driver.fork({ sandboxId: original.id, copies, guest }, { signal });
   });

@@ -1,4 +1,4 @@
-import type { SandboxInfo } from "../../../domain/index.ts";
+import type { ForkedSandbox, SandboxInfo, SandboxMount } from "../../../domain/index.ts";
 
 /** Work on volumes that higher layers of `control` provide once they have started. */
 export interface VolumeHooks {
@@ -18,4 +18,13 @@ export interface VolumeHooks {
    * @throws AppError volume_in_use while a sandbox has its disk, volume_not_found, peer_unreachable
    */
   bringHere?(key: string, signal?: AbortSignal): Promise<void>;
+  /**
+   * Runs a fork with the mounts of each copy, which name new volumes in place of anonymous volumes.
+   * @throws AppError sandbox_has_volumes, quota_exceeded
+   */
+  withForkVolumes?(
+    original: SandboxInfo,
+    count: number,
+    fork: (mounts: readonly SandboxMount[][]) => Promise<ForkedSandbox[]>,
+  ): Promise<ForkedSandbox[]>;
 }

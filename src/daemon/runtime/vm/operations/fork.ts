@@ -2,39 +2,85 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import PQueue from "p-queue";
-import type { DriverSandbox, DriverSnapshot, RuntimeDriver } from "../../../../domain/index.ts";
+import {
+  type DriverSandbox,
+  type DriverSnapshot,
+  type RuntimeDriver,
+  withoutUndefined,
+} from "../../../../domain/index.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
-import { readVmRecord } from "../folders/vm-folder.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
-import type { Supervisor } from "../supervision/supervisor.ts";
-import { snapshotSandbox } from "./take-snapshot.ts";
+import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
+import { volumeDisk } from "../../disk/volume-images.ts";
+import { workFolder } from "../folders/snapshot-folders.ts";
+import { listWrittenVolumes, refuseVolumes } from "../guests/volumes.ts";
+import { settleDisks, snapshotLive } from "../snapshots/live-snapshot.ts";
 
 type Fork = RuntimeDriver["fork"];
+type Copy = Parameters<Fork>[0]["copies"][number];
 
 /** Copies that start at once: more of them would only wait for each other. */
 const STARTS = 4;
+
+/** A restored guest expects each volume behind the drive that the original has used. */
+function withDriveOrder(original: DriverSandbox, copy: Copy): Copy {
+  const { volumes: drives = [] } = original;
+  const volumes = drives.flatMap(
+    ({ mountPath, readOnly }) =>
+      copy.volumes?.find((volume) => volume.mountPath === mountPath && !readOnly) ?? [],
+  );
+  if (volumes.length < drives.length) refuseVolumes(original);
+  return { ...copy, volumes };
+}
+
+/** Saves the guest, and gives the copies its volumes as of the same moment. */
+async function saveOriginal(live: LiveSandbox, dir: string, wanted: readonly Copy[]) {
+  const { record, vm, hypervisor, signal } = live;
+  const copies = wanted.map((copy) => withDriveOrder(record.sandbox, copy));
+  const volumes = listWrittenVolumes(vm.dir, record.sandbox);
+  // The snapshot's versions are known only when VMs can be started.
+  await hypervisor.launcher();
+  const taken = await snapshotLive(live, { snapshotId: "fork", dir, sync: false, volumes });
+  try {
+    for (const [slot, volume] of volumes.entries()) {
+      await hypervisor.layeredDisks.seal(volume, { isWritten: true, signal });
+      for (const { path } of copies.flatMap((copy) => copy.volumes?.[slot] ?? []))
+        await hypervisor.layeredDisks.copySealed(volume, volumeDisk(path));
+    }
+  } finally {
+    await settleDisks(live, volumes);
+  }
+  // The forks name the snapshot that the original sandbox runs on.
+  const snapshot: DriverSnapshot = withoutUndefined({
+    ...taken,
+    snapshotId: record.sandbox.snapshotId,
+  });
+  return { snapshot, copies };
+}
 
 /** The copies keep links to the snapshot's files, so that they do not need the snapshot. */
 export async function forkGuest(
   vms: Supervisor,
   starts: SandboxStarts,
-  { sandboxId, copies, guest }: Parameters<Fork>[0],
+  { sandboxId, copies: wanted, guest }: Parameters<Fork>[0],
   options: { signal: AbortSignal },
 ): Promise<readonly (DriverSandbox | Error)[]> {
   const { sandboxesDir, random } = vms.deps;
   const dir = join(sandboxesDir, `.fork-${random.uuid()}`);
-  const endUse = vms.work.use([dir]);
+  const endUse = vms.work.use([dir, workFolder(dir)]);
   try {
-    const taken = await snapshotSandbox(vms, { sandboxId, snapshotId: "fork", dir }, options);
-    const { snapshotId: _own, ...rest } = taken;
-    // The forks name the snapshot that the original sandbox runs on.
-    const origin = (await readVmRecord(vms.running.folder(sandboxId)))?.sandbox.snapshotId;
-    const snapshot: DriverSnapshot = origin === undefined ? rest : { ...rest, snapshotId: origin };
+    // The guest's clock stands still while the guest is suspended.
+    const save = (live: LiveSandbox) =>
+      saveOriginal(live, dir, wanted).finally(() => vms.clocks.soon(sandboxId));
+    const { snapshot, copies } = await vms.withLive(sandboxId, save, options);
     const queue = new PQueue({ concurrency: STARTS });
-    const start = (copy: (typeof copies)[number]) =>
+    const start = (copy: Copy) =>
       queue.add(async () => {
         try {
-          const started = await starts.restore({ ...copy, snapshot, guest }, options);
+          const started = await starts.restore(
+            { ...copy, snapshot, guest, areMounted: true },
+            options,
+          );
           await markOwnOrigin(copy.dir);
           return started;
         } catch (error) {

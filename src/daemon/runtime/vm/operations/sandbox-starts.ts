@@ -65,6 +65,7 @@ export class SandboxStarts {
   }
 
   restore: RuntimeDriver["restore"] = async (input, options = {}) => {
+    if (input.areMounted === true) return this.#restore(input, options);
     if (input.from !== undefined) return this.#startAnew(input, options);
     const { snapshot, sizing, volumes = [], hasMounts = false } = input;
     if ((hasMounts || volumes.length > DEFAULT_DRIVES) && (await this.#needsOtherMachine(input)))
