@@ -4,7 +4,7 @@ import { withJson, type CliContext, type CommandTable } from "../kit/context.ts"
 import { platformOption } from "../kit/platform-flag.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { addPullFlags } from "../sandboxes/run-flags.ts";
-import { type ImageFlags } from "../../../client/sandboxes/run-target.ts";
+import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
 import { registerExec, registerLogs } from "../sandboxes/sandbox-exec.ts";
 import {

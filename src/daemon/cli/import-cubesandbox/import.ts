@@ -12,7 +12,7 @@ import {
 import { makeFolders } from "../../../storage/durable.ts";
 import { newSigner, type Signer } from "../../../gossip/index.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { type CliContext } from "../kit/context.ts";
+import type { CliContext } from "../kit/context.ts";
 import { followJob, hintFor, Interrupted } from "../../../client/api/job-follow.ts";
 import { formatError } from "../kit/error-text.ts";
 import { ExitCode } from "../../../client/api/io.ts";

@@ -13,7 +13,7 @@ import {
 } from "../../../domain/index.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { type CliContext } from "../kit/context.ts";
+import type { CliContext } from "../kit/context.ts";
 import { hintFor, Interrupted } from "../../../client/api/job-follow.ts";
 import { registryPassword } from "../../../client/sandboxes/image-source.ts";
 import {
