@@ -9,6 +9,7 @@ import {
   findVolumeUser,
   isRunning,
   isVisible,
+  listNeeding,
   mountVolume,
   NODES,
   OPERATOR,
@@ -33,6 +34,8 @@ import {
 import { LONG_TIMEOUT_S, refuseUnlessCopyable } from "./sandboxes.ts";
 
 const MAX_SANDBOXES = 6;
+/** A limit of their own, because among the others two would rarely run at the same time. */
+const MAX_SHARING = 3;
 const LONG_SLEEP_S = 3_600;
 const BATCH = "POST /v1/sandbox-batches";
 
@@ -88,7 +91,8 @@ function chooseOptions(
 function planStart(context: Context, shares = false): Action<SandboxInfo[]> | undefined {
   const { model, dice, route, newKey } = context;
   const source = dice.pick(Object.values(model.sources));
-  if (source === undefined || !hasRoom(model)) return undefined;
+  const isFull = shares ? listNeeding(model, SHARED_VOLUME).length >= MAX_SHARING : !hasRoom(model);
+  if (source === undefined || isFull) return undefined;
   if (source.needsSize && isSdkRoute(route)) return undefined;
   const drawn = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
   const caller = shares ? OPERATOR : drawn;
