@@ -105,8 +105,8 @@ test("a commit has the root disk of a running or stopped container, without its 
   expect(await docker("inspect -f {{.State.Status}} db")).toBe("exited");
   await docker("start db");
   expect(await docker("exec db cat /named/row /anonymous/row")).toBe("/named\nlater\n/anonymous");
-  expect((await arm.cli(["tpl", "commit", "db"])).stderr).toContain("has volumes");
-  await own("tpl commit --no-memory --name disk db");
+  expect((await arm.cli(["tpl", "commit", "--wait", "db"])).stderr).toContain("has volumes");
+  await own("tpl commit --wait --no-memory --name disk db");
   expect(await own("run --rm disk cat /data/row")).toBe("/data\nlater");
   await docker("rm -fv db");
 });
