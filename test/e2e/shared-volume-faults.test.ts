@@ -154,7 +154,10 @@ it("serves another node through restarts of both daemons, and follows its last u
   await cli("tpl", "redo", "web", "--node", "b", "--wait");
   await create("near", shared);
   await create("remote", { ...shared, node: "b" });
-  const sum = await sh("remote", "head -c 3000000 /dev/urandom | tee /data/big | md5sum");
+  const sum = await sh(
+    "remote",
+    "dd if=/dev/urandom of=/big bs=1M count=3; dd if=/big of=/data/big bs=1M; md5sum < /big",
+  );
   expect(await sh("near", "md5sum < /data/big")).toBe(sum);
   await stop("near");
   for (const daemon of [b, a]) {
