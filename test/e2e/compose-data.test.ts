@@ -108,7 +108,7 @@ test("services of a node that is down are listed, and neither duplicated nor dro
   expect(await compose("ps -a --format {{.Status}}")).toMatch(/^(Unknown \(node b .*\n?){2}$/);
   setVariable("ROUND=11");
   for (const line of ["up -d", "up -d --no-recreate", "down -v"])
-    await user.expectFailure(`${COMPOSE} ${line}`, 1, "node b");
+    await user.expectFailure(`${COMPOSE} ${line}`, 1, "does not respond");
   await docker("container prune -f");
   await docker("volume prune -af");
   expect((await docker("ps -aq --no-trunc")).split("\n").sort()).toEqual(ids);

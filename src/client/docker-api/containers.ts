@@ -176,6 +176,20 @@ export class Containers {
     return found;
   }
 
+  /** Like `get`, but also describes a container whose node does not respond, as lists do. */
+  async getLastKnown(text: string): Promise<Container> {
+    try {
+      return await this.get(text);
+    } catch (error) {
+      if (!isAppError(error, "peer_unreachable")) throw error;
+      const [found, another] = await this.list(
+        ({ id, name }) => id.startsWith(text) || name === text.replace(/^\//, ""),
+      );
+      if (found === undefined || another !== undefined) throw error;
+      return found;
+    }
+  }
+
   async getRunning(text: string): Promise<Container> {
     const found = await this.get(text);
     if (!isMainRunning(found.sandbox))

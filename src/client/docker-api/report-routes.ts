@@ -130,7 +130,7 @@ export const reportRoutes: EngineRoutes = {
   "GET /events": events,
   "GET /containers/json": listContainers,
   "GET /containers/*/json": async ({ io, containers }, _call, name) =>
-    inspectContainer(await containers.get(name), io.clock.now()),
+    inspectContainer(await containers.getLastKnown(name), io.clock.now()),
   "GET /containers/*/stats": stats,
   async "GET /containers/*/top"({ client, containers }, call, name) {
     if (!["", "-ef"].includes(call.text("ps_args"))) throw unsupported("ps_args");
