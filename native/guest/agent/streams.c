@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -12,6 +13,9 @@
 enum { INPUT_BYTES = 524288 };
 /* Most that is read at once of output that is thrown away, or goes to the log. */
 enum { PART_BYTES = 32768 };
+/* Longer output of a terminal is sent as it comes. A writer may be stopped, so the waits for it are
+ * limited: by their number, because a busy host may suspend the whole guest for any time. */
+enum { MAX_LINE_BYTES = 1024, MAX_WAITS = 50 };
 
 struct stream *streams;
 
@@ -120,6 +124,25 @@ void take_input(struct stream *one, const uint8_t *bytes, size_t count) {
   one->waiting_bytes += count - taken;
 }
 
+/* A terminal passes a line and its end on separately, also within one write, and some clients take
+ * each part for a line. This adds the rest of a write in progress to the `count` bytes. The writer
+ * holds the terminal's write lock, so an empty write fails with EAGAIN until it has finished. */
+static size_t complete_line(int terminal, uint8_t *part, size_t count, size_t most) {
+  if (most > MAX_LINE_BYTES) most = MAX_LINE_BYTES;
+  if (count >= most || part[count - 1] == '\n') return count;
+  int peer = ioctl(terminal, TIOCGPTPEER, O_WRONLY | O_NOCTTY | O_NONBLOCK | O_CLOEXEC);
+  if (peer < 0) return count;
+  for (int waits = 0;; waits++) {
+    int is_writing = write(peer, "", 0) < 0 && errno == EAGAIN;
+    ssize_t more = read(terminal, part + count, most - count);
+    if (more > 0) count += more;
+    if (!is_writing || count == most || part[count - 1] == '\n' || waits == MAX_WAITS) break;
+    poll(&(struct pollfd){terminal, POLLIN, 0}, 1, 1);
+  }
+  close(peer);
+  return count;
+}
+
 /* Reads what is there, up to `share` bytes. At the end, files and sockets are complete; processes
  * still have to exit. */
 void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
@@ -137,6 +160,7 @@ void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
     count = read(*fd, part, most);
     if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (count <= 0) break;
+    if (one->flags & HAS_TERMINAL) count = complete_line(*fd, part, count, most);
     if (one->flags & IS_COMMAND) log_add(fd == &one->errors ? FROM_ERRORS : FROM_OUTPUT, part, count);
     if (!is_heard) return;
     one->credit -= count;

@@ -7,8 +7,6 @@ import { DockerError } from "./errors.ts";
 
 export const API_VERSION = "1.44";
 export const RAW_STREAM = "application/vnd.docker.raw-stream";
-const LINE_END_MS = 15;
-const MAX_LINE_BYTES = 1_024;
 const HEADERS = {
   "Api-Version": API_VERSION,
   Ostype: "linux",
@@ -105,16 +103,6 @@ export class Exchange {
   output(source: "stdout" | "stderr", bytes: Buffer, isTerminal: boolean): Promise<void> {
     const head = Buffer.of(source === "stdout" ? 1 : 2, 0, 0, 0, 0, 0, 0, 0);
     head.writeUInt32BE(bytes.length, 4);
-    // A guest's terminal sends the end of a line apart from the line. An echoed key does not wait.
-    if (
-      isTerminal &&
-      bytes.length > 1 &&
-      bytes.length < MAX_LINE_BYTES &&
-      this.input?.writableCorked === 0
-    ) {
-      this.input.cork();
-      setTimeout(() => this.input?.uncork(), LINE_END_MS);
-    }
     return this.write(isTerminal ? bytes : Buffer.concat([head, bytes]));
   }
 

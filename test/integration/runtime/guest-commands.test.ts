@@ -49,6 +49,23 @@ describe("a command in a sandbox", () => {
     await expect(startMissing("/none")).rejects.toThrow("folder /none: no such file");
   });
 
+  test("sends a line of its terminal together with the line's end, and a prompt without", async () => {
+    await on.restore("lines");
+    const script =
+      '/bin/busybox stty -echo; echo; while read word; do echo "$word"; done; printf "> "; read end';
+    const guest = await on.driver.guest("lines");
+    const shell = await guest.start(command(script, { terminal: { columns: 80, rows: 24 } }));
+    const output = shell.output();
+    await output.next();
+    const ask = async (input: string) => {
+      await shell.write(Buffer.from(input));
+      const next = await output.next();
+      return next.done === true ? undefined : Buffer.from(next.value.bytes).toString();
+    };
+    for (let line = 0; line < 200; line++) expect(await ask("hello\n")).toBe("hello\r\n");
+    expect(await ask("\x04")).toBe("> ");
+  });
+
   test("streams beside fifty others, and continues when the daemon is restarted", async () => {
     await on.restore("busy");
     const guest = await on.driver.guest("busy");
