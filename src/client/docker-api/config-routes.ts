@@ -11,7 +11,8 @@ import {
   unsupported,
 } from "./container-config.ts";
 import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
-import { OWNER, clientDataSchema } from "./containers.ts";
+import { clientDataSchema } from "./client-data.ts";
+import { OWNER } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";

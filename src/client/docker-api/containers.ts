@@ -1,6 +1,5 @@
 /** Finds the sandboxes that are the caller's containers. */
 import PQueue from "p-queue";
-import { z } from "zod";
 import {
   type SandboxConfig,
   type SandboxInfo,
@@ -14,7 +13,7 @@ import type { Client } from "../api/client.ts";
 import { takeLease } from "../api/lease.ts";
 import { listAll } from "../api/pages.ts";
 import { deleteContainer } from "../sandboxes/container-deletion.ts";
-import { containerConfigSchema } from "./container-config.ts";
+import { type ClientData, clientDataSchema } from "./client-data.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
 import type { Signatures } from "./signatures.ts";
@@ -23,32 +22,6 @@ import type { BodyOf } from "../api/route-types.ts";
 
 /** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
 export const OWNER = { client: "docker" } as const;
-
-export const clientDataSchema = z.object({
-  /** Without variables, labels and the command, which the sandbox has. */
-  config: containerConfigSchema,
-  entrypointLength: z.number(),
-  /** Of the docker-api that has created it, which alone opens its machine to the container. */
-  signature: z.string().optional(),
-  /** Where that docker-api has run, for messages. Containers of 0.3.0 lack it. */
-  origin: z.object({ host: z.string(), socket: z.string() }).optional(),
-  ports: z.array(z.object({ port: z.number(), host: z.string(), local: z.number() })),
-  binds: z.array(
-    z.object({
-      source: z.string(),
-      path: z.string(),
-      is_file: z.boolean().optional(),
-      read_only: z.boolean().optional(),
-      /** The volume that stands for the folder. */
-      volume: z.string().optional(),
-    }),
-  ),
-  /** Empty in new containers. Release 0.3.0 requires the field, and its signatures cover it. */
-  shares: z.array(
-    z.object({ name: z.string(), path: z.string(), read_only: z.boolean().optional() }),
-  ),
-});
-export type ClientData = z.infer<typeof clientDataSchema>;
 
 export interface Container extends ClientData {
   /** Docker's id. */

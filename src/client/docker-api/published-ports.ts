@@ -6,7 +6,8 @@ import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
-import type { ClientData, Container } from "./containers.ts";
+import type { ClientData } from "./client-data.ts";
+import type { Container } from "./containers.ts";
 import { DockerError } from "./errors.ts";
 import type { Signatures } from "./signatures.ts";
 

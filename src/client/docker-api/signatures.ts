@@ -5,9 +5,10 @@
 import { createHmac, randomBytes } from "node:crypto";
 import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { hostname } from "node:os";
+import type { SandboxInfo } from "../../domain/index.ts";
 import type { CliIo } from "../api/io.ts";
 import { toStatePath } from "../api/state-folder.ts";
-import type { Container } from "./containers.ts";
+import type { ClientData } from "./client-data.ts";
 import { DockerError } from "./errors.ts";
 
 function readKey(path: string): Buffer {
@@ -25,7 +26,7 @@ function readKey(path: string): Buffer {
   return readFileSync(path);
 }
 
-type Signed = Pick<Container, "sandbox" | "ports" | "binds" | "shares" | "signature" | "origin">;
+type Signed = ClientData & { readonly sandbox: SandboxInfo };
 
 export class Signatures {
   readonly origin: { readonly host: string; readonly socket: string };

@@ -10,13 +10,10 @@ import {
   toBind,
   toBindVolumeFields,
 } from "../../../../src/client/docker-api/bind-volumes.ts";
+import { clientDataSchema } from "../../../../src/client/docker-api/client-data.ts";
 import { listContainers } from "../../../../src/client/docker-api/container-list.ts";
 import { inheritMounts, listMounts } from "../../../../src/client/docker-api/container-mounts.ts";
-import {
-  Containers,
-  OWNER,
-  clientDataSchema,
-} from "../../../../src/client/docker-api/containers.ts";
+import { Containers, OWNER } from "../../../../src/client/docker-api/containers.ts";
 import { toDockerError } from "../../../../src/client/docker-api/errors.ts";
 import { Signatures } from "../../../../src/client/docker-api/signatures.ts";
 import {
