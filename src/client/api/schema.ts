@@ -5791,7 +5791,7 @@ export type RunBatchRequest = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean | undefined;
-    /** an empty volume gets the files, owner and mode that the image has at the path */
+    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean | undefined;
     /** the volume is deleted with the sandbox, by delete_when or on request */
     anonymous?: boolean | undefined;
@@ -6036,7 +6036,7 @@ export type RunSandboxRequest = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean | undefined;
-    /** an empty volume gets the files, owner and mode that the image has at the path */
+    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean | undefined;
     /** the volume is deleted with the sandbox, by delete_when or on request */
     anonymous?: boolean | undefined;
@@ -6319,7 +6319,7 @@ export type Sandbox = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean;
-    /** an empty volume gets the files, owner and mode that the image has at the path */
+    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean;
     /** the volume is deleted with the sandbox, by delete_when or on request */
     anonymous?: boolean;
@@ -6331,7 +6331,7 @@ export type Sandbox = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean;
-    /** an empty volume gets the files, owner and mode that the image has at the path */
+    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean;
     /** the volume is deleted with the sandbox, by delete_when or on request */
     anonymous?: boolean;

@@ -25,7 +25,9 @@ export const mountSchema = z.object({
   fill: z
     .boolean()
     .optional()
-    .describe("an empty volume gets the files, owner and mode that the image has at the path"),
+    .describe(
+      "until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path",
+    ),
   anonymous: z
     .boolean()
     .optional()

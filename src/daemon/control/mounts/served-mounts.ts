@@ -21,6 +21,7 @@ import { RETRY, type WorkQueue } from "../work/work-queue.ts";
 import { MAX_SILENCE_MS, MountRelay, RECONNECT } from "./mount-relay.ts";
 import type { VolumeChannel } from "./volume-channel.ts";
 import { type VolumeClientDeps, openVolumeChannel } from "./volume-client.ts";
+import { mayFill } from "../volumes/assign-disks.ts";
 
 const MAX_MOUNT_LIST_BYTES = 1_048_576;
 /** Errors while a disk is between two guests or nodes. */
@@ -116,7 +117,7 @@ export class ServedMounts {
     this.#relays.set(id, relays);
     try {
       for (const mount of isMounted ? [] : mounts) {
-        const fills = mode === "fill" && mount.fill === true;
+        const fills = mode === "fill" && mayFill(info, mount);
         channels.push(await this.#retry(() => this.#open(info, mount, fills ? guest : undefined)));
       }
       for (const mount of mounts) {

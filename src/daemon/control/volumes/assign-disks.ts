@@ -3,7 +3,9 @@ import {
   type DriverVolume,
   type SandboxInfo,
   type VolumeMount,
+  type SandboxMount,
   AppError,
+  findSourceSandbox,
   isMainRunning,
   listWantedDisks,
   qualifiedName,
@@ -17,6 +19,13 @@ export const sharedVolumeError = (name: string, sandbox_id: string): AppError =>
     `other sandboxes share the volume ${name}: stop them, or share the volume too`,
     { meta: { sandbox_id } },
   );
+
+/**
+ * Files that a command has deleted must not return at its next start. Only the folders of a
+ * container of 0.3.0 fill their volumes later.
+ */
+export const mayFill = ({ sandbox_id, main }: SandboxInfo, { name, fill }: SandboxMount): boolean =>
+  fill === true && (main?.started_at === undefined || findSourceSandbox(name) === sandbox_id);
 
 /** A served sandbox has no disk, and connects to the volume only when it has a request. */
 function assertNotShared({ project, volumes = [] }: SandboxInfo, others: readonly SandboxInfo[]) {
@@ -52,7 +61,11 @@ export function assignDisks(
     ...disk,
     mounts: mounts
       .filter(({ name }) => name === disk.name)
-      .map(({ path, read_only = false, fill = false }) => ({ path, readOnly: read_only, fill })),
+      .map((mount) => ({
+        path: mount.path,
+        readOnly: mount.read_only === true,
+        fill: mayFill(info, mount),
+      })),
   }));
   return { assigned: assigned.length > 0 ? assigned : undefined, disks };
 }
