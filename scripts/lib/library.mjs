@@ -33,6 +33,10 @@ function writeDeclarations(folder) {
 
 export async function buildLibrary(folder) {
   const file = join(folder, ENTRY.replace(/\.ts$/, ".mjs"));
-  await build({ ...COMPILER, input: `src/${ENTRY}`, output: { file, codeSplitting: false } });
+  await build({
+    ...COMPILER,
+    input: `src/${ENTRY}`,
+    output: { file, codeSplitting: false, keepNames: true },
+  });
   writeDeclarations(folder);
 }

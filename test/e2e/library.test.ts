@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type * as Library from "../../src/client/library/index.ts";
 import { waitFor } from "../support/daemon.ts";
 import { packBuild } from "../support/packed.ts";
-import { daemon, isGone, useCliNode } from "./setup/cli-node.ts";
+import { cli, daemon, isGone, useCliNode } from "./setup/cli-node.ts";
 
 const dir = await mkdtemp(join(tmpdir(), "tc-library-"));
 const project = join(dir, "project");
@@ -114,6 +114,13 @@ test("a source that cannot be read gives its own error, and leaves the file as i
   const write = sandbox.files.write("/kept", createReadStream(join(dir, "missing")));
   await expect(write).rejects.toMatchObject({ code: "ENOENT" });
   expect(await sandbox.files.readText("/kept")).toBe("before");
+  // A socket can be found, and not even root can open it.
+  const copy = await cli("cp", join(daemon.dataDir, "templatecenter.sock"), "first:/kept");
+  expect(copy.stderr).toContain("cannot be read");
+  expect(await sandbox.files.readText("/kept")).toBe("before");
+  await writeFile(join(dir, "new"), "after");
+  await cli("cp", join(dir, "new"), "first:/kept");
+  expect(await sandbox.files.readText("/kept")).toBe("after");
 });
 
 test("a sandbox keeps its files through a pause, and its fork has a copy", async () => {
@@ -148,7 +155,7 @@ test("a main command reaches another sandbox by its name in a network", async ()
 
 test("errors have a class, a code and the invalid fields, and a failed run leaves nothing", async () => {
   await expect(client.getSandbox("nobody")).rejects.toBeInstanceOf(library.AppError);
-  await expect(client.run("web", { timeout_s: -1 })).rejects.toMatchObject({
+  await expect(client.run("web", { timeout_s: 0 })).rejects.toMatchObject({
     code: "invalid_request",
     meta: { errors: [{ pointer: "/timeout_s" }] },
   });

@@ -105,7 +105,7 @@ test("a Dockerfile is translated for the daemon's architecture", async () => {
     join(home, "app/Dockerfile"),
     "FROM scratch\nARG TARGETPLATFORM\nCOPY . /$TARGETPLATFORM\n",
   );
-  expect(await output("build --check app")).toContain(`/linux/${HOST_ARCHITECTURE}`);
+  expect(await output("build --check app")).toContain(`"linux/${HOST_ARCHITECTURE}"`);
 });
 
 test("a debug bundle is fetched without the daemon's native code", async () => {

@@ -1,5 +1,4 @@
 /** The calls on a sandbox's files. */
-import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import type { Client } from "../api/client.ts";
 import { preferAbortReason, readResponse } from "./connection.ts";
@@ -28,16 +27,22 @@ export function toFiles(client: Client, id: string): Files {
           throw error;
         }
       }
-      // A stream may fail before the request reads it, and its iterator then throws the error.
-      if (content instanceof Readable) content.on("error", () => undefined);
+      const parts = readContent();
+      // The request empties the file, so a source that cannot be opened must fail earlier.
+      const first = await parts.next();
+      async function* sendContent() {
+        if (first.done !== true) yield first.value;
+        yield* parts;
+      }
       try {
         await client.call("PUT /v1/sandboxes/{id}/files", {
           ...request,
           query: { ...query, path },
-          stream: readContent(),
+          stream: sendContent(),
           signal,
         });
       } catch (error) {
+        void parts.return().catch(() => undefined);
         preferAbortReason(signal)(sourceError ?? error);
       }
     },

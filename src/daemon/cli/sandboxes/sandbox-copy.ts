@@ -1,5 +1,5 @@
 /** `sandbox cp`: files and folders between this machine and sandboxes, like docker cp. */
-import { existsSync, createReadStream, type Stats } from "node:fs";
+import { existsSync, type Stats } from "node:fs";
 import { open as openFile, stat } from "node:fs/promises";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { Readable } from "node:stream";
@@ -92,10 +92,14 @@ async function sendFile(
   { local, found }: { readonly local: string; readonly found: Stats },
   to: SandboxPath,
 ): Promise<unknown> {
+  // The request empties the sandbox's file, so an unreadable source must fail earlier.
+  const file = await openFile(local).catch((cause: unknown) => {
+    throw new AppError("invalid_request", `${local} cannot be read`, { cause });
+  });
   // The mode of a pipe, such as /dev/stdin, says nothing about its content.
-  if (!found.isFile()) return put(client, to, createReadStream(local));
+  if (!found.isFile()) return put(client, to, file.createReadStream());
   const mode = (found.mode & 0o7777).toString(8).padStart(4, "0");
-  return put(client, to, createReadStream(local), { mode });
+  return put(client, to, file.createReadStream(), { mode });
 }
 
 /** Sets the mode before the content arrives, which may be a secret. Devices keep their modes. */
