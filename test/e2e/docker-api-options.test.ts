@@ -172,7 +172,11 @@ test("publishes no port that somebody else has written into the cluster", async 
     '"port":81',
   );
   await user.call("PUT", `${path}/settings`, { client_data });
-  await docker("start forged");
+  await expectFailure("start forged", 1, "not served here");
+  await own("start forged");
+  // A docker-api has opened the ports of running containers when it is ready.
+  await user.killApi();
+  await user.startApi();
   await expect(fetch(`http://${await docker("port forged 81")}`)).rejects.toMatchObject({
     cause: { code: "ECONNREFUSED" },
   });
