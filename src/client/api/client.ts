@@ -146,10 +146,12 @@ export function createClient(
     ).catch((error: unknown) => Promise.reject(unreachable(target, error, call.signal)));
     const status = response.statusCode ?? 0;
     if (status < 400) return response;
-    const error = problemError(
-      status,
-      await readBody(response).catch((cause: unknown) =>
-        Promise.reject(unreachable(target, cause, call.signal)),
+    const error = withUpgradeAdvice(
+      problemError(
+        status,
+        await readBody(response).catch((cause: unknown) =>
+          Promise.reject(unreachable(target, cause, call.signal)),
+        ),
       ),
     );
     // A streamed body can't be read a second time.
@@ -306,7 +308,7 @@ function problemError(status: number, body: string): AppError {
       meta: { hint: "another service may listen there: check --server" },
     });
   }
-  const message = typeof detail === "string" ? withUpgradeAdvice(detail) : undefined;
+  const message = typeof detail === "string" ? detail : undefined;
   const request = typeof instance === "string" ? { request_id: instance } : {};
   return new AppError(code, message, { meta: { ...meta, ...request } });
 }
