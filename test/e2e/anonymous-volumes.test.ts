@@ -1,12 +1,14 @@
 /** Volumes that a start creates, and that a deletion takes along, with real guests. */
-import { expect, onTestFinished, test } from "vitest";
-import { callsWith } from "../support/customers.ts";
-import type { Row } from "../support/daemon.ts";
+import { afterAll, expect, test } from "vitest";
+import { type Call, callsWith } from "../support/customers.ts";
+import type { Row, TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, joinMember } from "../support/guest-daemon.ts";
 import { freePort } from "../support/registry.ts";
 import { a, cli, sh, useVolumePair } from "./setup/volume-pair.ts";
 
 useVolumePair();
+let far: TestDaemon | undefined;
+afterAll(() => far?.remove());
 
 const MIB = 1024 ** 2;
 const named = (name: string) => ({ name, path: `/${name}`, create: {} });
@@ -26,8 +28,9 @@ async function start(name: string, mounts: Row[], more: Row = {}): Promise<void>
   expect(status, JSON.stringify(body)).toBe(201);
 }
 
-async function listVolumes(prefix: string): Promise<string[]> {
-  const volumes = (await a.get("/v1/volumes"))["items"] as { name: string }[];
+async function listVolumes(prefix: string, caller?: Call): Promise<string[]> {
+  const { body } = await (caller?.(0, "GET", "/v1/volumes") ?? a.request("GET", "/v1/volumes"));
+  const volumes = body["items"] as { name: string }[];
   return volumes.map(({ name }) => name).filter((name) => name.startsWith(prefix));
 }
 
@@ -66,39 +69,10 @@ test("delete_when deletes the volume before wait reports the removal", async () 
   expect(await left).toEqual([]);
 });
 
-test("under a disk quota, several containers fit with several volumes each", async () => {
-  await a.request("POST", "/v1/projects", { name: "small", max_disk_bytes: 1_024 * MIB });
-  await cli("tpl", "share", "web");
-  const call = await createCaller("--role", "write", "--project", "small");
-  for (const name of ["q1", "q2", "q3"]) {
-    const mounts = ["a", "b", "c"].map((letter) => anonymous(name + letter));
-    expect(await call(0, "POST", "/v1/sandboxes", toRequest(name, mounts))).toMatchObject({
-      status: 201,
-    });
-  }
-  expect(await a.get("/v1/volumes/small%2Fq1a")).toMatchObject({ size_bytes: 80 * MIB });
-  for (const name of ["q1", "q2", "q3"])
-    await call(0, "DELETE", `/v1/sandboxes/${name}?volumes=true`);
-  expect(await listVolumes("q")).toEqual([]);
-});
-
-test("the role use neither creates nor deletes volumes, and gets folders instead", async () => {
-  const call = await createCaller("--role", "use", "--template", "web");
-  const run = (mounts: Row[]) =>
-    call(0, "POST", "/v1/sandboxes", { ...toRequest("user", mounts), delete_when: "stopped" });
-  expect(await run([named("u-named")])).toMatchObject({ status: 403 });
-  await cli("volume", "create", "u-old");
-  expect(await run([anonymous("u-old"), anonymous("u-new")])).toMatchObject({ status: 201 });
-  expect(await sh("user", "echo kept > /u-new/note; cat /u-new/note")).toContain("kept");
-  expect(await call(0, "DELETE", "/v1/sandboxes/user?volumes=true")).toMatchObject({ status: 204 });
-  expect(await listVolumes("u-")).toEqual(["u-old"]);
-});
-
 test("a volume on a silent node is deleted after its return, also after a restart", async () => {
   // Nodes that both restart find each other again only at a former port.
   const flags = ["--node-id", "far", "--p2p-listen", `/ip4/127.0.0.1/tcp/${await freePort()}`];
-  const far = await guestDaemon([...flags, "--swarm-port", "0"]);
-  onTestFinished(() => far.remove());
+  far = await guestDaemon([...flags, "--swarm-port", "0"]);
   await joinMember(a, far, "far");
   await start("far", [anonymous("r-far")]);
   await cli("kill", "far");
@@ -110,4 +84,32 @@ test("a volume on a silent node is deleted after its return, also after a restar
   await a.start();
   await far.start();
   await expect.poll(() => listVolumes("r-")).toEqual([]);
+});
+
+test("under a disk quota, several containers fit with several volumes each", async () => {
+  await a.request("POST", "/v1/projects", { name: "small", max_disk_bytes: 1_024 * MIB });
+  await cli("tpl", "share", "web");
+  const call = await createCaller("--role", "write", "--project", "small");
+  for (const name of ["q1", "q2", "q3"]) {
+    const mounts = ["a", "b", "c"].map((letter) => anonymous(name + letter));
+    expect(await call(0, "POST", "/v1/sandboxes", toRequest(name, mounts))).toMatchObject({
+      status: 201,
+    });
+  }
+  expect((await call(0, "GET", "/v1/volumes/q1a")).body).toMatchObject({ size_bytes: 80 * MIB });
+  for (const name of ["q1", "q2", "q3"])
+    await call(0, "DELETE", `/v1/sandboxes/${name}?volumes=true`);
+  expect(await listVolumes("q", call)).toEqual([]);
+});
+
+test("the role use neither creates nor deletes volumes, and gets folders instead", async () => {
+  const call = await createCaller("--role", "use", "--template", "web");
+  const run = (mounts: Row[]) =>
+    call(0, "POST", "/v1/sandboxes", { ...toRequest("user", mounts), delete_when: "stopped" });
+  expect(await run([named("u-named")])).toMatchObject({ status: 403 });
+  await cli("volume", "create", "u-old");
+  expect(await run([anonymous("u-old"), anonymous("u-new")])).toMatchObject({ status: 201 });
+  expect(await sh("user", "echo kept > /u-new/note; cat /u-new/note")).toContain("kept");
+  expect(await call(0, "DELETE", "/v1/sandboxes/user?volumes=true")).toMatchObject({ status: 204 });
+  expect(await listVolumes("u-", call)).toEqual(["u-old"]);
 });
