@@ -15,6 +15,7 @@ import {
   useSharedVolumes,
 } from "./setup/shared-volumes.ts";
 import { a, b, cli, sh } from "./setup/volume-pair.ts";
+import { callsWith } from "../support/customers.ts";
 
 useSharedVolumes();
 
@@ -174,4 +175,26 @@ it("serves another node through restarts of both daemons, and follows its last u
   await start("remote");
   await expectFileSystem("remote", "ext4");
   expect(await sh("remote", "md5sum < /data/big")).toBe(sum);
+});
+
+it("serves a project's volume to the role use, also on a drained node", async () => {
+  await cli("project", "create", "team");
+  await cli("tpl", "share", "web");
+  const createCaller = async (role: string) => {
+    const { body } = await a.request("POST", "/v1/tokens", { name: role, role, project: "team" });
+    return callsWith([a], String(body["token"]));
+  };
+  const [write, use] = [await createCaller("write"), await createCaller("use")];
+  await write(0, "POST", "/v1/volumes", { name: "notes", size_bytes: 2 ** 25 });
+  const request = { template_id: "web", mounts: [{ name: "notes", path: "/data" }] };
+  for (const name of ["holder", "served"])
+    expect(await use(0, "POST", "/v1/sandboxes", { ...request, name })).toMatchObject({
+      status: 201,
+    });
+  await sh("team/holder", "echo own > /data/note");
+  await a.request("POST", "/v1/nodes/a/drain", {});
+  expect(await a.get("/v1/nodes/a")).toMatchObject({ drained: true });
+  await stop("team/holder");
+  expect(await sh("team/served", "cat /data/note")).toBe("own\n");
+  expect(await listTemporaryGuests()).toMatchObject([{ project: "team", node_id: "a" }]);
 });

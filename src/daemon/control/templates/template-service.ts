@@ -114,7 +114,8 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       resolveTemplate(deps, { template_id }, {});
       return true;
     } catch (error) {
-      if (isAppError(error)) return false;
+      // A drained node still starts the temporary guests of its volumes.
+      if (isAppError(error)) return error.code === "no_capacity";
       throw error;
     }
   }
