@@ -198,7 +198,7 @@ export const MUTANTS = [
   {
     name: "a drained node leaves it to the schedulers to avoid it",
     file: "src/daemon/control/scheduler/local-starts.ts",
-    find: "if (isDrained()) {",
+    find: "if (isDrained() && !despiteDrain) {",
     replace: "if (false) {",
     scenario: "scheduling",
     seeds: 20,

@@ -141,7 +141,7 @@ export function createScheduling(
     async create(request, context) {
       refuseWhenDraining();
       return placeVolume(
-        { nodes, find: runtime.volumeService.find, createOn: rpc.createVolume },
+        { nodes, find: (name) => runtime.volumeService.find(name), createOn: rpc.createVolume },
         request,
         context,
       );

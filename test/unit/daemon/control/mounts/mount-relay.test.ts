@@ -44,7 +44,11 @@ function startRelay() {
   });
   onTestFinished(() => link.close());
   return {
-    ...{ clock, servers, responses, close, onFailure },
+    clock,
+    servers,
+    responses,
+    close,
+    onFailure,
     request: (id: number, opcode = LOOKUP) => take(toMessage(40, opcode, id)),
     awaitServer: (index: number) => waitFor("a connection", async () => servers[index]),
   };

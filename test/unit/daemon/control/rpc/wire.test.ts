@@ -96,7 +96,7 @@ const sandboxes = () =>
       list: () => [],
       ended: () => [{ sandbox_id: "s" }],
       findSigner: () => "s",
-      gate: { movedTo: () => undefined },
+      gate: { movedTo: () => undefined, enter: async () => () => undefined },
     },
     inventory: {
       isStarted: true,

@@ -92,8 +92,14 @@ const serve = async ({
 
 describe("a volume with a sandbox on another node", () => {
   const remote = (more: Partial<SandboxInfo>): SandboxInfo => ({
-    ...{ sandbox_id: "box", node_id: "b", template_id: "tpl-1", status: "STOPPED" },
-    ...{ created_at: "2026-01-01T00:00:00Z", labels: {}, ports: {}, timings: {} },
+    sandbox_id: "box",
+    node_id: "b",
+    template_id: "tpl-1",
+    status: "STOPPED",
+    created_at: "2026-01-01T00:00:00Z",
+    labels: {},
+    ports: {},
+    timings: {},
     ...more,
   });
   const mounts = [{ name: "data", path: "/data" }];
