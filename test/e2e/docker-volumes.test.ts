@@ -90,6 +90,26 @@ test("run shares a volume with a container on request", async () => {
   await own("rm -f native holder");
 });
 
+test("copies at once reach a stopped container's disk, bind and shared volume", async () => {
+  const places = ["etc", "bound", "served"];
+  for (const folder of ["bound", "copies"]) mkdirSync(join(dir, folder));
+  writeFileSync(join(dir, "letter"), "sent");
+  await docker(`run -d --name server -v served:/served ${BOX}`);
+  await sh(`--name ended -v ${dir}/bound:/bound -v served:/served`, "echo ran >>/bound/log");
+  await Promise.all(places.map((place) => docker(`cp ${dir}/letter ended:/${place}`)));
+  expect(readFileSync(join(dir, "bound/letter"), "utf8")).toBe("sent");
+  expect(await docker("exec server cat /served/letter")).toBe("sent");
+
+  await docker("rm -f server");
+  await Promise.all(places.map((place) => docker(`cp ended:/${place} ${dir}/copies`)));
+  for (const place of places)
+    expect(readFileSync(join(dir, "copies", place, "letter"), "utf8")).toBe("sent");
+  expect(await docker("diff ended")).toContain("A /etc/letter");
+  expect(await docker("inspect -f {{.State.Status}}:{{.State.ExitCode}} ended")).toBe("exited:0");
+  expect(readFileSync(join(dir, "bound/log"), "utf8")).toBe("ran\n");
+  await docker("rm ended");
+});
+
 test("a docker-api on another socket names the socket that has the ports and binds", async () => {
   writeFileSync(join(dir, "note"), "bound");
   await docker(`run -d --name web -p 80 -v ${dir}/note:/note ${BOX}`);

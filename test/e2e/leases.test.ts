@@ -86,6 +86,16 @@ it("reads a stopped sandbox's volume as the sandbox with the disk sees that volu
   await untilStopped("idle");
 });
 
+it("ends the leases of the page's requests, which have no connection", async () => {
+  await createStopped("paged");
+  await withLease(api(), "paged", () => sh("paged", "seq 200000 > /data/long"));
+  for (const route of ["view", "download"]) {
+    const response = await fetch(`${a.url}/ui/sandboxes/paged/files/${route}?path=/data/long`);
+    expect(await response.text()).toContain("1\n2\n3\n");
+    await untilStopped("paged");
+  }
+});
+
 it("deletes the guest of an image with its last lease", async () => {
   expect(await create("reader", { purpose: "image" })).toMatchObject({
     network: { allow_internet_access: false },

@@ -69,7 +69,10 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
       "content-type": isFolder ? "application/x-tar" : BYTES,
       "content-disposition": attachment(isFolder ? `${name}.tar` : name),
     };
-    return new Response(response.body, { headers });
+    if (c.req.method !== "HEAD") return new Response(response.body, { headers });
+    // A body that nobody reads would keep the guest of a stopped sandbox running.
+    await response.body?.cancel();
+    return new Response(null, { headers });
   });
   registerRemoval(app, ui);
 }

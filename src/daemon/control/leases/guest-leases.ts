@@ -19,6 +19,8 @@ export class GuestLeases {
   readonly #deps: LeaseDeps;
   /** By sandbox. Each promise resolves at the end of its lease. */
   readonly #open = new Map<string, Set<Promise<void>>>();
+  /** The leases of stopped sandboxes. A boot would break their reads of the disk. */
+  readonly #diskReads = new WeakSet<Promise<void>>();
   /** Held while a guest boots, ends, or starts its command. */
   readonly #lock = new KeyedLock();
   /** Ends the guests whose leases a crash or a move has cut off, and repeats failed ends. */
@@ -50,16 +52,24 @@ export class GuestLeases {
   isLeased = (id: string): boolean => this.#open.has(id);
 
   /** See `TemporaryGuests.lease`. */
-  take(id: string, { boots }: { readonly boots: boolean }): Promise<Release> {
+  async take(id: string, { boots }: { readonly boots: boolean }): Promise<Release> {
     const { sandboxes, clock, withDisks } = this.#deps;
-    return this.#lock.run(id, async () => {
-      const info = this.#find(id);
-      if (boots && info?.status === "STOPPED") {
-        const lease = { restarts: wantsRestart(info, clock.now()) };
-        await withDisks(info, () => sandboxes.bootIdle(id, { lease }));
-      }
-      return this.#add(id);
-    });
+    const listDiskReads = () =>
+      [...(this.#open.get(id) ?? [])].filter((lease) => this.#diskReads.has(lease));
+    for (;;) {
+      const release = await this.#lock.run(id, async () => {
+        const info = this.#find(id);
+        if (boots && info?.status === "STOPPED") {
+          if (listDiskReads().length > 0) return undefined;
+          const lease = { restarts: wantsRestart(info, clock.now()) };
+          await withDisks(info, () => sandboxes.bootIdle(id, { lease }));
+        }
+        return this.#add(id);
+      });
+      if (release !== undefined) return release;
+      // Without the lock, so that a slow reader delays no start of the command.
+      await Promise.all(listDiskReads());
+    }
   }
 
   /** Keeps the guest from being leased or ended while its command starts. */
@@ -96,6 +106,7 @@ export class GuestLeases {
     let resolve: () => void;
     const ended = new Promise<void>((done) => (resolve = done));
     this.#open.set(id, leases.add(ended));
+    if (this.#find(id)?.status === "STOPPED") this.#diskReads.add(ended);
     const endUse = this.#deps.sandboxes.beginUse(id);
     return async () => {
       if (!leases.delete(ended)) return;

@@ -72,7 +72,9 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
   const { replicas, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
     const found =
-      findSandbox(sandboxes.list(), id) ?? (all ? findSandbox(sandboxes.ended(), id) : undefined);
+      sandboxes.list([id])[0] ??
+      findSandbox(sandboxes.list(), id) ??
+      (all ? findSandbox(sandboxes.ended(), id) : undefined);
     if (found !== undefined) return found;
     throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
   };

@@ -24,7 +24,11 @@ export function onResponseEnd(c: AppContext, listener: () => void): void {
 }
 
 /** After the head of the response, an error can only be shown by closing the connection. */
-export function toResponseBody(c: AppContext, parts: AsyncGenerator<Uint8Array, void>) {
+export function toResponseBody(
+  c: AppContext,
+  parts: AsyncGenerator<Uint8Array, void>,
+  onEnd?: () => void,
+) {
   let last: Uint8Array | undefined;
   return new ReadableStream<Uint8Array>(
     {
@@ -34,15 +38,16 @@ export function toResponseBody(c: AppContext, parts: AsyncGenerator<Uint8Array, 
         if (last !== undefined && outgoing !== undefined && isFlushed(outgoing)) freeBuffer(last);
         try {
           const next = await parts.next();
-          if (next.done === true) controller.close();
-          else controller.enqueue((last = next.value));
+          if (next.done !== true) return controller.enqueue((last = next.value));
+          controller.close();
         } catch (error) {
           controller.error(error);
           c.env.outgoing?.destroy();
         }
+        onEnd?.();
       },
       async cancel() {
-        await parts.return();
+        await parts.return().finally(onEnd);
       },
     },
     { highWaterMark: 0 },

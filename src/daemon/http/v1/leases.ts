@@ -1,7 +1,6 @@
-/** Leases of guests that run no command: the route, and the leases of requests for files. */
+/** The route that leases a guest which runs no command. */
 import { z } from "zod";
-import { type GuestAccess, type GuestFiles, isAppError } from "../../../domain/index.ts";
-import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { param, route } from "../kit/route.ts";
 import { streamBody } from "../kit/upload.ts";
@@ -14,41 +13,6 @@ import {
   requireGuests,
   toResponseBody,
 } from "./guest-routes.ts";
-
-async function leaseUntilResponseEnd(deps: RouteDeps, c: AppContext, boots: boolean) {
-  const { sandbox_id } = deps.services.sandboxes.get(param(c));
-  const release = await requireGuests(deps, c).lease(sandbox_id, { boots });
-  onResponseEnd(c, () => void release());
-  return release;
-}
-
-/** Keeps the end of another request's lease from stopping the guest during this request. */
-async function joinLease(deps: RouteDeps, c: AppContext): Promise<void> {
-  const { main, lease } = deps.services.sandboxes.get(param(c));
-  if (main?.pending === true || lease !== undefined) await leaseUntilResponseEnd(deps, c, false);
-}
-
-export async function accessFiles(deps: RouteDeps, c: AppContext): Promise<GuestAccess> {
-  await joinLease(deps, c);
-  return requireGuests(deps, c).fileAccess(param(c));
-}
-
-/** Reads a stopped sandbox's files from its disk, and its mounts through a leased guest. */
-export async function readFiles<T>(
-  deps: RouteDeps,
-  c: AppContext,
-  read: (files: GuestFiles) => Promise<T>,
-): Promise<T> {
-  const guests = requireGuests(deps, c);
-  await joinLease(deps, c);
-  try {
-    return await read(await guests.readAccess(param(c)));
-  } catch (error) {
-    if (!isAppError(error) || error.meta["needs_guest"] !== true) throw error;
-  }
-  await leaseUntilResponseEnd(deps, c, true);
-  return read(await guests.fileAccess(param(c)));
-}
 
 async function awaitBodyEnd(c: AppContext): Promise<void> {
   const body = streamBody(c)[Symbol.asyncIterator]();
@@ -76,7 +40,9 @@ export const leaseRoute = route(
     },
   },
   async (deps, c) => {
-    const release = await leaseUntilResponseEnd(deps, c, true);
+    const { sandbox_id } = deps.services.sandboxes.get(param(c));
+    const release = await requireGuests(deps, c).lease(sandbox_id, { boots: true });
+    onResponseEnd(c, () => void release());
     const ended = new AbortController();
     void awaitBodyEnd(c)
       .then(release, release)

@@ -27,13 +27,13 @@ import {
   guestRoute,
   onResponseEnd,
   requireGuests,
-  toResponseBody,
 } from "./guest-routes.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { borrowBody } from "../kit/upload.ts";
-import { accessFiles, leaseRoute, readFiles } from "./leases.ts";
+import { changeFiles, readFiles, streamFiles } from "./file-leases.ts";
+import { leaseRoute } from "./leases.ts";
 
 const tag = "sandboxes";
 const TAR = "application/x-tar";
@@ -219,17 +219,13 @@ const read = route(
   async (deps, c, { query }) => {
     if (query.archive === true) {
       const headers = { ...API_HEADERS, "content-type": TAR };
-      return new Response(
-        toResponseBody(c, await readFiles(deps, c, (files) => files.pack(query.path))),
-        { headers },
-      );
+      return new Response(await streamFiles(deps, c, (files) => files.pack(query.path)), {
+        headers,
+      });
     }
     // Without a length, because files grow meanwhile, and those of /sys have a wrong size.
     const headers = { ...API_HEADERS, "content-type": BYTES };
-    return new Response(
-      toResponseBody(c, await readFiles(deps, c, (files) => files.read(query.path))),
-      { headers },
-    );
+    return new Response(await streamFiles(deps, c, (files) => files.read(query.path)), { headers });
   },
 );
 
@@ -292,8 +288,7 @@ const remove = route(
     responses: { 204: { description: "it does not exist" } },
   },
   async (deps, c, { query }) => {
-    const guest = await accessFiles(deps, c);
-    await guest.folders.remove(query.path);
+    await changeFiles(deps, c, (guest) => guest.folders.remove(query.path));
     return new Response(null, { status: 204 });
   },
 );
@@ -326,12 +321,13 @@ const write = route(
     responses: { 204: { description: "everything is written" } },
   },
   async (deps, c, { query }) => {
-    const guest = await accessFiles(deps, c);
     const { user = "", create = false } = query;
     const mode = query.mode === undefined ? undefined : Number.parseInt(query.mode, 8);
-    if (query.archive === true)
-      await guest.unpack(query.path, borrowBody(c), { create, keepOwners: query.owners });
-    else await guest.write(query.path, borrowBody(c), { user, mode });
+    await changeFiles(deps, c, (guest) =>
+      query.archive === true
+        ? guest.unpack(query.path, borrowBody(c), { create, keepOwners: query.owners })
+        : guest.write(query.path, borrowBody(c), { user, mode }),
+    );
     return new Response(null, { status: 204 });
   },
 );

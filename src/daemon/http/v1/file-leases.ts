@@ -1,0 +1,61 @@
+/** Holds a lease during each request for the files of a sandbox that runs no command. */
+import { type GuestAccess, type GuestFiles, isAppError } from "../../../domain/index.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
+import { onResponseEnd, requireGuests, toResponseBody } from "./guest-routes.ts";
+
+type Read<T> = (files: GuestFiles) => Promise<T>;
+
+/**
+ * Keeps another request's lease from booting or stopping the guest. After a success, the caller
+ * ends the lease, and need not wait for the guest's end.
+ */
+async function begin<T>(deps: RouteDeps, c: AppContext, boots: boolean, work: () => Promise<T>) {
+  const guests = requireGuests(deps, c);
+  const { sandbox_id, status, main, lease } = deps.services.sandboxes.get(param(c));
+  const runsNoCommand = status === "STOPPED" || main?.pending === true || lease !== undefined;
+  const release = runsNoCommand ? await guests.lease(sandbox_id, { boots }) : undefined;
+  const end = () => void release?.();
+  try {
+    return { result: await work(), end };
+  } catch (error) {
+    end();
+    throw error;
+  }
+}
+
+/** Reads a stopped sandbox's files from its disk, and its mounts through a leased guest. */
+function beginRead<T>(deps: RouteDeps, c: AppContext, read: Read<T>) {
+  const work = () => requireGuests(deps, c).readAccess(param(c)).then(read);
+  return begin(deps, c, false, work).catch((error: unknown) => {
+    if (!isAppError(error) || error.meta["needs_guest"] !== true) throw error;
+    return begin(deps, c, true, work);
+  });
+}
+
+export async function readFiles<T>(deps: RouteDeps, c: AppContext, read: Read<T>): Promise<T> {
+  const { result, end } = await beginRead(deps, c, read);
+  end();
+  return result;
+}
+
+/** Returns a response's body. The page's requests have no connection, so the body ends the lease too. */
+export async function streamFiles(
+  deps: RouteDeps,
+  c: AppContext,
+  read: Read<AsyncGenerator<Uint8Array, void>>,
+) {
+  const { result, end } = await beginRead(deps, c, read);
+  onResponseEnd(c, end);
+  c.req.raw.signal.addEventListener("abort", end);
+  return toResponseBody(c, result, end);
+}
+
+export async function changeFiles(
+  deps: RouteDeps,
+  c: AppContext,
+  change: (guest: GuestAccess) => Promise<void>,
+): Promise<void> {
+  const work = () => requireGuests(deps, c).fileAccess(param(c)).then(change);
+  (await begin(deps, c, false, work)).end();
+}
