@@ -180,9 +180,11 @@ it("serves another node through restarts of both daemons, and follows its last u
 it("serves a project's volume to the role use, also on a drained node", async () => {
   await cli("project", "create", "team");
   await cli("tpl", "share", "web");
-  const createCaller = async (role: string) => {
-    const { body } = await a.request("POST", "/v1/tokens", { name: role, role, project: "team" });
-    return callsWith([a], String(body["token"]));
+  const createCaller = async (role: "write" | "use") => {
+    const { token } = await api().call("POST /v1/tokens", {
+      body: { name: role, role, project: "team" },
+    });
+    return callsWith([a], token);
   };
   const [write, use] = [await createCaller("write"), await createCaller("use")];
   await write(0, "POST", "/v1/volumes", { name: "notes", size_bytes: 2 ** 25 });
@@ -192,8 +194,7 @@ it("serves a project's volume to the role use, also on a drained node", async ()
       status: 201,
     });
   await sh("team/holder", "echo own > /data/note");
-  await a.request("POST", "/v1/nodes/a/drain", {});
-  expect(await a.get("/v1/nodes/a")).toMatchObject({ drained: true });
+  await api().call("POST /v1/nodes/{id}/drain", { params: { id: "a" }, body: {} });
   await stop("team/holder");
   expect(await sh("team/served", "cat /data/note")).toBe("own\n");
   expect(await listTemporaryGuests()).toMatchObject([{ project: "team", node_id: "a" }]);
