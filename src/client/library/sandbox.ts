@@ -22,9 +22,7 @@ export function toSandbox(client: Client, id: string): Sandbox {
       return text(readResponse(client, response, undefined));
     },
     wait: ({ signal } = {}) =>
-      awaitExitCode(withCallOptions(client, { signal }), id).catch(
-        preferAbortReason(signal),
-      ),
+      awaitExitCode(withCallOptions(client, { signal }), id).catch(preferAbortReason(signal)),
     pause: (body = {}) => changeSandbox(client, id, "pause", body),
     resume: (body = {}) => changeSandbox(client, id, "resume", body),
     stop: (body = {}) => changeSandbox(client, id, "stop", body),

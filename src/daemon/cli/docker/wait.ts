@@ -5,7 +5,6 @@ import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { plain } from "../../../client/api/plain-text.ts";
 import { awaitExitCode } from "../../../client/sandboxes/exit-code.ts";
 
-
 /** Prints in the order of `ids`. @throws ExitCode if a sandbox was not found */
 export async function printExitCodes(
   io: CliIo,
