@@ -58,6 +58,9 @@ export class OnDemandIndex {
 
   readers(artifactId: string): Reader[] {
     this.#load();
+    // The facts of a removed node are purged without an event, and the node may join again.
+    for (const { nodeId, templateId } of this.#readers.get(artifactId))
+      this.#indexReplica(nodeId, templateId);
     return this.#readers.get(artifactId);
   }
 
