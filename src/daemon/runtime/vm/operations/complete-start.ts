@@ -62,12 +62,11 @@ export async function completeStart(
     // A later tmpfs would hide the volumes inside it.
     const { tmpfs, ...others } = options;
     options = others;
-    await whileMounting(
-      step("volumes", async (connection) => {
-        await applyGuestOptions(connection, { tmpfs });
-        await mountVolumes(connection, volumes, drives, guest);
-      }),
-    );
+    const mounting = connect().then(async (connection) => {
+      await applyGuestOptions(connection, { tmpfs });
+      await mountVolumes(connection, volumes, drives, guest);
+    });
+    await whileMounting(untilAborted(mounting, signal));
     await growOrWarn(live);
     live.noteDiskChange();
   }
