@@ -13,6 +13,7 @@ type Name =
   | "run-command"
   | "launcher"
   | "netfilter"
+  | "file-calls"
   | "listen-shim"
   | "open-shim";
 

@@ -22,8 +22,8 @@ const STATIC_PIE = [
   ...["-fPIE", "-nostartfiles", "-Wl,-static,-pie,--no-dynamic-linker,-z,text"],
   ...["-l:rcrt1.o", "-l:crti.o", "-l:crtn.o"],
 ];
-/** A preloaded library names no C library, so it fits that of every host. */
-const PRELOADED = ["-shared", "-fPIC", "-nostdlib"];
+/** A shared library names no C library, so it fits that of every host. */
+const LIBRARY = ["-shared", "-fPIC", "-nostdlib"];
 /** Without -no-pie, older sanitizers fail by chance where addresses are very random. */
 export const SANITIZERS = [
   "-g",
@@ -40,18 +40,19 @@ const TARGETS = {
 const FOLDERS = [
   ...["guest/agent", "guest/grow-volume", "guest/mount-volumes", "guest/run-command"],
   ...["host/launcher", "host/netfilter", "host/listen-shim", "host/open-shim"],
+  "host/file-calls",
 ];
 
 function describeBinary(folder, architecture) {
   const { suffix, flags } = TARGETS[architecture];
-  const isShim = folder.endsWith("-shim");
-  const file = `${basename(folder)}-${suffix}${isShim ? ".so" : ""}`;
+  const isLibrary = folder.endsWith("-shim") || folder === "host/file-calls";
+  const file = `${basename(folder)}-${suffix}${isLibrary ? ".so" : ""}`;
   const path = join(root, "src/daemon/runtime/assets", file);
   return {
     folder,
     architecture,
     path,
-    flags: [...FLAGS, ...flags, ...(isShim ? PRELOADED : STATIC_PIE)],
+    flags: [...FLAGS, ...flags, ...(isLibrary ? LIBRARY : STATIC_PIE)],
   };
 }
 

@@ -1,0 +1,58 @@
+/*
+ * A Node-API addon with the system calls on files that Node.js lacks, for the client that serves a
+ * host folder. It names no C library, so it fits that of every host.
+ */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+/* Node-API has a stable ABI, so the build needs no headers of Node.js. All return 0 on success. */
+typedef void *handle;
+int napi_get_cb_info(handle env, handle info, size_t *count, handle *values, handle *self, void **data);
+int napi_get_value_int64(handle env, handle value, int64_t *number);
+int napi_get_value_bigint_int64(handle env, handle value, int64_t *number, bool *is_exact);
+int napi_get_typedarray_info(handle env, handle value, int *type, size_t *length, void **bytes,
+                             handle *buffer, size_t *offset);
+int napi_create_int64(handle env, int64_t number, handle *value);
+int napi_create_function(handle env, const char *name, size_t length, handle (*)(handle, handle),
+                         void *data, handle *value);
+int napi_set_named_property(handle env, handle object, const char *name, handle value);
+
+enum { MAX_ARGUMENTS = 6 };
+
+#define CALL(name) {#name, SYS_##name}
+static const struct { const char *name; long number; } CALLS[] = {
+  CALL(fallocate), CALL(fcntl), CALL(flock), CALL(renameat2), CALL(utimensat),
+  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr), CALL(name_to_handle_at),
+};
+
+/* Takes numbers, bigints and buffers. Returns the call's result, or the negated error number. */
+static handle call(handle env, handle info) {
+  handle values[MAX_ARGUMENTS], result = 0;
+  size_t count = MAX_ARGUMENTS;
+  int64_t words[MAX_ARGUMENTS] = {0};
+  void *number, *bytes;
+  bool is_exact;
+  if (napi_get_cb_info(env, info, &count, values, 0, &number)) return 0;
+  for (size_t i = 0; i < count && i < MAX_ARGUMENTS; i++) {
+    if (!napi_get_typedarray_info(env, values[i], 0, 0, &bytes, 0, 0)) words[i] = (intptr_t)bytes;
+    else if (napi_get_value_int64(env, values[i], words + i)) {
+      napi_get_value_bigint_int64(env, values[i], words + i, &is_exact);
+    }
+  }
+  long returned = syscall((long)number, words[0], words[1], words[2], words[3], words[4], words[5]);
+  napi_create_int64(env, returned < 0 ? -errno : returned, &result);
+  return result;
+}
+
+handle napi_register_module_v1(handle env, handle exports) {
+  for (size_t i = 0; i < sizeof CALLS / sizeof *CALLS; i++) {
+    handle function;
+    if (napi_create_function(env, 0, 0, call, (void *)CALLS[i].number, &function)) return 0;
+    napi_set_named_property(env, exports, CALLS[i].name, function);
+  }
+  return exports;
+}
