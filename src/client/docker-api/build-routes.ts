@@ -16,6 +16,7 @@ import { unsupported } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
+import { parseFields } from "./field-names.ts";
 import { toDockerId, toImageId } from "./ids.ts";
 import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
 import {
@@ -32,10 +33,7 @@ import { toMemory } from "./sandbox-request.ts";
 
 const pairsSchema = z.record(z.string(), z.string());
 
-const readPairs = (call: Exchange, name: string) =>
-  pairsSchema.parse(
-    JSON.parse(call.text(name) || "{}", (_key, value: unknown) => value ?? undefined) ?? {},
-  );
+const readPairs = (call: Exchange, name: string) => parseFields(pairsSchema, call.text(name));
 
 /** Finds or pulls the images that the Dockerfile names, with the client's logins. */
 async function findParents(
@@ -45,7 +43,7 @@ async function findParents(
   options: TranslateOptions,
 ) {
   const logins = Object.entries(
-    z.record(z.string(), loginSchema).parse(readJsonHeader(call, "x-registry-config")),
+    readJsonHeader(call, "x-registry-config", z.record(z.string(), loginSchema)),
   );
   const parents = new Map<string, ParentImage & { readonly template: string }>();
   // An image's ENV or ONBUILD can name further stages, so each result may change the list.

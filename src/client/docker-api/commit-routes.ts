@@ -86,9 +86,7 @@ async function withTemplate<T>(
 
 async function commit(engine: Engine, call: Exchange, dir: string): Promise<void> {
   const { changes, names } = readQuery(call);
-  const given = containerConfigSchema
-    .extend({ Image: z.string().optional() })
-    .parse(await call.json());
+  const given = await call.json(containerConfigSchema.extend({ Image: z.string().optional() }));
   const container = await engine.containers.get(call.text("container"));
   const { template_id, variant_of = template_id } = container.sandbox;
   const { config: parent } = await getImage(engine.client, variant_of);

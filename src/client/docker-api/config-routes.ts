@@ -98,7 +98,7 @@ async function startSandbox(
 
 async function create(engine: Engine, call: Exchange): Promise<void> {
   const { client, containers, signatures, watch } = engine;
-  const given = containerConfigSchema.parse(await call.json());
+  const given = await call.json(containerConfigSchema);
   const Warnings = checkOptions(given);
   const made = await startSandbox(engine, call, given, await getImage(client, given.Image));
   const { sandbox_id, warning = [] } = made.sandbox;
@@ -118,10 +118,7 @@ async function create(engine: Engine, call: Exchange): Promise<void> {
 async function update({ containers }: Engine, call: Exchange, name: string) {
   const container = await containers.get(name);
   const { Image, HostConfig: before } = container.config;
-  const { HostConfig: given } = containerConfigSchema.parse({
-    Image,
-    HostConfig: await call.json(),
-  });
+  const given = await call.json(containerConfigSchema.shape.HostConfig);
   const Warnings = checkOptions({ Image, HostConfig: given });
   const changed = Object.entries(given).filter(([, value]) => isSet(value));
   for (const [option] of changed) {

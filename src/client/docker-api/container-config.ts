@@ -16,7 +16,14 @@ const bindOptionsSchema = z
   .partial();
 const addressSchema = z.looseObject({ IPv4Address: text }).partial();
 export const endpointSchema = z
-  .looseObject({ Aliases: texts, IPAMConfig: addressSchema, IPAddress: text, NetworkID: text })
+  .looseObject({
+    Aliases: texts,
+    IPAMConfig: addressSchema,
+    IPAddress: text,
+    NetworkID: text,
+    DriverOpts: z.unknown(),
+    MacAddress: z.unknown(),
+  })
   .partial();
 const mountSchema = z.looseObject({
   Type: text,
@@ -105,7 +112,7 @@ export type ContainerConfig = z.infer<typeof containerConfigSchema>;
 
 /** They protect or divide the host's kernel, which a guest does not share. */
 export const MEANINGLESS =
-  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/;
+  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/i;
 
 /** Clients send most fields, with values that mean nothing. */
 export const isSet = (value: unknown): boolean =>

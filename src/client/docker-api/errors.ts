@@ -2,6 +2,7 @@
 import { InvalidArgumentError } from "commander";
 import { z } from "zod";
 import { type ErrorCode, errorText, isAppError } from "../../domain/index.ts";
+import { describeIssues, describeProblems } from "./field-problems.ts";
 
 export class DockerError extends Error {
   readonly status: number;
@@ -14,11 +15,7 @@ export class DockerError extends Error {
 
 export function toDockerError(error: unknown): DockerError {
   if (error instanceof DockerError) return error;
-  if (error instanceof z.ZodError)
-    return new DockerError(
-      400,
-      error.issues.map(({ path, message }) => `${path.join(".")}: ${message}`).join("; "),
-    );
+  if (error instanceof z.ZodError) return new DockerError(400, describeIssues(error));
   if (
     error instanceof InvalidArgumentError ||
     error instanceof SyntaxError ||
@@ -26,14 +23,9 @@ export function toDockerError(error: unknown): DockerError {
   )
     return new DockerError(400, error.message);
   if (!isAppError(error)) return new DockerError(500, errorText(error));
-  const text = errorText(error);
-  // The message usually has the first problem already.
-  const fields = (error.meta.errors ?? [])
-    .filter(({ pointer, detail }) => !text.includes(`${pointer.slice(1)} ${detail}`))
-    .map(({ pointer, detail }) => `${pointer} ${detail}`);
   return new DockerError(
     error.row.status === 422 ? 400 : error.row.status,
-    [text, ...fields].join("; "),
+    describeProblems(errorText(error), error.meta.errors ?? []),
   );
 }
 

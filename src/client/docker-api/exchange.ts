@@ -3,7 +3,9 @@ import { once } from "node:events";
 import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
+import type { z } from "zod";
 import { DockerError } from "./errors.ts";
+import { parseFields } from "./field-names.ts";
 
 export const API_VERSION = "1.44";
 export const RAW_STREAM = "application/vnd.docker.raw-stream";
@@ -47,8 +49,7 @@ export class Exchange {
     return seconds * 1_000 || undefined;
   }
 
-  /** Leaves out what is null, which Go's clients send for every field that is not set. */
-  async json(): Promise<unknown> {
+  async json<Body>(schema: z.ZodType<Body>): Promise<Body> {
     let bytes = await buffer(this.request);
     const length = Number(this.request.headers["content-length"] ?? 0);
     // Older versions of Node.js leave the body of an upgrade in the socket.
@@ -57,12 +58,7 @@ export class Exchange {
       if (part === null) await once(this.input, "readable", { signal: this.signal });
       else bytes = Buffer.concat([bytes, part]);
     }
-    return (
-      (JSON.parse(
-        bytes.toString() || "{}",
-        (_key, value: unknown) => value ?? undefined,
-      ) as unknown) ?? {}
-    );
+    return parseFields(schema, bytes.toString());
   }
 
   #writeHead(status: number, own: Record<string, string>): void {

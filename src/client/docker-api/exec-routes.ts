@@ -21,7 +21,6 @@ const execSchema = z.object({
   User: z.string().default(""),
   WorkingDir: z.string().default(""),
   DetachKeys: z.string().optional(),
-  detachKeys: z.string().optional(),
   AttachStdin: option,
   AttachStdout: option,
   AttachStderr: option,
@@ -97,7 +96,7 @@ export function createExecRoutes(): EngineRoutes {
   };
   return {
     async "POST /containers/*/exec"({ containers }, call, name) {
-      const config = execSchema.parse(await call.json());
+      const config = await call.json(execSchema);
       const { id, params } = await containers.getRunning(name);
       const Id = randomBytes(32).toString("hex");
       execs.set(Id, { container: { id, params }, config });
@@ -108,7 +107,7 @@ export function createExecRoutes(): EngineRoutes {
       call.send(201, { Id });
     },
     async "POST /exec/*/start"({ client }, call, id) {
-      const { Detach, Tty, ConsoleSize: size } = startSchema.parse(await call.json());
+      const { Detach, Tty, ConsoleSize: size } = await call.json(startSchema);
       const exec = get(id);
       if (exec.started !== undefined)
         throw new DockerError(409, `exec command ${id} has already run`);
@@ -123,7 +122,7 @@ export function createExecRoutes(): EngineRoutes {
         AttachStdin: stdin,
         AttachStdout: stdout,
         AttachStderr: stderr,
-        DetachKeys = exec.config.detachKeys,
+        DetachKeys,
       } = exec.config;
       const detachKeys = parseDetachKeys(DetachKeys);
       call.begin(RAW_STREAM);

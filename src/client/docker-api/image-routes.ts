@@ -67,7 +67,7 @@ async function pull(engine: Engine, call: Exchange): Promise<void> {
     engine,
     call,
     name,
-    loginSchema.parse(readJsonHeader(call, "x-registry-auth")),
+    readJsonHeader(call, "x-registry-auth", loginSchema),
     (job) => {
       const progressDetail = { current: job.pull_downloaded_bytes, total: job.pull_total_bytes };
       void report({
@@ -167,7 +167,7 @@ export const imageRoutes: EngineRoutes = {
     ];
   },
   async "GET /distribution/*/json"({ client }, call, image) {
-    const body = { image, ...loginSchema.parse(readJsonHeader(call, "x-registry-auth")) };
+    const body = { image, ...readJsonHeader(call, "x-registry-auth", loginSchema) };
     const { digest, architecture } = await client.call("POST /v1/images/inspect", { body });
     // The node reads only the first platform that the cluster runs.
     return { Descriptor: { digest }, Platforms: [{ architecture, os: "linux" }] };

@@ -18,6 +18,7 @@ import { parsePlatform } from "../sandboxes/platform.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
+import { parseFields } from "./field-names.ts";
 import { findByShortId, fromDockerId, toImageId } from "./ids.ts";
 import { toKeys } from "./sandbox-request.ts";
 
@@ -28,17 +29,14 @@ export const findPlatform = (call: Exchange): string | undefined =>
   call.text("platform") === "" ? undefined : parsePlatform(call.text("platform"));
 
 /** Returns a header that has JSON in base64. */
-export const readJsonHeader = (call: Exchange, name: string): unknown =>
-  JSON.parse(Buffer.from(String(call.request.headers[name] ?? ""), "base64").toString() || "{}") ??
-  {};
+export const readJsonHeader = <T>(call: Exchange, name: string, schema: z.ZodType<T>): T =>
+  parseFields(schema, Buffer.from(String(call.request.headers[name] ?? ""), "base64").toString());
 
-export const loginSchema = z.record(z.string(), z.unknown()).transform((given) => {
-  const [username, password] = [
-    given["username"] ?? given["Username"],
-    given["password"] ?? given["Password"],
-  ].map((value) => z.string().nullish().parse(value));
-  return username && password ? { registry_username: username, registry_password: password } : {};
-});
+export const loginSchema = z
+  .object({ username: z.string().optional(), password: z.string().optional() })
+  .transform(({ username, password }) =>
+    username && password ? { registry_username: username, registry_password: password } : {},
+  );
 
 export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
   (await client.call("GET /v1/images", { query: { name } })).items;

@@ -163,7 +163,7 @@ async function changeMember(
   method: "PUT" | "DELETE",
 ): Promise<void> {
   const { client, containers } = engine;
-  const { Container, EndpointConfig } = connectSchema.parse(await call.json());
+  const { Container, EndpointConfig } = await call.json(connectSchema);
   const { name } = await getNetwork(engine, text);
   const { sandbox, config } = await containers.get(Container);
   if (config.HostConfig.NetworkMode === "none")
@@ -201,7 +201,7 @@ export const dockerNetworkRoutes: EngineRoutes = {
     BUILT_IN.find(({ Name, Id }) => Name === text || Id === text) ??
     describe(await withRunningMembers(engine, await getNetwork(engine, text))),
   async "POST /networks/create"({ client }, call) {
-    const given = createSchema.parse(await call.json());
+    const given = await call.json(createSchema);
     const { Name: name, Driver, Internal: internal, Labels, IPAM } = given;
     const [range] = IPAM?.Config ?? [];
     refuseOthers(given, createSchema, "a network");

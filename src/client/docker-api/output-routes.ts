@@ -1,5 +1,6 @@
 /** Routes for the log and the streams of a container's main command. */
 import { once } from "node:events";
+import { z } from "zod";
 import { type LogEvent, isMainRunning } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { parseDetachKeys } from "../sandboxes/detach-keys.ts";
@@ -116,7 +117,7 @@ async function attachToRunning(
 async function attach(engine: Engine, call: Exchange, name: string): Promise<void> {
   const { client, containers, waiting, watch } = engine;
   // dockerode sends a body, which is no input.
-  await call.json();
+  await call.json(z.unknown());
   const container = await containers.get(name);
   const {
     id,

@@ -116,7 +116,7 @@ export const volumeRoutes: EngineRoutes = {
   },
   "GET /volumes/*": ({ client }, _call, name) => inspect(client, name),
   async "POST /volumes/create"({ client, signatures }, call) {
-    const { Name, Driver, DriverOpts, Labels } = createSchema.parse(await call.json());
+    const { Name, Driver, DriverOpts, Labels } = await call.json(createSchema);
     if (Driver && Driver !== "local") throw unsupported(`the volume driver ${Driver}`);
     const { name, labels } = Name
       ? { name: Name, labels: Labels }

@@ -164,5 +164,5 @@ describe("the list of containers", () => {
 it("an error names each wrong field once", () => {
   const errors = ["/a", "/b"].map((pointer) => ({ pointer, detail: "is wrong" }));
   const error = new AppError("invalid_request", "not valid: /a is wrong", { meta: { errors } });
-  expect(toDockerError(error).message).toBe("not valid: /a is wrong; /b is wrong");
+  expect(toDockerError(error).message).toBe("invalid a: is wrong; invalid b: is wrong");
 });

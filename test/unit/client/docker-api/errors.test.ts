@@ -6,6 +6,7 @@ import {
   replaceError,
   toDockerError,
 } from "../../../../src/client/docker-api/errors.ts";
+import { invalidFields } from "../../../../src/daemon/http/kit/response.ts";
 import { AppError } from "../../../../src/domain/index.ts";
 
 const errors = [
@@ -13,15 +14,38 @@ const errors = [
   { pointer: "/cpus", detail: "is 0" },
 ];
 
+const requestSchema = z
+  .strictObject({
+    guest: z.object({ hosts: z.array(z.object({ address: z.ipv4("must be an IP address") })) }),
+    volumes: z.array(z.number()).max(2),
+    name: z.string().regex(/^\w+$/),
+  })
+  .partial();
+const refuse = (body: object) => invalidFields(requestSchema.safeParse(body).error!, "the body");
+
 test.each([
   [404, "gone", new AppError("sandbox_not_found", "gone")],
   [400, "large", new AppError("image_too_large", "large")],
   [
     400,
-    "name is long; /cpus is 0",
+    "invalid name: is long; invalid cpus: is 0",
     new AppError("invalid_request", "name is long", { meta: { errors } }),
   ],
-  [400, "Image: missing", z.object({ Image: z.string("missing") }).safeParse({}).error],
+  [400, "invalid Image: is required", z.object({ Image: z.string() }).safeParse({}).error],
+  [400, "invalid request: must be an object", z.object({}).safeParse([]).error],
+  [
+    400,
+    "invalid extra hosts (address): must be an IP address",
+    refuse({ guest: { hosts: [{ address: "a" }, { address: "b" }] } }),
+  ],
+  [400, "invalid volumes: must have at most 2 items", refuse({ volumes: [1, 2, 3] })],
+  [400, "invalid name: has the wrong form", refuse({ name: "?" })],
+  [400, "invalid later: needs a newer release on the node", refuse({ later: true })],
+  [
+    400,
+    "the name x is long",
+    new AppError("invalid_request", "the name x is long", { meta: { errors: errors.slice(0, 1) } }),
+  ],
   [400, "no JSON", new SyntaxError("no JSON")],
   [500, "outer: inner", new Error("outer", { cause: new Error("inner") })],
 ])("docker's client gets status %i with '%s'", (status, message, error) => {

@@ -1,0 +1,50 @@
+/** Reads the field names of a request in any case, as dockerd's JSON decoder does. */
+import { z } from "zod";
+
+type Schema = z.core.$ZodType;
+
+const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+/** Of two spellings of a field the later one wins, but objects are merged. */
+function merge(earlier: unknown, later: unknown): unknown {
+  if (!isObject(earlier) || !isObject(later)) return later;
+  return collect([...Object.entries(earlier), ...Object.entries(later)]);
+}
+
+function collect(entries: readonly (readonly [string, unknown])[]): object {
+  const fields = new Map<string, unknown>();
+  for (const [name, value] of entries) fields.set(name, merge(fields.get(name), value));
+  return Object.fromEntries(fields);
+}
+
+/** Spells the fields as the schema does. Unknown fields and the keys of maps stay as they are. */
+function withSchemaNames(schema: Schema, value: unknown): unknown {
+  if (schema instanceof z.ZodPipe) return withSchemaNames(schema.in, value);
+  if ("innerType" in schema._zod.def)
+    return withSchemaNames(schema._zod.def.innerType as Schema, value);
+  if (schema instanceof z.ZodUnion)
+    return schema.options.reduce((result, option) => withSchemaNames(option, result), value);
+  if (schema instanceof z.ZodArray && Array.isArray(value))
+    return value.map((item) => withSchemaNames(schema.element, item));
+  if (!isObject(value)) return value;
+  const given = Object.entries(value);
+  if (schema instanceof z.ZodRecord)
+    return collect(given.map(([key, item]) => [key, withSchemaNames(schema.valueType, item)]));
+  if (!(schema instanceof z.ZodObject)) return value;
+  const known = new Map(
+    Object.entries<Schema>(schema.shape).map((field) => [field[0].toLowerCase(), field]),
+  );
+  return collect(
+    given.map(([name, item]) => {
+      const field = known.get(name.toLowerCase());
+      return field === undefined ? [name, item] : [field[0], withSchemaNames(field[1], item)];
+    }),
+  );
+}
+
+/** Leaves out what is null, which Go's clients send for every field that is not set. */
+export function parseFields<Result>(schema: z.ZodType<Result>, json: string): Result {
+  const value: unknown = JSON.parse(json || "{}", (_key, item: unknown) => item ?? undefined);
+  return schema.parse(withSchemaNames(schema, value ?? {}));
+}
