@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { apiTypes } from "./docs/api-types.mjs";
 import { commandsPage } from "./docs/commands.mjs";
+import { formatJson } from "./docs/format-json.mjs";
 import { load } from "./docs/page.mjs";
 import { alertsPage, apiPage, configurationPage, errorsPage, statesPage } from "./docs/tables.mjs";
 
@@ -27,7 +28,7 @@ function metricsRegistry() {
 const api = openApiDocument(version);
 const alerts = readFileSync(join(root, "monitoring/alerts.yml"), "utf8");
 const files = {
-  "openapi.json": `${JSON.stringify(api, null, 1)}\n`,
+  "openapi.json": `${formatJson(api)}\n`,
   "src/client/api/schema.ts": apiTypes(api, Object.keys(domain.ERRORS)),
   "systemd/config.toml": exampleConfig(),
   "docs/reference/alerts.md": alertsPage(alerts),
