@@ -31,8 +31,8 @@ test("keeps names, mounts and limits through a pause and a restart", async () =>
     "--ulimit nofile=99 --pids-limit 50 --group-add 77 --sysctl net.core.somaxconn=123 --network none -w /new";
   await docker(`run -d --rm --name set ${options} ${BOX}`);
   const script =
-    "cat /etc/hostname /etc/hosts /etc/resolv.conf /proc/mounts /proc/sys/net/core/somaxconn /sys/fs/cgroup/commands/pids.max /proc/self/cgroup; ulimit -n; busybox id -G";
-  for (const commands of [[], ["pause", "unpause"], ["restart"]]) {
+    "cat /etc/hostname /etc/hosts /etc/resolv.conf /proc/mounts /proc/sys/net/core/somaxconn /sys/fs/cgroup/pids.max /proc/self/cgroup; ulimit -n; busybox id -G";
+  for (const commands of [[], ["pause", "unpause"], ["restart -t 0"]]) {
     for (const command of commands) await docker(`${command} set`);
     const seen = await docker("exec set sh -c", script);
     for (const pattern of [
@@ -42,7 +42,7 @@ test("keeps names, mounts and limits through a pause and a restart", async () =>
       / \/ ext4 ro/,
       /\/run tmpfs .*size=1024k/,
       /shm .*size=8192k/,
-      /\n123\n50\n0::\/commands\n99\n0 77$/,
+      /\n123\n50\n0::\/\n99\n0 77$/,
     ])
       expect(seen).toMatch(pattern);
   }

@@ -115,6 +115,13 @@ export class DockerUser {
     await this.#api.shows("export DOCKER_HOST=");
   }
 
+  /** Connects to a daemon that has restarted, and may have another port. */
+  async follow(daemon: TestDaemon): Promise<void> {
+    this.#url = daemon.url;
+    await this.killApi();
+    await this.startApi();
+  }
+
   async killApi(): Promise<void> {
     this.#api?.child.kill("SIGKILL");
     await this.#api?.ended;

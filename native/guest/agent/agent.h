@@ -31,6 +31,9 @@ enum { HAS_INPUT = 1, HAS_TERMINAL = 2, IS_MAIN = 4, IS_TOOL = 8, IS_SERVICE = 1
 /* A command that is started after the main process, and takes its part: its output also goes to the
  * log, and the sandbox ends with it. */
 enum { IS_COMMAND = 32 };
+/* Such a command may begin a container, as its process 1 or below an init. Later commands join the
+ * container, and tools do so on request. */
+enum { IS_CONTAINER = 64, HAS_INIT = 128, JOINS_CONTAINER = 4096 };
 /* Flags that only this program sets: the output is thrown away, the process is an operation on
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
@@ -104,6 +107,21 @@ void tell_ends(void);
 void add_work(uint32_t id, int pid, int output);
 void power_off(void);
 
+/* container.c */
+/* The root of the cgroups, whatever is mounted over it, or -1 outside of a guest. */
+extern int cgroup_fd;
+int limit_container(struct reader);
+int find_container(void);
+int create_container(void);
+int prepare_container(int has_terminal);
+int fork_into_container(int is_tool);
+int join_container(void);
+
+/* container-init.c */
+#define INIT_NAME "docker-init"
+void exec_init(int program, char **command, char **environment, int report);
+int run_init(char **command);
+
 /* reaper.c */
 void prepare_reapers(int count, char **words);
 int needs_reaper(int flags);
@@ -130,7 +148,7 @@ int try_root(void);
 /* options.c */
 int mount_for_host(struct reader);
 int set_limits(struct reader);
-int apply_limits(void);
+int apply_limits(int has_group);
 
 /* helpers.c */
 int fork_helper(int count, int *descriptors);

@@ -239,6 +239,7 @@ static int work(uint32_t what, struct reader from) {
   case 'a': { char *prefix = read_text(&from); return set_attributes(path, prefix, from); }
   case 'c': return chmod(path, number) ? errno : 0;
   case 'o': return lchown(path, uid, gid) ? errno : 0;
+  case 'g': return limit_container(from);
   case 's': sync(); return 0;
   case 't': return try_root();
   case 'z': return set_size(from);

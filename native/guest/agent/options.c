@@ -37,8 +37,8 @@ int set_limits(struct reader from) {
 }
 
 /* Runs in a new process. Returns 0, or -1 with `errno`. */
-int apply_limits(void) {
-  if (group_fd >= 0 && write(group_fd, "0", 1) < 0) return -1;
+int apply_limits(int has_group) {
+  if (!has_group && group_fd >= 0 && write(group_fd, "0", 1) < 0) return -1;
   for (int resource = 0; resource < RLIM_NLIMITS; resource++) {
     if (limits[resource].is_set && prlimit(0, resource, &limits[resource].value, 0)) return -1;
   }

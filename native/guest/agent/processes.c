@@ -22,6 +22,9 @@ enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5, LAST_PARTS = 16 };
 struct stream *main_process;
 /* The wait status of the command that has ended the sandbox, or -1. */
 static int command_status = -1;
+/* Keeps a container's terminal open. Init systems open /dev/console only for each message, and the
+ * terminal's output would end at the first close. */
+static int console_fd = -1;
 
 /* The needs of a new process, still in the host's payload. */
 struct wanted {
@@ -43,9 +46,16 @@ static char **read_texts(struct reader *from) {
   return texts;
 }
 
+/* A guest has at most one container. */
+static uint32_t read_flags(struct reader *from) {
+  uint32_t given = read_u32(from);
+  uint32_t flags = given & (HAS_INPUT | HAS_TERMINAL | IS_MAIN | IS_TOOL | IS_SERVICE | IS_COMMAND);
+  if (find_container()) return flags | (flags & IS_TOOL ? given & JOINS_CONTAINER : JOINS_CONTAINER);
+  return is_init && main_process ? flags | (given & (IS_CONTAINER | HAS_INIT)) : flags;
+}
+
 static int read_wanted(struct wanted *to, struct reader from) {
-  to->flags = read_u32(&from) & (HAS_INPUT | HAS_TERMINAL | IS_MAIN | IS_TOOL | IS_SERVICE |
-                                 IS_COMMAND);
+  to->flags = read_flags(&from);
   to->uid = read_u32(&from);
   to->gid = read_u32(&from);
   to->columns = read_u32(&from);
@@ -134,7 +144,11 @@ static enum step become(const struct wanted *wanted, const struct ends *ends) {
   signal(SIGPIPE, SIG_DFL);
   /* The command sees only its own processes, as number 1 of them. */
   if (wanted->flags & IS_MAIN && is_init) mount("proc", "/proc", "proc", 0, 0);
-  if (!(wanted->flags & IS_TOOL) && apply_limits()) return PREPARING;
+  if (wanted->flags & IS_CONTAINER && prepare_container(wanted->flags & HAS_TERMINAL)) return PREPARING;
+  if (wanted->flags & JOINS_CONTAINER && join_container()) return PREPARING;
+  int init = wanted->flags & HAS_INIT ? openat(proc_fd, "self/exe", O_PATH | O_CLOEXEC) : -1;
+  int has_group = wanted->flags & (IS_CONTAINER | JOINS_CONTAINER);
+  if (!(wanted->flags & IS_TOOL) && apply_limits(has_group)) return PREPARING;
   int oom_score = open_oom_score(wanted);
   if (getuid() == 0 && (setgroups(wanted->groups, wanted->group) || setgid(wanted->gid) ||
                         setuid(wanted->uid))) return PREPARING;
@@ -144,6 +158,7 @@ static enum step become(const struct wanted *wanted, const struct ends *ends) {
   if (chdir(wanted->folder)) return ENTERING_FOLDER;
   if (!wanted->words[0]) for (;;) if (wait(0) < 0) sleep(1);
   if (wanted->flags & IS_TOOL) fexecve(tools_fd, wanted->words, wanted->environment);
+  else if (wanted->flags & HAS_INIT) exec_init(init, wanted->words, wanted->environment, ends->report[1]);
   else {
     extern char **environ;
     environ = wanted->environment;
@@ -158,7 +173,9 @@ struct pids { uint32_t seen, outer; };
 static void run_child(const struct wanted *wanted, const struct ends *ends, int has_reaper) {
   uint32_t why[2] = {0, PREPARING};
   if (has_reaper && fork_below_reaper()) why[0] = errno;
-  struct pids pids = {getpid(), has_reaper ? read_outer_pid() : 0};
+  int is_container = wanted->flags & IS_CONTAINER;
+  if (is_container && create_container()) why[0] = errno;
+  struct pids pids = {getpid(), has_reaper || is_container ? read_outer_pid() : 0};
   (void)!write(ends->report[1], &pids, sizeof pids);
   if (!why[0]) why[1] = become(wanted, ends), why[0] = errno;
   (void)!write(ends->report[1], why, sizeof why);
@@ -179,13 +196,18 @@ void finish_start(struct stream *one) {
   send_frame(STARTED, one->id, started, sizeof started);
 }
 
+static void close_console(void) {
+  if (console_fd >= 0) close(console_fd);
+  console_fd = -1;
+}
+
 static void add_process(uint32_t id, const struct wanted *wanted, struct ends *ends, int child,
                         struct pids pids) {
   struct stream *one = add_stream(id, PROCESS_STREAM);
   if (!one) return;
   one->flags = wanted->flags;
   one->pid = pids.outer ? (int)pids.outer : child;
-  one->reaper = pids.outer ? child : 0;
+  one->reaper = pids.outer && !(wanted->flags & IS_CONTAINER) ? child : 0;
   one->seen_pid = pids.seen;
   one->note = malloc(wanted->note_bytes + 1);
   if (one->note) memcpy(one->note, wanted->note, one->note_bytes = wanted->note_bytes);
@@ -197,6 +219,10 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
     main_process = one;
     log_begin(one->output);
     one->output = -1;
+  }
+  if (wanted->flags & IS_CONTAINER && wanted->flags & HAS_TERMINAL) {
+    close_console();
+    console_fd = fcntl(ends->its[0], F_DUPFD_CLOEXEC, 0);
   }
   memset(ends->own, -1, sizeof ends->own);
   one->report = ends->report[0];
@@ -210,7 +236,7 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
  * elsewhere, as in /proc, may exist only for the new process. A wrong folder is reported first. */
 static int is_missing(const struct wanted *wanted) {
   const char *program = wanted->words[0];
-  if (!program || wanted->flags & IS_TOOL || strncmp(program, "/bin/", 5)) return 0;
+  if (!program || wanted->flags & (IS_TOOL | HAS_INIT) || strncmp(program, "/bin/", 5)) return 0;
   if (leaves_root_disk(program) || leaves_root_disk(wanted->folder)) return 0;
   struct stat found;
   return lstat(program, &found) && errno == ENOENT && !stat(wanted->folder, &found) &&
@@ -230,7 +256,7 @@ void start_process(uint32_t id, struct reader from) {
   /* The next process is number 1 of a new space, to which all later ones belong. */
   else if (is_main && is_init && unshare(CLONE_NEWPID)) failed[0] = errno;
   else {
-    int pid = fork();
+    int pid = wanted.flags & JOINS_CONTAINER ? fork_into_container(wanted.flags & IS_TOOL) : fork();
     if (pid == 0) run_child(&wanted, &ends, needs_reaper(wanted.flags));
     if (pid < 0) failed[0] = errno;
     else {
@@ -322,6 +348,7 @@ void note_exit(int pid, int status) {
   for (struct stream *one = streams; one; one = one->next) {
     if (one->pid != pid || one->exited) continue;
     one->exited = 1;
+    if (one->flags & IS_CONTAINER) close_console();
     one->status = one == main_process && command_status >= 0 ? command_status : status;
   }
 }

@@ -36,8 +36,10 @@ void prepare_reapers(int count, char **words) {
   fcntl(reports[0], F_SETFL, O_NONBLOCK | O_ASYNC);
 }
 
-/* The idle command of busybox collects orphans itself, and tools leave none. */
+/* The idle command of busybox collects orphans itself, and tools leave none. In a container they
+ * go to its process 1. */
 int needs_reaper(int flags) {
+  if (flags & (IS_CONTAINER | JOINS_CONTAINER)) return 0;
   return reports[0] >= 0 && main_process && !((main_process->flags | flags) & IS_TOOL);
 }
 

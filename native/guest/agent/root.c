@@ -33,6 +33,7 @@ void prepare_root(const char *folder, const char *drive) {
   parked_drive = drive;
   if (unshare(CLONE_NEWNS)) perror("unshare"), _exit(1);
   proc_fd = open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  cgroup_fd = open("/sys/fs/cgroup", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   tools_fd = open("/bin/busybox", O_RDONLY | O_CLOEXEC);
   identity_fd = open("/identity", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   kernel_fd = open("/dev/kmsg", O_RDONLY | O_NONBLOCK | O_CLOEXEC);

@@ -3075,6 +3075,7 @@ export type CommitTemplateRequest = {
     guest?: {
       /** default: the sandbox's id */
       hostname?: string | undefined;
+      domain_name?: string | undefined;
       /** added to /etc/hosts */
       hosts?: ReadonlyArray<{
         name: string;
@@ -3112,6 +3113,15 @@ export type CommitTemplateRequest = {
       }> | undefined;
       /** processes and threads of all commands */
       pids_limit?: number | undefined;
+      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      container?: {
+        /** memory.max */
+        memory_bytes?: number | undefined;
+        /** cpu.max; 1000 is one processor */
+        cpu_millis?: number | undefined;
+        /** process 1 is an init that runs the command */
+        init?: boolean | undefined;
+      } | undefined;
       /** further groups of commands, by name or number */
       groups?: ReadonlyArray<string> | undefined;
       sysctls?: Record<string, string> | undefined;
@@ -3584,6 +3594,7 @@ export type CreateTemplateRequest = {
   guest?: {
     /** default: the sandbox's id */
     hostname?: string | undefined;
+    domain_name?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
       name: string;
@@ -3621,6 +3632,15 @@ export type CreateTemplateRequest = {
     }> | undefined;
     /** processes and threads of all commands */
     pids_limit?: number | undefined;
+    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    container?: {
+      /** memory.max */
+      memory_bytes?: number | undefined;
+      /** cpu.max; 1000 is one processor */
+      cpu_millis?: number | undefined;
+      /** process 1 is an init that runs the command */
+      init?: boolean | undefined;
+    } | undefined;
     /** further groups of commands, by name or number */
     groups?: ReadonlyArray<string> | undefined;
     sysctls?: Record<string, string> | undefined;
@@ -4906,6 +4926,7 @@ export type RenderedRequest = {
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
+      domain_name?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -4943,6 +4964,15 @@ export type RenderedRequest = {
       }>;
       /** processes and threads of all commands */
       pids_limit?: number;
+      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      container?: {
+        /** memory.max */
+        memory_bytes?: number;
+        /** cpu.max; 1000 is one processor */
+        cpu_millis?: number;
+        /** process 1 is an init that runs the command */
+        init?: boolean;
+      };
       /** further groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
@@ -5140,6 +5170,7 @@ export type RenderedRequest = {
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
+      domain_name?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -5177,6 +5208,15 @@ export type RenderedRequest = {
       }>;
       /** processes and threads of all commands */
       pids_limit?: number;
+      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      container?: {
+        /** memory.max */
+        memory_bytes?: number;
+        /** cpu.max; 1000 is one processor */
+        cpu_millis?: number;
+        /** process 1 is an init that runs the command */
+        init?: boolean;
+      };
       /** further groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
@@ -5374,6 +5414,13 @@ export type ResizeSandboxRequest = {
   cpus?: number | string | undefined;
   /** such as 512Mi or 2g; not less than it has */
   memory?: string | undefined;
+  /** new limits of guest.container */
+  container?: {
+    /** memory.max */
+    memory_bytes?: number | undefined;
+    /** cpu.max; 1000 is one processor */
+    cpu_millis?: number | undefined;
+  } | undefined;
 };
 
 export type ResizeVolumeRequest = {
@@ -5491,6 +5538,7 @@ export type ResolveResult = {
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
+      domain_name?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -5528,6 +5576,15 @@ export type ResolveResult = {
       }>;
       /** processes and threads of all commands */
       pids_limit?: number;
+      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      container?: {
+        /** memory.max */
+        memory_bytes?: number;
+        /** cpu.max; 1000 is one processor */
+        cpu_millis?: number;
+        /** process 1 is an init that runs the command */
+        init?: boolean;
+      };
       /** further groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
@@ -5890,6 +5947,7 @@ export type RunBatchRequest = {
   guest?: {
     /** default: the sandbox's id */
     hostname?: string | undefined;
+    domain_name?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
       name: string;
@@ -5927,6 +5985,15 @@ export type RunBatchRequest = {
     }> | undefined;
     /** processes and threads of all commands */
     pids_limit?: number | undefined;
+    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    container?: {
+      /** memory.max */
+      memory_bytes?: number | undefined;
+      /** cpu.max; 1000 is one processor */
+      cpu_millis?: number | undefined;
+      /** process 1 is an init that runs the command */
+      init?: boolean | undefined;
+    } | undefined;
     /** further groups of commands, by name or number */
     groups?: ReadonlyArray<string> | undefined;
     sysctls?: Record<string, string> | undefined;
@@ -6135,6 +6202,7 @@ export type RunSandboxRequest = {
   guest?: {
     /** default: the sandbox's id */
     hostname?: string | undefined;
+    domain_name?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
       name: string;
@@ -6172,6 +6240,15 @@ export type RunSandboxRequest = {
     }> | undefined;
     /** processes and threads of all commands */
     pids_limit?: number | undefined;
+    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    container?: {
+      /** memory.max */
+      memory_bytes?: number | undefined;
+      /** cpu.max; 1000 is one processor */
+      cpu_millis?: number | undefined;
+      /** process 1 is an init that runs the command */
+      init?: boolean | undefined;
+    } | undefined;
     /** further groups of commands, by name or number */
     groups?: ReadonlyArray<string> | undefined;
     sysctls?: Record<string, string> | undefined;
@@ -6554,6 +6631,7 @@ export type SandboxConfig = {
   guest?: {
     /** default: the sandbox's id */
     hostname?: string;
+    domain_name?: string;
     /** added to /etc/hosts */
     hosts?: Array<{
       name: string;
@@ -6591,6 +6669,15 @@ export type SandboxConfig = {
     }>;
     /** processes and threads of all commands */
     pids_limit?: number;
+    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    container?: {
+      /** memory.max */
+      memory_bytes?: number;
+      /** cpu.max; 1000 is one processor */
+      cpu_millis?: number;
+      /** process 1 is an init that runs the command */
+      init?: boolean;
+    };
     /** further groups of commands, by name or number */
     groups?: Array<string>;
     sysctls?: Record<string, string>;
@@ -6714,6 +6801,7 @@ export type SandboxRequest = {
   guest?: {
     /** default: the sandbox's id */
     hostname?: string;
+    domain_name?: string;
     /** added to /etc/hosts */
     hosts?: Array<{
       name: string;
@@ -6751,6 +6839,15 @@ export type SandboxRequest = {
     }>;
     /** processes and threads of all commands */
     pids_limit?: number;
+    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    container?: {
+      /** memory.max */
+      memory_bytes?: number;
+      /** cpu.max; 1000 is one processor */
+      cpu_millis?: number;
+      /** process 1 is an init that runs the command */
+      init?: boolean;
+    };
     /** further groups of commands, by name or number */
     groups?: Array<string>;
     sysctls?: Record<string, string>;
@@ -7031,6 +7128,7 @@ export type Snapshot = {
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
+      domain_name?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -7068,6 +7166,15 @@ export type Snapshot = {
       }>;
       /** processes and threads of all commands */
       pids_limit?: number;
+      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      container?: {
+        /** memory.max */
+        memory_bytes?: number;
+        /** cpu.max; 1000 is one processor */
+        cpu_millis?: number;
+        /** process 1 is an init that runs the command */
+        init?: boolean;
+      };
       /** further groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;

@@ -19,7 +19,13 @@ import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { findPlatform, getImage } from "./images.ts";
 import { listStartNetworks } from "./network-routes.ts";
-import { toRestart, toSandboxRequest, toSize, withImageDefaults } from "./sandbox-request.ts";
+import {
+  toLimits,
+  toRestart,
+  toSandboxRequest,
+  toSize,
+  withImageDefaults,
+} from "./sandbox-request.ts";
 import { findVolume } from "./volume-routes.ts";
 
 const nameConflict = (name: string) =>
@@ -77,6 +83,7 @@ async function startSandbox(
     binds: mounts.binds,
     shares: [],
   });
+  const limits = toLimits(given.HostConfig);
   const body = {
     ...request,
     platform: findPlatform(call),
@@ -84,8 +91,9 @@ async function startSandbox(
     networks,
     default_network: networks === undefined || config.HostConfig.NetworkMode === "bridge",
     node: ANY_NODE,
-    cpus: request.cpus ?? size.cpus,
-    memory: request.memory ?? size.memory,
+    // The daemon derives a size from each limit.
+    cpus: limits.cpu_millis === undefined ? size.cpus : undefined,
+    memory: limits.memory_bytes === undefined ? size.memory : undefined,
     labels: Labels,
     owner: OWNER,
     client_data: JSON.stringify(data),
@@ -128,8 +136,8 @@ async function update({ containers }: Engine, call: Exchange, name: string) {
     )
       throw unsupported(`a change of the option ${option}`);
   }
-  const size = toSize(given);
-  if ((size.cpus ?? size.memory) !== undefined)
+  const size = container.stored.guest?.container ? { container: toLimits(given) } : toSize(given);
+  if (isSet(size))
     await containers.withGuest(container, () => containers.post(container, "resize", size));
   const config = { ...container.config, HostConfig: { ...before, ...Object.fromEntries(changed) } };
   await containers.store(

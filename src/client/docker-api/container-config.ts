@@ -1,6 +1,7 @@
 /** The options of `POST /containers/create`: which are honoured, reported or refused. */
 import { z } from "zod";
-import { MIN_GUEST_MEMORY_MIB, dockerHealthCheckSchema } from "../../domain/index.ts";
+import { dockerHealthCheckSchema } from "../../domain/index.ts";
+import { deviceSchema, findRefusedDevice } from "./devices.ts";
 import { DockerError } from "./errors.ts";
 
 const text = z.string();
@@ -71,8 +72,9 @@ const hostSchema = z
     GroupAdd: texts,
     ConsoleSize: z.array(z.number()),
     LogConfig: z.object({ Type: text.default(""), Config: pairs.default({}) }),
-    // A guest has an init process anyway, and its root has all capabilities.
     Init: z.boolean(),
+    Devices: z.array(deviceSchema),
+    // A guest's root has all capabilities.
     Privileged: z.boolean(),
     CapAdd: words,
     // The client writes this file.
@@ -88,6 +90,7 @@ export const containerConfigSchema = z
     User: text,
     WorkingDir: text,
     Hostname: text,
+    Domainname: text,
     Labels: pairs,
     Tty: z.boolean(),
     OpenStdin: z.boolean(),
@@ -158,6 +161,8 @@ export function checkOptions(config: ContainerConfig): string[] {
       throw unsupported(`the option ${name}`);
     return `${name} has no effect: the container is a VM with its own kernel`;
   });
+  const device = findRefusedDevice(host.Devices);
+  if (device !== undefined) throw unsupported(device);
   if (/^(host$|container:)/.test(host.NetworkMode ?? ""))
     throw unsupported(`the network ${host.NetworkMode}`);
   if (!/^(|json-file|local|none)$/.test(host.LogConfig?.Type ?? ""))
@@ -180,7 +185,5 @@ export function checkOptions(config: ContainerConfig): string[] {
   }
   if (isSet(host.LogConfig?.Config) || host.LogConfig?.Type === "none")
     warnings.push("LogConfig has no effect: the last 1 to 2 MiB of the log are kept");
-  if (host.Memory && host.Memory < MIN_GUEST_MEMORY_MIB * 2 ** 20)
-    warnings.push(`Memory is raised to ${MIN_GUEST_MEMORY_MIB} MiB, which the VM needs`);
   return warnings;
 }

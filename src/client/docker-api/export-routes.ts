@@ -20,6 +20,8 @@ import { takeLease } from "../api/lease.ts";
 const KERNEL_FOLDERS = ["dev", "proc", "sys", "lost+found"];
 /** Each guest has files of its own at these paths. */
 const IDENTITY_FILES = /^etc\/(hosts|hostname|resolv\.conf|machine-id)$/;
+/** A container gets these files at its start. */
+const ENGINE_FILES = ["/.dockerenv", "/etc/mtab"];
 const CHANGE_KINDS = { modified: 0, added: 1, deleted: 2 };
 
 /** Yields an archive of the sandbox's files, without what is mounted. */
@@ -94,6 +96,7 @@ async function listChanges(engine: Engine, { signal }: Exchange, name: string) {
   const before = await describeFiles(readImage(engine, container.sandbox, signal));
   const now = await describeFiles(readContainer(engine, container, signal));
   const mounts = toMounts(container).map(({ Destination }) => `${Destination}/`);
+  for (const path of ENGINE_FILES) if (!before.has(path)) now.delete(path);
   const kinds = new Map<string, number>();
   for (const path of new Set([...before.keys(), ...now.keys()])) {
     if (before.get(path) === now.get(path) || mounts.some((mount) => `${path}/`.startsWith(mount)))

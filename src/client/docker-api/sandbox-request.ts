@@ -81,10 +81,12 @@ function toUlimit({ Name, Soft: soft, Hard: hard }: NonNullable<Host["Ulimits"]>
   return { name, soft, hard };
 }
 
-function toGuestOptions({ Hostname, HostConfig: host }: ContainerConfig) {
+function toGuestOptions({ Hostname, Domainname, HostConfig: host }: ContainerConfig) {
   const tmpfsMounts = (host.Mounts ?? []).filter(({ Type }) => Type === "tmpfs");
   return {
+    container: { init: host.Init, ...toLimits(host) },
     hostname: Hostname || undefined,
+    domain_name: Domainname || undefined,
     hosts: host.ExtraHosts?.map(parseExtraHost),
     dns: host.Dns,
     dns_search: host.DnsSearch,
@@ -118,11 +120,20 @@ export const toGrace = (seconds: number): number =>
 export const toMemory = (bytes: number): string =>
   `${Math.max(MIN_GUEST_MEMORY_MIB, Math.ceil(bytes / 2 ** 20))}Mi`;
 
-export function toSize({ NanoCpus = 0, CpuQuota = 0, CpuPeriod, Memory }: Host) {
+export function toLimits({ NanoCpus = 0, CpuQuota = 0, CpuPeriod, Memory }: Host) {
   const cpus = NanoCpus / 1e9 || CpuQuota / (CpuPeriod || 100_000);
   return {
-    cpus: cpus > 0 ? `${Math.ceil(cpus * 1_000)}m` : undefined,
-    memory: Memory ? toMemory(Memory) : undefined,
+    cpu_millis: cpus > 0 ? Math.round(cpus * 1_000) : undefined,
+    memory_bytes: Math.max(0, Memory ?? 0) || undefined,
+  };
+}
+
+/** For a container of an earlier release, whose only limit is the size of its sandbox. */
+export function toSize(host: Host) {
+  const { cpu_millis, memory_bytes } = toLimits(host);
+  return {
+    cpus: cpu_millis === undefined ? undefined : `${cpu_millis}m`,
+    memory: memory_bytes === undefined ? undefined : toMemory(memory_bytes),
   };
 }
 
@@ -143,7 +154,6 @@ export function toSandboxRequest(
     { templateId, image: toContainerImage(image) },
     {
       ...toCommandOptions(config),
-      ...toSize(host),
       process: {
         user: config.User || image.user || undefined,
         working_dir: config.WorkingDir || image.working_dir || undefined,

@@ -1,11 +1,13 @@
 /** The part of the composition root that puts the scheduler in front of this node's sandboxes. */
 import {
+  adaptContainerToNode,
   assertMayRun,
   isAppError,
   qualifiedName,
   type SandboxService,
   type TemplateService,
   type VolumeService,
+  withContainerSize,
 } from "../../domain/index.ts";
 import { adaptNetworksToNode, planNetworks } from "../control/networks/network-starts.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
@@ -80,7 +82,12 @@ export function createScheduling(
     startOn: async (target, request, context, options) =>
       rpc.start(
         target,
-        await adaptNetworksToNode(state, target, request, context),
+        await adaptNetworksToNode(
+          state,
+          target,
+          adaptContainerToNode(request, nodes.get(target)),
+          context,
+        ),
         context,
         options,
       ),
@@ -123,7 +130,10 @@ export function createScheduling(
       const { request, preferredNode } = given.networks
         ? await planNetworks(state, given, context)
         : { request: given };
-      return scheduler.start(await scheduler.plan(request, context, options), context, {
+      const sized = withContainerSize(request, () =>
+        nodes.all().filter(({ healthy, drained }) => healthy && !drained),
+      );
+      return scheduler.start(await scheduler.plan(sized, context, options), context, {
         ...options,
         preferredNode,
       });

@@ -29,9 +29,23 @@ const guestFolderSchema = z.strictObject({
 });
 export type GuestFolder = z.infer<typeof guestFolderSchema>;
 
+/** The least values are docker's. */
+export const containerLimitsSchema = z
+  .strictObject({
+    memory_bytes: z
+      .number()
+      .int()
+      .min(6 * 2 ** 20, "must be at least 6 MiB")
+      .describe("memory.max"),
+    cpu_millis: z.number().int().min(10).max(64_000).describe("cpu.max; 1000 is one processor"),
+  })
+  .partial();
+export type ContainerLimits = z.infer<typeof containerLimitsSchema>;
+
 export const guestOptionsSchema = z
   .strictObject({
     hostname: word.max(64).describe("default: the sandbox's id"),
+    domain_name: word.max(64),
     hosts: z
       .array(z.strictObject({ name: word, address }))
       .max(128)
@@ -76,6 +90,11 @@ export const guestOptionsSchema = z
       .min(1)
       .max(4_194_304)
       .describe("processes and threads of all commands"),
+    container: containerLimitsSchema
+      .extend({
+        init: z.boolean().optional().describe("process 1 is an init that runs the command"),
+      })
+      .describe("makes the main command process 1, in a cgroup whose limits give the default size"),
     groups: z.array(word).max(64).describe("further groups of commands, by name or number"),
     sysctls: z.record(
       z

@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { formatMebibytes } from "../base/bytes.ts";
 import { assertNoProblems } from "../base/request-rules.ts";
+import { containerLimitsSchema } from "../guest/guest-options.ts";
 import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
@@ -10,7 +11,7 @@ import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 export const MAX_GUEST_SIZE: GuestSize = { cpus: 64, memoryMib: 65_536 };
 /** Minimum for a kernel to unpack itself and its initial root. */
 export const MIN_GUEST_MEMORY_MIB = 128;
-const MIN_CPU_MILLIS = 100;
+export const MIN_CPU_MILLIS = 100;
 
 type Cpus = string | number;
 
@@ -48,8 +49,12 @@ export const resizeSandboxSchema = z
   .strictObject({
     cpus: cpusSchema.optional().describe('processors, such as 2 or "1500m"; more or fewer'),
     memory: memorySchema.optional().describe("such as 512Mi or 2g; not less than it has"),
+    container: containerLimitsSchema.optional().describe("new limits of guest.container"),
   })
-  .refine(({ cpus, memory }) => (cpus ?? memory) !== undefined, "must have cpus or memory");
+  .refine(
+    ({ cpus, memory, container }) => (cpus ?? memory ?? container) !== undefined,
+    "must have cpus or memory",
+  );
 export type ResizeSandboxRequest = z.infer<typeof resizeSandboxSchema>;
 
 type SizeRequest = {

@@ -8,6 +8,7 @@ import { positive } from "../kit/create-options.ts";
 
 export interface GuestFlags {
   readonly hostname?: string;
+  readonly domainname?: string;
   readonly addHost?: string[];
   readonly dns?: string[];
   readonly tmpfs?: string[];
@@ -15,6 +16,10 @@ export interface GuestFlags {
   readonly ulimit?: object[];
   readonly pidsLimit?: number;
   readonly readOnly?: boolean;
+  readonly container?: boolean;
+  readonly containerMemory?: number;
+  readonly containerCpus?: number;
+  readonly init?: boolean;
 }
 
 function parseUlimit(text: string, before: readonly object[] = []): object[] {
@@ -30,9 +35,16 @@ function parseBytes(text: string): number {
   return bytes;
 }
 
+function parseCpuMillis(text: string): number {
+  const millis = Math.round(Number(text) * 1_000);
+  if (!(millis > 0)) throw new InvalidArgumentError("must be a number such as 0.5.");
+  return millis;
+}
+
 export const addGuestFlags = (command: Command): Command =>
   command
     .option("--hostname <name>", "host name (default: the sandbox's id)")
+    .option("--domainname <name>", "domain of the host name")
     .option("--add-host <name:address>", "line of /etc/hosts (repeat)", collect)
     .option("--dns <address>", "name server (repeat)", collect)
     .option("--tmpfs <folder[:options]>", "folder in the sandbox's memory (repeat)", collect)
@@ -40,6 +52,18 @@ export const addGuestFlags = (command: Command): Command =>
     .option("--ulimit <name=soft[:hard]>", "limit of commands (repeat)", parseUlimit)
     .option("--pids-limit <number>", "most processes and threads of all commands", positive)
     .option("--read-only", "mount the root file system read-only")
+    .option("--container", "run the command as docker does: as process 1, in a cgroup")
+    .option(
+      "--container-memory <size>",
+      "that cgroup's memory.max; implies --container",
+      parseBytes,
+    )
+    .option(
+      "--container-cpus <number>",
+      "that cgroup's cpu.max; implies --container",
+      parseCpuMillis,
+    )
+    .option("--init", "with --container, run the command below an init; without, it is anyway")
     .option("--cap-add <capability>", "changes nothing: root has all capabilities in its VM")
     .option("--privileged", "changes nothing, as --cap-add");
 
@@ -48,8 +72,12 @@ export function toGuestField(
   flags: GuestFlags,
   folders: readonly HostFolder[],
 ): object | undefined {
+  const { init, containerMemory: memory_bytes, containerCpus: cpu_millis } = flags;
+  const isContainer = (flags.container ?? memory_bytes ?? cpu_millis) !== undefined;
   const guest = {
+    container: isContainer ? { init, memory_bytes, cpu_millis } : undefined,
     hostname: flags.hostname,
+    domain_name: flags.domainname,
     hosts: flags.addHost?.map(parseExtraHost),
     dns: flags.dns,
     tmpfs: flags.tmpfs?.map((text) => {

@@ -43,7 +43,6 @@ export const addCommandFlags = (command: Command): Command =>
 
 export const addImageFlags = (command: Command): Command =>
   addPullFlags(command)
-    .option("--init", "changes nothing: every sandbox has an init process")
     .option("--entrypoint <program>", "replaces the image's entrypoint and drops its command")
     .option("-P, --publish-all", "forward every TCP port that the image exposes")
     .addOption(

@@ -162,15 +162,16 @@ export function createGuests({
   const launch = (sandboxId: string, guest: GuestAccess, request: StartProcessRequest) => {
     const spec = defaults(sandboxId);
     const env = Object.entries(request.env ?? {}).map(([key, value]) => `${key}=${value}`);
+    const { groups, container } = sandboxes.read(sandboxId).spec.guest ?? {};
     return guest.start({
       argv: request.command,
       env: [...spec.env, ...env],
       user: request.user ?? spec.user,
-      groups: sandboxes.read(sandboxId).spec.guest?.groups,
+      groups,
       workingDir: request.working_dir ?? spec.workingDir,
       ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
       ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
-      ...(request.main === true ? { isMain: true } : {}),
+      ...(request.main === true ? { isMain: true, container } : {}),
     });
   };
   const launchMain = async (

@@ -6,7 +6,7 @@ import {
   toGuestSize,
   toGuestSpec,
   unsupportedError,
-  withSize,
+  withResize,
   type GuestSize,
   type ResizeSandboxRequest,
   type SandboxInfo,
@@ -43,7 +43,7 @@ export async function resizeSandbox(
   const { info, spec } = sandbox.requireRunning();
   const resize = driver.resize?.bind(driver);
   if (resize === undefined) throw unsupportedError(driver.name, "resize");
-  const next = withSize(spec, request);
+  const next = withResize(spec, request, toGuestSpec(spec).memoryMib);
   const guest = toGuestSpec(next, isolateGuests);
   const size = toGuestSize(guest);
   assertReachable(info, toGuestSize(toGuestSpec(spec)), size);

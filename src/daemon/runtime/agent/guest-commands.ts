@@ -12,6 +12,8 @@ import { resolvePath } from "./protected-links.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
+/** Agents of earlier releases ignore these flags. */
+const CONTAINER_FLAG = { begins: 64, init: 128, joins: 4_096 } as const;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 const IS_FOLDER = 21;
@@ -76,13 +78,14 @@ export interface Started {
  * @param options.main it is the sandbox's command: the sandbox ends with it, and its output is the
  *   log
  * @param options.tool the first word names a part of busybox, which need not be in the image
+ * @param options.inContainer the tool sees the container's processes, as other commands do
  * @param options.service the template starts it, so it outlasts commands when memory runs out
  * @throws AppError command_not_found, command_not_executable, invalid_request
  */
 export async function startCommand(
   connection: AgentConnection,
   command: GuestCommand,
-  options: { main?: boolean; tool?: boolean; service?: boolean } = {},
+  options: { main?: boolean; tool?: boolean; inContainer?: boolean; service?: boolean } = {},
 ): Promise<Started> {
   const user = command.account ?? (await resolveUser(connection, command.user));
   const { argv, workingDir, terminal } = command;
@@ -95,6 +98,9 @@ export async function startCommand(
     (options.main === true ? FLAG.main : 0) |
     (options.tool === true ? FLAG.tool : 0) |
     (command.isMain === true ? FLAG.command : 0) |
+    (command.container === undefined ? 0 : CONTAINER_FLAG.begins) |
+    (command.container?.init === true ? CONTAINER_FLAG.init : 0) |
+    (options.inContainer === true ? CONTAINER_FLAG.joins : 0) |
     (options.service === true ? FLAG.service : 0);
   const describe = (startFlags: number, words: readonly string[], variables: readonly string[]) =>
     encode(

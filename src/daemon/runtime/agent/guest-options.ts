@@ -1,8 +1,9 @@
 /** Makes the mounts and limits of `GuestOptions` in a guest. Its names are part of its identity. */
+import { constants } from "node:os";
 import { AppError, type GuestOptions, ULIMIT_NAMES } from "../../../domain/index.ts";
 import { AgentConnection } from "./agent-connection.ts";
 import { describeErrno } from "./errors.ts";
-import { writeBytes } from "./file-work.ts";
+import { readEntry, workOn, writeBytes } from "./file-work.ts";
 import { type Part, REQUEST } from "./frames.ts";
 import { makeFolder } from "./guest-commands.ts";
 import { runTool } from "./guest-volumes.ts";
@@ -33,6 +34,8 @@ const CGROUP = "/sys/fs/cgroup";
 const EARLY_PROC = "/dev/.proc";
 /** Linux allows no process more open files. */
 const MAX_OPEN_FILES = 1_048_576;
+const CPU_PERIOD_US = 100_000;
+const TMPFS_MODE = 0o1777;
 
 const refusal = (what: string, errno: number): AppError =>
   new AppError("invalid_request", `the guest refuses ${what}: ${describeErrno(errno)}`);
@@ -72,7 +75,7 @@ async function writeSetting(connection: AgentConnection, what: string, path: str
   if (error !== 0) throw refusal(what, error);
 }
 
-function parseMountOptions(text = "") {
+function parseMountOptions(text: string) {
   let flags = MS.noexec | MS.nosuid | MS.nodev;
   const data: string[] = [];
   for (const word of text.split(",").filter((one) => one !== "" && one !== "defaults")) {
@@ -83,10 +86,33 @@ function parseMountOptions(text = "") {
   return { flags, data: data.join(",") };
 }
 
-async function applyMounts(
+/**
+ * Returns the option that gives a tmpfs the mode of its folder. A new folder gets the usual mode of
+ * a tmpfs, so that the next boot finds the same.
+ */
+async function inheritMode(connection: AgentConnection, path: string, isNew: boolean) {
+  if (isNew) await workOn(connection, "c", path, { number: TMPFS_MODE });
+  const mode = isNew ? TMPFS_MODE : (await readEntry(connection, `${path}/.`)).mode;
+  return `mode=${mode.toString(8)}`;
+}
+
+/** @throws AppError as `applyGuestOptions`, of which this is a part */
+export async function mountTmpfs(
   connection: AgentConnection,
-  { tmpfs = [], writable_folders = [], shm_bytes, read_only = false, folders = [] }: GuestOptions,
-) {
+  { tmpfs = [], container }: GuestOptions,
+): Promise<void> {
+  for (const { path, options = "" } of tmpfs.toSorted((a, b) => a.path.length - b.path.length)) {
+    const isNew = await makeFolder(connection, path);
+    const mode = container === undefined ? "" : await inheritMode(connection, path, isNew);
+    await mount(connection, `the tmpfs ${path}`, path, {
+      type: "tmpfs",
+      ...parseMountOptions(`${mode},${options}`),
+    });
+  }
+}
+
+async function applyMounts(connection: AgentConnection, options: GuestOptions) {
+  const { writable_folders = [], shm_bytes, read_only = false, folders = [] } = options;
   // These are mounted later, when a read-only root takes no new mount point.
   for (const { path, is_file } of read_only ? folders : []) {
     await makeFolder(connection, is_file ? path.replace(/[^/]+$/, "") : path);
@@ -100,13 +126,7 @@ async function applyMounts(
         flags: MS.bind | MS.rec,
       });
   }
-  for (const { path, options } of tmpfs.toSorted((a, b) => a.path.length - b.path.length)) {
-    await makeFolder(connection, path);
-    await mount(connection, `the tmpfs ${path}`, path, {
-      type: "tmpfs",
-      ...parseMountOptions(options),
-    });
-  }
+  await mountTmpfs(connection, options);
   if (shm_bytes !== undefined)
     await mount(connection, "the size of /dev/shm", "/dev/shm", {
       flags: MS.remount,
@@ -144,7 +164,31 @@ async function applyLimits(
   );
 }
 
-async function applySysctls(connection: AgentConnection, { sysctls = {} }: GuestOptions) {
+/** @throws AppError invalid_request */
+export async function limitContainer(
+  connection: AgentConnection,
+  { container = {} }: GuestOptions = {},
+): Promise<void> {
+  const { memory_bytes, cpu_millis } = container;
+  const files: string[] = [];
+  if (memory_bytes !== undefined) files.push("memory.max", String(memory_bytes));
+  if (cpu_millis !== undefined)
+    files.push("cpu.max", `${(cpu_millis * CPU_PERIOD_US) / 1_000} ${CPU_PERIOD_US}`);
+  if (files.length === 0) return;
+  const { error } = await workOn(connection, "g", "", { rest: files });
+  // With an earlier agent, or a kernel without the controller, the sandbox's size is the limit.
+  if (![0, constants.errno.ENOSYS, constants.errno.ENOENT].includes(error))
+    throw refusal("the container's limits", error);
+}
+
+async function applySysctls(
+  connection: AgentConnection,
+  { sysctls: given, domain_name }: GuestOptions,
+) {
+  const sysctls = {
+    ...(domain_name !== undefined && { "kernel.domainname": domain_name }),
+    ...given,
+  };
   if (Object.keys(sysctls).length === 0) return;
   await makeFolder(connection, EARLY_PROC);
   await mount(connection, "sysctls", EARLY_PROC, { type: "proc" });
@@ -167,4 +211,5 @@ export async function applyGuestOptions(
   await applySysctls(connection, options);
   await applyMounts(connection, options);
   await applyLimits(connection, options);
+  await limitContainer(connection, options);
 }

@@ -11,7 +11,7 @@ export async function listGuestProcesses(connection: AgentConnection): Promise<P
   const { stream, pid: own } = await startCommand(
     connection,
     { argv: PS, env: [], user: "", workingDir: "/" },
-    { tool: true },
+    { tool: true, inContainer: true },
   );
   const { bytes, end } = await stream.collect(MAX_BYTES);
   if (end.code !== 0)

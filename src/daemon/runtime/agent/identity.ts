@@ -21,13 +21,14 @@ function identityFiles(
   const toLine = (key: string, words: readonly string[]) =>
     words.length === 0 ? "" : `${key} ${words.join(" ")}\n`;
   const names = hostName === COMMON_NAME ? COMMON_NAME : `${hostName} ${COMMON_NAME}`;
+  const fullName = options.domain_name === undefined ? "" : `${hostName}.${options.domain_name} `;
   const machineId = createHash("sha256").update(`templatecenter ${sandboxId}`).digest("hex");
   return {
     hostname: `${hostName}\n`,
     hosts:
       `127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n` +
       hosts.map(({ name, address }) => `${address}\t${name}\n`).join("") +
-      `${OWN_ADDRESS}\t${names}\n`,
+      `${OWN_ADDRESS}\t${fullName}${names}\n`,
     "resolv.conf":
       (dns.length > 0 ? dns : listNameServers())
         .map((address) => `nameserver ${address}\n`)

@@ -13,7 +13,7 @@ import { createDriverLayers } from "./operations/layers.ts";
 import { createLiveVolumes } from "./operations/live-volumes.ts";
 import { createVmMoves } from "./operations/moves.ts";
 import { pauseDisk, pauseGuest, pauseSandbox } from "./operations/pause.ts";
-import { resizeGuest } from "./operations/resize.ts";
+import { resizeWithLimits } from "./operations/resize.ts";
 import { restartSandbox } from "./operations/restart.ts";
 import { resumeSandbox } from "./operations/resume.ts";
 import { rollBack } from "./operations/rollback.ts";
@@ -77,7 +77,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       ),
     resize: (id, guest) =>
       vms.withLive(id, (live) =>
-        resizeGuest(live, guest, { isNew: false }).finally(() => vms.memory.follow(id)),
+        resizeWithLimits(live, guest, { isNew: false }).finally(() => vms.memory.follow(id)),
       ),
     async setNetwork(id, guest) {
       assertCapability(driver, "networkRules");

@@ -2,7 +2,7 @@
 import { untilAborted } from "../../../../domain/index.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { enterImage } from "../../agent/guest-machine.ts";
-import { applyGuestOptions } from "../../agent/guest-options.ts";
+import { applyGuestOptions, mountTmpfs } from "../../agent/guest-options.ts";
 import { installTrust } from "../../agent/guest-trust.ts";
 import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { roundTiming } from "../folders/snapshot-folders.ts";
@@ -63,7 +63,7 @@ export async function completeStart(
     const { tmpfs, ...others } = options;
     options = others;
     const mounting = connect().then(async (connection) => {
-      await applyGuestOptions(connection, { tmpfs });
+      await mountTmpfs(connection, { tmpfs, container: others.container });
       await mountVolumes(connection, volumes, drives, guest);
     });
     await whileMounting(untilAborted(mounting, signal));

@@ -8,6 +8,7 @@ import {
   type GuestSpec,
 } from "../../../../domain/index.ts";
 import { setGuestSize } from "../../agent/guest-machine.ts";
+import { limitContainer } from "../../agent/guest-options.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
 import { readVmRecord, writeVmRecord } from "../folders/vm-folder.ts";
 import {
@@ -65,6 +66,19 @@ export async function resizeGuest(
   throw refusal(why);
 }
 
+/** Like `resizeGuest`, and then sets the limits of the sandbox's container. */
+export async function resizeWithLimits(
+  live: LiveSandbox,
+  guest: GuestSpec,
+  options: { readonly isNew: boolean },
+): Promise<void> {
+  await resizeGuest(live, guest, options);
+  if (guest.options?.container === undefined) return;
+  const { connect, clock, signal } = live;
+  const limiting = connect().then((connection) => limitContainer(connection, guest.options));
+  await within(limiting, { clock, signal, limitMs: RESIZE_MS, what: "change its limits" });
+}
+
 /**
  * Gives a sandbox its size back after a rollback to a snapshot from before a resize. A failure is
  * only logged, because the rollback is complete.
@@ -77,10 +91,10 @@ export async function keepSize(
   guest: GuestSpec,
 ): Promise<GuestSize> {
   const { sandbox, origin } = live.record;
-  const wasResized = (origin.online ?? machine.online) !== undefined;
+  const wasResized = (origin.online ?? machine.online ?? guest.options?.container) !== undefined;
   const record = wasResized ? await readVmRecord(live.vm.dir) : undefined;
   if (record !== undefined) {
-    await resizeGuest({ ...live, record }, guest, { isNew: true }).catch((error: unknown) => {
+    await resizeWithLimits({ ...live, record }, guest, { isNew: true }).catch((error: unknown) => {
       const fields = { sandbox_id: sandbox.sandboxId, err: error };
       live.log.warn("a sandbox did not get its size back after a rollback", fields);
     });

@@ -68,7 +68,11 @@ export class SandboxStarts {
     if (input.areMounted === true) return this.#restore(input, options);
     if (input.from !== undefined) return this.#startAnew(input, options);
     const { snapshot, sizing, volumes = [], hasMounts = false } = input;
-    if ((hasMounts || volumes.length > DEFAULT_DRIVES) && (await this.#needsOtherMachine(input)))
+    const needsNewAgent = hasMounts || input.guest.options?.container !== undefined;
+    if (
+      (needsNewAgent || volumes.length > DEFAULT_DRIVES) &&
+      (await this.#needsOtherMachine(input))
+    )
       return this.#startAnew({ ...input, from: "image" }, options);
     // The restore itself reports a record that cannot be read.
     const record = sizing && (await readSnapshot(snapshot).catch(() => undefined));
@@ -91,14 +95,14 @@ export class SandboxStarts {
     );
   };
 
-  /** Reports whether the image starts anew, because its saved guest cannot have the volumes. */
+  /** Reports whether the image starts anew, because its saved guest lacks drives or features. */
   async #needsOtherMachine(input: RestoreInput): Promise<boolean> {
     const { snapshot, guest, volumes = [], mayStartAnew = false } = input;
     // The restore itself reports a record that cannot be read.
     const { awaitsImage = false } = (await readSnapshot(snapshot).catch(() => undefined)) ?? {};
     if (volumes.length > DEFAULT_DRIVES) return awaitsImage || mayStartAnew;
     if (!awaitsImage || !isEarlierAgent(snapshot.versions.agent_version)) return false;
-    // Such an agent checks no permissions in served volumes.
+    // Such an agent checks no permissions in served volumes, and makes no containers.
     const assets = await this.#vms.deps.hypervisor
       .assets(getArchitecture(guest))
       .catch(() => undefined);

@@ -19,7 +19,7 @@ const POLL_MS = 10;
 /** The part of the log that is searched for the kernel's reason. */
 const LOG_BYTES = 16_384;
 const OUT_OF_MEMORY =
-  /^kernel: (.*(?:Out of memory: Killed process|System is deadlocked on memory).*)$/gm;
+  /^kernel: (.*(?:[Oo]ut of memory: Killed process|System is deadlocked on memory).*)$/gm;
 const SIGKILL = 9;
 /**
  * The command is process 1 of its namespace, so no other process can kill it. It ends by one of
