@@ -79,6 +79,7 @@ export * from "./guest/container.ts";
 export * from "./guest/driver-disks.ts";
 export * from "./guest/end-reason.ts";
 export * from "./guest/cpu-features.ts";
+export * from "./guest/inbound-routes.ts";
 export * from "./guest/frozen.ts";
 export * from "./guest/guest-groups.ts";
 export * from "./guest/guest-groups-text.ts";

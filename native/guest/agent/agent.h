@@ -134,9 +134,16 @@ void read_reaper_reports(void);
 void await_connection(uint32_t id, struct reader);
 void accept_connection(struct stream *);
 
+/* ports.c */
+struct sockaddr;
+int connect_socket(int type, uint32_t source, const struct sockaddr *to);
+void dial(uint32_t id, struct reader);
+
+/* datagrams.c */
+int start_datagram_relay(uint32_t source, const struct sockaddr *to);
+
 /* files.c */
 void open_file(uint32_t id, struct reader);
-void dial(uint32_t id, struct reader);
 void file_work(uint32_t id, struct reader);
 void watch(uint32_t id, struct reader);
 

@@ -1,16 +1,14 @@
-/* Files, folders and local ports. What may take long runs in a process of its own. */
+/* Files and folders. What may take long runs in a process of its own. */
 #define _GNU_SOURCE
 #include "agent.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <netinet/in.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/inotify.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/xattr.h>
@@ -57,26 +55,6 @@ void open_file(uint32_t id, struct reader from) {
   }
   uint64_t facts[2] = {found.st_size, found.st_mtim.tv_sec};
   send_frame(STARTED, id, facts, sizeof facts);
-}
-
-void dial(uint32_t id, struct reader from) {
-  uint16_t port = htons(read_u32(&from));
-  int is_v6 = read_u32(&from) == 6;
-  /* An address of version 4 may follow; the default is the loopback's. */
-  uint32_t address = read_u32(&from);
-  struct sockaddr_in v4 = {AF_INET, port, {htonl(address ? address : INADDR_LOOPBACK)}, {0}};
-  struct sockaddr_in6 v6 = {AF_INET6, port, 0, IN6ADDR_LOOPBACK_INIT, 0};
-  int fd = socket(is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  struct sockaddr *to = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;
-  int failed = fd < 0 || connect(fd, to, is_v6 ? sizeof v6 : sizeof v4);
-  struct stream *one = failed && errno != EINPROGRESS ? 0 : add_stream(id, SOCKET_STREAM);
-  if (!one) {
-    send_number(DONE, id, errno ? errno : ENOMEM);
-    if (fd >= 0) close(fd);
-    return;
-  }
-  one->input = one->output = fd;
-  one->connecting = 1;
 }
 
 /* Every watch adds a folder to the stream with this id. Its output is what inotify(7) describes. */

@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 3, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 4, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 

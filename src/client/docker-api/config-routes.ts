@@ -11,7 +11,7 @@ import {
   unsupported,
 } from "./container-config.ts";
 import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
-import { clientDataSchema } from "./client-data.ts";
+import { clientDataSchema, formatClientData } from "./client-data.ts";
 import { OWNER } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
@@ -79,7 +79,7 @@ async function startSandbox(
   const data = clientDataSchema.parse({
     config: { ...kept, Env: Env.filter((variable) => !variable.includes("=")) },
     entrypointLength: Entrypoint.length,
-    ports: await ports.choose(config),
+    ...(await ports.choose(config)),
     binds: mounts.binds,
     shares: [],
   });
@@ -96,7 +96,7 @@ async function startSandbox(
     memory: limits.memory_bytes === undefined ? size.memory : undefined,
     labels: Labels,
     owner: OWNER,
-    client_data: JSON.stringify(data),
+    client_data: formatClientData(data),
   };
   const sandbox = await client
     .call("POST /v1/sandboxes", { body, signal: call.signal, silenceMs: 0 })
@@ -112,8 +112,15 @@ async function create(engine: Engine, call: Exchange): Promise<void> {
   const { sandbox_id, warning = [] } = made.sandbox;
   try {
     if (made.ports.length + made.binds.length > 0) {
+      const limitation = await engine.ports.checkNode(made.sandbox, made.ports);
+      if (limitation !== undefined) Warnings.push(limitation);
       const signature = signatures.signContainer(made);
-      await containers.store(sandbox_id, { ...made, signature, origin: signatures.origin });
+      await containers.store(sandbox_id, {
+        ...made,
+        fromOutside: limitation === undefined,
+        signature,
+        origin: signatures.origin,
+      });
     }
   } catch (error) {
     await containers.delete(made.sandbox, { volumes: true });

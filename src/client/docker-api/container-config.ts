@@ -37,6 +37,11 @@ const mountSchema = z.looseObject({
   Consistency: text.optional(),
 });
 
+export const portBindingsSchema = z.record(
+  text,
+  z.array(z.object({ HostIp: text.default(""), HostPort: text.default("") })),
+);
+
 const hostSchema = z
   .looseObject({
     AutoRemove: z.boolean(),
@@ -44,15 +49,7 @@ const hostSchema = z
     Mounts: z.array(mountSchema),
     VolumesFrom: texts,
     NetworkMode: text,
-    PortBindings: z.record(
-      text,
-      z.array(
-        z.object({
-          HostIp: text.default(""),
-          HostPort: text.regex(/^\d*$/, "must be one port").default(""),
-        }),
-      ),
-    ),
+    PortBindings: portBindingsSchema,
     PublishAllPorts: z.boolean(),
     RestartPolicy: z.object({ Name: text.default("no"), MaximumRetryCount: z.number().default(0) }),
     Memory: z.number(),

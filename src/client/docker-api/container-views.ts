@@ -9,6 +9,7 @@ import {
 import type { Container } from "./containers.ts";
 import { describeStartError } from "./errors.ts";
 import { toDockerId, toImageId } from "./ids.ts";
+import { toPortKey } from "./published-ports.ts";
 import { toEnvironment } from "./sandbox-request.ts";
 
 const NEVER = "0001-01-01T00:00:00Z";
@@ -113,8 +114,8 @@ export function inspectContainer(container: Container, nowMs: number) {
   const Ports: Record<string, object[] | null> = {};
   for (const port of isMainRunning(sandbox) ? Object.keys(config.ExposedPorts ?? {}) : [])
     Ports[port] = null;
-  for (const { port, host, local } of listOpenPorts(container))
-    (Ports[`${port}/tcp`] ??= []).push({ HostIp: host, HostPort: String(local) });
+  for (const { host, local, ...port } of listOpenPorts(container))
+    (Ports[toPortKey(port)] ??= []).push({ HostIp: host, HostPort: String(local) });
   return {
     Id: id,
     Name: `/${name}`,
@@ -143,7 +144,7 @@ export function inspectContainer(container: Container, nowMs: number) {
     HostConfig: {
       NetworkMode: "default",
       Runtime: config["Runtime"],
-      PortBindings: {},
+      PortBindings: container.portBindings ?? {},
       RestartPolicy: { Name: "no", MaximumRetryCount: 0 },
       ...HostConfig,
       LogConfig: {
@@ -183,11 +184,11 @@ export function summarizeContainer(container: Container, nowMs: number) {
     ImageID: toImageId(sandbox.variant_of ?? sandbox.template_id),
     Command: stored.main?.command.join(" ") ?? "",
     Created: Math.floor(Date.parse(sandbox.created_at) / 1_000),
-    Ports: listOpenPorts(container).map(({ port, host, local }) => ({
+    Ports: listOpenPorts(container).map(({ port, host, local, protocol }) => ({
       IP: host,
       PrivatePort: port,
       PublicPort: local,
-      Type: "tcp",
+      Type: protocol ?? "tcp",
     })),
     Labels: labels,
     State: state.Status,

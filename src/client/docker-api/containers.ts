@@ -13,7 +13,7 @@ import type { Client } from "../api/client.ts";
 import { takeLease } from "../api/lease.ts";
 import { listAll } from "../api/pages.ts";
 import { deleteContainer } from "../sandboxes/container-deletion.ts";
-import { type ClientData, clientDataSchema } from "./client-data.ts";
+import { type ClientData, clientDataSchema, formatClientData } from "./client-data.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
 import type { Signatures } from "./signatures.ts";
@@ -80,7 +80,7 @@ export class Containers {
 
   /** Replaces the data that the cluster keeps for this client, and changes other settings. */
   async store(id: string, data: ClientData, settings: { restart?: string } = {}): Promise<void> {
-    const body = { ...settings, client_data: JSON.stringify(clientDataSchema.parse(data)) };
+    const body = { ...settings, client_data: formatClientData(data) };
     await this.#client.call("PUT /v1/sandboxes/{id}/settings", { params: { id }, body });
   }
 

@@ -1,100 +1,156 @@
 /** Listens on this machine for the published ports of containers that were created here. */
-import { once } from "node:events";
-import { createServer, type AddressInfo, type Server } from "node:net";
-import { errorText, tcpPorts } from "../../domain/index.ts";
+import { type SandboxInfo, errorText } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { forwardSocket } from "../sandboxes/port-tunnel.ts";
+import { type PortListener, isPortTaken, listenForPort } from "../sandboxes/port-listener.ts";
+import { listPorts } from "../sandboxes/port-range.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import type { ClientData } from "./client-data.ts";
-import type { Container } from "./containers.ts";
+import type { Container, Containers } from "./containers.ts";
 import { DockerError } from "./errors.ts";
 import type { Signatures } from "./signatures.ts";
 
-async function listenOn(host: string, port: number): Promise<Server> {
-  const server = createServer({ allowHalfOpen: true, noDelay: true });
-  await once(server.listen(port, host), "listening").catch((error: unknown) => {
-    const why =
-      (error as NodeJS.ErrnoException).code === "EADDRINUSE"
-        ? "port is already allocated"
-        : errorText(error);
-    throw new DockerError(500, `Bind for ${host}:${port} failed: ${why}`);
+type Port = ClientData["ports"][number];
+
+const LOOPBACK = "127.0.0.1";
+
+const failBinding =
+  ({ host, local, range }: Port) =>
+  (error: unknown): never => {
+    const why = isPortTaken(error) ? "port is already allocated" : errorText(error);
+    throw new DockerError(500, `Bind for ${host}:${range ?? local} failed: ${why}`);
+  };
+
+/** Reads `80`, `53/udp` or `8000-8010/tcp`. The list is empty for any other text. */
+function parseKey(key: string): Pick<Port, "port" | "protocol">[] {
+  const [, ports = "", name] = /^([\d-]+)(?:\/(tcp|udp))?$/.exec(key.toLowerCase()) ?? [];
+  return listPorts(ports).map((port) => ({ port, protocol: name === "udp" ? name : undefined }));
+}
+
+export const toPortKey = ({ port, protocol }: Pick<Port, "port" | "protocol">): string =>
+  `${port}/${protocol ?? "tcp"}`;
+
+/** @throws DockerError */
+function listBindings({ ExposedPorts = {}, HostConfig: host }: ContainerConfig) {
+  const named = Object.entries(host.PortBindings ?? {}).flatMap(([key, bindings]) => {
+    const ports = parseKey(key);
+    if (ports.length === 0) throw unsupported(`publishing the port ${key}`);
+    return ports.flatMap((port) => bindings.map((binding) => ({ ...port, ...binding })));
   });
-  return server.on("error", () => undefined);
+  const namedKeys = new Set(named.map(toPortKey));
+  const exposed = (host.PublishAllPorts ? Object.keys(ExposedPorts) : [])
+    .flatMap(parseKey)
+    .filter((port) => !namedKeys.has(toPortKey(port)));
+  return [...exposed.map((port) => ({ ...port, HostIp: "", HostPort: "" })), ...named];
 }
 
 export class PublishedPorts {
   readonly #signatures: Signatures;
+  readonly #containers: Containers;
   readonly #io: CliIo;
   readonly #client: Client;
-  readonly #servers = new Map<string, Server[]>();
+  readonly #listeners = new Map<string, PortListener[]>();
   /** Free ports that were chosen for containers, which need not listen yet. */
   readonly #chosen = new Set<number>();
 
-  constructor(io: CliIo, client: Client, signatures: Signatures) {
+  constructor(io: CliIo, client: Client, signatures: Signatures, containers: Containers) {
     this.#io = io;
     this.#client = client;
     this.#signatures = signatures;
+    this.#containers = containers;
   }
 
-  async #findFreePort(host: string): Promise<number> {
+  async #findFreePort(host: string | undefined, protocol: Port["protocol"]): Promise<number> {
     for (let attempt = 1; ; attempt++) {
-      const server = await listenOn(host, 0);
-      const { port } = server.address() as AddressInfo;
-      server.close();
-      if (this.#chosen.has(port) && attempt < 100) continue;
-      this.#chosen.add(port);
-      return port;
+      const listener = await listenForPort({ host, protocol, candidates: [0] });
+      listener.close();
+      if (this.#chosen.has(listener.local) && attempt < 100) continue;
+      this.#chosen.add(listener.local);
+      return listener.local;
     }
   }
 
-  /** Free ports are chosen at the creation, so that the cluster stores them. */
-  async choose({
-    ExposedPorts = {},
-    HostConfig: { PortBindings, PublishAllPorts },
-  }: ContainerConfig) {
-    const exposed = PublishAllPorts ? tcpPorts(Object.keys(ExposedPorts)) : [];
-    const wanted = {
-      ...Object.fromEntries(exposed.map((port) => [`${port}/tcp`, [{ HostIp: "", HostPort: "" }]])),
-      ...PortBindings,
-    };
-    const ports: ClientData["ports"] = [];
-    for (const [key, bindings] of Object.entries(wanted)) {
-      const [port] = tcpPorts([key]);
-      if (port === undefined) throw unsupported(`publishing the port ${key}`);
-      for (const { HostIp, HostPort } of bindings) {
-        const host = HostIp || "127.0.0.1";
-        ports.push({ port, host, local: Number(HostPort) || (await this.#findFreePort(host)) });
-      }
+  /**
+   * Free ports are chosen at the creation, so that the cluster stores them.
+   * @throws DockerError
+   */
+  async choose(config: ContainerConfig): Promise<Pick<ClientData, "ports" | "dualStackPorts">> {
+    const ports: Port[] = [];
+    const dualStackPorts: number[] = [];
+    for (const { HostIp, HostPort, ...inner } of listBindings(config)) {
+      const [local = 0, next] = listPorts(HostPort);
+      if (local === 0 && !/^0*$/.test(HostPort))
+        throw new DockerError(400, `invalid port specification: "${HostPort}"`);
+      const range = next === undefined ? undefined : HostPort;
+      const port = { ...inner, host: HostIp || LOOPBACK, local, range };
+      port.local ||= await this.#findFreePort(HostIp || undefined, port.protocol).catch(
+        failBinding(port),
+      );
+      if (HostIp === "") dualStackPorts.push(ports.length);
+      ports.push(port);
     }
-    return ports;
+    return { ports, dualStackPorts };
   }
 
-  /** @throws DockerError if a port is taken */
+  /**
+   * @returns a warning if the new container's node connects only from the guest's loopback
+   * @throws DockerError if that node cannot serve a port at all
+   */
+  async checkNode({ node_id }: SandboxInfo, ports: readonly Port[]): Promise<string | undefined> {
+    if (ports.length === 0) return undefined;
+    const node = await this.#client.call("GET /v1/nodes/{id}", { params: { id: node_id } });
+    if (node.features?.includes("published_ports") === true) return undefined;
+    const reason = `node ${node_id} runs 0.3.0`;
+    if (ports.some(({ protocol }) => protocol === "udp"))
+      throw new DockerError(400, `${reason}, which publishes no UDP ports: upgrade it`);
+    return (
+      `${reason}, so clients of the published ports count as local, and may need no password: ` +
+      "upgrade the node, and create the container again"
+    );
+  }
+
+  #listen({ sandbox, fromOutside, dualStackPorts }: Container, entry: Port, index: number) {
+    const { port, protocol, host, local, range = "" } = entry;
+    return listenForPort(
+      {
+        host: host === LOOPBACK && dualStackPorts?.includes(index) ? undefined : host,
+        candidates: [local, ...listPorts(range)],
+        protocol,
+        ipv6Only: fromOutside,
+      },
+      {
+        io: this.#io,
+        client: this.#client,
+        to: { sandboxId: sandbox.sandbox_id, port, protocol, fromOutside },
+      },
+    ).catch(failBinding(entry));
+  }
+
+  /**
+   * A range gives its port only now, because compose creates a successor before it frees the port.
+   * @throws DockerError if a port is taken
+   */
   async open(container: Container): Promise<void> {
-    const {
-      ports,
-      sandbox: { sandbox_id: sandboxId },
-    } = container;
+    const { sandbox_id: sandboxId } = container.sandbox;
     if (
-      ports.length === 0 ||
-      this.#servers.has(sandboxId) ||
+      container.ports.length === 0 ||
+      this.#listeners.has(sandboxId) ||
       !this.#signatures.isSignedHere(container)
     )
       return;
-    const servers: Server[] = [];
-    this.#servers.set(sandboxId, servers);
+    const listeners: PortListener[] = [];
+    this.#listeners.set(sandboxId, listeners);
     try {
-      for (const { port, host, local } of ports) {
-        const server = await listenOn(host, local);
-        servers.push(
-          server.on(
-            "connection",
-            (socket) => void forwardSocket(this.#io, this.#client, { sandboxId, port }, socket),
-          ),
-        );
-        this.#chosen.delete(local);
+      const ports: Port[] = [];
+      for (const [index, port] of container.ports.entries()) {
+        const listener = await this.#listen(container, port, index);
+        listeners.push(listener);
+        ports.push({ ...port, local: listener.local });
+        this.#chosen.delete(port.local);
       }
+      const signature = this.#signatures.signContainer({ ...container, ports });
+      if (signature !== container.signature)
+        await this.#containers.store(sandboxId, { ...container, ports, signature });
     } catch (error) {
       this.close(sandboxId);
       throw error;
@@ -102,7 +158,7 @@ export class PublishedPorts {
   }
 
   close(sandboxId: string): void {
-    for (const server of this.#servers.get(sandboxId) ?? []) server.close();
-    this.#servers.delete(sandboxId);
+    for (const listener of this.#listeners.get(sandboxId) ?? []) listener.close();
+    this.#listeners.delete(sandboxId);
   }
 }

@@ -100,7 +100,7 @@ export async function serveEngine(
   const { project } = await client.call("GET /v1/caller");
   const signatures = new Signatures(io, path);
   const containers = new Containers(client, project, signatures);
-  const ports = new PublishedPorts(io, client, signatures);
+  const ports = new PublishedPorts(io, client, signatures, containers);
   const folders = new ServedFolders({ io, client, signatures });
   const watch = new ContainerWatch({ io, folders, client, containers, ports, signatures });
   const handle = createRouter({

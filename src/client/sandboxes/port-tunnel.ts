@@ -14,20 +14,24 @@ export interface ForwardedPort {
   readonly port: number;
 }
 
-interface Destination {
+export interface Destination {
   readonly sandboxId: string;
   readonly port: number;
+  readonly protocol?: "udp" | undefined;
+  /** Otherwise the server sees a client on its loopback. Nodes of 0.3.0 refuse this. */
+  readonly fromOutside?: boolean | undefined;
 }
 
 /** Returns what the port sends. @throws AppError port_closed, and those about the sandbox */
-const openTunnel = (
+export const openTunnel = (
   client: Client,
-  { sandboxId, port }: Destination,
+  { sandboxId, port, protocol, fromOutside }: Destination,
   stream: Readable,
   signal: AbortSignal,
 ) =>
   client.stream("POST /v1/sandboxes/{id}/ports/{port}", {
     params: { id: sandboxId, port },
+    query: { protocol, from: fromOutside ? "outside" : undefined },
     headers: { "content-type": "application/octet-stream" },
     stream,
     signal,

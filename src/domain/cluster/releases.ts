@@ -15,6 +15,7 @@ export const FEATURES = [
   "disk_layers",
   "containers",
   "disk_commits",
+  "published_ports",
   "mounts",
 ] as const;
 

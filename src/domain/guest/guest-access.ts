@@ -1,5 +1,6 @@
 /** The port to a sandbox's processes, files and local ports. Optional for drivers. */
 
+import type { PortOptions } from "./inbound-routes.ts";
 import type { GuestLinks } from "./guest-links.ts";
 import type { ProcessRow } from "./process-requests.ts";
 import type { GuestUse } from "./sandbox-stats.ts";
@@ -205,11 +206,11 @@ export interface GuestAccess {
   measure(): Promise<GuestUse>;
   accounts(): Promise<GuestAccounts>;
   /**
-   * Connects to a port from inside, so that ports on the sandbox's loopback can be reached too.
+   * Connects to a port, by default from inside, so that the sandbox's loopback is reached too.
    * Waits for a closed port while a command that `start` has just started still runs.
    * @throws AppError port_closed when nothing listens there
    */
-  connect(port: number): Promise<GuestConnection>;
+  connect(port: number, options?: PortOptions): Promise<GuestConnection>;
   /**
    * Listens on a port of the sandbox's loopback from now on, and waits for the next connection.
    * @throws Error when the port is taken, or the connection to the sandbox is lost

@@ -1,5 +1,6 @@
-/** The route that carries one TCP connection to a port of a sandbox. */
-import { AppError, type GuestConnection } from "../../../domain/index.ts";
+/** The route that carries one TCP connection, or datagrams, to a port of a sandbox. */
+import { z } from "zod";
+import { AppError, type GuestConnection, listInboundRoutes } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { count, param, route, type Route } from "../kit/route.ts";
@@ -29,18 +30,33 @@ const tunnel = route(
     target: "sandbox",
     ownership: "sandbox",
     ...guestRoute,
-    summary: "Connect to a TCP port of a sandbox: both bodies stream at the same time",
+    summary: "Connect to a port of a sandbox: both bodies stream at the same time",
+    query: z.strictObject({
+      from: z
+        .enum(["loopback", "outside"])
+        .optional()
+        .describe("where the server sees its client; default: loopback"),
+      protocol: z
+        .enum(["tcp", "udp"])
+        .optional()
+        .describe(
+          "udp: each datagram follows its length plus 8 and a client's number, as uint32le",
+        ),
+    }),
     tag: "sandboxes",
     upload: { type: BYTES, interactive: true },
     responses: { 200: { description: "what the port sends, until it closes", contentType: BYTES } },
   },
-  async (deps, c) => {
+  async (deps, c, { query: { from, protocol } }) => {
     const { data: port } = portSchema.safeParse(param(c, "port"));
     if (port === undefined)
       throw new AppError("invalid_request", "a port is a number from 1 to 65535");
     c.set("object", String(port));
-    const guest = await requireGuests(deps, c).access(param(c));
-    return relayConnection(c, await guest.connect(port));
+    const guests = requireGuests(deps, c);
+    const guest = await guests.access(param(c));
+    const routes =
+      from === "outside" ? listInboundRoutes(guests.readConfig(param(c)).networks) : undefined;
+    return relayConnection(c, await guest.connect(port, { routes, protocol }));
   },
 );
 

@@ -13,6 +13,7 @@ import {
   type GuestTrust,
   type GuestUse,
   type OutputReader,
+  type PortOptions,
   type ProcessEnd,
   type ProcessRow,
   type TerminalSize,
@@ -180,7 +181,7 @@ export class AgentClient implements GuestAccess {
     return readAccounts(this.#connection);
   }
 
-  async connect(port: number): Promise<GuestConnection> {
+  async connect(port: number, options?: PortOptions): Promise<GuestConnection> {
     const { clock } = this.#connection;
     const begin = clock.monotonic();
     const isStarting = (process: AgentProcess) => {
@@ -192,7 +193,7 @@ export class AgentClient implements GuestAccess {
       const isLate = clock.monotonic() - begin >= MAX_PORT_WAIT_MS;
       const mayOpen = !isLate && [...this.#processes.values()].some(isStarting);
       try {
-        return await connectPort(this.#connection, port);
+        return await connectPort(this.#connection, port, options);
       } catch (error) {
         if (!mayOpen || !isAppError(error, "port_closed")) throw error;
       }

@@ -1,7 +1,13 @@
 /** Connections to ports of a guest, made by its agent. */
-import { AppError, type GuestConnection, toAddressNumber } from "../../../domain/index.ts";
+import {
+  AppError,
+  type GuestConnection,
+  type PortOptions,
+  toAddressNumber,
+} from "../../../domain/index.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
+import { assertProtocol } from "./guest-options.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
 import { OWN_ADDRESS } from "./identity.ts";
 
@@ -14,6 +20,12 @@ export const LOCAL_ADDRESSES = [
   [6, 0],
   [4, toAddressNumber(OWN_ADDRESS)],
 ] as const;
+
+/**
+ * The first agents that are sure to read a destination, and that relay datagrams. The agents between
+ * them ignore the source, so their connections come from the guest's own address.
+ */
+const PROTOCOL = { destination: 2, udp: 4 };
 
 async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
   const output = stream.output();
@@ -45,9 +57,16 @@ export async function acceptPort(
 export async function connectPort(
   connection: AgentConnection,
   port: number,
+  { routes, protocol }: PortOptions = {},
 ): Promise<GuestConnection> {
-  for (const address of LOCAL_ADDRESSES) {
-    const stream = connection.open(REQUEST.dial, port, ...address);
+  const isUdp = protocol === "udp";
+  if (isUdp) assertProtocol(connection, PROTOCOL.udp, "UDP ports");
+  if (routes !== undefined) assertProtocol(connection, PROTOCOL.destination, "published ports");
+  const attempts =
+    routes?.map(({ destination, source }) => [4, destination, source]) ??
+    LOCAL_ADDRESSES.map((address) => [...address, 0]);
+  for (const addresses of attempts) {
+    const stream = connection.open(REQUEST.dial, port, ...addresses, Number(isUdp));
     try {
       await stream.started;
     } catch (error) {
@@ -56,7 +75,8 @@ export async function connectPort(
     }
     return toConnection(stream);
   }
-  throw new AppError("port_closed", `nothing listens on port ${port} of the sandbox`, {
+  const where = routes === undefined ? "" : ", except perhaps on its loopback";
+  throw new AppError("port_closed", `nothing listens on port ${port} of the sandbox${where}`, {
     meta: { port },
   });
 }

@@ -1,0 +1,88 @@
+/* Connections from the host to the guest's ports. */
+#define _GNU_SOURCE
+#include "agent.h"
+#include <errno.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+/* From <linux/netlink.h> and <linux/rtnetlink.h>. */
+enum { NEW_ROUTE = 24, CREATE_OR_REPLACE_WITH_ACK = 0x505 };
+enum { LOCAL_TABLE = 255, STATIC_ROUTE = 4, HOST_SCOPE = 254, LOCAL_ROUTE = 2 };
+enum { ROUTE_DESTINATION = 1, ROUTE_DEVICE = 4, ROUTE_SOURCE = 7 };
+enum { MAX_ADDRESSES = 256 };
+
+/* Returns the index of the interface that has the address, or 0. */
+static uint32_t find_interface(int control, uint32_t address) {
+  struct ifreq all[MAX_ADDRESSES];
+  struct ifconf list = {sizeof all, {.ifcu_req = all}};
+  if (ioctl(control, SIOCGIFCONF, &list)) return 0;
+  for (struct ifreq *one = all; one < all + list.ifc_len / sizeof *all; one++) {
+    struct sockaddr_in own;
+    memcpy(&own, &one->ifr_addr, sizeof own);
+    if (own.sin_addr.s_addr == address) return ioctl(control, SIOCGIFINDEX, one) ? 0 : one->ifr_ifindex;
+  }
+  return 0;
+}
+
+/* Lets the agent's sockets use `source`. No interface gets that address, because servers such as
+ * PostgreSQL trust the addresses of their interfaces. The route ends with the interface of `own`,
+ * and makes `own` the sender of a UDP server's responses. Returns an error number, or 0. */
+static int add_source_route(uint32_t source, uint32_t own) {
+  /* Outside of a guest, the route would be one of the host. */
+  if (!is_init) return EPERM;
+  int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, 0);
+  if (fd < 0) return errno;
+  uint32_t device = find_interface(fd, own);
+  struct head { uint32_t bytes; uint16_t type, flags; uint32_t sequence, sender; };
+  struct {
+    struct head head;
+    struct { uint8_t family, bits, source_bits, tos, table, origin, scope, type; uint32_t flags; } route;
+    struct { uint16_t bytes, type; uint32_t value; } attributes[3];
+  } request = {
+    {sizeof request, NEW_ROUTE, CREATE_OR_REPLACE_WITH_ACK, 0, 0},
+    {AF_INET, 32, 0, 0, LOCAL_TABLE, STATIC_ROUTE, HOST_SCOPE, LOCAL_ROUTE, 0},
+    {{8, ROUTE_DESTINATION, source}, {8, ROUTE_DEVICE, device}, {8, ROUTE_SOURCE, own}},
+  };
+  struct { struct head head; int32_t error; } response = {.error = -EADDRNOTAVAIL};
+  /* The kernel has responded when `send` returns. */
+  if (device && send(fd, &request, sizeof request, 0) > 0) recv(fd, &response, sizeof response, MSG_DONTWAIT);
+  close(fd);
+  return -response.error;
+}
+
+/* Returns a socket that may still be connecting, or -1. With the source 0, the kernel chooses. */
+int connect_socket(int type, uint32_t source, const struct sockaddr *to) {
+  struct sockaddr_in own = {AF_INET, 0, {source}, {0}};
+  int fd = socket(to->sa_family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  if (fd < 0) return -1;
+  /* A port that `bind` chooses could serve no other destination. */
+  if (source) setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &(int){1}, sizeof(int));
+  int failed = source && bind(fd, (struct sockaddr *)&own, sizeof own);
+  failed = failed || connect(fd, to, to->sa_family == AF_INET ? sizeof own : sizeof(struct sockaddr_in6));
+  return failed && errno != EINPROGRESS ? (close(fd), -1) : fd;
+}
+
+/* The port and the IP version. For version 4, these may follow: the address, whose default is the
+ * loopback's, the client's address as the server sees it, and whether the port is one of UDP. */
+void dial(uint32_t id, struct reader from) {
+  uint16_t port = htons(read_u32(&from));
+  int is_v6 = read_u32(&from) == 6;
+  uint32_t address = read_u32(&from), source = htonl(read_u32(&from)), is_udp = read_u32(&from);
+  struct sockaddr_in v4 = {AF_INET, port, {htonl(address ? address : INADDR_LOOPBACK)}, {0}};
+  struct sockaddr_in6 v6 = {AF_INET6, port, 0, IN6ADDR_LOOPBACK_INIT, 0};
+  struct sockaddr *to = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;
+  errno = source ? add_source_route(source, v4.sin_addr.s_addr) : 0;
+  int fd = errno ? -1 : is_udp ? start_datagram_relay(source, to) : connect_socket(SOCK_STREAM, source, to);
+  struct stream *one = fd < 0 ? 0 : add_stream(id, SOCKET_STREAM);
+  if (!one) {
+    send_number(DONE, id, errno ? errno : ENOMEM);
+    if (fd >= 0) close(fd);
+    return;
+  }
+  one->input = one->output = fd;
+  one->connecting = 1;
+}
