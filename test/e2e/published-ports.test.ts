@@ -1,53 +1,37 @@
-/** Published ports, with PostgreSQL, Redis and a UDP server. */
+/** Published TCP and UDP ports of `docker-api` and `run`. */
 import { randomBytes } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { connect } from "node:net";
-import { networkInterfaces } from "node:os";
-import { fileURLToPath } from "node:url";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { execa } from "execa";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
 import { BOX, DockerUser } from "../support/docker.ts";
 import { scaled } from "../support/time-scale.ts";
-import { useDockerNode } from "./setup/docker-node.ts";
+import { LOOPBACKS, WAIT, exchange, usePortNode } from "./setup/port-node.ts";
 
 const user = new DockerUser();
+const { findPort } = usePortNode(user);
 const { docker, own, expectFailure } = user;
-useDockerNode(user);
 
-const LOOPBACKS = networkInterfaces()
-  ["lo"]!.map(({ address }) => address)
-  .filter((address) => ["127.0.0.1", "::1"].includes(address));
-const WAIT = { timeout: scaled(60_000), interval: 500 };
-const REFUSED = "password authentication failed";
+const FILES = {
+  Dockerfile: `FROM ${BOX}
+COPY . /cgi-bin/
+EXPOSE 80 7/udp
+CMD httpd; /cgi-bin/echo 0.0.0.0 7`,
+  who: "#!/bin/sh\nprintf 'content-type: text/plain\\r\\n\\r\\n%s' $REMOTE_ADDR\n",
+};
 
 beforeAll(async () => {
-  const archive = `docker-archive:${user.dir}/services.tar:services`;
-  await execa("skopeo", ["copy", await assembleServicesImage(), archive]);
-  await docker("load -i services.tar");
-  await docker("build -t db", fileURLToPath(new URL("../fixtures/ports", import.meta.url)));
+  const dir = join(user.dir, "servers");
+  mkdirSync(dir);
+  for (const [name, text] of Object.entries(FILES))
+    writeFileSync(join(dir, name), text, { mode: 0o755 });
+  const source = join(import.meta.dirname, "../fixtures/udp-echo.c");
+  await execa("gcc", ["-static", "-o", join(dir, "echo"), source]);
+  await docker("build -t servers servers");
   await docker("network create --internal --subnet 172.30.0.0/24 inner");
-}, scaled(600_000));
-
-const findPort = async (name: string, port: string) =>
-  Number(/^127\.0\.0\.1:(\d+)$/.exec(await docker(`port ${name} ${port}`))![1]);
-
-/** Returns what the server sends until it closes or resets the connection. */
-function exchange(port: number, request: string, host = "127.0.0.1"): Promise<string> {
-  let text = "";
-  const socket = connect(port, host).on("error", () => undefined);
-  socket.on("data", (bytes) => (text += bytes.toString())).write(request);
-  return new Promise((resolve) => socket.on("close", () => resolve(text)));
-}
-
-/** Speaks PostgreSQL's protocol. A server that has let the client in names its `server_version`. */
-function logIn(port: number, password: string, host?: string): Promise<string> {
-  const toMessage = (type: string, body: string) =>
-    `${type}\0\0\0${String.fromCharCode(body.length + 4)}${body}`;
-  const start = toMessage("", "\0\x03\0\0user\0postgres\0\0");
-  return exchange(port, start + toMessage("p", `${password}\0`) + toMessage("X", ""), host);
-}
+});
 
 function openClient(port: number, host = "127.0.0.1") {
   const socket = createSocket(host === "::1" ? "udp6" : "udp4");
@@ -60,22 +44,18 @@ function openClient(port: number, host = "127.0.0.1") {
 }
 
 const askSource = async (port: number) => String(await openClient(port)("who")).split(":")[0];
+const askTcpSource = async (port: number, host?: string) =>
+  /([\d.]+)\]?$/.exec(await exchange(port, "GET /cgi-bin/who HTTP/1.0\r\n\r\n", host))?.[1];
 
-test("a published PostgreSQL asks for the password, while port-forward stays local", async () => {
-  await docker("run -d --name db -m 256m -p 5432 -p 7/udp db");
-  const port = await findPort("db", "5432");
-  await expect.poll(() => logIn(port, "right"), WAIT).toContain("server_version");
-  for (const host of LOOPBACKS) expect(await logIn(port, "wrong", host)).toContain(REFUSED);
-
-  const forward = await user.start("port-forward db :5432");
-  onTestFinished(() => void forward.child.kill());
-  const [line] = (await once(forward.child.stdout!, "data")) as [Buffer];
-  const local = Number(/:(\d+) to/.exec(String(line))![1]);
-  expect(await logIn(local, "wrong")).toContain("server_version");
+test("-P publishes what the image exposes, and clients come from outside", async () => {
+  await docker("run -d --name site -P servers");
+  const [tcp, udp] = [await findPort("site", "80"), await findPort("site", "7/udp")];
+  await expect.poll(() => askSource(udp), WAIT).toBe("10.0.2.1");
+  for (const host of LOOPBACKS) expect(await askTcpSource(tcp, host)).toBe("10.0.2.1");
 });
 
 test("datagrams keep their boundaries, and each client gets its own responses", async () => {
-  const port = await findPort("db", "7/udp");
+  const port = await findPort("site", "7/udp");
   expect(await docker("ps --format {{.Ports}}")).toContain(`127.0.0.1:${port}->7/udp`);
   const clients = [...LOOPBACKS, ...LOOPBACKS].map((host) => openClient(port, host));
   const listSources = () => Promise.all(clients.map(async (ask) => String(await ask("who"))));
@@ -92,45 +72,46 @@ test("datagrams keep their boundaries, and each client gets its own responses", 
 });
 
 test("many clients take a bounded number of sockets, and an active client keeps its own", async () => {
-  const port = await findPort("db", "7/udp");
+  const port = await findPort("site", "7/udp");
   const steady = openClient(port);
   const source = await steady("who");
   for (let round = 0; round < 24; round++) {
     await Promise.all(Array.from({ length: 50 }, () => openClient(port)("hello")));
     expect(await steady("who")).toEqual(source);
   }
-  expect(await docker("exec db grep -c 0102000A: /proc/net/udp")).toBe("1024");
+  const sockets = Number(await docker("exec site busybox grep -c 0102000A: /proc/net/udp"));
+  expect(sockets).toBeGreaterThanOrEqual(1_024);
+  // The limit is one of each address, and ::1 may still have the previous test's two clients.
+  expect(sockets).toBeLessThanOrEqual(1_026);
 });
 
 test("ports work again after a pause, and after a restart of docker-api", async () => {
-  const [tcp, udp] = [await findPort("db", "5432"), await findPort("db", "7/udp")];
-  await docker("pause db");
-  await docker("unpause db");
+  const [tcp, udp] = [await findPort("site", "80"), await findPort("site", "7/udp")];
+  await docker("pause site");
+  await docker("unpause site");
   await expect.poll(() => askSource(udp), WAIT).toBe("10.0.2.1");
   await user.killApi();
   await user.startApi();
   expect(await askSource(udp)).toBe("10.0.2.1");
-  expect(await logIn(tcp, "wrong")).toContain(REFUSED);
+  expect(await askTcpSource(tcp)).toBe("10.0.2.1");
   await expectFailure(`run --rm -p ${udp}:7/udp ${BOX}`, 125, "port is already allocated");
-  await docker("rm -f db");
+  await docker("rm -f site");
 });
 
 test("in a network, clients come from its gateway, and the loopback is not published", async () => {
   await docker(
-    "run -d --name cache --network inner -p 6379-6380 -p 7-8/udp db sh -c",
-    `set -- $(hostname -i); udp-echo $1 7 & udp-echo 0.0.0.0 8 &
-    redis-server --port 6380 --bind 127.0.0.1 & redis-server --bind $1`,
+    "run -d --name member --network inner -p 80-81 -p 7-8/udp servers sh -ec",
+    `set -- $(hostname -i); httpd -p $1:80; httpd -p 127.0.0.1:81
+    /cgi-bin/echo $1 7 & /cgi-bin/echo 0.0.0.0 8`,
   );
-  const ping = async (port: string) => exchange(await findPort("cache", port), "PING\r\nQUIT\r\n");
-  await expect.poll(() => docker("exec cache redis-cli -p 6380 ping"), WAIT).toBe("PONG");
-  await expect.poll(() => ping("6379"), WAIT).toContain("protected mode");
-  expect(await ping("6380")).toBe("");
-  expect(await askSource(await findPort("cache", "7/udp"))).toBe("172.30.0.1");
-  const port = await findPort("cache", "8/udp");
-  expect(await askSource(port)).toBe("172.30.0.1");
-  await docker("network disconnect inner cache");
-  await expect.poll(() => askSource(port), WAIT).toBe("10.0.2.1");
-  await docker("rm -f cache");
+  const [named, any] = [await findPort("member", "7/udp"), await findPort("member", "8/udp")];
+  for (const port of [named, any])
+    await expect.poll(() => askSource(port), WAIT).toBe("172.30.0.1");
+  expect(await askTcpSource(await findPort("member", "80"))).toBe("172.30.0.1");
+  expect(await askTcpSource(await findPort("member", "81"))).toBeUndefined();
+  await docker("network disconnect inner member");
+  await expect.poll(() => askSource(any), WAIT).toBe("10.0.2.1");
+  await docker("rm -f member");
 });
 
 test("a range of host ports gives a port that is free at the start", async () => {
@@ -150,8 +131,28 @@ test("a range of host ports gives a port that is free at the start", async () =>
   await expectFailure(`run -p 80/sctp ${BOX}`, 125, "80/sctp is not supported");
 });
 
-test("the PostgreSQL of run -p asks for the password", async () => {
-  const { ports } = JSON.parse(await own("run -d --json --name pg -m 256m -p 5432 db"));
-  await expect.poll(() => logIn(ports[5432].port, "wrong"), WAIT).toContain(REFUSED);
-  await own("rm -f pg");
+test("run publishes ports on this machine, and frees them while its sandbox is stopped", async () => {
+  const run = async (options: string) =>
+    (await user.start(`run -d -m 160m ${options} servers`)).ended;
+  const { stderr } = await run("--name own --network inner -p 80 -p 7/udp --publish-here 80");
+  const [ofNode = 0, udp = 0, tcp = 0] = [...stderr.matchAll(/is at 127\.0\.0\.1:(\d+)/g)].map(
+    ([, port]) => Number(port),
+  );
+  expect(tcp, stderr).toBeGreaterThan(0);
+  await expect.poll(() => askSource(udp), WAIT).toBe("172.30.0.1");
+  expect(await askTcpSource(tcp)).toBe("172.30.0.1");
+  expect(await askTcpSource(ofNode)).toBe("10.0.2.2");
+  expect((await run(`--name late -p ${udp}:7/udp`)).stderr).toContain("cannot publish port 7");
+  expect(await own("ps -a")).not.toMatch(/\blate\b/);
+
+  const bindPort = async () => {
+    const socket = createSocket("udp4").bind(udp, "127.0.0.1");
+    return once(socket, "listening").finally(() => socket.close());
+  };
+  await own("stop -t 0 own");
+  await expect.poll(bindPort, WAIT).toEqual([]);
+  await own("start own");
+  await expect.poll(() => askSource(udp), WAIT).toBe("172.30.0.1");
+  await own("rm -f own");
+  await expect.poll(bindPort, WAIT).toEqual([]);
 });

@@ -1105,12 +1105,18 @@ export interface Routes {
     };
     response: SandboxConfig;
   };
-  /** Connect to a TCP port of a sandbox: both bodies stream at the same time */
+  /** Connect to a port of a sandbox: both bodies stream at the same time */
   "POST /v1/sandboxes/{id}/ports/{port}": {
     request: {
       params: {
         id: string;
         port: number;
+      };
+      query?: {
+        /** where the server sees its client; default: loopback */
+        from?: "loopback" | "outside" | undefined;
+        /** udp: each datagram follows its length plus 8 and a client's number, as uint32le */
+        protocol?: "tcp" | "udp" | undefined;
       };
       /** content-type: application/octet-stream */
       stream: AsyncIterable<Uint8Array>;
@@ -2582,6 +2588,7 @@ export type BuildTemplateRequest = {
     cmd?: ReadonlyArray<string> | undefined;
     exposed_ports?: ReadonlyArray<number> | undefined;
     labels?: Record<string, string> | undefined;
+    exposed_udp_ports?: ReadonlyArray<number> | undefined;
   } | undefined;
   /** only this architecture and those of variants; default: those of the nodes */
   platform?: string | undefined;

@@ -10,6 +10,7 @@ import { BuildProgress } from "../dockerfile/progress.ts";
 import type { ParentImage } from "../dockerfile/scope.ts";
 import { type TranslateOptions, translateDockerfile } from "../dockerfile/translate.ts";
 import { followLog } from "../api/job-lines.ts";
+import { supportsPublishing } from "../sandboxes/port-publisher.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -66,12 +67,15 @@ export async function buildImage(
   for (const note of [...plan.notes, ...files.notes]) print(`note: ${note}`);
   await sendUploads(io, client, files.uploads, false);
 
+  const { exposed_udp_ports: udpPorts, ...otherChanges } = plan.image_changes;
+  const dropsUdp = udpPorts !== undefined && !(await supportsPublishing(client, "self"));
+  if (dropsUdp) print("note: EXPOSE of UDP ports has no effect on a node with 0.3.0");
   const body = complete({
     as_image: true,
     stages: files.stages,
     cpu: size.cpus,
     memory: size.memory,
-    image_changes: plan.image_changes,
+    image_changes: dropsUdp ? otherChanges : plan.image_changes,
   });
   const { job_id: jobId } = await client.call("POST /v1/templates/build", { body });
   const progress = new BuildProgress(files.stages, files.labels);

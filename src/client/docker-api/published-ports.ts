@@ -3,6 +3,7 @@ import { type SandboxInfo, errorText } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { type PortListener, isPortTaken, listenForPort } from "../sandboxes/port-listener.ts";
+import { supportsPublishing } from "../sandboxes/port-publisher.ts";
 import { listPorts } from "../sandboxes/port-range.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import type { ClientData } from "./client-data.ts";
@@ -97,9 +98,7 @@ export class PublishedPorts {
    * @throws DockerError if that node cannot serve a port at all
    */
   async checkNode({ node_id }: SandboxInfo, ports: readonly Port[]): Promise<string | undefined> {
-    if (ports.length === 0) return undefined;
-    const node = await this.#client.call("GET /v1/nodes/{id}", { params: { id: node_id } });
-    if (node.features?.includes("published_ports") === true) return undefined;
+    if (ports.length === 0 || (await supportsPublishing(this.#client, node_id))) return undefined;
     const reason = `node ${node_id} runs 0.3.0`;
     if (ports.some(({ protocol }) => protocol === "udp"))
       throw new DockerError(400, `${reason}, which publishes no UDP ports: upgrade it`);

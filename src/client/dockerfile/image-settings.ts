@@ -60,8 +60,16 @@ export function expose(
     const isPort = first !== "" && from >= 1 && from <= to && to <= HIGHEST_PORT;
     if (!isPort) {
       findings.refuse(line, `EXPOSE ${text} is no port such as 8080, 8080/tcp or 8000-8010`);
+    } else if (protocol.toLowerCase() === "udp") {
+      findings.noteForTemplate(
+        line,
+        `EXPOSE ${text} has no effect: publish it with run -p ${text}`,
+      );
+      const ports = new Set(scope.image.extras.exposed_udp_ports);
+      for (let port = from; port <= to; port++) ports.add(port);
+      scope.image.extras.exposed_udp_ports = [...ports];
     } else if (protocol.toLowerCase() !== "tcp") {
-      findings.note(line, `EXPOSE ${text} has no effect: ports of sandboxes are TCP`);
+      findings.note(line, `EXPOSE ${text} has no effect: ports of sandboxes are TCP or UDP`);
     } else {
       for (let port = from; port <= to; port++) scope.image.ports.add(port);
     }

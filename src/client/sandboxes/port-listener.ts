@@ -5,6 +5,7 @@ import { type AddressInfo, createServer, isIPv6 } from "node:net";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { forwardDatagrams } from "./datagram-tunnel.ts";
+import type { PortMapping } from "./port-range.ts";
 import { type Destination, forwardSocket } from "./port-tunnel.ts";
 
 export interface PortListener {
@@ -13,12 +14,7 @@ export interface PortListener {
   close(): void;
 }
 
-interface Binding {
-  /** Undefined for both loopback addresses. */
-  readonly host: string | undefined;
-  /** The first free port is taken. 0 lets the system choose. */
-  readonly candidates: readonly number[];
-  readonly protocol?: "udp" | undefined;
+interface Binding extends Omit<PortMapping, "port"> {
   /** Lets `::` leave the IPv4 addresses to another listener. */
   readonly ipv6Only?: boolean;
 }

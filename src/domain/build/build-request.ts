@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { parseModeChange } from "./file-mode.ts";
 import { unpackLongTexts } from "./long-texts.ts";
+import { unpackUdpPorts } from "./udp-ports.ts";
 import {
   buildTemplateSchema,
   type BuildStage,
@@ -51,7 +52,7 @@ const timesKey = (stage: number, step: number): string => `times of step ${stage
 /** Returns the request of a build's job. Undefined if it has not come yet, and for other jobs. */
 export function parseStoredBuild(job: Pick<JobRecord, "build">): StoredBuild | undefined {
   if (job.build?.["stages"] === undefined) return undefined;
-  const build = storedSchema.parse(unpackLongTexts(job.build));
+  const build = unpackUdpPorts(storedSchema.parse(unpackLongTexts(job.build)));
   for (const [stage, { steps }] of build.stages.entries()) {
     for (const [index, step] of steps.entries()) {
       const times = build.image_digests?.[timesKey(stage, index)];

@@ -152,7 +152,9 @@ export const buildTemplateSchema = z.strictObject({
     .describe(
       "by the `image` of a stage: the digest to pull from its registry, whatever its tag is",
     ),
-  image_changes: imageChangesSchema.optional(),
+  image_changes: imageChangesSchema
+    .extend({ exposed_udp_ports: imageChangesSchema.shape.exposed_ports })
+    .optional(),
   platform: platformSchema.describe(
     "only this architecture and those of variants; default: those of the nodes",
   ),

@@ -111,7 +111,13 @@ export function builtConfig(
     env: [...context.env].map(([name, value]) => `${name}=${value}`),
     user: context.user,
     working_dir: context.workingDir,
-    exposed_ports: [...new Set([...parent.exposed_ports, ...ports.map((port) => `${port}/tcp`)])],
+    exposed_ports: [
+      ...new Set([
+        ...parent.exposed_ports,
+        ...ports.map((port) => `${port}/tcp`),
+        ...(changes.exposed_udp_ports ?? []).map((port) => `${port}/udp`),
+      ]),
+    ],
     labels: { ...parent.labels, ...labels },
     ...(start === undefined ? kept : { entrypoint: [], cmd: [], start: { ...start } }),
   };

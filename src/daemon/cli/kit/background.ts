@@ -1,6 +1,16 @@
 /** Runs a command of this program as a process that outlives its caller. */
 import { spawn } from "node:child_process";
 import { constants, open, readFile } from "node:fs/promises";
+import type { Client } from "../../../client/api/client.ts";
+import type { CliIo } from "../../../client/api/io.ts";
+
+/** Gives a process the client's daemon and token. Others could read its arguments. */
+export const toClientEnvironment = (io: CliIo, { target }: Client) => ({
+  ...io.env,
+  TEMPLATECENTER_SERVER: target.socketPath === undefined ? target.origin : "",
+  TEMPLATECENTER_TOKEN: target.token,
+  TEMPLATECENTER_DATA_DIR: target.dataDir,
+});
 
 /** The words of this process, for a command that has `--detach`. */
 export const withoutDetach = (): string[] =>

@@ -45,7 +45,11 @@ export const addGuestFlags = (command: Command): Command =>
   command
     .option("--hostname <name>", "host name (default: the sandbox's id)")
     .option("--domainname <name>", "domain of the host name")
-    .option("--add-host <name:address>", "line of /etc/hosts (repeat)", collect)
+    .option(
+      "--add-host <name:address>",
+      "line of /etc/hosts; host-gateway is the node (repeat)",
+      collect,
+    )
     .option("--dns <address>", "name server (repeat)", collect)
     .option("--tmpfs <folder[:options]>", "folder in the sandbox's memory (repeat)", collect)
     .option("--shm-size <size>", "size of /dev/shm (default: half of the memory)", parseBytes)

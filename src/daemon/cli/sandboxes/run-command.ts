@@ -23,7 +23,8 @@ import {
   runProcess,
   toProcessFields,
 } from "../../../client/sandboxes/process-stream.ts";
-import type { CommandFlags } from "./run-flags.ts";
+import { type CommandFlags, listClientPorts } from "./run-flags.ts";
+import { publishInBackground } from "./sandbox-publish.ts";
 import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { findRunTarget, type RunTarget } from "../../../client/sandboxes/run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
@@ -89,6 +90,19 @@ function printPorts(io: CliIo, { ports }: SandboxInfo, { ports: wanted = [] }: S
   for (const { port, host_port } of wanted) {
     const at = host_port === undefined ? ports[port] : undefined;
     if (at !== undefined) io.err(`port ${port} is at ${at.host}:${at.port}\n`);
+  }
+}
+
+/** @throws AppError after it has deleted the new sandbox */
+async function publishClientPorts(io: CliIo, client: Client, id: string, flags: CommandFlags) {
+  const ports = listClientPorts(flags);
+  if (ports.length === 0) return;
+  try {
+    const addresses = await publishInBackground(io, client, id, ports);
+    if (flags.quiet !== true) io.err(addresses);
+  } catch (error) {
+    await finish(io, client, id, "delete");
+    throw error;
   }
 }
 
@@ -175,6 +189,8 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     delete_when: flags.rm === true ? (isAttached ? "detached" : "stopped") : undefined,
   };
   if (count !== undefined) {
+    if (listClientPorts(flags).length > 0)
+      throw new AppError("invalid_request", "--count publishes no ports on this machine");
     if (run.folders.length > 0)
       throw new AppError("invalid_request", "--count serves no host folders");
     if (command.length === 0)
@@ -196,6 +212,7 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     const { sandbox_id: sandboxId, warning } = sandbox;
     if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
+    await publishClientPorts(io, client, sandboxId, flags);
     await serveFolders(
       { io, client, sandbox, signal: ended.signal },
       run.folders,

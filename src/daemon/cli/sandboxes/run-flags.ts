@@ -1,34 +1,42 @@
 /** The options with which `run` and `sandbox run` start a command, as docker has them. */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import type { RunSandboxRequest } from "../../../domain/index.ts";
-import { port } from "../kit/create-options.ts";
+import { parsePortMappings } from "../../../client/sandboxes/port-range.ts";
 import type { ProcessFlags } from "../../../client/sandboxes/process-stream.ts";
 import { addProcessFlags } from "./sandbox-exec.ts";
-
-type PublishedPorts = NonNullable<RunSandboxRequest["ports"]>;
+import { portMappingFlag } from "./sandbox-publish.ts";
 
 export interface CommandFlags extends ProcessFlags {
   readonly rm?: boolean;
-  readonly publish?: PublishedPorts;
+  readonly publish?: readonly string[];
+  readonly publishHere?: readonly string[];
   readonly quiet?: boolean;
   readonly json?: boolean;
 }
 
-/** Reads `PORT`, `HOST_PORT:PORT` or `127.0.0.1:[HOST_PORT]:PORT`, each also with `/tcp`. */
-function publishedPort(text: string, before: PublishedPorts = []): PublishedPorts {
-  const [, address = "127.0.0.1", host = "", guest] =
-    /^(?:(?:(.+):)?(\d*):)?(\d+)(?:\/tcp)?$/.exec(text) ?? [];
-  if (guest === undefined) {
-    throw new InvalidArgumentError("must be one TCP port, as PORT or HOST_PORT:PORT.");
-  }
-  if (address !== "127.0.0.1") {
-    throw new InvalidArgumentError(
-      "ports are published on 127.0.0.1 of the node; other hosts reach them through its gateway.",
-    );
-  }
-  const isFree = host === "" || host === "0";
-  return [...before, { port: port(guest), ...(isFree ? {} : { host_port: port(host) }) }];
+const isUdp = (text: string): boolean => text.endsWith("/udp");
+
+function publishFlag(text: string, before?: readonly string[]): string[] {
+  const { host = "127.0.0.1", candidates = [] } = parsePortMappings(text)[0] ?? {};
+  if (isUdp(text) || (host === "127.0.0.1" && candidates.length <= 1))
+    return portMappingFlag(text, before);
+  throw new InvalidArgumentError(
+    "a TCP port is published on one port of the node's 127.0.0.1: use --publish-here, or the gateway.",
+  );
 }
+
+/** The ports that the sandbox's node publishes. */
+export const listNodePorts = ({ publish }: CommandFlags): RunSandboxRequest["ports"] =>
+  publish
+    ?.filter((text) => !isUdp(text))
+    .flatMap(parsePortMappings)
+    .map(({ port, candidates: [host_port] }) => (host_port ? { port, host_port } : { port }));
+
+/** The ports that this machine publishes. */
+export const listClientPorts = ({ publish = [], publishHere = [] }: CommandFlags): string[] => [
+  ...publish.filter(isUdp),
+  ...publishHere,
+];
 
 export const addCommandFlags = (command: Command): Command =>
   addProcessFlags(command)
@@ -36,8 +44,13 @@ export const addCommandFlags = (command: Command): Command =>
     .option("--rm", "delete the sandbox when its command ends, or when this client is killed")
     .option(
       "-p, --publish <[host-port:]port>",
-      "forward a port from 127.0.0.1 of the sandbox's node (repeat)",
-      publishedPort,
+      "forward a port from 127.0.0.1 of the sandbox's node; PORT/udp from this machine (repeat)",
+      publishFlag,
+    )
+    .option(
+      "--publish-here <ports>",
+      "publish [[ADDRESS:]HOST_PORT:]PORT[/udp] on this machine, as docker does (repeat)",
+      portMappingFlag,
     )
     .option("-q, --quiet", "print no progress, and of a started sandbox only its id");
 

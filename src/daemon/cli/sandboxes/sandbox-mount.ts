@@ -1,7 +1,7 @@
 /** `sandbox mount`, which `run` also starts in the background for a sandbox that outlives it. */
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
-import { startInBackground } from "../kit/background.ts";
+import { startInBackground, toClientEnvironment } from "../kit/background.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
@@ -33,25 +33,19 @@ export function registerMount(group: Command, context: CliContext): void {
     );
 }
 
-/** The process ends with the sandbox. Its token is in its environment, which others cannot read. */
+/** The process ends with the sandbox. */
 export async function mountInBackground(
   io: CliIo,
-  { target }: Client,
+  client: Client,
   sandboxId: string,
   folders: readonly HostFolder[],
 ): Promise<void> {
   const words = folders.map(
     ({ source, path, read_only }) => `${source}:${path}:${read_only ? "ro" : "rw"}`,
   );
-  const env = {
-    ...io.env,
-    TEMPLATECENTER_SERVER: target.socketPath === undefined ? target.origin : "",
-    TEMPLATECENTER_TOKEN: target.token,
-    TEMPLATECENTER_DATA_DIR: target.dataDir,
-  };
   await startInBackground(
     ["sandbox", "mount", sandboxId, ...words],
     toStatePath(io, "mounts.log"),
-    { env },
+    { env: toClientEnvironment(io, client) },
   );
 }

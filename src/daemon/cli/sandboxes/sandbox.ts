@@ -7,6 +7,7 @@ import {
   toVolumeFields,
 } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage } from "../../../domain/index.ts";
+import { registerPublish } from "./sandbox-publish.ts";
 import { registerMount } from "./sandbox-mount.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -14,7 +15,13 @@ import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
 import { type GuestFlags, addGuestFlags, toGuestField } from "./guest-flags.ts";
-import { addCommandFlags, addImageFlags, type CommandFlags } from "./run-flags.ts";
+import {
+  addCommandFlags,
+  addImageFlags,
+  listClientPorts,
+  listNodePorts,
+  type CommandFlags,
+} from "./run-flags.ts";
 import { type Mount, splitMounts } from "../../../client/sandboxes/mounts.ts";
 import { mountFlag, volumeFlag } from "./mount-flag.ts";
 import { runBatch } from "./sandbox-batch.ts";
@@ -90,6 +97,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
   registerLogs(group, context);
   registerCopy(group, context);
   registerMount(group, context);
+  registerPublish(group, context);
   registerNetwork(group, context);
   registerEgress(group, context);
   registerStop(group, context);
@@ -292,7 +300,7 @@ export function registerRun(
             // As with docker, a command takes the place of the template's, where that is possible.
             idle: argv.length > 0 || flags.idle,
             boot: flags.boot,
-            ports: flags.publish,
+            ports: listNodePorts(flags),
             node: flags.node,
             node_labels: await readLabels({ label: flags.nodeLabel }),
             ...lifecycleFields(flags),
@@ -300,7 +308,8 @@ export function registerRun(
           const { rm, detach, quiet, interactive, tty, user, workdir } = flags;
           const usesDockerFlag =
             (rm ?? detach ?? quiet ?? interactive ?? tty ?? user ?? workdir) !== undefined;
-          if (takesImages || argv.length > 0 || usesDockerFlag || folders.length > 0) {
+          const usesThisMachine = folders.length + listClientPorts(flags).length > 0;
+          if (takesImages || argv.length > 0 || usesDockerFlag || usesThisMachine) {
             const { runInSandbox } = await import("./run-command.ts");
             return runInSandbox(context, client, {
               request: body,

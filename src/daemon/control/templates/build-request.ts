@@ -26,6 +26,7 @@ import {
   storedBuild,
   timestampNow,
   toImageRequest,
+  packUdpPorts,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
@@ -165,7 +166,7 @@ export async function submitBuild(
   );
   const fields = {
     ...madeFor,
-    build,
+    build: packUdpPorts(build),
     ...platform,
     request: image,
     source_image_ref: image.source_image_ref,

@@ -19,6 +19,7 @@ import {
   parseStoredBuild,
   splitLocalImage,
   unsupportedError,
+  packUdpPorts,
 } from "../../../domain/index.ts";
 import type { Builder } from "../artifacts/builder.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
@@ -168,7 +169,7 @@ export async function makeFromSteps(
       const injection = await deps.planInjection(request);
       const spec = artifacts.resolveSpec(found, request, injection, job);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
-      await enter("PULLING", { ...named, build: { ...build, image_digests } });
+      await enter("PULLING", { ...named, build: packUdpPorts({ ...build, image_digests }) });
       progress.layers(found);
       const hooks = {
         signal,

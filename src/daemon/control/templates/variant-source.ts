@@ -13,6 +13,7 @@ import {
   toGuestSpec,
   toVariantRequest,
   withoutFields,
+  packUdpPorts,
 } from "../../../domain/index.ts";
 import { FROM_STEPS } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -116,7 +117,7 @@ export async function addVariantSource(
     return {
       ...job,
       operation: "BUILD",
-      build: await checkSteps(deps, template, job, access),
+      build: packUdpPorts(await checkSteps(deps, template, job, access)),
     };
   }
   const { own } = await readBoth(

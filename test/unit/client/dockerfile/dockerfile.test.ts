@@ -388,7 +388,7 @@ VOLUME /data
 CMD ['node', 'x']
 `;
   expect(problems(text)).toEqual([
-    "Dockerfile:2: EXPOSE 53/udp has no effect: ports of sandboxes are TCP",
+    "Dockerfile:2: EXPOSE 53/udp has no effect: publish it with run -p 53/udp",
     "Dockerfile:3: STOPSIGNAL has no effect: sandboxes end without a signal",
     "Dockerfile:4: VOLUME is an ordinary folder here, except in containers of docker-api",
     "Dockerfile:5: CMD ['node', 'x'] is not JSON, so a shell gets it; use double quotes",

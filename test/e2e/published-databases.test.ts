@@ -1,0 +1,62 @@
+/** PostgreSQL and Redis must not take the clients of a published port for local clients. */
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { execa } from "execa";
+import { expect, onTestFinished, test } from "vitest";
+import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
+import { DockerUser } from "../support/docker.ts";
+import { scaled } from "../support/time-scale.ts";
+import { LOOPBACKS, WAIT, exchange, usePortNode } from "./setup/port-node.ts";
+
+const user = new DockerUser();
+const { findPort } = usePortNode(user);
+const { docker, own } = user;
+
+const SCRIPT = readFileSync(
+  new URL("../fixtures/postgres-with-password.sh", import.meta.url),
+  "utf8",
+);
+const REFUSED = "password authentication failed";
+
+/** Speaks PostgreSQL's protocol. A server that has let the client in names its `server_version`. */
+function logIn(port: number, password: string, host?: string): Promise<string> {
+  const toMessage = (type: string, body: string) =>
+    `${type}\0\0\0${String.fromCharCode(body.length + 4)}${body}`;
+  const start = toMessage("", "\0\x03\0\0user\0postgres\0\0");
+  return exchange(port, start + toMessage("p", `${password}\0`) + toMessage("X", ""), host);
+}
+
+test(
+  "a published PostgreSQL asks for the password, and Redis protects itself",
+  async () => {
+    const archive = `docker-archive:${user.dir}/services.tar:services`;
+    await execa("skopeo", ["copy", await assembleServicesImage(), archive]);
+    await docker("load -i services.tar");
+    await docker("run -d --name db -u postgres -m 512m -p 5432 -p 6379 services sh -ec", SCRIPT);
+    const [port, cache] = [await findPort("db", "5432"), await findPort("db", "6379")];
+    await expect
+      .poll(() => logIn(port, "right"), { timeout: scaled(200_000), interval: 2_000 })
+      .toContain("server_version");
+    for (const host of LOOPBACKS) expect(await logIn(port, "wrong", host)).toContain(REFUSED);
+    await expect.poll(() => exchange(cache, ""), WAIT).toContain("protected mode");
+  },
+  scaled(600_000),
+);
+
+test("a client of port-forward stays local", async () => {
+  const forward = await user.start("port-forward db :5432");
+  onTestFinished(() => void forward.child.kill());
+  const [line] = (await once(forward.child.stdout!, "data")) as [Buffer];
+  const local = Number(/:(\d+) to/.exec(String(line))![1]);
+  expect(await logIn(local, "wrong")).toContain("server_version");
+});
+
+test("the PostgreSQL of run -p asks for the password", async () => {
+  await docker("stop -t 60 db");
+  await docker("commit db initialized");
+  const server = "/usr/lib/postgresql/15/bin/postgres -D /tmp/pg -h * -c fsync=off";
+  const { ports } = JSON.parse(
+    await own(`run -d --json -u postgres -m 512m -p 5432 initialized ${server}`),
+  );
+  await expect.poll(() => logIn(ports[5432].port, "wrong"), WAIT).toContain(REFUSED);
+});
