@@ -20,6 +20,7 @@ const parts = {
   transfers: async () => (await import("./bench/transfers.mjs")).benchTransfers(),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
   environments: async () => (await import("./bench/environments.mjs")).benchEnvironments(),
+  binds: async () => (await import("./bench/environments.mjs")).benchBinds(),
   secrets: async () => (await import("./bench/secrets.mjs")).benchSecrets(),
   "disk-sync": async () => (await import("./bench/disk-sync.mjs")).benchDiskSync(),
   "disk-layers": async () => (await import("./bench/disk-layers.mjs")).benchDiskLayers(),

@@ -185,7 +185,12 @@ int poll_folders(struct pollfd *, int *timeout_ms);
 void serve_folders(const struct pollfd *);
 void close_folders(void);
 
+/* folder-notices.c */
+void pass_notices(int from, int device, const char *path);
+
 /* folder-mount.c */
+enum { IS_FILE = 1, IS_READ_ONLY = 2, IS_VOLUME = 4, CHECKS_PERMISSIONS = 8 };
+int leads_to_mount(const char *name);
 int mount_folder(struct reader, int device, int report, int notices);
 
 /* export.c */

@@ -8,13 +8,14 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
 enum { CLONE_WITH_CHILDREN = 0x8001, FROM_DESCRIPTOR_THROUGH_LINKS = 0x14 };
-enum { IS_FILE = 1, IS_READ_ONLY = 2, IS_VOLUME = 4, MAX_INNER = 128 };
+enum { MAX_INNER = 128 };
 
 /* Returns a mount that has no place yet, or -1. */
 static int create_mount(int device, int flags) {
@@ -30,7 +31,7 @@ static int create_mount(int device, int flags) {
     const char *value = options[i][1];
     failed = syscall(FSCONFIG, context, value ? SET_TEXT : SET_FLAG, options[i][0], value, 0);
   }
-  if (!failed && flags & IS_VOLUME) {
+  if (!failed && flags & (IS_VOLUME | CHECKS_PERMISSIONS)) {
     failed = syscall(FSCONFIG, context, SET_FLAG, "default_permissions", 0L, 0);
   }
   failed = failed || syscall(FSCONFIG, context, CREATE, 0L, 0L, 0);
@@ -41,9 +42,7 @@ static int create_mount(int device, int flags) {
 }
 
 static int put_mount(int fd, char *path, int is_file) {
-  char copy[strlen(path) + 1];
-  if (make_mount_point(is_file ? dirname(strcpy(copy, path)) : path, 0, 0, MAX_LINKS)) return -1;
-  if (is_file) close(open(path, O_WRONLY | O_CREAT | O_EXCL, 0644));
+  if (make_path(path, is_file, 0, 0, MAX_LINKS)) return -1;
   return syscall(MOVE_MOUNT, fd, "", AT_FDCWD, path, FROM_DESCRIPTOR_THROUGH_LINKS);
 }
 
@@ -66,13 +65,20 @@ static int place(int fd, char *path, int flags, struct reader inner) {
   return 0;
 }
 
-static void pass_notices(int from, int device) {
-  union { struct fuse_response head; char bytes[PIPE_BUF]; } notice;
-  size_t head = sizeof notice.head;
-  while (read(from, &notice, head) > 0 && notice.head.bytes - head <= sizeof notice - head) {
-    if (read(from, notice.bytes + head, notice.head.bytes - head) < 0) return;
-    (void)!write(device, &notice, notice.head.bytes);
+/* Reports whether the name is a part of any mount's path. Reading the table waits for no client. */
+int leads_to_mount(const char *name) {
+  char part[4 * strlen(name) + 2], *end = part, *line = 0;
+  for (*end++ = '/', *end = 0; *name; name++) {
+    end += sprintf(end, strchr(" \t\n\\", *name) ? "\\%03o" : "%c", *name);
   }
+  int fd = openat(proc_fd, "self/mounts", O_RDONLY | O_CLOEXEC), found = 0;
+  FILE *table = fd < 0 ? 0 : fdopen(fd, "r");
+  if (!table) return close(fd), 1;
+  for (size_t size = 0; !found && getline(&line, &size, table) > 0;) {
+    for (char *at = line; !found && (at = strstr(at, part)); at++) found = !!strchr("/ ", at[end - part]);
+  }
+  free(line), fclose(table);
+  return found;
 }
 
 /* The path, flags, and then the paths below it that stay as they are, such as those of volumes.
@@ -86,6 +92,6 @@ int mount_folder(struct reader from, int device, int report, int notices) {
   uint32_t result[4] = {place(3, path, flags, from)};
   close(3);
   (void)!write(1, result, result[0] ? sizeof *result : sizeof result);
-  if (!result[0]) pass_notices(0, 2);
+  if (!result[0]) pass_notices(0, 2, path);
   _exit(0);
 }

@@ -2,6 +2,7 @@
  * until its response, so that the client's next connection gets it again. */
 #define _GNU_SOURCE
 #include "agent.h"
+#include "folder-cache.h"
 #include "fuse.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -10,16 +11,19 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { MAX_REQUESTS = 64, NOTICES_BYTES = 1048576 };
+enum { MAX_REQUESTS = 64, NOTICES_BYTES = 1048576, HOLD_MS = 10 };
 /* Requests fail after this silence. The first time lets a daemon restart. */
 enum { DETACHED_MS = 30000, ATTACHED_MS = 60000 };
 /* ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, DO_READDIRPLUS and PARALLEL_DIROPS. */
 enum { FEATURES = 1 << 0 | 1 << 5 | 1 << 12 | 1 << 13 | 1 << 18 };
+/* The client clears set-ID bits itself, so the kernel need not read the mode before each chown. */
+enum { HANDLE_KILLPRIV = 1 << 19 };
 
 static struct folder {
   char *path;
   int device, notices, helper;
-  uint32_t stream_id;
+  uint32_t stream_id, flags;
+  struct folder_cache cache;
   struct fuse_request *requests[MAX_REQUESTS];
   int count, sent;              /* the first `sent` have gone to the present stream */
   long silent_since;
@@ -38,9 +42,14 @@ static void drop_request(struct folder *folder, int at) {
   if (at < folder->sent) folder->sent--;
 }
 
+/* After a look-up that fails with another error, the kernel detaches the mounts below the name. */
+static int choose_error(const struct fuse_request *request) {
+  return request->opcode == FUSE_LOOKUP && leads_to_mount((const char *)(request + 1)) ? ENOMEM : EIO;
+}
+
 static void fail_requests(struct folder *folder) {
   for (; folder->count; drop_request(folder, 0)) {
-    struct fuse_response response = {sizeof response, -EIO, folder->requests[0]->unique};
+    struct fuse_response response = {sizeof response, -choose_error(folder->requests[0]), folder->requests[0]->unique};
     (void)!write(folder->device, &response, sizeof response);
   }
 }
@@ -83,7 +92,7 @@ void attach_folder(uint32_t id, struct reader from) {
   while (folder < end && strcmp(folder->path, path)) folder++;
   int error = !is_init || !main_process ? EPERM : folder == folders + MAX_FOLDERS ? ENOSPC : 0;
   if (!error && folder == end) {
-    *folder = (struct folder){.path = strdup(path), .device = -1};
+    *folder = (struct folder){.path = strdup(path), .device = -1, .flags = read_u32(&head)};
     if (folder->path) folder_count++;
     else error = ENOMEM;
     for (struct stream *other = streams; other; other = other->next) add_relays(other);
@@ -116,9 +125,10 @@ void take_response(uint32_t id, const uint8_t *bytes, size_t count) {
   memcpy(&response, bytes, sizeof response);
   folder->is_lost = 0;
   folder->silent_since = now_ms();
-  if (!response.unique) (void)!write(folder->notices, bytes, count);
+  if (!response.unique && !take_summary(&folder->cache, bytes, count)) (void)!write(folder->notices, bytes, count);
   for (int at = 0; at < folder->count; at++) {
     if (folder->requests[at]->unique != response.unique) continue;
+    note_attributes(&folder->cache, folder->requests[at], bytes, count);
     (void)!write(folder->device, bytes, count);
     drop_request(folder, at);
     return;
@@ -126,14 +136,15 @@ void take_response(uint32_t id, const uint8_t *bytes, size_t count) {
 }
 
 /* A failure of this request would end the mount for good, so it does not wait for the client. */
-static void respond_to_init(int device, uint64_t unique) {
+static void respond_to_init(const struct folder *folder, uint64_t unique) {
   struct {
     struct fuse_response head;
     uint32_t major, minor, read_ahead, features;
     uint16_t max_background, congestion;
     uint32_t max_write, time_step, unused[9];
   } response = {{sizeof response, 0, unique}, 7, 31, ~0U, FEATURES, 48, 48, FUSE_DATA_BYTES, 1, {0}};
-  (void)!write(device, &response, sizeof response);
+  if (!(folder->flags & IS_VOLUME)) response.features |= HANDLE_KILLPRIV;
+  (void)!write(folder->device, &response, sizeof response);
 }
 
 static void read_requests(struct folder *folder) {
@@ -142,7 +153,8 @@ static void read_requests(struct folder *folder) {
     ssize_t bytes = read(folder->device, &next, sizeof next);
     if (bytes < 0 && errno == ENODEV) close_folder(folder);
     if (bytes <= 0) return;
-    if (next.head.opcode == FUSE_INIT) respond_to_init(folder->device, next.head.unique);
+    if (respond_from_cache(&folder->cache, folder->device, &next.head)) continue;
+    if (next.head.opcode == FUSE_INIT) respond_to_init(folder, next.head.unique);
     void *copy = next.head.opcode == FUSE_INTERRUPT ? 0 : malloc(bytes);
     if (!copy) continue;
     if (!folder->count) folder->silent_since = now_ms();
@@ -150,7 +162,13 @@ static void read_requests(struct folder *folder) {
   }
 }
 
+static int is_held(const struct folder *folder) {
+  return folder->count == 1 && !folder->sent && may_wait(&folder->cache, folder->requests[0]) &&
+         now_ms() - folder->silent_since < HOLD_MS;
+}
+
 static int can_send(const struct folder *folder) {
+  if (is_held(folder)) return 0;
   return folder->sent < folder->count && link_has_room() && is_attached(folder);
 }
 
@@ -158,7 +176,8 @@ int poll_folders(struct pollfd *polled, int *timeout_ms) {
   for (int at = 0; at < folder_count; at++) {
     struct folder *folder = folders + at;
     polled[at] = (struct pollfd){folder->count < MAX_REQUESTS ? folder->device : -1, POLLIN, 0};
-    if (folder->count && *timeout_ms) *timeout_ms = can_send(folder) ? 0 : 1000;
+    int wait_ms = is_held(folder) ? HOLD_MS : can_send(folder) ? 0 : 1000;
+    if (folder->count && (*timeout_ms < 0 || *timeout_ms > wait_ms)) *timeout_ms = wait_ms;
   }
   return folder_count;
 }

@@ -12,6 +12,10 @@ enum {
   FUSE_BATCH_FORGET = 42, FUSE_READDIRPLUS = 44
 };
 
+enum { FUSE_ACCESS = 34, FUSE_RENAME2 = 45 };
+/* Notices of a client that are for the agent, and not for the kernel. */
+enum { NOTICE_LOOK_UP = 1000, NOTICE_DROP_CACHES, NOTICE_SUMMARY };
+
 /* With this much data, a request and its response each fit into a frame. */
 #define FUSE_DATA_BYTES 61440
 

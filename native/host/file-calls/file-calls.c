@@ -25,8 +25,8 @@ enum { MAX_ARGUMENTS = 6 };
 
 #define CALL(name) {#name, SYS_##name}
 static const struct { const char *name; long number; } CALLS[] = {
-  CALL(fallocate), CALL(fcntl), CALL(flock), CALL(renameat2), CALL(utimensat),
-  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr), CALL(name_to_handle_at),
+  CALL(fallocate), CALL(fcntl), CALL(linkat), CALL(mknodat), CALL(renameat2), CALL(utimensat),
+  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr),
 };
 
 /* Takes numbers, bigints and buffers. Returns the call's result, or the negated error number. */

@@ -8,16 +8,20 @@ import {
   backoffMs,
   errorText,
   isAppError,
+  listInnerPaths,
   toErrorCode,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
+import { toStatePath } from "../api/state-folder.ts";
 import { FolderServer } from "./folder-server.ts";
-import { REQUEST_BYTES } from "./fuse-messages.ts";
+import { FolderState } from "./folder-state.ts";
+import { FuseRequest, OPCODE, REQUEST_BYTES } from "./fuse-messages.ts";
 import type { HostFolder } from "./host-folder.ts";
 
 const RETRY = { firstMs: 100, maxMs: 1_000 };
+const LAST_CHECK_MS = 3_000;
 const BUFFER_BYTES = 1_048_576;
 /** A node that has just restarted may not know a sandbox's node yet. */
 const MAX_MISSES = 3;
@@ -71,10 +75,59 @@ async function keepConnected(
   }
 }
 
+/** Returns false if the daemon does not say so in time. */
+const hasEnded = ({ client, sandbox }: LinkDeps): Promise<boolean> =>
+  client
+    .call("GET /v1/sandboxes/{id}", {
+      params: { id: sandbox.sandbox_id },
+      signal: AbortSignal.timeout(LAST_CHECK_MS),
+    })
+    .then(
+      ({ status, created_at }) => status === "STOPPED" || created_at !== sandbox.created_at,
+      (error: unknown) => isAppError(error, "sandbox_not_found"),
+    );
+
+async function readSettings({ client, sandbox }: LinkDeps, path: string, signal: AbortSignal) {
+  const request = { params: { id: sandbox.sandbox_id }, signal };
+  const [info, { guest }] = await Promise.all([
+    client.call("GET /v1/sandboxes/{id}", request),
+    client.call("GET /v1/sandboxes/{id}/config", request),
+  ]);
+  const folders = (guest?.folders ?? []).map((one) => one.path);
+  return {
+    inner: [
+      ...listInnerPaths(info, guest, path),
+      ...folders.filter((one) => one.startsWith(`${path}/`)),
+    ],
+    checksPermissions: guest?.container !== undefined,
+  };
+}
+
+function openState(io: CliIo, mountName: string, path: string): FolderState | undefined {
+  try {
+    return new FolderState(toStatePath(io, "folders"), mountName);
+  } catch (error) {
+    io.err(
+      `warning: ${path} is served without the records for a restart of this client: ${plain(errorText(error))}\n`,
+    );
+    return undefined;
+  }
+}
+
 /** Ends as `keepConnected` does. */
 export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<void> {
   const server = new FolderServer(folder);
+  const mountName = `${deps.sandbox.sandbox_id} ${deps.sandbox.created_at} ${folder.path}`;
+  const state = openState(deps.io, mountName, folder.path);
+  let isConfigured = false;
   await keepConnected(deps, async (signal) => {
+    if (isConfigured) server.dropCaches();
+    else
+      server.configure(
+        { ...(await readSettings(deps, folder.path, signal)), state },
+        deps.io.clock.now(),
+      );
+    isConfigured = true;
     const responses = new PassThrough({ highWaterMark: BUFFER_BYTES }).on("error", () => undefined);
     const requests = await deps.client.stream("POST /v1/sandboxes/{id}/folder", {
       params: { id: deps.sandbox.sandbox_id },
@@ -86,23 +139,34 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     const lost = new AbortController();
     requests.socket.setNoDelay().once("close", () => lost.abort());
     const sendNotices = (): void => {
-      if (!lost.signal.aborted && !responses.writableNeedDrain)
-        responses.write(server.takeNotices());
+      if (lost.signal.aborted || responses.writableNeedDrain) return;
+      const notices = server.takeNotices();
+      if (notices.length > 0) responses.write(notices);
     };
-    server.onNotice(sendNotices);
+    // The notices that a request causes travel with its response.
+    server.onNotice(() => void nextTurn().then(sendNotices));
     responses.on("drain", sendNotices);
     sendNotices();
     const reader = new MessageReader(REQUEST_BYTES);
     for await (const bytes of requests) {
-      for (const request of reader.read(bytes as Buffer)) {
+      const batch = [...reader.read(bytes as Buffer)];
+      const parts: Buffer[] = [];
+      for (const request of batch) {
         const response = await server.respond(request);
-        if (response !== undefined && !responses.write(response))
+        if (response !== undefined) parts.push(server.takeNotices(), response);
+        // No program waits for a release, so its response travels with the next.
+        const mayWait =
+          request !== batch.at(-1) && new FuseRequest(request).opcode === OPCODE.release;
+        if (parts.length > 0 && !mayWait && !responses.write(Buffer.concat(parts.splice(0))))
           await once(responses, "drain", { signal: lost.signal });
       }
       // This process may serve other guests.
       await nextTurn();
     }
-  }).finally(() => server.close());
+  }).finally(async () => {
+    server.close();
+    if (await hasEnded(deps)) state?.remove();
+  });
 }
 
 export const warnUnserved =

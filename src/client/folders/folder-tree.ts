@@ -11,37 +11,49 @@ import {
   fstatSync,
   lstatSync,
   openSync,
-  readdirSync,
   readlinkSync,
   statfsSync,
   watch,
 } from "node:fs";
 import { basename, dirname } from "node:path";
 import { AppError } from "../../domain/index.ts";
-import { entryNotice, errnoError, inodeNotice } from "./fuse-messages.ts";
+import { errnoError, hasCode, packText } from "./fuse-messages.ts";
 
 /** Node.js does not name this flag of Linux. It opens a place, and not the file's content. */
-const O_PATH = 0o10000000;
+export const O_PATH = 0o10000000;
 const ROOT_ID = 1n;
 const MAX_NODES = 1_000_000;
 const MAX_DEPTH = 512;
 const MAX_WATCHED = 20_000;
-const MAX_SEARCHED = 50_000;
+/** Marks the id of a file whose inode gave its id to a mount point before. */
+const SECOND_ID = 1n << 63n;
 /** How long a guest may keep what it was told. A notice can be lost, so both times are short. */
 const VALID_S = { watched: 30n, other: 1n };
 /** NFS, FUSE, 9p, CIFS and SMB2, whose changes by other machines cause no event. */
 const REMOTE_TYPES = [0x6969, 0x65735546, 0x1021997, 0xff534d42, 0xfe534d42];
 
-export interface FileNode {
+/** The time of birth tells a file from a deleted file that had its inode. It is 0 if unknown. */
+interface Identity {
+  inode: bigint;
+  birth: bigint;
+}
+
+export interface FileNode extends Identity {
   /** Follows from the inode, so that it stays the same for the client's next process. */
   readonly id: bigint;
   parent?: FileNode;
   name: string;
   lookups: number;
+  isFolder: boolean;
+  /** A mount lies at or below the node. See `MountPoints`. */
+  isPinned?: boolean;
+  /** A search for the folder has failed. */
+  isLost?: boolean;
   /** Tells a new folder from a deleted folder that had its inode. */
   generation: bigint;
   /** Of the attributes that the guest has. */
   stamp: string;
+  shownMtimeNs?: bigint;
   children?: Map<string, FileNode>;
   /** Null if the folder cannot be watched. */
   watcher?: FSWatcher | null;
@@ -49,23 +61,45 @@ export interface FileNode {
 
 export const toPath = (fd: number, name?: string): Buffer =>
   Buffer.from(`/proc/self/fd/${fd}${name === undefined ? "" : `/${name}`}`, "latin1");
-export const toStamp = ({ ino, ctimeNs, size, mode }: BigIntStats): string =>
-  `${ino} ${ctimeNs} ${size} ${mode}`;
+/** The same path for `callSystem`. */
+export const toSystemPath = (fd: number, name?: string): Buffer =>
+  packText(toPath(fd, name).toString("latin1"));
+export const toStamp = ({ ino, ctimeNs, mtimeNs, size, mode, nlink }: BigIntStats): string =>
+  `${ino} ${ctimeNs} ${mtimeNs} ${size} ${mode} ${nlink}`;
 export const statEntry = (fd: number, name: string) =>
   lstatSync(toPath(fd, name), { bigint: true, throwIfNoEntry: false });
 
+let hasBirths: boolean | undefined;
+/** Without `statx`, Node.js reports the last change as the birth, even in /proc, which has none. */
+export const toBirth = ({ birthtimeNs }: BigIntStats): bigint =>
+  (hasBirths ??= lstatSync("/proc/self").birthtimeMs === 0) ? birthtimeNs : 0n;
+
+/** The parts of the node's path in the served folder. */
+export function listNames(node: FileNode): string[] {
+  const names: string[] = [];
+  for (let at: FileNode | undefined = node; at?.name; at = at.parent) {
+    if (names.unshift(at.name) > MAX_DEPTH) throw errnoError("ELOOP");
+  }
+  return names;
+}
+
 export class FolderTree {
+  /** Has a name if it is a single file, which an editor may replace in its folder. */
+  readonly root: FileNode;
+  /** Called for each event in a watched folder, also for those that the guest has caused. */
+  onEvent: (folder: FileNode, name: string) => void = () => undefined;
+  /** Called for each name that may be new in a folder. */
+  onName: (folder: FileNode, name: string) => void = () => undefined;
+  /** Called for an id that the guest may have from this client's previous process. */
+  onUnknown: () => void = () => undefined;
   readonly #base: number;
   readonly #device: bigint;
-  /** Has a name if it is a single file, which an editor may replace in its folder. */
-  readonly #root: FileNode;
   readonly #nodes = new Map<bigint, FileNode>();
-  readonly #notify: (notice: Buffer) => void;
   #watched = 0;
-  #hasSearched = false;
+  #held: { readonly folder: FileNode; readonly fd: number } | undefined;
 
   /** @param source without links @throws AppError invalid_request if a link has taken its place */
-  constructor(source: string, isFile: boolean, notify: (notice: Buffer) => void) {
+  constructor(source: string, isFile: boolean) {
     const folder = isFile ? dirname(source) : source;
     this.#base = openSync(folder, O_PATH | constants.O_DIRECTORY);
     if (readlinkSync(toPath(this.#base)) !== folder) {
@@ -75,36 +109,85 @@ export class FolderTree {
         `${source} is not served: a link has replaced a part of it`,
       );
     }
-    this.#notify = notify;
     this.#device = fstatSync(this.#base, { bigint: true }).dev;
-    this.#root = {
-      id: ROOT_ID,
+    this.root = Object.assign(this.add(ROOT_ID), {
       name: isFile ? Buffer.from(basename(source)).toString("latin1") : "",
       lookups: Infinity,
-      generation: 0n,
-      stamp: "",
-    };
-    this.#nodes.set(ROOT_ID, this.#root);
-    this.watch(this.#root, this.#base);
+      isFolder: !isFile,
+    });
+    this.#watch(this.root, this.#base);
   }
 
   /** After ESTALE, the kernel looks the path up again. */
   get(id: bigint): FileNode {
-    if (!this.#nodes.has(id) && !this.#hasSearched) this.#search();
+    if (!this.#nodes.has(id)) this.onUnknown();
     const node = this.#nodes.get(id);
     if (node === undefined) throw errnoError("ESTALE");
     return node;
   }
 
+  /** Returns the node with this id. A new node has no place yet. */
+  add(id: bigint): FileNode {
+    const known = this.#nodes.get(id);
+    if (known !== undefined) return known;
+    if (this.#nodes.size >= MAX_NODES) throw errnoError("ENFILE");
+    const node = {
+      id,
+      inode: 0n,
+      birth: 0n,
+      name: "",
+      lookups: 0,
+      isFolder: false,
+      generation: 0n,
+      stamp: "",
+    };
+    this.#nodes.set(id, node);
+    return node;
+  }
+
+  find = (stats: BigIntStats): FileNode | undefined => this.#nodes.get(this.#toId(stats));
+
+  identify = (stats: BigIntStats): Identity => ({
+    inode: this.#toInode(stats),
+    birth: toBirth(stats),
+  });
+
+  isSame = ({ inode, birth }: Identity, stats: BigIntStats | undefined): boolean =>
+    stats !== undefined && inode === this.#toInode(stats) && birth === toBirth(stats);
+
   /** The descriptor is closed after the work. That of a link stands for the link itself. */
   use<T>(node: FileNode, work: (fd: number, stats: BigIntStats) => T): T {
-    const names: string[] = [];
-    for (let at: FileNode | undefined = node; at?.name; at = at.parent) {
-      if (names.unshift(at.name) > MAX_DEPTH) throw errnoError("ELOOP");
-    }
-    let fd = this.#base;
+    const check = (fd: number): T => {
+      const stats = fstatSync(fd, { bigint: true });
+      const isSame =
+        node === this.root ? node.isFolder || stats.isFile() : this.#toInode(stats) === node.inode;
+      if (!isSame) throw errnoError("ESTALE");
+      if (stats.isDirectory()) this.#watch(node, fd);
+      return work(fd, stats);
+    };
+    const held = this.#held;
+    if (held?.folder === node) return check(held.fd);
+    if (held !== undefined && held.folder === node.parent)
+      return this.usePath([node.name], check, held.fd);
+    return this.usePath(listNames(node), check);
+  }
+
+  /** Opens the folder's path once for work that uses the folder and its entries several times. */
+  hold<T>(folder: FileNode, work: () => T): T {
+    return this.useFolder(folder, (fd) => {
+      this.#held = { folder, fd };
+      try {
+        return work();
+      } finally {
+        this.#held = undefined;
+      }
+    });
+  }
+
+  usePath<T>(names: readonly string[], work: (fd: number) => T, from = this.#base): T {
+    let fd = from;
     const replace = (next: number): void => {
-      if (fd !== this.#base) closeSync(fd);
+      if (fd !== from) closeSync(fd);
       fd = next;
     };
     try {
@@ -112,63 +195,73 @@ export class FolderTree {
         for (const name of names)
           replace(openSync(toPath(fd, name), O_PATH | constants.O_NOFOLLOW));
       } catch (error) {
-        throw /^(ENOENT|ENOTDIR)$/.test((error as NodeJS.ErrnoException).code ?? "")
-          ? errnoError("ESTALE")
-          : error;
+        throw hasCode(error, "ENOENT", "ENOTDIR") ? errnoError("ESTALE") : error;
       }
-      const stats = fstatSync(fd, { bigint: true });
-      const isSame =
-        node === this.#root ? node.name === "" || stats.isFile() : this.#toId(stats) === node.id;
-      if (!isSame) throw errnoError("ESTALE");
-      return work(fd, stats);
+      return work(fd);
     } finally {
-      replace(this.#base);
+      replace(from);
     }
   }
 
-  useFolder<T>(node: FileNode | undefined, work: (fd: number) => T): T {
+  useFolder<T>(node: FileNode | undefined, work: (fd: number, stats: BigIntStats) => T): T {
     if (node === undefined) throw errnoError("EPERM");
     return this.use(node, (fd, stats) => {
       if (!stats.isDirectory()) throw errnoError("ENOTDIR");
-      this.watch(node, fd);
-      return work(fd);
+      return work(fd, stats);
     });
   }
 
-  /** Notes where a file is now. */
+  /** Returns the attributes of a node or of its entry, and undefined if they cannot be read. */
+  tryStat(node: FileNode, name?: string): BigIntStats | undefined {
+    try {
+      return name === undefined
+        ? this.use(node, (_fd, stats) => stats)
+        : this.useFolder(node, (fd) => statEntry(fd, name));
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Notes where a file is now. A file without a name can only be reached by its descriptors. */
   place(parent: FileNode, name: string, stats: BigIntStats): FileNode {
-    const id = this.#toId(stats);
-    if (this.#nodes.size >= MAX_NODES && !this.#nodes.has(id)) throw errnoError("ENFILE");
-    const node = Object.assign(this.#nodes.get(id) ?? { id, lookups: 0, generation: 0n }, {
-      parent,
-      name,
-      stamp: toStamp(stats),
+    const node = this.add(this.#toId(stats));
+    if (node.isFolder && !this.isSame(node, stats)) {
+      this.unwatch(node);
+      // In the same place, overlayfs may only have copied the folder to its upper layer.
+      if (node.parent !== parent || node.name !== name) node.generation++;
+    }
+    this.move(node, parent, name);
+    return Object.assign(node, this.identify(stats), {
+      isFolder: stats.isDirectory(),
+      isLost: false,
     });
-    this.#nodes.set(id, node);
-    (parent.children ??= new Map()).set(name, node);
-    return node;
   }
 
-  /** Notes that a name is gone. Another folder may get the inode, and needs a watch of its own. */
+  move(node: FileNode, parent: FileNode, name: string): void {
+    Object.assign(node, { parent, name });
+    (parent.children ??= new Map()).set(name, node);
+    this.onName(parent, name);
+  }
+
+  /** Notes that a name is gone. */
   remove(parent: FileNode, name: string): FileNode | undefined {
     const node = parent.children?.get(name);
     parent.children?.delete(name);
-    if (node !== undefined) this.#unwatch(node);
     return node;
   }
 
   forget(id: bigint, count: bigint): void {
     const node = this.#nodes.get(id);
-    if (node === undefined || (node.lookups -= Number(count)) > 0) return;
+    if (node === undefined || (node.lookups -= Number(count)) > 0 || node.isPinned) return;
     this.#nodes.delete(id);
-    this.#unwatch(node);
+    this.unwatch(node);
     if (node.parent?.children?.get(node.name) === node) node.parent.children.delete(node.name);
   }
 
   /** For what is in the folder. */
   validSeconds = (folder: FileNode): bigint => (folder.watcher ? VALID_S.watched : VALID_S.other);
 
-  watch(folder: FileNode, fd: number): void {
+  #watch(folder: FileNode, fd: number): void {
     if (folder.watcher !== undefined) return;
     folder.watcher = null;
     try {
@@ -177,9 +270,12 @@ export class FolderTree {
       folder.watcher = watch(
         toPath(fd),
         { encoding: "latin1", persistent: false },
-        (_event, name) => this.#compare(folder, name ?? ""),
+        (_event, name) => {
+          this.onName(folder, name ?? "");
+          this.onEvent(folder, name ?? "");
+        },
       );
-      folder.watcher.on("error", () => this.#unwatch(folder));
+      folder.watcher.on("error", () => this.unwatch(folder));
       this.#watched++;
     } catch {
       // The user's limit of watches is reached.
@@ -187,65 +283,22 @@ export class FolderTree {
   }
 
   close(): void {
-    for (const node of this.#nodes.values()) this.#unwatch(node);
+    for (const node of this.#nodes.values()) this.unwatch(node);
     closeSync(this.#base);
   }
 
-  #toId = ({ ino, dev }: BigIntStats): bigint =>
-    BigInt.asUintN(63, ino ^ ((dev ^ this.#device) << 40n)) + 2n;
-
-  #unwatch(node: FileNode): void {
+  /** The next use of the folder watches it again. */
+  unwatch(node: FileNode): void {
     if (node.watcher) this.#watched--;
     node.watcher?.close();
     node.watcher = undefined;
   }
 
-  /** The guest's own changes cause events as well, but leave no difference. */
-  #compare(folder: FileNode, name: string): void {
-    const isOfFile = this.#root.name !== "";
-    if (name === "" || (isOfFile && name !== this.#root.name)) return;
-    const known = isOfFile ? this.#root : folder.children?.get(name);
-    try {
-      const now = isOfFile
-        ? statEntry(this.#base, name)
-        : this.useFolder(folder, (fd) => statEntry(fd, name));
-      if (known !== undefined && known.stamp !== (now && toStamp(now))) {
-        // A folder that was deleted and created again may have its earlier inode.
-        if (!isOfFile && known.watcher) this.#renew(known);
-        this.#notify(inodeNotice(known.id));
-      }
-      if (isOfFile || known?.id === (now && this.#toId(now))) return;
-    } catch {
-      // The folder itself is gone.
-    }
-    this.remove(folder, name);
-    this.#notify(entryNotice(folder.id, name));
-    this.#notify(inodeNotice(folder.id));
-  }
+  #toInode = ({ ino, dev }: BigIntStats): bigint =>
+    BigInt.asUintN(63, ino ^ ((dev ^ this.#device) << 40n)) + 2n;
 
-  #renew(folder: FileNode): void {
-    this.#unwatch(folder);
-    for (const name of [...(folder.children?.keys() ?? [])]) this.#compare(folder, name);
-  }
-
-  /** Finds the open files and folders that the guest has from this client's previous process. */
-  #search(): void {
-    this.#hasSearched = true;
-    const folders = new Set([this.#root]);
-    const add = (folder: FileNode, fd: number): void => {
-      for (const name of readdirSync(toPath(fd), "latin1").slice(0, MAX_SEARCHED)) {
-        const stats = statEntry(fd, name);
-        if (stats === undefined) continue;
-        const node = this.place(folder, name, stats);
-        if (stats.isDirectory()) folders.add(node);
-      }
-    };
-    for (const folder of folders) {
-      try {
-        if (this.#nodes.size < MAX_SEARCHED) this.useFolder(folder, (fd) => add(folder, fd));
-      } catch {
-        // The user may not read it, so the guest has nothing open there.
-      }
-    }
+  #toId(stats: BigIntStats): bigint {
+    const inode = this.#toInode(stats);
+    return this.#nodes.get(inode)?.isPinned ? inode ^ SECOND_ID : inode;
   }
 }

@@ -23,18 +23,26 @@ export const OPCODE = {
   fsync: 20,
   init: 26,
   fsyncdir: 30,
+  access: 34,
   create: 35,
   batchForget: 42,
+  fallocate: 43,
   readdirplus: 44,
+  rename2: 45,
+  tmpfile: 51,
 } as const;
 export const REQUEST_BYTES = { min: 40, max: 65_536 };
 export const RESPONSE_HEAD_BYTES = 16;
 export const MAX_DATA_BYTES = 61_440;
-const NOTICE = { inode: 2, entry: 3 };
+/** From 1000 on, they are for the agent. An earlier agent's kernel ignores them. */
+const NOTICE = { inode: 2, entry: 3, lookUp: 1_000, dropCaches: 1_001, summary: 1_002 };
 const NS_PER_S = 1_000_000_000n;
 
 export const errnoError = (code: keyof typeof constants.errno): Error =>
   Object.assign(new Error(code), { code });
+
+export const hasCode = (error: unknown, ...codes: readonly string[]): boolean =>
+  codes.includes((error as NodeJS.ErrnoException).code ?? "");
 
 /** Reading beyond its end throws a RangeError. */
 export class FuseRequest {
@@ -126,18 +134,42 @@ export function toErrorResponse(unique: bigint, error: unknown): Buffer {
   return toResponse(unique, errno ?? -(numbers[code] ?? constants.errno.EINVAL));
 }
 
+/** The nanoseconds are never negative, also before 1970. */
+export function splitTime(ns: bigint): [seconds: bigint, nanoseconds: bigint] {
+  const rest = ((ns % NS_PER_S) + NS_PER_S) % NS_PER_S;
+  return [(ns - rest) / NS_PER_S, rest];
+}
+
+export interface Ownership {
+  readonly uid: number;
+  readonly gid: number;
+  /** With the file's type. */
+  readonly mode: number;
+}
+
 export function packAttributes(
   id: bigint,
-  { size, blocks, atimeNs, mtimeNs, ctimeNs, mode, nlink, uid, gid }: BigIntStats,
+  { mode, uid, gid }: Ownership,
+  {
+    size = 0n,
+    blocks = 0n,
+    atimeNs = 0n,
+    mtimeNs = 0n,
+    ctimeNs = 0n,
+    nlink = 1n,
+  }: Partial<BigIntStats> = {},
 ): Buffer {
-  const times = [atimeNs, mtimeNs, ctimeNs];
+  const times = [atimeNs, mtimeNs, ctimeNs].map(splitTime);
   return pack(
     id,
     size,
     blocks,
-    ...times.map((ns) => ns / NS_PER_S),
-    ...times.map((ns) => Math.max(0, Number(ns % NS_PER_S))),
-    ...[mode, nlink, uid, gid].map(Number),
+    ...times.map(([seconds]) => seconds),
+    ...times.map(([, nanoseconds]) => Number(nanoseconds)),
+    mode,
+    Number(nlink),
+    uid,
+    gid,
     0,
     4_096,
     0,
@@ -147,6 +179,21 @@ export function packAttributes(
 /** Makes the kernel forget a node's attributes and content. */
 export const inodeNotice = (id: bigint): Buffer => toResponse(0n, NOTICE.inode, pack(id, 0n, 0n));
 
-/** Makes the kernel look a name up again. */
-export const entryNotice = (parent: bigint, name: string): Buffer =>
-  toResponse(0n, NOTICE.entry, pack(parent, name.length, 0), Buffer.from(`${name}\0`, "latin1"));
+/** With the zero byte that ends a text in C. */
+export const packText = (text: string): Buffer => Buffer.from(`${text}\0`, "latin1");
+
+/**
+ * Makes the kernel look a name up again, and detaches the mounts at and below the name.
+ * @param onlyExpires spares these mounts, from Linux 6.2 on
+ */
+export const entryNotice = (parent: bigint, name: string, onlyExpires: boolean): Buffer =>
+  toResponse(0n, NOTICE.entry, pack(parent, name.length, Number(onlyExpires)), packText(name));
+
+/** Makes the agent look a renamed folder up, for which the kernel moves its entry and its mounts. */
+export const lookUpNotice = (path: string): Buffer => toResponse(0n, NOTICE.lookUp, packText(path));
+
+/** Makes the kernel forget all names and files that are not in use. */
+export const dropCachesNotice = (): Buffer => toResponse(0n, NOTICE.dropCaches);
+
+export const summaryNotice = (id: bigint, attributes: readonly Buffer[], names: Buffer): Buffer =>
+  toResponse(0n, NOTICE.summary, pack(id), ...attributes, names);

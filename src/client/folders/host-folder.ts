@@ -4,6 +4,9 @@ import { posix } from "node:path";
 import { AppError } from "../../domain/core.ts";
 import type { GuestFolder } from "../../domain/index.ts";
 
+/** The only device that can be a source. It hides a file. */
+export const NULL_SOURCE = "/dev/null";
+
 export interface HostFolder extends GuestFolder {
   /** Absolute, and without links. */
   readonly source: string;
@@ -26,8 +29,9 @@ export function resolveHostFolder(
     throw refusal("", cause);
   }
   const stats = statSync(source);
-  if (!stats.isFile() && !stats.isDirectory()) throw refusal(": it is no folder or regular file");
-  return { source, path: posix.resolve("/", path), is_file: stats.isFile(), read_only: readOnly };
+  const is_file = stats.isFile() || source === NULL_SOURCE;
+  if (!is_file && !stats.isDirectory()) throw refusal(": it is no folder or regular file");
+  return { source, path: posix.resolve("/", path), is_file, read_only: readOnly };
 }
 
 /** The daemon does not learn where the files are. */

@@ -1,86 +1,155 @@
-/** The content and the attributes of a served folder's files. */
+/** The open files of a served folder, and their content. */
 import { randomBytes } from "node:crypto";
 import {
   type BigIntStats,
   chmodSync,
-  chownSync,
   closeSync,
   constants,
   fstatSync,
   fsync,
   ftruncateSync,
   openSync,
+  readFileSync,
   readSync,
-  utimesSync,
   writeSync,
 } from "node:fs";
 import { promisify } from "node:util";
-import { type FileNode, type FolderTree, toPath, toStamp } from "./folder-tree.ts";
-import { FuseRequest, MAX_DATA_BYTES, errnoError, pack, packAttributes } from "./fuse-messages.ts";
+import type { NoteState } from "./change-journal.ts";
+import { type FileOwners, SET_ID_BITS } from "./file-owners.ts";
+import { type FileNode, type FolderTree, O_PATH, toBirth, toPath, toStamp } from "./folder-tree.ts";
+import {
+  type FuseRequest,
+  MAX_DATA_BYTES,
+  errnoError,
+  inodeNotice,
+  pack,
+  splitTime,
+} from "./fuse-messages.ts";
+import type { MountPoints } from "./mount-points.ts";
+import { UTIME_OMIT, callSystem, trySystem } from "./system-calls.ts";
 
 const { O_RDONLY, O_WRONLY, O_RDWR, O_APPEND } = constants;
-const MAX_OPEN_FILES = 4_096;
-const SET = { mode: 1, uid: 2, gid: 4, size: 8, atime: 16, mtime: 32 };
-/** The guest's programs must not become programs that run as the client's user. */
-const SET_ID_BITS = 0o6000;
+const ACCESS_MODE = O_WRONLY | O_RDWR;
+const F_SETFL = 4;
+/** The write comes from mapped pages. */
+const WRITE_CACHE = 1;
+/** The kernel sets this flag for writes that bypass its page cache. */
+const WRITE_LOCKOWNER = 2;
+export const DIRECT_IO = 1;
+/**
+ * A handle tells the client's next process how to open the file again: it has this mark, the access
+ * mode, a digest of the file's birth, and a serial number. Those of 0.3.0 lack the mark.
+ */
+const HANDLE = { mark: 1n << 63n, modeShift: 61n, birthShift: 40n, birthBits: 21, serialBits: 40 };
+/** The largest prime of 21 bits. */
+const BIRTH_MODULUS = 2_097_143n;
 
-export const toOpenFlags = (flags: number): number => flags & (O_WRONLY | O_RDWR | O_APPEND);
-export const toFileMode = (mode: number): number => mode & 0o7777 & ~SET_ID_BITS;
+export const toOpenFlags = (flags: number): number => flags & (ACCESS_MODE | O_APPEND);
+const digestBirth = (birth: bigint): bigint => BigInt.asUintN(64, birth) % BIRTH_MODULUS;
 
-/** Opens no device or pipe of this machine. */
-function openContent(place: number, stats: BigIntStats, flags: number): number {
-  if (!stats.isFile() && !stats.isDirectory()) throw errnoError("EPERM");
-  const mode = Number(stats.mode);
-  if (flags !== O_RDONLY && stats.isFile() && (mode & SET_ID_BITS) !== 0)
-    chmodSync(toPath(place), toFileMode(mode));
-  return openSync(toPath(place), flags);
+/** One guest must not take the descriptors that the client needs for others. */
+function readMaxDescriptors(): number {
+  const [, limit = 1_024] =
+    /open files +(\d+)/.exec(readFileSync("/proc/self/limits", "utf8")) ?? [];
+  return Math.min(Number(limit) / 4, 65_536);
+}
+
+interface OpenFile {
+  readonly node: FileNode;
+  readonly fd: number;
+  flags: number;
+}
+
+interface OpenFilesDeps {
+  readonly tree: FolderTree;
+  readonly mounts: MountPoints;
+  readonly owners: FileOwners;
+  readonly notify: (notice: Buffer) => void;
+  readonly isReadOnly: boolean;
 }
 
 export class OpenFiles {
-  readonly #tree: FolderTree;
-  readonly #handles = new Map<bigint, { readonly fd: number; readonly node: FileNode }>();
+  readonly #deps: OpenFilesDeps;
+  readonly #handles = new Map<bigint, OpenFile>();
+  readonly #byNode = new WeakMap<FileNode, Set<OpenFile>>();
+  readonly #maxDescriptors = readMaxDescriptors();
   /** Handles of the client's previous process must not name other files. */
-  #next = BigInt(randomBytes(6).readUIntLE(0, 6)) << 8n;
+  #serial = randomBytes(8).readBigUInt64LE();
 
-  constructor(tree: FolderTree) {
-    this.#tree = tree;
+  constructor(deps: OpenFilesDeps) {
+    this.#deps = deps;
   }
 
-  /** Takes the descriptor over. */
-  add(node: FileNode, fd: number): Buffer {
-    if (this.#handles.size >= MAX_OPEN_FILES) {
-      closeSync(fd);
-      throw errnoError("ENFILE");
-    }
-    this.#handles.set(++this.#next, { fd, node });
-    return pack(this.#next, 0n);
+  /** Takes the descriptor over. Beyond the limit, the file is opened anew for each request. */
+  add(node: FileNode, fd: number, flags: number): Buffer {
+    const handle =
+      HANDLE.mark |
+      (BigInt(flags & ACCESS_MODE) << HANDLE.modeShift) |
+      (digestBirth(toBirth(fstatSync(fd, { bigint: true }))) << HANDLE.birthShift) |
+      BigInt.asUintN(HANDLE.serialBits, ++this.#serial);
+    if (!this.#keep(handle, { node, fd, flags })) closeSync(fd);
+    // The page cache would split an append at a page's end, where another writer could get between.
+    return pack(handle, flags === (O_WRONLY | O_APPEND) ? DIRECT_IO : 0, 0);
   }
 
-  open = (node: FileNode, flags: number): Buffer => this.add(node, this.#open(node, flags));
+  open(node: FileNode, flags: number): Buffer {
+    return this.add(node, this.#open(node, flags), flags);
+  }
+
+  openPlace = (node: FileNode, handle: bigint): number =>
+    this.#useContent(node, handle, O_RDONLY, ({ fd }) => openSync(toPath(fd), O_PATH));
 
   release(handles: Iterable<bigint> = this.#handles.keys()): void {
     for (const handle of handles) {
-      const { fd } = this.#handles.get(handle) ?? {};
+      const file = this.#handles.get(handle);
+      if (file === undefined) continue;
       this.#handles.delete(handle);
-      if (fd !== undefined) closeSync(fd);
+      this.#byNode.get(file.node)?.delete(file);
+      closeSync(file.fd);
     }
   }
 
   read(node: FileNode, request: FuseRequest): Buffer {
     const [handle, offset] = [request.u64(), request.offset()];
     const bytes = Buffer.allocUnsafe(Math.min(request.u32(), MAX_DATA_BYTES));
-    return this.#useContent(node, handle, O_RDONLY, (fd) =>
+    return this.#useContent(node, handle, O_RDONLY, ({ fd }) =>
       bytes.subarray(0, readSync(fd, bytes, 0, bytes.length, offset)),
     );
   }
 
-  write(node: FileNode, request: FuseRequest): Buffer {
-    const [handle, offset, bytes] = [request.u64(), request.offset(), request.skip(24).rest()];
-    return this.#useContent(node, handle, O_WRONLY, (fd) => {
-      const written = writeSync(fd, bytes, 0, bytes.length, offset);
-      node.stamp = toStamp(fstatSync(fd, { bigint: true }));
-      return pack(written, 0);
-    });
+  write(node: FileNode, request: FuseRequest, note: NoteState): Buffer {
+    const [handle, offset, kind] = [request.u64(), request.offset(), request.skip(4).u32()];
+    const [flags, bytes] = [request.skip(8).u32(), request.skip(4).rest()];
+    // Each write decides: a program can change the flag, and mapped pages use any writable handle.
+    const append = kind & WRITE_CACHE ? 0 : flags & O_APPEND;
+    return this.#useContent(node, handle, O_WRONLY | append, (file) =>
+      this.#withAppendFlag(file, append, (fd) => {
+        const earlier = append ? note(fstatSync(fd, { bigint: true }).size) : undefined;
+        const done = earlier === undefined ? 0 : this.#countAppended(node, earlier, bytes);
+        const written = done + writeSync(fd, bytes, done, bytes.length - done, offset);
+        const stats = fstatSync(fd, { bigint: true });
+        node.stamp = toStamp(stats);
+        const isShifted = append !== 0 && Number(stats.size) !== offset + written;
+        if (isShifted || kind & WRITE_LOCKOWNER) this.#showToReaders(node, fd, stats);
+        return pack(written, 0);
+      }),
+    );
+  }
+
+  truncate(node: FileNode, handle: bigint, size: number): void {
+    this.#useContent(node, handle, O_WRONLY, ({ fd }) => ftruncateSync(fd, size));
+  }
+
+  allocate(node: FileNode, request: FuseRequest): void {
+    const [handle, offset, length, mode] = [
+      request.u64(),
+      request.u64(),
+      request.u64(),
+      request.u32(),
+    ];
+    this.#useContent(node, handle, O_WRONLY, ({ fd }) =>
+      callSystem("fallocate", fd, mode, offset, length),
+    );
   }
 
   /** The only work that may take seconds, and so the only work outside of this thread. */
@@ -90,59 +159,89 @@ export class OpenFiles {
     await promisify(fsync)(fd).finally(() => known ?? closeSync(fd));
   }
 
-  getAttributes(node: FileNode): Buffer[] {
-    const stats = this.#use(node, (_fd, found) => found);
-    node.stamp = toStamp(stats);
-    return [pack(this.#tree.validSeconds(node.parent ?? node), 0n), packAttributes(node.id, stats)];
+  /** Like `FolderTree.use`, and also reaches an open file that was deleted. */
+  use<T>(node: FileNode, work: (fd: number, stats: BigIntStats) => T): T {
+    const { tree } = this.#deps;
+    const [file] = this.#byNode.get(node) ?? [];
+    // These nodes stand for whichever file has their name.
+    const isByName = (node === tree.root || node.isPinned === true) && file && tree.tryStat(node);
+    return file === undefined || isByName
+      ? tree.use(node, work)
+      : work(file.fd, fstatSync(file.fd, { bigint: true }));
   }
 
-  setAttributes(node: FileNode, request: FuseRequest): Buffer[] {
-    const [what, handle, size] = [request.u32(), request.skip(4).u64(), request.offset()];
-    const seconds = [request.skip(8).u64(), request.u64()];
-    request.skip(8);
-    const [atime = 0, mtime = 0] = seconds.map(
-      (whole) => Math.max(0, Number(BigInt.asIntN(64, whole))) + request.u32() / 1e9,
-    );
-    const [mode, uid, gid] = [request.skip(4).u32(), request.skip(4).u32(), request.u32()];
-    const choose = (flag: number, given: number, kept: number) => (what & flag ? given : kept);
-    if (what & SET.size) this.#useContent(node, handle, O_WRONLY, (fd) => ftruncateSync(fd, size));
-    this.#use(node, (fd, stats) => {
-      if (what & (SET.uid | SET.gid))
-        chownSync(toPath(fd), choose(SET.uid, uid, -1), choose(SET.gid, gid, -1));
-      if (what & SET.mode && !stats.isSymbolicLink())
-        chmodSync(toPath(fd), stats.isDirectory() ? mode & 0o7777 : toFileMode(mode));
-      if (what & (SET.atime | SET.mtime))
-        utimesSync(
-          toPath(fd),
-          choose(SET.atime, atime, Number(stats.atimeNs) / 1e9),
-          choose(SET.mtime, mtime, Number(stats.mtimeNs) / 1e9),
-        );
+  /** Opens no device or pipe of this machine. */
+  #open(node: FileNode, flags: number, birthDigest?: bigint): number {
+    const { mounts, owners, isReadOnly } = this.#deps;
+    if (isReadOnly && flags & ACCESS_MODE) throw errnoError("EROFS");
+    return this.use(node, (place, stats) => {
+      if (!stats.isFile() && !stats.isDirectory()) throw errnoError("EPERM");
+      if (mounts.hides(node, stats)) throw errnoError("EACCES");
+      if (birthDigest !== undefined && birthDigest !== digestBirth(toBirth(stats)))
+        throw errnoError("ESTALE");
+      const mode = Number(stats.mode);
+      if (flags & ACCESS_MODE && stats.isFile() && mode & SET_ID_BITS)
+        chmodSync(toPath(place), mode & ~SET_ID_BITS);
+      const open = () => openSync(toPath(place), flags);
+      return isReadOnly ? open() : owners.withAccess(stats, place, open);
     });
-    return this.getAttributes(node);
   }
 
-  /** Also reaches an open file that was deleted. */
-  #use<T>(node: FileNode, work: (fd: number, stats: BigIntStats) => T): T {
+  #keep(handle: bigint, file: OpenFile): boolean {
+    if (this.#handles.size >= this.#maxDescriptors) return false;
+    this.#handles.set(handle, file);
+    this.#byNode.set(file.node, (this.#byNode.get(file.node) ?? new Set<OpenFile>()).add(file));
+    return true;
+  }
+
+  /** A handle is unknown after a rollback of the guest, or a restart of this client. */
+  #useContent<T>(node: FileNode, handle: bigint, needed: number, work: (file: OpenFile) => T): T {
+    const known = this.#handles.get(handle);
+    if (known !== undefined) return work(known);
+    const isMarked = handle >= HANDLE.mark;
+    const flags = isMarked
+      ? (Number(handle >> HANDLE.modeShift) & ACCESS_MODE) | (needed & O_APPEND)
+      : needed;
+    const birth = BigInt.asUintN(HANDLE.birthBits, handle >> HANDLE.birthShift);
+    const file = { node, flags, fd: this.#open(node, flags, isMarked ? birth : undefined) };
     try {
-      return this.#tree.use(node, work);
-    } catch (error) {
-      const { fd } = [...this.#handles.values()].find((one) => one.node === node) ?? {};
-      if (fd === undefined || (error as NodeJS.ErrnoException).code !== "ESTALE") throw error;
-      return work(fd, fstatSync(fd, { bigint: true }));
+      return work(file);
+    } finally {
+      if (!isMarked || !this.#keep(handle, file)) closeSync(file.fd);
     }
   }
 
-  #open = (node: FileNode, flags: number): number =>
-    this.#tree.use(node, (place, stats) => openContent(place, stats, flags));
-
-  /** A handle is unknown after a rollback of the guest, or a restart of this client. */
-  #useContent<T>(node: FileNode, handle: bigint, flags: number, work: (fd: number) => T): T {
-    const known = this.#handles.get(handle)?.fd;
-    const fd = known ?? this.#open(node, flags);
+  /** Linux ignores the position of a write to a descriptor with `O_APPEND`. */
+  #withAppendFlag<T>(file: OpenFile, append: number, work: (fd: number) => T): T {
+    const flags = (file.flags & ACCESS_MODE) | append;
+    if (flags === file.flags || trySystem("fcntl", file.fd, F_SETFL, append) === 0) {
+      file.flags = flags;
+      return work(file.fd);
+    }
+    const fd = openSync(toPath(file.fd), flags);
     try {
       return work(fd);
     } finally {
-      if (known === undefined) closeSync(fd);
+      closeSync(fd);
     }
+  }
+
+  /** Returns how many of the bytes a process has appended at this position before it ended. */
+  #countAppended(node: FileNode, position: bigint, bytes: Buffer): number {
+    const found = Buffer.alloc(bytes.length);
+    const count = this.#useContent(node, 0n, O_RDONLY, ({ fd }) =>
+      readSync(fd, found, 0, found.length, position),
+    );
+    return found.compare(bytes, 0, count, 0, count) === 0 ? count : 0;
+  }
+
+  /** After a write that the guest's page cache lacks, or has in another place. */
+  #showToReaders(node: FileNode, fd: number, { mtimeNs }: BigIntStats): void {
+    const files = [...(this.#byNode.get(node) ?? [])];
+    if (files.every(({ flags }) => (flags & ACCESS_MODE) === O_WRONLY)) return;
+    this.#deps.notify(inodeNotice(node.id));
+    // A read can overtake the notice. It drops the pages if the time differs, but clocks are coarse.
+    if (mtimeNs === node.shownMtimeNs)
+      trySystem("utimensat", fd, 0, pack(0n, UTIME_OMIT, ...splitTime(mtimeNs + 1n)), 0);
   }
 }

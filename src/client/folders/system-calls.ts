@@ -7,18 +7,21 @@ import { errnoError } from "./fuse-messages.ts";
 
 type CallName =
   | "fallocate"
-  | "fcntl"
-  | "flock"
   | "renameat2"
   | "utimensat"
   | "getxattr"
   | "lgetxattr"
   | "setxattr"
   | "removexattr"
-  | "name_to_handle_at";
+  | "fcntl"
+  | "linkat"
+  | "mknodat";
 /** A buffer is passed by its address, and must have the size that the call expects. */
 type Argument = number | bigint | Buffer;
 type Addon = Partial<Record<CallName, (...args: Argument[]) => number>>;
+
+export const AT_FDCWD = -100;
+export const [UTIME_OMIT, UTIME_NOW] = [2n ** 30n - 2n, 2n ** 30n - 1n];
 
 let addon: Addon | undefined;
 
@@ -33,6 +36,8 @@ function loadAddon(): Addon {
   }
   return loaded.exports;
 }
+
+export const hasSystemCalls = (): boolean => "utimensat" in (addon ??= loadAddon());
 
 /** Returns a negated error number on failure, and undefined without the addon. */
 export const trySystem = (name: CallName, ...args: Argument[]): number | undefined =>

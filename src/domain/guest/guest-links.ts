@@ -35,7 +35,7 @@ export interface GuestLinks {
    * @param inner paths below it that keep their present content
    */
   attachFolder(
-    folder: GuestFolder & { readonly is_volume?: boolean },
+    folder: GuestFolder & { readonly is_volume?: boolean; readonly checks_permissions?: boolean },
     inner: readonly string[],
     onRequest: OnMessage,
   ): GuestMessages;

@@ -57,10 +57,20 @@ const SAMPLES = [
     request("statfs", ROOT),
     request("batchForget", 0n, 1n, FILE, 1n),
   ],
+  [
+    request("rename2", ROOT, ROOT, 2, 0, "sub", "up"),
+    request("mknod", SUB, 0o10644, 0, 0n, "pipe"),
+    request("tmpfile", UP, ...createFields("/")),
+    request("access", FILE, 1, 0),
+  ],
 ].map((requests) => Buffer.concat(requests));
 
 async function serve(source: string, pieces: readonly Buffer[]): Promise<number | undefined> {
-  const server = new FolderServer({ source });
+  const server = new FolderServer({
+    source,
+    inner: ["/file", "/up/secret"],
+    checksPermissions: true,
+  });
   try {
     const ids = new Map<bigint, bigint>();
     for (const name of NAMES)

@@ -81,9 +81,10 @@ const folder = route(
     const { links } = await guests.access(sandbox_id, { resumes: false });
     await links.awaitFolders(folders.filter((one) => isBelow(path, one.path)));
     const inner = listInnerPaths(sandbox, options, path);
+    const mount = { ...wanted, checks_permissions: options?.container !== undefined };
     return relayConnection(
       c,
-      toConnection((onRequest) => links.attachFolder(wanted, inner, onRequest)),
+      toConnection((onRequest) => links.attachFolder(mount, inner, onRequest)),
     );
   },
 );

@@ -17,7 +17,7 @@ import { GuestError, GuestStream, numberAt } from "./guest-stream.ts";
 export const LINKS_PROTOCOL = 3;
 /** For the guest to load a module on a busy host, and for a client to connect. */
 const WAIT_MS = 30_000;
-const FOLDER_FLAG = { file: 1, readOnly: 2, volume: 4 };
+const FOLDER_FLAG = { file: 1, readOnly: 2, volume: 4, checksPermissions: 8 };
 
 const encodeNetworks = ({ addresses, hosts }: GuestNetworks): Buffer =>
   encode(
@@ -63,12 +63,13 @@ export class AgentLinks implements GuestLinks {
   };
 
   attachFolder: GuestLinks["attachFolder"] = (folder, inner, onRequest) => {
-    const { path, is_file, read_only, is_volume } = folder;
+    const { path, is_file, read_only, is_volume, checks_permissions } = folder;
     assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
     const flags =
       (is_file ? FOLDER_FLAG.file : 0) |
       (read_only ? FOLDER_FLAG.readOnly : 0) |
-      (is_volume ? FOLDER_FLAG.volume : 0);
+      (is_volume ? FOLDER_FLAG.volume : 0) |
+      (checks_permissions ? FOLDER_FLAG.checksPermissions : 0);
     const stream = this.#connection.open(REQUEST.folder, path, flags, ...inner);
     const { resolve } = this.#getMount(path);
     stream.started.then(

@@ -10,6 +10,7 @@ import { runTool } from "./guest-volumes.ts";
 
 /** The first version of the agent's protocol with mounts and limits. */
 const MIN_PROTOCOL = 2;
+const MOUNT_POINTS_PROTOCOL = 4;
 /** From <sys/mount.h>. */
 const MS = {
   ro: 1,
@@ -113,8 +114,9 @@ export async function mountTmpfs(
 
 async function applyMounts(connection: AgentConnection, options: GuestOptions) {
   const { writable_folders = [], shm_bytes, read_only = false, folders = [] } = options;
-  // These are mounted later, when a read-only root takes no new mount point.
-  for (const { path, is_file } of read_only ? folders : []) {
+  // These are mounted later, when an earlier agent can create no mount point on a read-only root.
+  const needsMountPoints = read_only && connection.protocol < MOUNT_POINTS_PROTOCOL;
+  for (const { path, is_file } of needsMountPoints ? folders : []) {
     await makeFolder(connection, is_file ? path.replace(/[^/]+$/, "") : path);
     if (is_file) await writeBytes(connection, path, Buffer.alloc(0), { onlyNew: true });
   }

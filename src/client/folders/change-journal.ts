@@ -1,0 +1,80 @@
+/**
+ * Remembers the latest changes, because the agent repeats a request whose response was lost. A file
+ * carries them to the client's next process. It is not flushed, and nor are the changes themselves.
+ */
+import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
+
+/** Twice of what an agent has under way. */
+const SLOTS = 128;
+/** Divides a page, so that the end of the process never leaves half a slot. */
+const SLOT_BYTES = 512;
+/** A slot begins with the first bytes of its request. */
+const AT = { sequence: 128, hasState: 134, state: 136, response: 144 };
+/** They may differ when the agent repeats the request. */
+const AGENT_FLAGS = { from: 36, to: 40 };
+
+/**
+ * Records the state of a file just before a change that must not be made twice.
+ * @returns the state that a process has recorded before it ended in the middle of this change
+ */
+export type NoteState = (state: bigint) => bigint | undefined;
+
+export class ChangeJournal {
+  readonly #slots: Buffer[];
+  readonly #fd: number | undefined;
+  #sequence: number;
+
+  constructor(file?: string) {
+    const bytes = Buffer.alloc(SLOTS * SLOT_BYTES);
+    if (file !== undefined) {
+      this.#fd = openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
+      // Takes the space now, so that a guest can still delete files when the disk is full.
+      if (readSync(this.#fd, bytes) < bytes.length) this.#write(bytes, 0);
+    }
+    this.#slots = Array.from({ length: SLOTS }, (_, at) =>
+      bytes.subarray(at * SLOT_BYTES, (at + 1) * SLOT_BYTES),
+    );
+    this.#sequence = Math.max(...this.#slots.map((slot) => slot.readUIntLE(AT.sequence, 6)));
+  }
+
+  /** @param change returns the response, also for a failure */
+  applyOnce(message: Uint8Array, isRepeated: boolean, change: (note: NoteState) => Buffer): Buffer {
+    // A guest uses its request numbers again after a rollback, so they are no sufficient key.
+    const key = Buffer.concat([message], AT.sequence).fill(0, AGENT_FLAGS.from, AGENT_FLAGS.to);
+    const known = isRepeated
+      ? this.#slots.find((one) => key.compare(one, 0, key.length) === 0)
+      : undefined;
+    const slot = known ?? this.#takeSlot(key);
+    const length = slot.readUInt32LE(AT.response);
+    if (length > 0) return Buffer.from(slot.subarray(AT.response, AT.response + length));
+    const earlier = slot[AT.hasState] ? slot.readBigUInt64LE(AT.state) : undefined;
+    const store = () => this.#write(slot, (slot.readUIntLE(AT.sequence, 6) % SLOTS) * SLOT_BYTES);
+    const response = change((state) => {
+      slot[AT.hasState] = 1;
+      slot.writeBigUInt64LE(BigInt.asUintN(64, earlier ?? state), AT.state);
+      store();
+      return earlier;
+    });
+    response.copy(slot, AT.response);
+    store();
+    return response;
+  }
+
+  close(): void {
+    if (this.#fd !== undefined) closeSync(this.#fd);
+  }
+
+  #takeSlot(key: Buffer): Buffer {
+    const slot = Buffer.concat([key], SLOT_BYTES);
+    slot.writeUIntLE(++this.#sequence, AT.sequence, 6);
+    return (this.#slots[this.#sequence % SLOTS] = slot);
+  }
+
+  #write(bytes: Buffer, position: number): void {
+    try {
+      if (this.#fd !== undefined) writeSync(this.#fd, bytes, 0, bytes.length, position);
+    } catch {
+      // The slots in memory still cover the reconnections of this process.
+    }
+  }
+}

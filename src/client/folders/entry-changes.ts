@@ -1,0 +1,243 @@
+/** Creates, moves and removes the names in a served folder. */
+import {
+  type BigIntStats,
+  closeSync,
+  constants,
+  fstatSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  rmdirSync,
+  symlinkSync,
+  unlinkSync,
+} from "node:fs";
+import type { NoteState } from "./change-journal.ts";
+import { type FileOwners, SET_GROUP_ID, SET_ID_BITS } from "./file-owners.ts";
+import type { FolderEntries } from "./folder-entries.ts";
+import {
+  type FileNode,
+  type FolderTree,
+  statEntry,
+  toPath,
+  toStamp,
+  toSystemPath,
+} from "./folder-tree.ts";
+import { type FuseRequest, errnoError, hasCode } from "./fuse-messages.ts";
+import type { MountPoints } from "./mount-points.ts";
+import { type OpenFiles, toOpenFlags } from "./open-files.ts";
+import { AT_FDCWD, callSystem, hasSystemCalls } from "./system-calls.ts";
+
+const { O_CREAT, O_EXCL, S_IFMT, S_IFIFO, S_IFREG, S_IFSOCK } = constants;
+const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;
+const AT_SYMLINK_FOLLOW = 0x400;
+const RENAME = { noReplace: 1, exchange: 2 };
+
+const toFileMode = (mode: number): number => mode & 0o7777 & ~SET_ID_BITS;
+
+interface EntryChangesDeps {
+  readonly tree: FolderTree;
+  readonly mounts: MountPoints;
+  readonly owners: FileOwners;
+  readonly files: OpenFiles;
+  readonly entries: FolderEntries;
+}
+
+export class EntryChanges {
+  readonly #deps: EntryChangesDeps;
+
+  constructor(deps: EntryChangesDeps) {
+    this.#deps = deps;
+  }
+
+  createFile(folder: FileNode, request: FuseRequest, note: NoteState): Buffer[] {
+    const { files, entries } = this.#deps;
+    const [given, mode, name] = [request.u32(), toFileMode(request.u32()), request.skip(8).name()];
+    const flags = toOpenFlags(given);
+    let fd: number | undefined;
+    let node: FileNode, entry: Buffer;
+    try {
+      fd = this.#change(folder, name, note, (at) =>
+        openSync(toPath(at, name), flags | O_CREAT | O_EXCL, mode),
+      );
+      node = this.#finish(folder, name, request, mode);
+      entry = entries.toEntry(folder, name, node);
+    } catch (error) {
+      if (fd !== undefined) closeSync(fd);
+      // The guest took the name for free. This error makes it look the name up again.
+      throw hasCode(error, "EEXIST") && !(given & O_EXCL) ? errnoError("ESTALE") : error;
+    }
+    return [entry, fd === undefined ? files.open(node, flags) : files.add(node, fd, flags)];
+  }
+
+  createUnnamed(folder: FileNode, request: FuseRequest): Buffer[] {
+    const { tree, files, entries } = this.#deps;
+    const [flags, mode] = [toOpenFlags(request.u32()), toFileMode(request.u32())];
+    const fd = tree.useFolder(folder, (at) => openSync(toPath(at), flags | O_TMPFILE, mode));
+    let node: FileNode;
+    try {
+      node = tree.place(folder, "", fstatSync(fd, { bigint: true }));
+      tree.remove(folder, "");
+    } catch (error) {
+      closeSync(fd);
+      throw error;
+    }
+    const handle = files.add(node, fd, flags);
+    this.#setOwner(folder, node, request, mode);
+    return [entries.toEntry(folder, "", node), handle];
+  }
+
+  createFolder(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
+    const [mode, name] = [toFileMode(request.u32()), request.skip(4).name()];
+    this.#change(folder, name, note, (fd) => mkdirSync(toPath(fd, name), mode));
+    return this.#deps.entries.toEntry(folder, name, this.#finish(folder, name, request, mode));
+  }
+
+  /** A pipe or a socket connects only the guest's programs. */
+  createSpecial(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
+    const [given, name] = [request.u32(), request.skip(12).name()];
+    const [type, mode] = [given & S_IFMT, toFileMode(given)];
+    if (![S_IFIFO, S_IFSOCK, S_IFREG].includes(type)) throw errnoError("EPERM");
+    this.#change(folder, name, note, (fd) =>
+      callSystem("mknodat", AT_FDCWD, toSystemPath(fd, name), type | mode, 0),
+    );
+    return this.#deps.entries.toEntry(folder, name, this.#finish(folder, name, request, mode));
+  }
+
+  createLink(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
+    const [name, target] = [request.name(), Buffer.from(request.text(), "latin1")];
+    this.#change(folder, name, note, (fd) => symlinkSync(target, toPath(fd, name)));
+    return this.#deps.entries.toEntry(folder, name, this.#finish(folder, name, request, 0o777));
+  }
+
+  createHardLink(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
+    const { tree, mounts, files, entries } = this.#deps;
+    const [node, name] = [tree.get(request.u64()), request.name()];
+    this.#change(folder, name, note, (to) =>
+      files.use(node, (fd, stats) => {
+        if (mounts.hides(node, stats)) throw errnoError("EACCES");
+        // This follows only the link in /proc, also if the file is a link itself.
+        if (hasSystemCalls())
+          callSystem(
+            "linkat",
+            AT_FDCWD,
+            toSystemPath(fd),
+            AT_FDCWD,
+            toSystemPath(to, name),
+            AT_SYMLINK_FOLLOW,
+          );
+        else
+          tree.useFolder(node.parent, (from) =>
+            linkSync(toPath(from, node.name), toPath(to, name)),
+          );
+      }),
+    );
+    return entries.lookUp(folder, name);
+  }
+
+  rename(folder: FileNode, request: FuseRequest, note: NoteState, hasFlags: boolean): void {
+    const { tree, mounts, owners } = this.#deps;
+    const [target, flags] = [tree.get(request.u64()), hasFlags ? request.u32() : 0];
+    const [name, newName] = [request.skip(hasFlags ? 4 : 0).name(), request.name()];
+    // The remaining flag would create a device.
+    if (flags & ~(RENAME.noReplace | RENAME.exchange)) throw errnoError("EINVAL");
+    if (flags === 0) mounts.release(target, newName);
+    const moves = [{ parent: target, name: newName, pinned: mounts.findShown(folder, name) }];
+    if (flags & RENAME.exchange)
+      moves.push({ parent: folder, name, pinned: mounts.findShown(target, newName) });
+    this.#change(folder, name, note, (from) =>
+      this.#useWritable(target, (to) => {
+        const replaced = flags === 0 ? statEntry(to, newName) : undefined;
+        if (flags === 0) renameSync(toPath(from, name), toPath(to, newName));
+        else
+          callSystem(
+            "renameat2",
+            AT_FDCWD,
+            toSystemPath(from, name),
+            AT_FDCWD,
+            toSystemPath(to, newName),
+            flags,
+          );
+        owners.noteRemoval(replaced);
+      }),
+    );
+    tree.remove(folder, name);
+    if (flags === 0) this.#noteRemoval(target, newName);
+    for (const { pinned, ...place } of moves) {
+      const stats = tree.tryStat(place.parent, place.name);
+      if (pinned !== undefined) mounts.noteRename(pinned, place);
+      else if (stats !== undefined)
+        tree.place(place.parent, place.name, stats).stamp = toStamp(stats);
+    }
+  }
+
+  remove(folder: FileNode, name: string, note: NoteState, isFolder: boolean): void {
+    this.#deps.mounts.release(folder, name);
+    this.#change(folder, name, note, (fd, before) => {
+      (isFolder ? rmdirSync : unlinkSync)(toPath(fd, name));
+      this.#deps.owners.noteRemoval(before);
+    });
+    this.#noteRemoval(folder, name);
+  }
+
+  /** Another folder may get the inode, and needs a watch of its own. */
+  #noteRemoval(folder: FileNode, name: string): void {
+    const { tree } = this.#deps;
+    const node = tree.remove(folder, name);
+    if (node?.isFolder !== true || tree.isSame(node, tree.tryStat(folder, name))) return;
+    tree.unwatch(node);
+    node.generation++;
+    node.isLost = true;
+  }
+
+  /** Skips the work if the client's previous process has changed what the name stands for. */
+  #change<T>(
+    folder: FileNode,
+    name: string,
+    note: NoteState,
+    work: (fd: number, before: BigIntStats | undefined) => T,
+  ): T | undefined {
+    return this.#useWritable(folder, (fd) => {
+      const before = statEntry(fd, name);
+      const inode = BigInt.asUintN(64, before?.ino ?? 0n);
+      return (note(inode) ?? inode) === inode ? work(fd, before) : undefined;
+    });
+  }
+
+  #useWritable<T>(folder: FileNode, work: (fd: number) => T): T {
+    return this.#deps.tree.useFolder(folder, (fd, stats) => {
+      const result = this.#deps.owners.withAccess(stats, fd, () => work(fd));
+      // The guest's kernel knows that the folder has changed, and needs no notice.
+      folder.stamp = toStamp(fstatSync(fd, { bigint: true }));
+      return result;
+    });
+  }
+
+  #finish(folder: FileNode, name: string, request: FuseRequest, mode: number): FileNode {
+    const made = this.#deps.tree.tryStat(folder, name);
+    if (made === undefined) throw errnoError("ENOENT");
+    const node = this.#deps.mounts.place(folder, name, made);
+    this.#setOwner(folder, node, request, mode);
+    return node;
+  }
+
+  /** Gives a new file to the guest's user, as docker does, and undoes this process's umask. */
+  #setOwner(folder: FileNode, node: FileNode, { uid, gid }: FuseRequest, mode: number): void {
+    const { tree, files, owners } = this.#deps;
+    const above = tree.use(folder, (fd, stats) => owners.read(stats, fd));
+    const inherited = above.mode & SET_GROUP_ID;
+    files.use(node, (fd, stats) => {
+      const owner = owners.canGiveAway ? { uid, gid: inherited ? above.gid : gid } : undefined;
+      const bits = node.isFolder ? mode | inherited : mode;
+      const isOwned =
+        owner === undefined || (uid === Number(stats.uid) && owner.gid === Number(stats.gid));
+      if (isOwned && bits === (Number(stats.mode) & 0o7777) && !node.isFolder) return;
+      try {
+        owners.change(stats, fd, { mode: bits, ...(!isOwned && owner) });
+      } catch (error) {
+        // Some file systems have no modes or owners.
+        if (hasCode(error, "ENOSPC", "EIO")) throw error;
+      }
+    });
+  }
+}
