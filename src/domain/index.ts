@@ -101,6 +101,7 @@ export * from "./guest/sleep.ts";
 export * from "./base/sleep-setting.ts";
 export * from "./guest/volume.ts";
 export * from "./guest/mount.ts";
+export * from "./guest/saved-volumes.ts";
 export * from "./access/managing-client.ts";
 export * from "./guest/private-network.ts";
 export type * from "./guest/guest-links.ts";

@@ -56,6 +56,8 @@ static int remove_entry(int folder, const char *name, int) {
          unlinkat(folder, name, AT_REMOVEDIR);
 }
 
+int empty_folder(int folder) { return visit_entries(folder, -1, remove_entry); }
+
 /* These calls have no form that takes a folder's descriptor. */
 static int copy_xattrs(int from, const char *name, int to) {
   static char keys[XATTR_BYTES], value[XATTR_BYTES];

@@ -108,10 +108,22 @@ static int place(char *path) {
 
 static int protect(char *path) { return mount(0, path, 0, MS_REMOUNT | MS_BIND | MS_RDONLY, 0); }
 
+/* The next two steps are for the guest that writes the root filesystem of a commit. */
+static int open_device(char *name) {
+  snprintf(device, sizeof device, "/dev/%s", name);
+  return mkdir(slot, 0700) || mount(device, slot, "ext4", MS_NOATIME, 0);
+}
+
+static int copy_out(char *path) {
+  int folder = make_mount_point(path, 0, 0, MAX_LINKS) ? -1 : open_folder(path);
+  return (folder < 0 || empty_folder(folder) || fill(folder, open_folder(slot))) && (perror(path), 1);
+}
+
 static const struct { const char *name; int (*run)(char *argument); } STEPS[] = {
   {"open", open_writable}, {"open-read-only", open_read_only}, {"link", link_device},
   {"chown", set_owner}, {"tidy", remove_lost_found}, {"fill", fill_if_empty},
   {"take", take_mount}, {"place", place}, {"protect", protect},
+  {"open-device", open_device}, {"copy-out", copy_out},
 };
 
 static int run_step(char **words) {

@@ -1,4 +1,5 @@
 /** The part of the composition root that ties the lives of volumes to their sandboxes. */
+import { CopiedVolumes } from "../control/mounts/copied-volumes.ts";
 import { CreatedVolumes } from "../control/mounts/created-volumes.ts";
 import { DeferredMounts } from "../control/mounts/deferred-mounts.ts";
 import { FolderVolumes } from "../control/mounts/folder-volumes.ts";
@@ -9,7 +10,6 @@ import type { TemporaryGuests } from "../control/sandboxes/temporary-guests.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
-import { createForkVolumes } from "../control/mounts/fork-volumes.ts";
 
 export interface MountWork {
   /** Also provides the volumes of a start. */
@@ -22,7 +22,7 @@ export interface MountWork {
 
 export function createMountWork(
   state: State,
-  { sandboxes, sandboxRpc, volumeService }: Runtime,
+  { driver, sandboxes, sandboxRpc, volumeService }: Runtime,
   local: LocalSandboxService,
   lease: TemporaryGuests["lease"],
 ): MountWork {
@@ -33,7 +33,10 @@ export function createMountWork(
   const folderVolumes = new FolderVolumes({ ...deps, rows, local, lease });
   const deferred = new DeferredMounts({ ...deps, sandboxRpc, created, folderVolumes });
   sandboxes.deletions.prepare = (id, withVolumes) => folderVolumes.beforeDeletion(id, withVolumes);
-  state.volumes.hooks.withForkVolumes = createForkVolumes({ ...deps, cleanup });
+  const copied = new CopiedVolumes({ ...deps, driver, cleanup });
+  state.volumes.hooks.withForkVolumes = copied.withForkVolumes;
+  state.volumes.hooks.assertSoleUser = (info) => copied.assertSoleUser(info);
+  sandboxes.withSavedVolumes = (input, start) => copied.withSavedVolumes(input, start);
   sandboxes.deletions.planCleanup = (keys) => cleanup.plan(keys);
   const run: LocalSandboxService["run"] = async (given, context) => {
     const request = await deferred.defer(given, context);

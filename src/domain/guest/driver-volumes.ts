@@ -1,5 +1,7 @@
-/** The part of a runtime driver that works on a volume while a running sandbox writes to it. */
+/** The part of a runtime driver that works on the volumes of running sandboxes and of snapshots. */
 export interface DriverVolumes {
+  /** Reports whether a start from the snapshot needs volumes. False if its record cannot be read. */
+  areSavedIn(snapshot: { readonly dir: string }): Promise<boolean>;
   /**
    * Lets the guest flush, and creates the image `to` with the volume as of that moment.
    * @throws AppError snapshot_failed, sandbox_not_found, sandbox_unavailable

@@ -13,7 +13,7 @@ import {
 } from "./volume.ts";
 import type { GuestOptions } from "./guest-options.ts";
 
-const MAX_MOUNTS = 32;
+export const MAX_MOUNTS = 32;
 
 /** Docker's own mark of a volume whose name nobody has chosen. */
 export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";

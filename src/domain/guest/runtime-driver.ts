@@ -251,6 +251,7 @@ export interface RuntimeDriver {
   /**
    * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
    * caller ensures that a volume has either one writer or only readers.
+   * @param input.volumes the first volumes get the content of those that the snapshot has saved
    * @param input.isIdle leaves out the command, unless that runs in the snapshot already
    * @param input.sizing needs the capability `resize`
    * @param input.from leaves out the snapshot's memory, and with `image` also its written files;
@@ -275,8 +276,6 @@ export interface RuntimeDriver {
       mayStartAnew?: boolean;
       /** Other guests may serve volumes to the sandbox. */
       hasMounts?: boolean;
-      /** The snapshot's guest has mounted the volumes already, as in a fork. */
-      areMounted?: boolean;
       /** Those of `guest.options` that the snapshot's memory does not have yet. */
       newOptions?: GuestOptions;
       from?: "disk" | "image";
@@ -319,6 +318,8 @@ export interface RuntimeDriver {
       boot?: GuestSpec;
       /** The caller only flattens the root disk, so the sandbox may have volumes. */
       isNeverRestored?: boolean;
+      /** Names all volumes of the sandbox, in the order of its start, to save them as well. */
+      savedVolumes?: readonly string[];
     },
     options?: { signal?: AbortSignal; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot>;
@@ -328,6 +329,9 @@ export interface RuntimeDriver {
    * and host ports stay the same, and `list` always has the sandbox. After a crash of this process
    * it is in one state or the other: `list` completes the switch and reports the state as
    * `snapshotId`.
+   *
+   * The sandbox's volumes get the content of the snapshot's volumes. For that the old guest ends
+   * after a trial of the snapshot, so a later failure or a crash leaves the sandbox stopped.
    *
    * `timings` has `running_ms`, from the call until the new guest ran, and `switch_ms`, during
    * which neither ran.
@@ -418,10 +422,16 @@ export interface RuntimeDriver {
    * sparse raw file with its journal replayed. This file becomes the snapshot's root filesystem;
    * the layer above it only holds what the replay changed. On failure `to` does not exist, and the
    * snapshot is unusable. With `keep` the snapshot stays as it is in any case.
+   * @param input.volumePaths for each saved volume, the folders of `to` that get its files
    * @throws AppError snapshot_not_found when it is not complete; snapshot_failed
    */
   flattenSnapshot(
-    input: { snapshot: DriverSnapshot; to: string; keep?: boolean },
+    input: {
+      snapshot: DriverSnapshot;
+      to: string;
+      keep?: boolean;
+      volumePaths?: readonly (readonly string[])[];
+    },
     options?: { signal?: AbortSignal },
   ): Promise<{
     readonly snapshot: DriverSnapshot;

@@ -7,6 +7,7 @@ import { guestOptionsSchema } from "../guest/guest-options.ts";
 import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
 import { mainCommandSchema } from "../guest/main-command.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
+import { savedVolumesSchema } from "../guest/saved-volumes.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 
@@ -103,6 +104,9 @@ export const sandboxRequestSchema = z.looseObject({
   egress: storedEgressSchema
     .optional()
     .describe("in snapshots: the secrets and HTTP rules of their sandbox"),
+  saved_volumes: savedVolumesSchema
+    .optional()
+    .describe("in snapshots: the anonymous volumes that were saved with their sandbox"),
   main_command: mainCommandSchema
     .optional()
     .describe("in snapshots: the main command that was started in their sandbox"),

@@ -5,6 +5,7 @@
  * container format.
  */
 import { z } from "zod";
+import { MAX_SANDBOX_VOLUMES } from "../guest/volume.ts";
 import { AppError } from "../base/errors.ts";
 import { toArtifactId, isSafeId } from "../base/ids.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
@@ -113,7 +114,10 @@ export const bundleManifestSchema = z.strictObject({
   snapshot: z
     .strictObject({ driver: shortTextSchema, description: z.record(shortTextSchema, z.number()) })
     .optional(),
-  files: z.array(filePart).min(1).max(8),
+  files: z
+    .array(filePart)
+    .min(1)
+    .max(8 + MAX_SANDBOX_VOLUMES),
 });
 export type BundleManifest = z.infer<typeof bundleManifestSchema>;
 

@@ -19,7 +19,14 @@ export interface SandboxesDeps
   readonly space: Pick<Space, "reserve">;
   readonly volumes: Pick<
     Volumes,
-    "has" | "get" | "imagePath" | "assertNotHeld" | "assertIntact" | "copies" | "hooks"
+    | "has"
+    | "get"
+    | "imagePath"
+    | "usedBytes"
+    | "assertNotHeld"
+    | "assertIntact"
+    | "copies"
+    | "hooks"
   >;
   readonly memory: MemoryAdmission;
   readonly dir: string;

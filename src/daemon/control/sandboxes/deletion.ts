@@ -3,24 +3,31 @@
  * a full disk. From then on the sandbox is deleted, even if its row cannot be removed yet: a daemon
  * that finds a row without files removes the row.
  */
-import type { SandboxEnd } from "../../../domain/index.ts";
+import type { SandboxEnd, SandboxInfo } from "../../../domain/index.ts";
 import type { SandboxContext } from "./context.ts";
 import type { Sandbox } from "./sandbox.ts";
+
+/** The copies of an original's or a snapshot's volumes were made for this sandbox alone. */
+function withOnlyCopies({ row: { info, spec } }: Sandbox): SandboxInfo {
+  if (info.forked_from !== undefined) return info;
+  const saved = spec?.saved_volumes?.flatMap(({ mounts }) => mounts) ?? [];
+  const mounts = info.mounts?.filter(({ path }) => saved.some((mount) => mount.path === path));
+  return { ...info, mounts, deferred_mounts: undefined };
+}
 
 /** Also removes the checkpoints of a durable sandbox. @throws AppError fenced, no_quorum */
 export async function deleteSandbox(
   context: SandboxContext,
   sandbox: Sandbox,
   end: SandboxEnd,
-  // A fork's anonymous volumes were made for that fork alone.
-  withVolumes = sandbox.info.forked_from !== undefined,
+  withVolumes = false,
 ): Promise<void> {
   const { info } = sandbox;
   if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);
   const remove = () => deleteLocally(context, sandbox, end);
   if (withVolumes || info.delete_when !== undefined)
     await context.deletions.withAnonymousVolumes(info, remove);
-  else await remove();
+  else await context.deletions.withAnonymousVolumes(withOnlyCopies(sandbox), remove);
 }
 
 /** The reason and the sandbox's log are kept for a while. */

@@ -1,13 +1,18 @@
 /** Takes snapshots of a running sandbox, and rolls it back. The caller holds the sandbox's lock. */
 import {
+  AppError,
   assertCapability,
+  qualifiedName,
+  withoutFields,
   originSnapshotId,
   timestampNow,
   toGuestSpec,
   type DriverSnapshot,
   type SandboxInfo,
+  type SandboxRequest,
+  type SavedVolume,
 } from "../../../domain/index.ts";
-import { assertNoVolumes } from "../volumes/volume-use.ts";
+import { assertOnlyAnonymous, describeSavedVolumes } from "../volumes/anonymous-disks.ts";
 import type { SandboxContext } from "./context.ts";
 import { installGuestTrust } from "./sandbox-network.ts";
 import type { Sandbox } from "./sandbox.ts";
@@ -22,6 +27,8 @@ interface SnapshotOrder {
   readonly sync?: boolean;
   readonly isNeverRestored?: boolean;
   readonly isDiskOnly?: boolean;
+  /** As the snapshot's record has them from `planSnapshot`. */
+  readonly described?: readonly SavedVolume[] | undefined;
   readonly signal: AbortSignal;
   readonly onStep?: (step: string) => void;
 }
@@ -34,17 +41,43 @@ interface RollbackOrder {
   readonly onRestored: () => Promise<void>;
 }
 
+/**
+ * @returns the request for a snapshot's record, and the space that the snapshot's volumes take
+ * @throws AppError sandbox_has_volumes
+ */
+export async function planSnapshot(
+  { volumes }: SandboxContext,
+  { info, spec }: { readonly info: SandboxInfo; readonly spec: SandboxRequest },
+): Promise<{ spec: SandboxRequest; volumeBytes: number }> {
+  const saved_volumes = describeSavedVolumes(volumes, info);
+  if (saved_volumes.length === 0)
+    return { spec: withoutFields(spec, "saved_volumes"), volumeBytes: 0 };
+  let volumeBytes = 0;
+  for (const { name } of info.volumes ?? [])
+    volumeBytes += await volumes.usedBytes(qualifiedName(info.project, name));
+  return { spec: { ...spec, saved_volumes }, volumeBytes };
+}
+
 /** The sandbox continues to run in any case. @throws AppError snapshot_failed */
 export function snapshotSandbox(
-  { driver, isolateGuests }: SandboxContext,
+  { driver, isolateGuests, volumes }: SandboxContext,
   sandbox: Sandbox,
-  { isDiskOnly = false, signal, onStep, ...input }: SnapshotOrder,
+  { isDiskOnly = false, described = [], signal, onStep, ...input }: SnapshotOrder,
 ): Promise<DriverSnapshot> {
   const { info, spec } = sandbox.requireRunning();
-  if (input.isNeverRestored !== true) assertNoVolumes(info, "snapshots and commits");
+  const saved = input.isNeverRestored === true ? [] : describeSavedVolumes(volumes, info);
+  if (JSON.stringify(saved) !== JSON.stringify(described))
+    throw new AppError(
+      "volume_busy",
+      `the volumes of sandbox ${sandbox.id} have just changed: try again`,
+    );
+  const savedVolumes = saved.length === 0 ? undefined : info.volumes?.map(({ name }) => name);
   if (isDiskOnly) assertCapability(driver, "restart");
   const boot = isDiskOnly ? toGuestSpec(spec, isolateGuests) : undefined;
-  return driver.snapshotSandbox({ ...input, sandboxId: sandbox.id, boot }, { signal, onStep });
+  return driver.snapshotSandbox(
+    { ...input, sandboxId: sandbox.id, boot, savedVolumes },
+    { signal, onStep },
+  );
 }
 
 /**
@@ -59,7 +92,8 @@ export async function rollBackSandbox(
   const { refs, driver, clock, registry } = context;
   const { info, spec } = sandbox.requireRunning();
   const { sandbox_id } = info;
-  assertNoVolumes(info, "rollbacks");
+  assertOnlyAnonymous(context.volumes, info, "rollbacks");
+  await context.volumes.hooks.assertSoleUser?.(info);
   sandbox.targetRef = { snapshot_id: snapshotId, sandbox_id, binding_type: ROLLBACK_TARGET };
   try {
     await refs.acquire(sandbox.targetRef, "driver");

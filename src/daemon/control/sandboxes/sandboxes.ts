@@ -39,7 +39,7 @@ import {
   type LockedAccess,
 } from "./sandbox-network.ts";
 import { SandboxSleep } from "./sandbox-sleep.ts";
-import { rollBackSandbox, snapshotSandbox } from "./sandbox-snapshots.ts";
+import { planSnapshot, rollBackSandbox, snapshotSandbox } from "./sandbox-snapshots.ts";
 import { measureSandbox } from "./sandbox-stats.ts";
 import type { TokenRecipient } from "./sandbox-tokens.ts";
 import type { Operation, Sandbox } from "./sandbox.ts";
@@ -203,7 +203,14 @@ export class Sandboxes {
     this.#context.beforeProcessEnds = listener;
   }
 
-  run = (input: RunInput): Promise<SandboxInfo> => startSandbox(this.#context, input);
+  /** Adds the volumes of a start's snapshot. `control/mounts` provides this step. */
+  withSavedVolumes = (input: RunInput, start: (input: RunInput) => Promise<SandboxInfo>) =>
+    start(input);
+
+  run = (input: RunInput): Promise<SandboxInfo> =>
+    this.withSavedVolumes(input, (complete) => startSandbox(this.#context, complete));
+
+  planSnapshot = (id: string) => planSnapshot(this.#context, this.running(id));
 
   /**
    * Aborts a start, a pause or a resume, and waits for any other operation.

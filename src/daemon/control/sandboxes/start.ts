@@ -40,7 +40,8 @@ import {
   withoutFields,
 } from "../../../domain/index.ts";
 import { snapshotBytes } from "../disk/space.ts";
-import { assertNoVolumes, beforeMounting } from "../volumes/volume-use.ts";
+import { assertOnlyAnonymous } from "../volumes/anonymous-disks.ts";
+import { beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
 import { undoStart } from "./deletion.ts";
 import { learnUse, withReservation } from "./memory-admission.ts";
@@ -274,7 +275,7 @@ export async function forkSandbox(
     startCopies(context, original, { ...request, mounts }, signal);
   if (info.mounts !== undefined && hooks.withForkVolumes !== undefined)
     return hooks.withForkVolumes(info, request.count ?? 1, start);
-  assertNoVolumes(info, "forks");
+  assertOnlyAnonymous(context.volumes, info, "forks");
   return start([]);
 }
 

@@ -30,6 +30,7 @@ import {
   toGuestSpec,
   withArtifact,
   pickFields,
+  withoutFields,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
@@ -41,7 +42,7 @@ import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
 export interface CommitWorkDeps extends PublisherDeps, NodeDeps<"nodes"> {
   readonly templateQuota: TemplateQuota;
-  readonly sandboxes: Pick<Sandboxes, "running" | "snapshot">;
+  readonly sandboxes: Pick<Sandboxes, "running" | "snapshot" | "planSnapshot">;
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve" | "assertWritable">;
   /** Folder on the filesystem of the artifacts that is emptied at the start. */
@@ -87,7 +88,10 @@ export async function commitSandbox(
   const { resource_id: id, sandbox_id: sandboxId = "" } = job;
   steps.signal.throwIfAborted();
   await steps.enter("SNAPSHOTTING", 10);
-  const { info, spec } = sandboxes.running(sandboxId);
+  const { info, spec: own } = sandboxes.running(sandboxId);
+  const { spec, volumeBytes } = isDiskOnly(job)
+    ? { spec: withoutFields(own, "saved_volumes"), volumeBytes: 0 }
+    : await sandboxes.planSnapshot(sandboxId);
   await deps.space.assertWritable();
   const parentId = info.snapshot_id ?? info.template_id;
   const parent = records.get("template", parentId);
@@ -99,7 +103,8 @@ export async function commitSandbox(
   };
   await deps.templateQuota.assertFits({ ...template, dataBytes: parentArtifact?.data_bytes ?? 0 });
   const reservation = await deps.space.reserve(
-    (parentArtifact?.data_bytes ?? 0) + snapshotBytes(toGuestSpec(spec)),
+    // The volumes' files pass through an overlay into the root filesystem, and are also exported.
+    (parentArtifact?.data_bytes ?? 0) + 3 * volumeBytes + snapshotBytes(toGuestSpec(spec)),
     "snapshot",
   );
   const dir = join(deps.workDir, `commit-${id}`);
@@ -109,6 +114,7 @@ export async function commitSandbox(
       snapshotId: id,
       dir,
       sync: true,
+      described: spec.saved_volumes,
       ...(isDiskOnly(job) && { isNeverRestored: true }),
       signal: steps.signal,
       onStep: (step) => steps.say(step),
@@ -128,7 +134,7 @@ export async function commitSandbox(
     const made = await publish(deps, job, { frozen, parent, parentArtifact, spec, warning }, steps);
     const memoryMib = toGuestSpec(made.request).memoryMib;
     await deps.templateQuota.within(
-      { ...template, memoryMib, dataBytes: made.artifact.data_bytes },
+      { ...template, memoryMib, dataBytes: made.artifact.data_bytes + volumeBytes },
       () => define(deps, job, { ...made, parent, parentId, warning, owner: info }),
     );
   } finally {
@@ -170,7 +176,7 @@ async function publish(
   steps: CommitSteps,
 ): Promise<Made> {
   const { resource_id: id } = job;
-  const requested = parseCommitRequest(job).create_request ?? {};
+  const requested = withoutFields(parseCommitRequest(job).create_request ?? {}, "saved_volumes");
   // The template's sandboxes get main commands of their own.
   const { main_command: _ofSandbox, client_data: _ofClient, egress: _ofProject, ...kept } = spec;
   const request = committedSpec(mergeRequest(requested, kept), id);
@@ -192,11 +198,12 @@ async function publish(
     cube_egress_ca_baked: parentArtifact?.cube_egress_ca_baked ?? false,
     cube_egress_ca_fingerprint: parentArtifact?.cube_egress_ca_fingerprint ?? "",
   };
+  const volumePaths = spec.saved_volumes?.map(({ mounts }) => mounts.map(({ path }) => path));
   const to = await scratchFor(deps, artifactId);
   try {
     const made = await (isDiskOnly(job) ? publishDisk : publishFiles)(
       deps,
-      { id, frozen, to, about },
+      { id, frozen, to, about, volumePaths },
       steps,
     );
     return { ...made, request: withArtifact(request, made.artifact) };
@@ -210,6 +217,7 @@ interface Publication {
   readonly frozen: DriverSnapshot;
   /** Path to write the root filesystem to, before it is published. */
   readonly to: string;
+  readonly volumePaths: string[][] | undefined;
   readonly about: Parameters<typeof publishFile>[2];
 }
 
@@ -237,8 +245,8 @@ async function publishFiles(
   { signal, enter, say }: CommitSteps,
 ): Promise<Omit<Made, "request">> {
   const { driver } = deps;
-  const { id, to, about } = of;
-  const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to }, { signal });
+  const { id, to, about, volumePaths } = of;
+  const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to, volumePaths }, { signal });
   const exported = await driver.exportSnapshot(flat.snapshot, { signal });
   try {
     const files = exported.files.map((file) => ({

@@ -36,7 +36,6 @@ import { activeJobIds, templateIds } from "../records/records.ts";
 import { commitSandbox, type CommitSteps, type CommitWorkDeps } from "./commit-work.ts";
 import { deliver, type DeliveryWorkDeps } from "./delivery-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import { assertNoVolumes } from "../volumes/volume-use.ts";
 import { changeStatus, failSandboxJob, type SandboxJobDeps } from "./sandbox-jobs.ts";
 
 export interface SnapshotWorkDeps
@@ -193,9 +192,9 @@ export class SnapshotsWorker {
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     signal.throwIfAborted();
     await this.#enter(job, "SNAPSHOTTING", 10);
-    const { info, spec } = sandboxes.running(sandboxId);
+    const { info } = sandboxes.running(sandboxId);
     // Checked before the record exists, which a refusal would leave as a FAILED snapshot.
-    assertNoVolumes(info, "snapshots and commits");
+    const { spec, volumeBytes } = await sandboxes.planSnapshot(sandboxId);
     await space.assertWritable();
     const parentId = info.snapshot_id ?? info.template_id;
     const parent = records.get("template", parentId);
@@ -230,7 +229,7 @@ export class SnapshotsWorker {
       created_at: at,
       updated_at: at,
     };
-    const dataBytes = await sandboxes.measureDisk(info);
+    const dataBytes = (await sandboxes.measureDisk(info)) + volumeBytes;
     const { bytes } = await this.#measure(job, spec);
     const wanted = {
       project: info.project,
@@ -279,7 +278,13 @@ export class SnapshotsWorker {
     try {
       const dir = join(templatesDir, id);
       const isDiskOnly = snapshot_mode === "filesystem";
-      return await sandboxes.snapshot(sandboxId, { snapshotId: id, dir, isDiskOnly, signal });
+      return await sandboxes.snapshot(sandboxId, {
+        snapshotId: id,
+        dir,
+        isDiskOnly,
+        described: spec.saved_volumes,
+        signal,
+      });
     } finally {
       reservation.release();
     }

@@ -2,7 +2,6 @@
 import {
   AppError,
   assertVolumeFree,
-  listVolumeNames,
   qualifiedName,
   type DriverVolume,
   type SandboxInfo,
@@ -71,19 +70,4 @@ export async function beforeMounting(
     if (read_only === true && durable !== true) continue;
     await volumes.copies.of(volume)?.beforeChange(volume);
   }
-}
-
-/**
- * A copy of the guest's memory caches the volume's present state. Restoring it later would corrupt
- * a volume that has changed.
- * @throws AppError sandbox_has_volumes
- */
-export function assertNoVolumes(info: SandboxInfo, what: string): void {
-  const { sandbox_id, project } = info;
-  const names = listVolumeNames(info)
-    .map((name) => qualifiedName(project, name))
-    .join(", ");
-  if (names === "") return;
-  const why = `sandbox ${sandbox_id} has volumes (${names}), so it allows no ${what}`;
-  throw new AppError("sandbox_has_volumes", why);
 }

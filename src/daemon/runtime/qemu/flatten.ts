@@ -2,22 +2,23 @@
  * Makes a snapshot independent of other files: writes its disk to one raw file and replays the
  * filesystem's journal there. The saved guest must resume with its disk unchanged, because its
  * kernel has parts of the disk in memory. So the earlier content of replayed blocks is kept in a
- * layer above the raw file. The memory becomes one full file.
+ * layer above the raw file. The memory becomes one full file. The files of saved volumes are copied
+ * into the raw file, for the nodes that boot that file.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   explainFailure,
   type ChunkSource,
-  type DriverSnapshot,
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { toLayerEntry, type DiskEntry } from "../disk/disk-folder.ts";
+import { readDisk, toLayerEntry, type DiskEntry } from "../disk/disk-folder.ts";
 import { mergeToLayer, mergeToRaw } from "../disk/merge-files.ts";
 import { copyRootfs } from "../disk/rootfs-file.ts";
 import { readSuperblock } from "../disk/superblock.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
+import { listSavedDisks } from "../vm/folders/saved-volumes.ts";
 import { snapshotDisk } from "../vm/folders/vm-folder.ts";
 import { expandMemory } from "../vm/snapshots/expand-memory.ts";
 import { completeSnapshot, readCompleteSnapshot } from "../vm/folders/snapshot-record.ts";
@@ -26,12 +27,10 @@ import { replayJournal, type ReplayDeps } from "./replay.ts";
 
 /** @throws AppError snapshot_not_found, snapshot_failed, or the signal's reason */
 export async function flattenDisk(
-  snapshot: DriverSnapshot,
-  to: string,
+  { snapshot, to, keep = false, volumePaths = [] }: Parameters<RuntimeDriver["flattenSnapshot"]>[0],
   deps: ReplayDeps & {
     readonly readManifest: ReadManifest;
     readonly digests: MemoryDigests;
-    readonly keep: boolean;
     readonly chunks?: ChunkSource | undefined;
   },
   signal: AbortSignal,
@@ -48,13 +47,17 @@ export async function flattenDisk(
     await copyRootfs(rootfsPath, to, deps.chunks, signal);
     await disks.read(location, ({ files }) => mergeToRaw(io, { ...raw, files }, to, "over"));
     const kept: DiskEntry[] = [];
-    if (!(await isClean())) {
+    const volumes = listSavedDisks(snapshot.dir, record).map((saved, slot) => ({
+      disk: readDisk(saved),
+      paths: volumePaths[slot] ?? [],
+    }));
+    if (volumes.length > 0 || !(await isClean())) {
       const { files } = await replayJournal(
         deps,
-        { disk: { sizeBytes, files: [] }, rootfs: { path: to }, dir },
+        { disk: { sizeBytes, files: [] }, rootfs: { path: to }, dir, volumes },
         signal,
       );
-      if (!deps.keep) {
+      if (!keep) {
         const path = join(dir, "replaced");
         const input = { ...raw, mask: { files, keeps: "hidden" }, salt: disks.newId() } as const;
         kept.push(toLayerEntry(path, await mergeToLayer(io, input, path)));
@@ -63,7 +66,7 @@ export async function flattenDisk(
       if (!(await isClean()))
         throw new Error("the filesystem is damaged: the kernel recorded errors in it");
     }
-    if (deps.keep) return { snapshot, rootfs: await deps.readManifest(to, { signal }) };
+    if (keep) return { snapshot, rootfs: await deps.readManifest(to, { signal }) };
     await disks.replace(location, { sizeBytes, files: kept });
     await expandMemory(snapshot.dir, deps.digests, signal);
     const bytes = await completeSnapshot(

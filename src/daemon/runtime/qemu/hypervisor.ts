@@ -170,7 +170,13 @@ export class QemuHypervisor implements Hypervisor {
         boot: { kernel: assets.kernel, files, tscKhz: chosen.tscKhz, parameters, isVerbose },
       },
     };
-    const started = await startMachine(program, options, dir, undefined, clock, signal);
+    // Only a snapshot's own volumes are booted with, so no other VM can ask for their writer.
+    const started = await withVolumeDrives(this.layeredDisks, config.volumes ?? [], (volumes) =>
+      startMachine(program, { ...options, volumes }, dir, undefined, clock, signal),
+    ).catch((error: unknown) => {
+      options.cgroup?.release();
+      throw error;
+    });
     this.#own(started.process);
     return new OwnQemuVm(started, options.machine, await this.#connectFilter(started), this.#deps);
   }
@@ -326,10 +332,10 @@ export class QemuHypervisor implements Hypervisor {
     return { program, chosen, assets, clock, log, cgroups, layeredDisks, onProcess };
   }
 
-  flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {
+  flatten: Hypervisor["flatten"] = async (input, signal) => {
     const { readManifest } = this.#deps;
-    const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests, keep };
-    return flattenDisk(snapshot, to, { ...deps, chunks: this.#deps.disks?.source }, signal);
+    const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests };
+    return flattenDisk(input, { ...deps, chunks: this.#deps.disks?.source }, signal);
   };
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {

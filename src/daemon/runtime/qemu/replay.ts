@@ -1,11 +1,12 @@
 /**
  * Replays the journal of a running guest's filesystem. A separate guest with the same kernel does
- * this and nothing else, so that the host never parses a disk that a sandbox's programs may have
- * manipulated.
+ * this, so that the host never parses a disk that a sandbox's programs may have
+ * manipulated. For a commit, that guest also copies the files of volumes into the filesystem.
  */
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, Log } from "../../../domain/index.ts";
+import { findProgram } from "../../host/architecture.ts";
 import { createDiskFolder, type Disk } from "../disk/disk-folder.ts";
 import { LayeredDisks } from "../disk/layered-disks.ts";
 import { readSuperblock } from "../disk/superblock.ts";
@@ -18,7 +19,7 @@ import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
-import { toRootDrive } from "./block-nodes.ts";
+import { toRootDrive, type Drive } from "./block-nodes.ts";
 import { VM_FILES } from "./command.ts";
 import { retryBoot, type BootAttempt } from "../vm/guests/boot-retry.ts";
 import { readConsole } from "../vm/guests/console.ts";
@@ -27,6 +28,7 @@ import { toBootFiles } from "./machines/machine-type.ts";
 import { findMachineType } from "./machines/machine-types.ts";
 import type { RootfsFile } from "./rootfs-node.ts";
 import type { Chosen } from "./trial.ts";
+import { driveName } from "./volume-drives.ts";
 
 export interface ReplayDeps {
   readonly program: string;
@@ -43,7 +45,39 @@ export interface ReplayDeps {
 const PLAYED_MARK = "templatecenter: the journal is played back";
 const INITRD = "initrd";
 
-const SCRIPT = `#!/bin/busybox sh
+const COPY_PROGRAM = "mount-volumes";
+
+interface CopiedVolume {
+  readonly disk: Disk;
+  /** Folders whose content the volume's files replace. */
+  readonly paths: readonly string[];
+}
+
+const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`;
+
+/** The program runs inside the filesystem, so that absolute links on a path stay there. */
+function toCopyCommand(volumes: readonly CopiedVolume[]): string {
+  if (volumes.length === 0) return "true";
+  const opens = volumes.map(
+    (_volume, slot) =>
+      `open-device ${slot} "$(grep -lx ${driveName(slot)} /sys/block/*/serial | cut -d/ -f4)"`,
+  );
+  // Outer folders come first, because a copy empties its folder.
+  const copies = volumes
+    .flatMap(({ paths }, slot) => paths.map((path) => ({ path, slot })))
+    .sort((a, b) => a.path.length - b.path.length)
+    .map(({ path, slot }) => `copy-out ${slot} ${quote(path)}`);
+  return [
+    "mkdir -p /sys /image/dev",
+    "mount -t sysfs sys /sys",
+    "mount -o bind /dev /image/dev",
+    `cp /${COPY_PROGRAM} /dev/`,
+    `chroot /image /dev/${COPY_PROGRAM} 0 0 ${[...opens, ...copies].join(" ")}`,
+    "umount /image/dev",
+  ].join(" && ");
+}
+
+const toScript = (volumes: readonly CopiedVolume[]): string => `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 export PATH=/bin
 mount -t devtmpfs dev /dev
@@ -52,7 +86,7 @@ ${TIMER_CHECK}
 ${LOAD_MODULES}
 n=0
 until [ -e /dev/vda ] || [ $n -ge 500 ]; do n=$((n + 1)); usleep 10000; done
-mount -t ext4 -o rw,noatime /dev/vda /image && umount /image && echo "${PLAYED_MARK}"
+mount -t ext4 -o rw,noatime /dev/vda /image && ${toCopyCommand(volumes)} && umount /image && echo "${PLAYED_MARK}"
 poweroff -f
 `;
 
@@ -60,6 +94,7 @@ interface ReplayInput {
   readonly disk: Disk;
   readonly rootfs?: RootfsFile;
   readonly dir: string;
+  readonly volumes?: readonly CopiedVolume[];
 }
 
 /**
@@ -92,19 +127,31 @@ async function bootAndReplay(
   signal: AbortSignal,
 ): Promise<Disk> {
   const { program, chosen, assets, clock, layeredDisks } = deps;
-  const { rootfs, dir } = input;
+  const { rootfs, dir, volumes = [] } = input;
   const disk = await createDiskFolder(vmDisk(dir).dir, await layeredDisks.withOverlay(input.disk));
-  const init = { path: "init", mode: FILE_TYPE.file | 0o755, content: Buffer.from(SCRIPT) };
+  const drives: Drive[] = [];
+  for (const [slot, volume] of volumes.entries()) {
+    const own = join(dir, driveName(slot));
+    const { files } = await createDiskFolder(own, await layeredDisks.withOverlay(volume.disk));
+    drives.push({ dir: own, files });
+  }
+  const type = findMachineType(assets.record.architecture);
+  const mode = FILE_TYPE.file | 0o755;
+  const copier = await readFile(findProgram(COPY_PROGRAM, type.architecture));
+  const added = [
+    { path: "init", mode, content: Buffer.from(toScript(volumes)) },
+    { path: COPY_PROGRAM, mode, content: copier },
+  ];
   // If the archives contain a file twice, the later one counts.
-  const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio([init])]);
+  const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio(added)]);
   await writeFile(join(dir, INITRD), initrd, { mode: 0o640 });
   const memoryMib = getMinMemoryMib(assets.record);
-  const machine = { memoryMib, cpus: 1, cpu: "max", volumeDrives: [] };
+  const machine = { memoryMib, cpus: 1, cpu: "max", volumeDrives: drives.map(() => "") };
   const started = await startMachine(
     program,
     {
       name: "replay",
-      type: findMachineType(assets.record.architecture),
+      type,
       accelerator: chosen.accelerator,
       machine,
       cgroup: deps.cgroups.reserve(toResources(chosen.accelerator, machine, { cpuMillis: 1_000 })),
@@ -113,6 +160,7 @@ async function bootAndReplay(
       memory: { path: VM_FILES.memory, share: true },
       disk: toRootDrive(dir, disk),
       rootfs,
+      volumes: drives,
       guestPorts: [],
       start: {
         boot: {
@@ -139,7 +187,8 @@ async function bootAndReplay(
     await attempt.watch(started.process, started.process.exited);
     await clock.sleep(isPlayed ? 0 : 20);
     if (isPlayed) return disk;
-    throw new Error(`the filesystem could not be mounted: ${console.tail().slice(-3).join("; ")}`);
+    const what = volumes.length === 0 ? "be mounted" : "take the files of the volumes";
+    throw new Error(`the filesystem could not ${what}: ${console.tail().slice(-3).join("; ")}`);
   } finally {
     await killMachine(started, clock);
     await rm(join(dir, VM_FILES.memory), { force: true });

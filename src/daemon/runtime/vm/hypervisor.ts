@@ -51,6 +51,8 @@ export interface SnapshotRecord {
   readonly rootfsPath: string;
   /** The guest is that of a base snapshot: each restore mounts the disk, and starts the command. */
   readonly awaitsImage?: true;
+  /** The disk size of each volume that was saved with the guest. Never empty. */
+  readonly volumeBytes?: readonly number[];
 }
 
 /** The hypervisor's files in the folders of snapshots and VMs. Needs no installed hypervisor. */
@@ -133,7 +135,7 @@ export interface Hypervisor {
   ): Promise<AppError>;
   /** Implements `RuntimeDriver.flattenSnapshot`. */
   flatten(
-    input: { snapshot: DriverSnapshot; to: string; keep: boolean },
+    input: Parameters<RuntimeDriver["flattenSnapshot"]>[0],
     signal: AbortSignal,
   ): ReturnType<RuntimeDriver["flattenSnapshot"]>;
   /** Implements `RuntimeDriver.measureSave`. */
@@ -165,6 +167,8 @@ export interface BootConfig {
   readonly maxSize?: GuestSize | undefined;
   /** The machine gets drives for at least this many volumes. */
   readonly volumeCount?: number | undefined;
+  /** Behind the first drives. */
+  readonly volumes?: readonly DriverVolume[];
   /** The guest does not mount its disk. */
   readonly isBase?: boolean | undefined;
   /** The kernel writes all its messages to the console. */

@@ -17,6 +17,7 @@ import {
 } from "../../memory/saved-memory.ts";
 import { assertSizes, readRecord, rootfsFrom, type ExpectedFile } from "./data-paths.ts";
 import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
+import { listSavedDisks } from "./saved-volumes.ts";
 import {
   completeFolder,
   guestSizeSchema,
@@ -38,6 +39,7 @@ const recordSchema = z.object({
   /** Size of the disk as the guest sees it. */
   disk_bytes: z.number(),
   volume_drives: storedDrivesSchema,
+  volume_bytes: z.array(z.number()).exactOptional(),
   balloon: z.literal(true).exactOptional(),
   online: guestSizeSchema.exactOptional(),
   awaits_image: z.literal(true).exactOptional(),
@@ -46,6 +48,12 @@ const recordSchema = z.object({
   /** File sizes, to detect a damaged snapshot. */
   sizes: z.record(z.string(), z.number()),
 });
+
+/**
+ * A snapshot with volumes lists this file, which does not exist. After a downgrade, 0.3.0 therefore
+ * keeps the snapshot, but does not start the guest without its volumes.
+ */
+const VOLUMES_MARK = "volumes-need-release-0.4.0";
 
 type Stored = z.infer<typeof recordSchema>;
 type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
@@ -62,6 +70,9 @@ export async function listStateFiles({ stateFiles }: VmFormat, dir: string) {
   return { names, memory };
 }
 
+const listVolumeFiles = (dir: string, volumeBytes: readonly number[] = []) =>
+  listSavedDisks(dir, { volumeBytes }).flatMap((disk) => readDisk(disk).files);
+
 /**
  * Flushes the files in `dir` to the disk, and writes the record that completes them.
  * @returns the disk space used, in bytes, not counting holes or a full memory that others have too
@@ -69,18 +80,18 @@ export async function listStateFiles({ stateFiles }: VmFormat, dir: string) {
 export async function completeSnapshot(
   { format, layeredDisks }: Owner,
   dir: string,
-  { machine, diskBytes, rootfsPath, awaitsImage }: SnapshotRecord,
+  { machine, diskBytes, rootfsPath, awaitsImage, volumeBytes }: SnapshotRecord,
 ): Promise<number> {
   const { names, memory } = await listStateFiles(format, dir);
   const { layer } = memory;
   const { content } = layeredDisks.deps;
   const disk = readDisk(snapshotDisk(dir));
-  let bytes = measureFiles(disk.files);
+  let bytes = measureFiles([...disk.files, ...listVolumeFiles(dir, volumeBytes)]);
   const diskFiles = [...disk.files.map(({ name }) => name), DISK_INDEX, "."].map((name) =>
     join(DISK_FOLDER, name),
   );
   await completeFolder(dir, [...names, ...diskFiles], SNAPSHOT_RECORD, async () => {
-    const sizes: Record<string, number> = {};
+    const sizes: Record<string, number> = volumeBytes ? { [VOLUMES_MARK]: 0 } : {};
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
@@ -91,6 +102,7 @@ export async function completeSnapshot(
     }
     return {
       format: 3,
+      ...(volumeBytes && { volume_bytes: [...volumeBytes] }),
       ...(layer && { memory_base: layer.fullDigest }),
       memory_mib: machine.memoryMib,
       cpus: machine.cpus,
@@ -128,7 +140,7 @@ export async function publishSnapshot(
 }
 
 /** @throws DamagedFile */
-export const readSnapshot = async ({ dir }: DriverSnapshot): Promise<SnapshotRecord> =>
+export const readSnapshot = async ({ dir }: Pick<DriverSnapshot, "dir">): Promise<SnapshotRecord> =>
   fromStored(await parse(dir));
 
 function fromStored(record: Stored): SnapshotRecord {
@@ -144,6 +156,7 @@ function fromStored(record: Stored): SnapshotRecord {
     diskBytes: record.disk_bytes,
     rootfsPath: record.rootfs_path,
     ...(record.awaits_image && { awaitsImage: record.awaits_image }),
+    ...(record.volume_bytes && { volumeBytes: record.volume_bytes }),
   };
 }
 
@@ -165,10 +178,16 @@ const parse = async (dir: string, mayBlock = false) => {
 function listExpected(
   { stateFiles }: VmFormat,
   dir: string,
-  { format, sizes }: Stored,
+  { format, sizes, volume_bytes }: Stored,
 ): ExpectedFile[] {
-  const names = format === 1 ? [...stateFiles, FLAT_DISK] : Object.keys(sizes);
-  const disk = format === 3 ? readDisk(snapshotDisk(dir)).files : [];
+  const names =
+    format === 1
+      ? [...stateFiles, FLAT_DISK]
+      : Object.keys(sizes).filter((name) => name !== VOLUMES_MARK);
+  const disk =
+    format === 3
+      ? [...readDisk(snapshotDisk(dir)).files, ...listVolumeFiles(dir, volume_bytes)]
+      : [];
   return [
     ...names.map((name) => ({ path: join(dir, name), bytes: sizes[name] })),
     ...disk.flatMap(({ path, bytes }) => (bytes === undefined ? [] : { path, bytes })),
@@ -176,14 +195,16 @@ function listExpected(
 }
 
 /** Gives a snapshot or a paused state a disk of one file. May be repeated. */
-export function flattenSnapshotFolder(
+export async function flattenSnapshotFolder(
   disks: LayeredDisks,
   dir: string,
   signal?: AbortSignal,
 ): Promise<void> {
   const path = join(dir, SNAPSHOT_RECORD);
+  const record = await readRecord(path, recordSchema);
+  if (record.volume_bytes !== undefined)
+    throw new Error("no earlier release can use a snapshot with volumes: export or delete it");
   const beforeRemoval = async () => {
-    const record = await readRecord(path, recordSchema);
     const sizes = { ...record.sizes, [FLAT_DISK]: (await stat(join(dir, FLAT_DISK))).size };
     const flat: Stored = { ...record, format: record.memory_base === undefined ? 1 : 2, sizes };
     await replaceFile(path, `${JSON.stringify(flat)}\n`, { mode: 0o640, flush: "file-and-folder" });

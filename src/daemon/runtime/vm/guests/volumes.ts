@@ -87,7 +87,7 @@ export function refuseVolumes({ sandboxId, volumes = [] }: DriverSandbox): void 
   const names = volumes.map(({ name }) => name).join(", ");
   const what =
     `sandbox ${sandboxId} has volumes (${names}), so its memory cannot be copied or replaced: ` +
-    "snapshots, commits, forks and rollbacks need a sandbox without volumes";
+    "snapshots, commits, forks and rollbacks must include all volumes";
   throw new AppError("sandbox_has_volumes", what);
 }
 

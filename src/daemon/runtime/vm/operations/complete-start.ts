@@ -15,7 +15,7 @@ import { resizeGuest } from "./resize.ts";
 
 interface Completion
   extends
-    Pick<RestoreInput, "guest" | "sizing" | "newOptions" | "volumes" | "areMounted" | "isIdle">,
+    Pick<RestoreInput, "guest" | "sizing" | "newOptions" | "volumes" | "isIdle">,
     Pick<WarmVm, "ports" | "awaitsImage"> {
   /** The guest's names for the drives of the volumes. */
   readonly drives: readonly string[];
@@ -37,7 +37,6 @@ export async function completeStart(
     sizing,
     newOptions,
     volumes = [],
-    areMounted = false,
     isIdle = false,
     ports,
     awaitsImage,
@@ -58,7 +57,7 @@ export async function completeStart(
     await step("size", () => resizeGuest(live, guest, { isNew: true }).finally(onResized));
   if (awaitsImage) await step("mount", enterImage);
   let options = (awaitsImage ? guest.options : newOptions) ?? {};
-  if (volumes.length > 0 && !areMounted) {
+  if (volumes.length > 0) {
     // A later tmpfs would hide the volumes inside it.
     const { tmpfs, ...others } = options;
     options = others;

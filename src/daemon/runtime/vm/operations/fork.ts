@@ -11,10 +11,9 @@ import {
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
-import { volumeDisk } from "../../disk/volume-images.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { listWrittenVolumes, refuseVolumes } from "../guests/volumes.ts";
-import { settleDisks, snapshotLive } from "../snapshots/live-snapshot.ts";
+import { snapshotLive } from "../snapshots/live-snapshot.ts";
 
 type Fork = RuntimeDriver["fork"];
 type Copy = Parameters<Fork>[0]["copies"][number];
@@ -33,23 +32,20 @@ function withDriveOrder(original: DriverSandbox, copy: Copy): Copy {
   return { ...copy, volumes };
 }
 
-/** Saves the guest, and gives the copies its volumes as of the same moment. */
+/** Saves the guest and its volumes as of the same moment. */
 async function saveOriginal(live: LiveSandbox, dir: string, wanted: readonly Copy[]) {
-  const { record, vm, hypervisor, signal } = live;
+  const { record, vm, hypervisor } = live;
   const copies = wanted.map((copy) => withDriveOrder(record.sandbox, copy));
   const volumes = listWrittenVolumes(vm.dir, record.sandbox);
   // The snapshot's versions are known only when VMs can be started.
   await hypervisor.launcher();
-  const taken = await snapshotLive(live, { snapshotId: "fork", dir, sync: false, volumes });
-  try {
-    for (const [slot, volume] of volumes.entries()) {
-      await hypervisor.layeredDisks.seal(volume, { isWritten: true, signal });
-      for (const { path } of copies.flatMap((copy) => copy.volumes?.[slot] ?? []))
-        await hypervisor.layeredDisks.copySealed(volume, volumeDisk(path));
-    }
-  } finally {
-    await settleDisks(live, volumes);
-  }
+  const taken = await snapshotLive(live, {
+    snapshotId: "fork",
+    dir,
+    sync: false,
+    volumes,
+    savesVolumes: true,
+  });
   // The forks name the snapshot that the original sandbox runs on.
   const snapshot: DriverSnapshot = withoutUndefined({
     ...taken,
@@ -77,10 +73,7 @@ export async function forkGuest(
     const start = (copy: Copy) =>
       queue.add(async () => {
         try {
-          const started = await starts.restore(
-            { ...copy, snapshot, guest, areMounted: true },
-            options,
-          );
+          const started = await starts.restore({ ...copy, snapshot, guest }, options);
           await markOwnOrigin(copy.dir);
           return started;
         } catch (error) {

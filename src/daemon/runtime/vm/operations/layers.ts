@@ -7,7 +7,9 @@ import { volumeDisk } from "../../disk/volume-images.ts";
 import { listMemoryContent, readSavedMemory } from "../../memory/saved-memory.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { foldersIn } from "../folders/sandbox-folders.ts";
+import { listSavedDisks } from "../folders/saved-volumes.ts";
 import { isWorkFolder } from "../folders/snapshot-folders.ts";
+import { readSnapshot } from "../folders/snapshot-record.ts";
 import {
   PAUSED,
   backingFile,
@@ -34,6 +36,10 @@ async function listFolder(
 ): Promise<StoredFile[]> {
   const { content } = layeredDisks.deps;
   const listDisk = async () => listLayers(readDisk(isVm ? vmDisk(dir) : snapshotDisk(dir)));
+  const listVolumes = async () =>
+    listSavedDisks(dir, isVm ? {} : await readSnapshot({ dir })).flatMap((disk) =>
+      listLayers(readDisk(disk)),
+    );
   const memory = await readSavedMemory(dir, isVm ? backingFile : undefined).catch(() => undefined);
   // The full memory is listed by its path in the store, because another file may soon replace it in
   // the folder.
@@ -52,6 +58,7 @@ async function listFolder(
   const packs = memory === undefined ? [] : listMemoryContent(memory).slice(1);
   return [
     ...(await listDisk().catch(() => [])),
+    ...(await listVolumes().catch(() => [])),
     ...packs,
     ...(await findFullMemory().catch(() => [])),
   ];

@@ -4,6 +4,7 @@ import { growFileSystem } from "../../agent/guest-volumes.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { readSuperblock } from "../../disk/superblock.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
+import { readSnapshot } from "../folders/snapshot-record.ts";
 import { syncGuest } from "../guests/guest-sync.ts";
 import { listWrittenVolumes } from "../guests/volumes.ts";
 import type { WrittenDisk } from "../hypervisor.ts";
@@ -66,6 +67,8 @@ export async function sealWritten(
 }
 
 export const createLiveVolumes = (vms: Supervisor): DriverVolumes => ({
+  areSavedIn: async (snapshot) =>
+    (await readSnapshot(snapshot).catch(() => undefined))?.volumeBytes !== undefined,
   grow: (sandboxId) => vms.withLive(sandboxId, growVolumes),
   capture: (sandboxId, { name, to }) =>
     vms.withLive(sandboxId, async (live) => {

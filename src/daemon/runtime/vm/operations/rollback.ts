@@ -2,7 +2,7 @@
  * Rolls a running sandbox back to a snapshot. The new VM starts and loads its state beside the old
  * one, before that is paused. Then the host's ports and the sandbox's folder move to the new VM. If
  * anything fails up to that point, the old VM keeps running. After it, only the old VM's removal is
- * left.
+ * left. A VM with volumes ends earlier, because a volume has only one writer.
  */
 import { mkdir, rm } from "node:fs/promises";
 import {
@@ -11,17 +11,28 @@ import {
   type RuntimeDriver,
   explainFailure,
 } from "../../../../domain/index.ts";
+import { volumesFrom } from "../folders/data-paths.ts";
+import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import { swapFolders, writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import { refuseVolumes } from "../guests/volumes.ts";
-import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
+import type { PreparedVm, RestoreConfig, Vm } from "../hypervisor.ts";
 import { endProcess } from "../../../host/process-id.ts";
 import { fillFolder, initializeFrom, readRestoreConfig } from "../starts/restore.ts";
 import type { LiveSandbox, Supervisor, Swap } from "../supervision/supervisor.ts";
+import { growOrWarn } from "./live-volumes.ts";
 import { keepSize } from "./resize.ts";
 
-type Rollback = Swap & LiveSandbox & { readonly config: RestoreConfig; readonly guest: GuestSpec };
+interface Rollback extends Swap, LiveSandbox {
+  readonly config: RestoreConfig;
+  readonly guest: GuestSpec;
+}
+
+const INTERRUPTED = {
+  reason: "killed",
+  detail: "a rollback has failed after it had ended the guest: start it, and repeat the rollback",
+} as const;
 
 /** A VM that has taken the place of a sandbox's earlier VM. */
 export interface Replacement extends Initialization {
@@ -30,7 +41,8 @@ export interface Replacement extends Initialization {
 }
 
 /**
- * On failure the sandbox keeps running as before, unless its VM has died by itself.
+ * On failure the sandbox keeps running as before, unless its VM has died by itself, or has ended
+ * for the replacement of its volumes.
  * @throws AppError restore_failed, or the signal's reason
  */
 export function rollBack(
@@ -38,16 +50,22 @@ export function rollBack(
   ...[{ sandboxId, snapshot, guest }, options]: Parameters<RuntimeDriver["rollback"]>
 ): Promise<DriverSandbox> {
   const replace = (live: LiveSandbox) => {
-    refuseVolumes(live.record.sandbox);
+    const volumes = volumesFrom(live.vm.dir, live.record.sandbox.volumes);
     return vms.withSwap(sandboxId, async (swap) => {
-      const config = await readRestoreConfig(live, { snapshot, guest }).catch((cause: unknown) => {
-        throw explainFailure(
-          "restore_failed",
-          `sandbox ${sandboxId} could not be rolled back`,
-          cause,
-        );
-      });
-      const replacement = await switchBeside({ ...live, ...swap, config, guest });
+      const config = await readRestoreConfig(live, { snapshot, guest, volumes }).catch(
+        (cause: unknown) => {
+          throw explainFailure(
+            "restore_failed",
+            `sandbox ${sandboxId} could not be rolled back`,
+            cause,
+          );
+        },
+      );
+      if (volumes.length !== config.record.volumeBytes?.length) refuseVolumes(live.record.sandbox);
+      const rollback = { ...live, ...swap, config, guest };
+      const replacement = await (volumes.length === 0
+        ? switchBeside(rollback)
+        : switchWithVolumes(vms, rollback));
       const { vm, sandbox } = replacement;
       vm.dir = swap.dirs.own;
       await endProcess(live.record.process, live.clock).catch((err: unknown) => {
@@ -55,32 +73,32 @@ export function rollBack(
       });
       await vms.removeReplaced(sandboxId, swap.dirs);
       vms.register(sandboxId, replacement);
+      await growOrWarn({ ...live, vm });
       return { ...sandbox, maxSize: await keepSize({ ...live, vm }, config.record.machine, guest) };
     });
   };
   return vms.withLive(sandboxId, replace, options);
 }
 
-async function switchBeside(rollback: Rollback): Promise<Replacement> {
-  const { deps, config, guest, dirs, signal, onStep } = rollback;
-  const began = deps.clock.monotonic();
-  const { sandboxId } = rollback.record.sandbox;
+/** Gives work the empty folder `next`, and a function that starts a VM there. */
+async function withNextFolder<T>(
+  { deps, record, dirs, signal }: Rollback,
+  work: (prepare: (config: RestoreConfig) => Promise<PreparedVm>) => Promise<T>,
+): Promise<T> {
   for (const dir of [dirs.next, dirs.gone]) await rm(dir, { recursive: true, force: true });
   await mkdir(dirs.next, { mode: 0o750 });
-  let vm: PreparedVm | undefined;
+  const started: PreparedVm[] = [];
   try {
     signal.throwIfAborted();
-    onStep("restoring beside the running guest");
-    // Without ports, because the old VM still has them.
-    vm = await deps.launcher.prepare({ ...config, guestPorts: [] }, dirs.next);
-    const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest });
-    await vm.load();
-    signal.throwIfAborted();
-    onStep("switching");
-    return { vm, sandbox: await takeOver(rollback, vm, began), ...initialization };
+    return await work(async (config) => {
+      // Without ports, because the old VM still has them.
+      const vm = await deps.launcher.prepare({ ...config, guestPorts: [] }, dirs.next);
+      started.push(vm);
+      return vm;
+    });
   } catch (cause) {
-    await vm?.kill();
-    const what = `sandbox ${sandboxId} could not be rolled back`;
+    for (const vm of started) await vm.kill();
+    const what = `sandbox ${record.sandbox.sandboxId} could not be rolled back`;
     const error = await deps.hypervisor.explain("restore_failed", dirs.next, what, cause);
     await rm(dirs.next, { recursive: true, force: true });
     if (signal.aborted) throw signal.reason;
@@ -88,22 +106,65 @@ async function switchBeside(rollback: Rollback): Promise<Replacement> {
   }
 }
 
+/** @param endOld ends the old VM before the new VM starts */
+function switchBeside(rollback: Rollback, endOld?: () => Promise<void>): Promise<Replacement> {
+  const { deps, config, guest, signal, onStep } = rollback;
+  const began = deps.clock.monotonic();
+  const { sandboxId } = rollback.record.sandbox;
+  const old = endOld === undefined ? rollback.vm : undefined;
+  return withNextFolder(rollback, async (prepare) => {
+    onStep(old ? "restoring beside the running guest" : "restoring the volumes and the guest");
+    await endOld?.();
+    const vm = await prepare(config);
+    const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest });
+    await vm.load();
+    // Without the old VM, there is nothing to return to.
+    if (old !== undefined) signal.throwIfAborted();
+    onStep("switching");
+    return { vm, sandbox: await takeOver(rollback, old, vm, began), ...initialization };
+  });
+}
+
+/** Ends the old VM only after a trial has shown that the snapshot loads. */
+async function switchWithVolumes(vms: Supervisor, rollback: Rollback): Promise<Replacement> {
+  const { config, record, hypervisor, clock } = rollback;
+  const restoreVolumes = await withNextFolder(rollback, async (prepare) => {
+    const trial = await prepare({ ...config, volumes: [] });
+    await trial.load();
+    await trial.kill();
+    const saved = listSavedDisks(config.snapshot.dir, config.record);
+    return planVolumeRestore(hypervisor.layeredDisks, saved, config.volumes);
+  });
+  const switched = rollback.onSwitch(record.sandbox);
+  return switchBeside(rollback, async () => {
+    vms.exits.announce(record.sandbox.sandboxId, INTERRUPTED);
+    await endProcess(record.process, clock);
+    await restoreVolumes();
+  }).finally(switched);
+}
+
 /** Suspends the old guest, and resolves when the new guest runs in the sandbox's folder. */
-async function takeOver(rollback: Rollback, vm: PreparedVm, began: number): Promise<DriverSandbox> {
-  const { deps, config, record, vm: old, dirs } = rollback;
+async function takeOver(
+  rollback: Rollback,
+  old: Vm | undefined,
+  vm: PreparedVm,
+  began: number,
+): Promise<DriverSandbox> {
+  const { deps, config, record, dirs } = rollback;
   const { sandboxId, ports } = record.sandbox;
   const process = vm.process.id;
   const origin = await fillFolder(deps, config, dirs.next);
   const stopped = deps.clock.monotonic();
   try {
-    await old.suspend();
-    await old.removePorts(ports);
+    await old?.suspend();
+    await old?.removePorts(ports);
     await vm.addPorts(ports);
     await vm.resume();
     const ran = deps.clock.monotonic();
     const sandbox: DriverSandbox = {
       sandboxId,
       ...snapshotIds(config.snapshot),
+      ...(config.volumes.length > 0 && { volumes: config.volumes }),
       pid: process.pid,
       ports,
       timings: { running_ms: roundTiming(ran - began), switch_ms: roundTiming(ran - stopped) },
@@ -120,8 +181,8 @@ async function takeOver(rollback: Rollback, vm: PreparedVm, began: number): Prom
   } catch (error) {
     // The new VM must release the ports before the old one can get them back.
     await vm.kill();
-    await old.addPorts(ports);
-    await old.resume();
+    await old?.addPorts(ports);
+    await old?.resume();
     throw error;
   }
 }

@@ -18,6 +18,7 @@ import {
 import { isEarlierAgent } from "../../guest/guest-agent.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
+import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
 import { writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
 import { DEFAULT_DRIVES } from "../guests/drive-count.ts";
@@ -46,6 +47,9 @@ const POOL_FOLDER = ".waiting";
  */
 const BASES_FOLDER = ".bases";
 
+/** The volumes that a restored guest has yet to mount, and its names for their drives. */
+type Unmounted = Pick<RestoreInput, "volumes"> & { readonly drives: readonly string[] };
+
 export class SandboxStarts {
   readonly pool: WarmPool;
   readonly bases: BaseSnapshots;
@@ -65,7 +69,6 @@ export class SandboxStarts {
   }
 
   restore: RuntimeDriver["restore"] = async (input, options = {}) => {
-    if (input.areMounted === true) return this.#restore(input, options);
     if (input.from !== undefined) return this.#startAnew(input, options);
     const { snapshot, sizing, volumes = [], hasMounts = false } = input;
     const needsNewAgent = hasMounts || input.guest.options?.container !== undefined;
@@ -148,7 +151,8 @@ export class SandboxStarts {
     onPoolKind?.(kind);
     let endTurn: (() => void) | undefined;
     try {
-      const drives = volumes.length === 0 ? [] : await this.#prepareVolumes(input, signal);
+      const unmounted =
+        volumes.length === 0 ? { drives: [] } : await this.#prepareVolumes(input, signal);
       const readConfig = () => readRestoreConfig(this.#vms.deps, input);
       const deps = { ...(await this.#vms.restoreDeps()), pool: this.pool, kind, readConfig };
       endTurn = await awaitTurn?.();
@@ -177,9 +181,8 @@ export class SandboxStarts {
       if (onRefusal !== undefined) vm.onRefusal(onRefusal);
       const control = { record, vm, agent: undefined, signal: this.#vms.until(signal) };
       const timings = await this.#complete(
-        input,
+        { ...input, ...unmounted },
         started,
-        drives,
         this.#vms.live(control),
         endTurn,
       );
@@ -191,27 +194,31 @@ export class SandboxStarts {
     }
   };
 
-  /** @returns the guest's names for the drives of the volumes, which are ready to be mounted */
+  /** Gives the first volumes the content of the snapshot's volumes. @returns the other volumes */
   async #prepareVolumes(
     { sandboxId, snapshot, volumes = [] }: RestoreInput,
     signal: AbortSignal | undefined,
-  ): Promise<readonly string[]> {
-    const { format, capabilities } = this.#vms.deps.hypervisor;
+  ): Promise<Unmounted> {
+    const { format, capabilities, layeredDisks } = this.#vms.deps.hypervisor;
     assertCapability({ name: format.driver, capabilities }, "volumes");
-    const { machine } = await readSnapshot(snapshot).catch((cause: unknown) => {
+    const fail = (cause: unknown) => {
       throw explainFailure("restore_failed", `sandbox ${sandboxId} could not be restored`, cause);
-    });
-    const { volumeDrives } = machine;
+    };
+    const record = await readSnapshot(snapshot).catch(fail);
+    const { volumeDrives } = record.machine;
     assertDrives(snapshot, volumeDrives, volumes);
     await repairVolumes(volumes, this.#vms.deps.hypervisor, this.#vms.until(signal));
-    return volumeDrives;
+    const saved = listSavedDisks(snapshot.dir, record);
+    await planVolumeRestore(layeredDisks, saved, volumes)
+      .then((restoreVolumes) => restoreVolumes())
+      .catch(fail);
+    return { volumes: volumes.slice(saved.length), drives: volumeDrives.slice(saved.length) };
   }
 
   /** Deletes the sandbox on failure. */
   async #complete(
-    input: RestoreInput,
+    input: RestoreInput & Unmounted,
     started: Restored,
-    drives: readonly string[],
     live: LiveSandbox,
     endTurn?: () => void,
   ) {
@@ -221,7 +228,6 @@ export class SandboxStarts {
       return await completeStart(live, {
         ...input,
         ...started,
-        drives,
         onResized: () => this.#vms.memory.follow(sandboxId),
         onMain: () => {
           // A probe may take minutes.

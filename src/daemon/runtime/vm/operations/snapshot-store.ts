@@ -63,8 +63,7 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       hypervisor.layeredDisks.deps.content.noteRelease();
     },
     verifySnapshot: ({ dir }, mayBlock) => findProblem(readIntactSnapshot(format, dir, mayBlock)),
-    flattenSnapshot: ({ snapshot, to, keep = false }, { signal } = {}) =>
-      hypervisor.flatten({ snapshot, to, keep }, vms.until(signal)),
+    flattenSnapshot: (input, { signal } = {}) => hypervisor.flatten(input, vms.until(signal)),
     exportSnapshot: (snapshot, options = {}) => exportFiles(vms, snapshot, options),
     copySnapshot: (input, { signal } = {}) =>
       write(input.dir, () => copyFiles(hypervisor, input, signal)),

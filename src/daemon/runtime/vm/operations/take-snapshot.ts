@@ -8,10 +8,11 @@ import {
   explainFailure,
   getArchitecture,
 } from "../../../../domain/index.ts";
+import { toSavedVolumes } from "../folders/saved-volumes.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import { roomToGrow } from "../guests/machine-size.ts";
-import { refuseVolumes } from "../guests/volumes.ts";
+import { listWrittenVolumes, refuseVolumes, type WrittenVolume } from "../guests/volumes.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
@@ -22,20 +23,25 @@ export function snapshotSandbox(
   vms: Supervisor,
   ...[input, options]: Parameters<RuntimeDriver["snapshotSandbox"]>
 ): Promise<DriverSnapshot> {
-  const { sandboxId, snapshotId, dir, sync = false, boot: guest } = input;
+  const { sandboxId, snapshotId, dir, sync = false, boot: guest, savedVolumes = [] } = input;
   const takenDir = join(vms.deps.sandboxesDir, `.disk-${sandboxId}`);
   const take = (live: LiveSandbox) => {
-    if (input.isNeverRestored !== true) refuseVolumes(live.record.sandbox);
+    const { sandbox } = live.record;
+    const volumes = listWrittenVolumes(live.vm.dir, sandbox).filter(
+      ({ name }, slot) => name === savedVolumes[slot],
+    );
+    if (input.isNeverRestored !== true && volumes.length !== sandbox.volumes?.length)
+      refuseVolumes(sandbox);
     return vms.work.during([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
       try {
         if (guest !== undefined) {
           const watchDisk = vms.disks.watchBoot({ sandboxId });
-          const wanted = { snapshotId, dir, takenDir, guest, watchDisk };
+          const wanted = { snapshotId, dir, takenDir, guest, watchDisk, volumes };
           return await snapshotFiles(await vms.restoreDeps(), live, wanted);
         }
         // The snapshot's versions are known only when VMs can be started.
         await vms.deps.hypervisor.launcher();
-        return await snapshotLive(live, { snapshotId, dir, sync });
+        return await snapshotLive(live, { snapshotId, dir, sync, volumes, savesVolumes: true });
       } finally {
         // The guest's clock stood still while it was suspended.
         vms.clocks.soon(sandboxId);
@@ -52,6 +58,7 @@ interface DiskSnapshot {
   readonly takenDir: string;
   readonly guest: GuestSpec;
   readonly watchDisk: WatchBoot;
+  readonly volumes: readonly WrittenVolume[];
 }
 
 /**
@@ -62,10 +69,16 @@ interface DiskSnapshot {
 async function snapshotFiles(
   deps: RestoreDeps,
   live: LiveSandbox,
-  { snapshotId, dir, takenDir, guest, watchDisk }: DiskSnapshot,
+  { snapshotId, dir, takenDir, guest, watchDisk, volumes }: DiskSnapshot,
 ): Promise<DriverSnapshot> {
   const { hypervisor, signal, onStep } = live;
-  const taken = await snapshotLive(live, { snapshotId, dir: takenDir, sync: true });
+  const taken = await snapshotLive(live, {
+    snapshotId,
+    dir: takenDir,
+    sync: true,
+    volumes,
+    savesVolumes: true,
+  });
   try {
     if (taken.unsynced !== undefined) throw new Error(taken.unsynced);
     const assets = await hypervisor.assets(getArchitecture(guest));
@@ -74,6 +87,8 @@ async function snapshotFiles(
       templateId: taken.templateId,
       rootfsPath: (await readSnapshot(taken)).rootfsPath,
       disk: snapshotDisk(takenDir),
+      volumes: toSavedVolumes(takenDir, volumes),
+      volumeCount: volumes.length,
       guest,
       maxSize: roomToGrow(live.record.origin),
       dir,

@@ -4,6 +4,7 @@ import { explainFailure, type DriverSnapshot } from "../../../../domain/index.ts
 import { createDiskFolder } from "../../disk/disk-folder.ts";
 import { toSealedPart } from "../../disk/layered-disks.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
+import { saveVolumes } from "../folders/saved-volumes.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
 import {
   snapshotDisk,
@@ -20,6 +21,7 @@ import { publishSnapshot } from "../folders/snapshot-record.ts";
  * The sandbox keeps running in any case.
  * @param input.dir final folder of the snapshot, which is first made under a temporary name
  * @param input.sync whether to ask the guest to flush its filesystems first
+ * @param input.savesVolumes makes `volumes` a part of the snapshot
  * @throws AppError snapshot_failed, or the signal's reason
  */
 export async function snapshotLive(
@@ -29,7 +31,11 @@ export async function snapshotLive(
     dir,
     sync,
     volumes = [],
-  }: { snapshotId: string; dir: string } & Pick<SaveOptions, "sync" | "volumes">,
+    savesVolumes = false,
+  }: { snapshotId: string; dir: string; savesVolumes?: boolean } & Pick<
+    SaveOptions,
+    "sync" | "volumes"
+  >,
 ): Promise<DriverSnapshot> {
   const { record, clock, signal, hypervisor } = live;
   const { origin: backing } = record;
@@ -40,7 +46,10 @@ export async function snapshotLive(
     signal.throwIfAborted();
     const saved = await saveVm(live, backing, { to: work, sync, volumes, staySuspended: false });
     signal.throwIfAborted();
-    const bytes = await publishSnapshot(hypervisor, work, dir, toSnapshotRecord(backing));
+    const [disks, kept] = [hypervisor.layeredDisks, savesVolumes ? volumes : []];
+    for (const volume of kept) await disks.seal(volume, { isWritten: true, signal });
+    const described = { ...toSnapshotRecord(backing), ...(await saveVolumes(disks, kept, work)) };
+    const bytes = await publishSnapshot(hypervisor, work, dir, described);
     return {
       templateId: record.sandbox.templateId,
       snapshotId,

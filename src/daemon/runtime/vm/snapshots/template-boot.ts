@@ -5,6 +5,7 @@ import { within } from "../within.ts";
 import {
   AppError,
   type DriverSnapshot,
+  type DriverVolume,
   type GuestLog,
   type GuestSpec,
   errorText,
@@ -15,12 +16,15 @@ import {
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startBeside } from "../../agent/guest-background.ts";
 import { assertOfflineMemory } from "../../agent/guest-machine.ts";
+import { applyGuestOptions } from "../../agent/guest-options.ts";
 import { awaitAgent, idles, startGuest } from "../../agent/guest-start.ts";
-import { parkDrives } from "../../agent/guest-volumes.ts";
+import { mountVolumes, parkDrives } from "../../agent/guest-volumes.ts";
 import { probeGuestPort } from "../../agent/probe-port.ts";
 import { awaitReady, describeProbe, probeHttp } from "../../agent/readiness.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
+import { volumeDisk } from "../../disk/volume-images.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
+import { listSavedDisks, saveVolumes, toSavedVolumes } from "../folders/saved-volumes.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import { retryBoot, type BootAttempt } from "../guests/boot-retry.ts";
@@ -39,6 +43,8 @@ export interface TemplateBoot
   readonly templateId: string;
   /** Present if the guest continues as that sandbox, whose secrets and rules then apply. */
   readonly sandboxId?: string;
+  /** Volumes of another snapshot. The guest mounts copies, which the new snapshot saves. */
+  readonly volumes?: readonly DriverVolume[];
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
   /** Final folder of the snapshot, which is first made under a temporary name. */
@@ -85,7 +91,10 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     const began = boot.clock.monotonic();
     boot.onStep(`booting with ${versions.extra["accelerator"] ?? boot.hypervisor.label}`);
     const guestPorts = probePorts(guest);
-    const { maxSize, volumeCount, isBase } = boot;
+    const { maxSize, volumeCount, isBase, volumes = [] } = boot;
+    const { format, layeredDisks } = boot.hypervisor;
+    const sources = volumes.map(({ path }) => volumeDisk(path));
+    const copies = await saveVolumes(layeredDisks, sources, dir);
     const config = {
       templateId,
       guest,
@@ -95,6 +104,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
       guestPorts,
       maxSize,
       volumeCount,
+      volumes: toSavedVolumes(dir, volumes),
       isBase,
       isVerbose: attempt.isVerbose,
     };
@@ -110,7 +120,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     const leave = await untilAborted(following.startBeside(), following.signal);
     await awaitProbe(boot, following, ports);
     const limit = { clock: boot.clock, signal: following.signal, limitMs: STEP_MS };
-    const volumeDrives = await within(parkAll(boot, vm, following.connection), {
+    const volumeDrives = await within(following.park(), {
       ...limit,
       what: "release the drives for volumes",
     });
@@ -129,9 +139,9 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     await vm.kill();
     await vm.removeRuntimeFiles();
     boot.signal.throwIfAborted();
-    const { format, layeredDisks } = boot.hypervisor;
-    await layeredDisks.seal(snapshotDisk(dir), { signal: boot.signal });
-    const record = { machine: { ...vm.machine, volumeDrives }, diskBytes, rootfsPath };
+    for (const disk of [snapshotDisk(dir), ...listSavedDisks(dir, copies)])
+      await layeredDisks.seal(disk, { signal: boot.signal });
+    const record = { machine: { ...vm.machine, volumeDrives }, diskBytes, rootfsPath, ...copies };
     const bytes = await publishSnapshot(boot.hypervisor, dir, boot.dir, record);
     const flushed = boot.clock.monotonic();
     const timings = {
@@ -204,6 +214,8 @@ function follow(
     random,
     onLog: (_, bytes) => void lines.write(bytes),
   });
+  let parked: Promise<readonly string[]> | undefined;
+  const park = () => (parked ??= parkAll(boot, vm, connection));
   const commandStarted = new Promise<void>((resolve, reject) => {
     signal.addEventListener("abort", () => reject(signal.reason as Error));
     (boot.isBase === true ? startBase() : startCommand()).then(resolve, onRefused);
@@ -212,15 +224,22 @@ function follow(
     const checked = awaitAgent(connection, boot).then(() => assertOfflineMemory(connection));
     return attempt.watch(vm.process, checked);
   }
+  async function mountAndStart() {
+    const { guest, volumes = [] } = boot;
+    if (volumes.length === 0) return startGuest(connection, guest);
+    // A later tmpfs would hide the volumes inside it.
+    const { tmpfs, ...options } = guest.options ?? {};
+    await applyGuestOptions(connection, { tmpfs });
+    await mountVolumes(connection, volumes, await park(), guest);
+    return startGuest(connection, { ...guest, options });
+  }
   async function startCommand() {
     await attempt.watch(vm.process, awaitAgent(connection, boot, boot.guest.options));
     const timer = clock.after(COMMAND_START_MS, () => {
       const what = `the guest's command did not start within ${COMMAND_START_MS / 60_000} minutes`;
       failed.abort(new AppError("guest_boot_failed", `${what}; ${quoteConsole(console.tail())}`));
     });
-    const { ended } = await untilAborted(startGuest(connection, boot.guest), signal).finally(() =>
-      timer.cancel(),
-    );
+    const { ended } = await untilAborted(mountAndStart(), signal).finally(() => timer.cancel());
     const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
     const how = isPrompt ? "idling, because the command would wait for input" : "command started";
     lines.write(`templatecenter: ${how}\n`);
@@ -251,6 +270,7 @@ function follow(
   return {
     connection,
     commandStarted,
+    park,
     signal,
     stop: () => (stopped = true),
     startBeside: async () =>

@@ -23,6 +23,7 @@ import {
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
 import { MEMORY_FILES, describeStateFile, readSavedMemory } from "../../memory/saved-memory.ts";
+import { listSavedDisks, saveVolumes } from "../folders/saved-volumes.ts";
 import {
   flush,
   importError,
@@ -40,6 +41,14 @@ import {
   readCompleteSnapshot,
   readIntactSnapshot,
 } from "../folders/snapshot-record.ts";
+import {
+  VOLUME_KEYS,
+  describeVolumes,
+  exportVolumes,
+  importVolumes,
+  isVolumeLayer,
+  listVolumeLayers,
+} from "./volume-transfer.ts";
 
 /** One number for each drive, because a description has only numbers: -1 for an unknown one. */
 const DRIVES = Array.from({ length: MAX_SANDBOX_VOLUMES }, (_, slot) => `volume_drive_${slot}`);
@@ -67,6 +76,7 @@ const descriptionSchema = z.strictObject({
   online_memory_mib: z.int().positive().optional(),
   awaits_image: z.literal(1).optional(),
   ...Object.fromEntries(DRIVES.map((name) => [name, z.int().min(-1).optional()])),
+  ...Object.fromEntries(VOLUME_KEYS.map((name) => [name, z.int().positive().optional()])),
 });
 
 /** @throws Error when the online part is not within the machine */
@@ -78,13 +88,20 @@ function parseOnline(description: z.infer<typeof descriptionSchema>) {
   throw new Error("the guest is described as larger than its machine");
 }
 
-const describe = async ({ machine, diskBytes, rootfsPath, awaitsImage }: SnapshotRecord) => ({
+const describe = async ({
+  machine,
+  diskBytes,
+  rootfsPath,
+  awaitsImage,
+  ...saved
+}: SnapshotRecord) => ({
   format: 1,
   memory_mib: machine.memoryMib,
   cpus: machine.cpus,
   disk_bytes: diskBytes,
   rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
   ...describeDrives(machine.volumeDrives),
+  ...describeVolumes(saved),
   ...(machine.hasBalloon && { balloon: 1 }),
   ...(machine.online && {
     online_cpus: machine.online.cpus,
@@ -105,7 +122,8 @@ export async function exportFiles(
   const { format, memoryDigests, layeredDisks } = deps.hypervisor;
   // Holds these files until the export is released.
   const scratchDir = join(deps.sandboxesDir, `.export-${deps.random.uuid()}`);
-  const description = await describe(await readCompleteSnapshot(format, snapshot));
+  const record = await readCompleteSnapshot(format, snapshot);
+  const description = await describe(record);
   const endUse = work.use([scratchDir]);
   const release = async () => {
     // `removeEnded` removes what is left.
@@ -134,6 +152,8 @@ export async function exportFiles(
       path,
       ...(await writeFlatLayer(layeredDisks, disk, path, options.signal)),
     });
+    const volumes = { dir: snapshot.dir, record, to: scratchDir };
+    files.push(...(await exportVolumes(layeredDisks, volumes, options.signal)));
     return { description, files, release };
   } catch (cause) {
     await release();
@@ -149,7 +169,8 @@ export async function exportLayers(
   snapshot: Pick<DriverSnapshot, "dir" | "templateId">,
 ) {
   const { dir } = snapshot;
-  const description = await describe(await readCompleteSnapshot(format, snapshot));
+  const record = await readCompleteSnapshot(format, snapshot);
+  const description = await describe(record);
   const { names, memory } = await listStateFiles(format, dir);
   // Damaged memory would travel under a new digest.
   await memoryDigests.verify(memory).catch((cause: unknown) => {
@@ -160,6 +181,7 @@ export async function exportLayers(
     ...names.map((name) => describeStateFile(dir, name)),
     ...describeLayers(disk),
     ...disk.files.filter(isFlatFile).map(({ path }) => ({ name: FLAT_DISK, path })),
+    ...listVolumeLayers(dir, record),
   ];
   return { description, files };
 }
@@ -188,6 +210,7 @@ export async function copyFiles(
       await linkOrCopy(join(snapshot.dir, name), join(work, name));
     }
     await createDiskFolder(snapshotDisk(work).dir, readDisk(snapshotDisk(snapshot.dir)));
+    await saveVolumes(hypervisor.layeredDisks, listSavedDisks(snapshot.dir, record), work);
     const bytes = await publishSnapshot(hypervisor, work, dir, record);
     const { versions } = snapshot;
     return { templateId, driver: format.driver, dir, versions, bytes, timings: {} };
@@ -218,7 +241,10 @@ async function linkReceived(
   const { deps } = layeredDisks;
   const disk =
     isLayered && !has(FLAT_DISK)
-      ? await parseLayers(deps, files)
+      ? await parseLayers(
+          deps,
+          files.filter(({ name }) => !isVolumeLayer(name)),
+        )
       : [await parseFlatLayer(deps, find(FLAT_DISK), sizeBytes)];
   await createDiskFolder(snapshotDisk(work).dir, { sizeBytes, files: disk });
 }
@@ -254,7 +280,8 @@ export async function importFiles(
       ...parseOnline(description),
     };
     const stage = description.awaits_image === undefined ? {} : { awaitsImage: true as const };
-    const record = { machine, diskBytes: description.disk_bytes, rootfsPath, ...stage };
+    const saved = await importVolumes(hypervisor.layeredDisks, input, work);
+    const record = { machine, diskBytes: description.disk_bytes, rootfsPath, ...stage, ...saved };
     await format.verifyImport(work, record);
     const bytes = await publishSnapshot(hypervisor, work, dir, record);
     return { ...snapshotIds(input), driver: format.driver, dir, versions, bytes, timings: {} };

@@ -7,6 +7,7 @@ import {
   isAppError,
   toGuestSize,
 } from "../../../../domain/index.ts";
+import { toSavedVolumes } from "../folders/saved-volumes.ts";
 import { snapshotIds } from "../folders/snapshot-folders.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { toIdleGuest } from "../folders/stopped-disk.ts";
@@ -34,7 +35,7 @@ export async function replaceMemory(
   const architecture = getArchitecture(guest);
   const assets = await deps.hypervisor.assets(architecture);
   try {
-    const { machine, rootfsPath } = await readSnapshot(snapshot);
+    const { machine, rootfsPath, volumeBytes = [] } = await readSnapshot(snapshot);
     const image = { templateId: snapshot.templateId, rootfsPath, dir };
     const size = toGuestSize(guest);
     const maxSize = sizing?.max ?? roomToGrow(machine);
@@ -52,6 +53,8 @@ export async function replaceMemory(
     const began = deps.clock.monotonic();
     const disk = from === "disk" ? snapshotDisk(snapshot.dir) : undefined;
     if (disk !== undefined) await deps.hypervisor.layeredDisks.check(disk);
+    const savedCount = disk === undefined ? 0 : volumeBytes.length;
+    if (volumes.length < savedCount) throw new Error(`the snapshot needs ${savedCount} volumes`);
     const booted = await bootTemplate({
       ...deps,
       ...image,
@@ -59,6 +62,7 @@ export async function replaceMemory(
       disk,
       guest: isIdle === true ? toIdleGuest(guest) : guest,
       maxSize,
+      volumes: toSavedVolumes(snapshot.dir, volumes.slice(0, savedCount)),
       volumeCount: volumes.length,
       assets,
       signal,

@@ -38,6 +38,8 @@ export async function readRestoreConfig(
   { snapshot, guest, volumes = [] }: Pick<RestoreInput, "snapshot" | "guest" | "volumes">,
 ): Promise<RestoreConfig> {
   const record = await readIntactSnapshot(hypervisor.format, snapshot.dir);
+  const savedCount = record.volumeBytes?.length ?? 0;
+  if (volumes.length < savedCount) throw new Error(`the snapshot needs ${savedCount} volumes`);
   return {
     snapshot,
     record,

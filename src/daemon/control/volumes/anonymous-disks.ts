@@ -1,0 +1,65 @@
+/** Finds the volumes that are a part of their sandbox, which forks and snapshots therefore copy. */
+import {
+  ANONYMOUS_LABEL,
+  AppError,
+  type SandboxInfo,
+  type SavedVolume,
+  listVolumeNames,
+  pickFields,
+  qualifiedName,
+} from "../../../domain/index.ts";
+import type { StoredVolume, Volumes } from "./volume-store.ts";
+
+/** Returns the volume if it is anonymous, and the sandbox has its disk. */
+export function findAnonymousDisk(
+  volumes: Pick<Volumes, "get">,
+  { project, mounts, volumes: disks = [] }: SandboxInfo,
+  name: string,
+): StoredVolume | undefined {
+  if (mounts === undefined || !disks.some((disk) => disk.name === name)) return undefined;
+  const volume = volumes.get(qualifiedName(project, name));
+  // Compose gives a successor an anonymous volume by its name.
+  const isAnonymous =
+    ANONYMOUS_LABEL in (volume?.labels ?? {}) ||
+    mounts.some((mount) => mount.name === name && mount.anonymous);
+  return isAnonymous ? volume : undefined;
+}
+
+/**
+ * A guest's memory caches the state of its volumes, so restoring the memory would corrupt a volume
+ * that was not saved with it.
+ * @param operation names what is refused
+ * @throws AppError sandbox_has_volumes
+ */
+export function assertOnlyAnonymous(
+  volumes: Pick<Volumes, "get">,
+  info: SandboxInfo,
+  operation: string,
+): void {
+  const { sandbox_id, project } = info;
+  const others = listVolumeNames(info)
+    .filter((name) => findAnonymousDisk(volumes, info, name) === undefined)
+    .map((name) => qualifiedName(project, name));
+  if (others.length > 0) {
+    const why = `sandbox ${sandbox_id} has volumes (${others.join(", ")}), so it allows no ${operation}`;
+    const hint = "only anonymous volumes whose disks the sandbox has are copied with the sandbox";
+    throw new AppError("sandbox_has_volumes", why, { meta: { hint } });
+  }
+}
+
+/** Describes the volumes that a snapshot of the sandbox saves. @throws as `assertOnlyAnonymous` */
+export function describeSavedVolumes(
+  volumes: Pick<Volumes, "get">,
+  info: SandboxInfo,
+): SavedVolume[] {
+  assertOnlyAnonymous(volumes, info, "snapshots and commits");
+  const { mounts = [], volumes: disks = [] } = info;
+  return disks
+    .flatMap(({ name }) => findAnonymousDisk(volumes, info, name) ?? [])
+    .map(({ name, size_bytes }) => ({
+      size_bytes,
+      mounts: mounts
+        .filter((mount) => mount.name === name)
+        .map((mount) => pickFields(mount, ["path", "read_only"])),
+    }));
+}

@@ -1,0 +1,144 @@
+/** Snapshots, rollbacks and commits of a sandbox with anonymous volumes, with real guests. */
+import { readdir, truncate } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeAll, expect, test } from "vitest";
+import { callsWith } from "../support/customers.ts";
+import type { Row } from "../support/daemon.ts";
+import { a, b, cli, sh, tryCli, useVolumePair } from "./setup/volume-pair.ts";
+
+useVolumePair();
+let firstId: string;
+
+const INNER = "/data/it's inside";
+const anonymous = (name: string, path: string) => ({
+  name,
+  path,
+  anonymous: true,
+  create: { size_bytes: 2 ** 25 },
+});
+const FILES = `/data/row "${INNER}/row" /row`;
+/** The page cache is a part of the saved memory, and would hide a wrong disk. */
+const read = (id: string) => sh(id, `sync; echo 3 > /proc/sys/vm/drop_caches; cat ${FILES}`);
+const write = (id: string, word: string) =>
+  sh(id, `for file in ${FILES}; do echo ${word} > "$file"; done; sync`);
+const thrice = (word: string) => `${word}\n`.repeat(3);
+const countVolumes = async () => (await cli("volume", "list", "-q")).trim().split("\n").length;
+
+async function takeSnapshot(...flags: string[]): Promise<string> {
+  const created = JSON.parse(await cli("snapshot", "create", "db", "--json", ...flags)) as Row;
+  return String(created["snapshot_id"]);
+}
+
+/** Starts a sandbox, reads its files, and deletes the sandbox. */
+async function readCopy(...args: string[]): Promise<string> {
+  await cli("sandbox", "run", "--name", "copy", ...args);
+  return read("copy").finally(() => cli("rm", "-f", "copy"));
+}
+
+beforeAll(async () => {
+  const mounts = [anonymous("inner", INNER), anonymous("outer", "/data")];
+  const request = { template_id: "web", node: "self", name: "db", mounts };
+  expect(await a.request("POST", "/v1/sandboxes", request)).toMatchObject({ status: 201 });
+  await write("db", "saved");
+  await sh("db", "echo unflushed > /data/late; echo memory > /dev/shm/note");
+  firstId = await takeSnapshot("--name", "first");
+  await write("db", "later");
+});
+
+test("a rollback restores the volumes, which keep their names and sizes", async () => {
+  await cli("volume", "resize", "outer", "128MiB");
+  await cli("snapshot", "rollback", "db", "first");
+  expect(await read("db")).toBe(thrice("saved"));
+  await sh("db", "fallocate -l 100M /data/large && rm /data/large");
+  await write("db", "next");
+  await a.kill();
+  await a.start();
+  await cli("sandbox", "pause", "db");
+  await cli("sandbox", "resume", "db");
+  expect(await read("db")).toBe(thrice("next"));
+});
+
+test("a rollback is refused while another sandbox needs a volume", async () => {
+  await cli("run", "-d", "--name", "other", "-v", "outer:/data:share", "web", "sleep", "600");
+  const refused = await tryCli(a, "snapshot", "rollback", "db", "first");
+  expect(refused.stderr).toContain("a rollback would undo");
+  expect(await sh("other", "cat /data/row")).toBe("next\n");
+  await cli("rm", "-f", "other");
+});
+
+test("a boot and a snapshot without memory have the volumes' files", async () => {
+  expect(await readCopy("first", "--boot")).toBe(thrice("saved"));
+  await cli("snapshot", "create", "db", "--name", "files", "--no-memory");
+  await write("db", "lost");
+  await cli("snapshot", "rollback", "db", "files");
+  expect(await read("db")).toBe(thrice("next"));
+});
+
+test("further volumes must not hide the snapshot's volumes", async () => {
+  await cli("volume", "create", "more", "--size", "32MiB");
+  const run = (volume: string) =>
+    tryCli(
+      a,
+      "run",
+      "--rm",
+      "-v",
+      volume,
+      "first",
+      "sh",
+      "-c",
+      "cat /data/row; grep -c /more /proc/mounts",
+    );
+  expect((await run("more:/data:share")).stderr).toContain("would hide");
+  expect((await run("more:/more")).stderr).toContain(":share");
+  expect(await run("more:/more:share")).toMatchObject({ code: 0, stdout: "saved\n1\n" });
+  await cli("volume", "delete", "more");
+});
+
+test("the volumes travel to another node, and in a bundle", async () => {
+  await cli("snapshot", "deliver", "first", "--node", "b");
+  expect(await readCopy("first", "--node", "b")).toBe(thrice("saved"));
+  const bundle = join(b.dataDir, "files.bundle");
+  await cli("snapshot", "export", "files", "--output", bundle);
+  // The sandbox's memory is based on the snapshot.
+  await cli("snapshot", "rollback", "db", "first");
+  await write("db", "next");
+  await cli("snapshot", "delete", "files");
+  await cli("import", bundle);
+  expect(await readCopy("files")).toBe(thrice("next"));
+});
+
+test("a commit continues with volumes, and its root filesystem has their files", async () => {
+  await sh("db", "echo memory > /dev/shm/note; chown 70 /data/row");
+  await cli("tpl", "commit", "db", "--name", "filled", "--wait");
+  expect(await cli("run", "--rm", "filled", "cat", "/dev/shm/note")).toBe("memory\n");
+  expect(await readCopy("filled", "--node", "b")).toBe(thrice("next"));
+  await cli("tpl", "redo", "filled", "--wait");
+  const script = `cat ${FILES}; stat -c %u /data/row; ls /dev/shm`;
+  expect(await cli("run", "--rm", "filled", "sh", "-c", script)).toBe(`${thrice("next")}70\n`);
+  await expect.poll(countVolumes).toBe(2);
+});
+
+test("a rollback to a snapshot with a damaged volume changes nothing", async () => {
+  const id = await takeSnapshot();
+  const dir = join(a.dataDir, "templates", id);
+  const [volume = ""] = (await readdir(dir)).filter((name) => name.startsWith("volume"));
+  await truncate(join(dir, volume, "index.json"));
+  await write("db", "kept");
+  expect((await tryCli(a, "snapshot", "rollback", "db", id)).stderr).toContain("index.json");
+  expect(await read("db")).toBe(thrice("kept"));
+});
+
+// This test comes last, because from the first token on all requests need a token.
+test("a sandbox of the snapshot has volumes of its own, also with the role use", async () => {
+  const created = await cli("token", "create", "--json", "--role", "use", "--template", firstId);
+  const call = callsWith([a], String((JSON.parse(created) as Row)["token"]));
+  const started = await call(0, "POST", "/v1/sandboxes", { template_id: firstId, name: "own" });
+  expect(started.status, JSON.stringify(started.body)).toBe(201);
+  expect(await read("own")).toBe(thrice("saved"));
+  expect(await sh("own", "cat /data/late /dev/shm/note")).toBe("unflushed\nmemory\n");
+  await write("own", "changed");
+  await cli("restart", "-t", "0", "own");
+  expect([await read("own"), await read("db")]).toEqual([thrice("changed"), thrice("kept")]);
+  await call(0, "DELETE", "/v1/sandboxes/own");
+  await expect.poll(countVolumes).toBe(2);
+});
