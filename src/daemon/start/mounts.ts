@@ -2,6 +2,7 @@
 import { CopiedVolumes } from "../control/mounts/copied-volumes.ts";
 import { CreatedVolumes } from "../control/mounts/created-volumes.ts";
 import { DeferredMounts } from "../control/mounts/deferred-mounts.ts";
+import { withoutEnclosedVolumes } from "../control/mounts/enclosed-volumes.ts";
 import { FolderVolumes } from "../control/mounts/folder-volumes.ts";
 import { ReleasedRows } from "../control/mounts/released-rows.ts";
 import { VolumeCleanup } from "../control/mounts/volume-cleanup.ts";
@@ -39,7 +40,8 @@ export function createMountWork(
   sandboxes.withSavedVolumes = (input, start) => copied.withSavedVolumes(input, start);
   sandboxes.deletions.planCleanup = (keys) => cleanup.plan(keys);
   const run: LocalSandboxService["run"] = async (given, context) => {
-    const request = await deferred.defer(given, context);
+    const wanted = await withoutEnclosedVolumes(volumeService, given, context.caller?.project);
+    const request = await deferred.defer(wanted, context);
     const started = await created.provide(request, context, (provided) =>
       local.run(provided, context),
     );
