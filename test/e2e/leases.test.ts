@@ -1,7 +1,7 @@
 /** Leases give a stopped sandbox a guest in which its command does not run. */
 import { text } from "node:stream/consumers";
 import { expect, it } from "vitest";
-import { takeLease, withLease } from "../../src/client/api/lease.ts";
+import { takeLease } from "../../src/client/api/lease.ts";
 import { findMainEnd } from "../../src/domain/index.ts";
 import { waitFor } from "../support/daemon.ts";
 import {
@@ -22,6 +22,11 @@ useSharedVolumes();
 
 const untilStopped = (id: string) =>
   waitFor(`${id} to stop`, async () => (await inspect(id)).status === "STOPPED");
+
+async function withLease<T>(id: string, work: () => Promise<T>): Promise<T> {
+  const release = await takeLease(api(), id);
+  return work().finally(release);
+}
 
 async function createStopped(id: string): Promise<void> {
   await createVolume(id);
@@ -52,8 +57,20 @@ it("keeps the guest until the last lease ends, and keeps the command's exit code
 
 it("leaves the guest to a command that starts during the lease", async () => {
   await createStopped("again");
-  await withLease(api(), "again", () => start("again"));
+  await withLease("again", () => start("again"));
   expect(await sh("again", "pidof sleep")).toMatch(/^\d+/);
+});
+
+it("leaves the guest to another main command that starts during the lease", async () => {
+  await createStopped("other");
+  await withLease("other", async () => {
+    const output = await api().stream("POST /v1/sandboxes/{id}/processes", {
+      params: { id: "other" },
+      body: { command: ["tail", "-f", "/dev/null"], main: true },
+    });
+    output.destroy();
+  });
+  expect(await sh("other", "pidof tail")).toMatch(/^\d+/);
 });
 
 it("stops the guest when its client or its daemon is gone", async () => {
@@ -88,7 +105,7 @@ it("reads a stopped sandbox's volume as the sandbox with the disk sees that volu
 
 it("ends the leases of the page's requests, which have no connection", async () => {
   await createStopped("paged");
-  await withLease(api(), "paged", () => sh("paged", "seq 200000 > /data/long"));
+  await withLease("paged", () => sh("paged", "seq 200000 > /data/long"));
   for (const route of ["view", "download"]) {
     const response = await fetch(`${a.url}/ui/sandboxes/paged/files/${route}?path=/data/long`);
     expect(await response.text()).toContain("1\n2\n3\n");
@@ -100,6 +117,6 @@ it("deletes the guest of an image with its last lease", async () => {
   expect(await create("reader", { purpose: "image" })).toMatchObject({
     network: { allow_internet_access: false },
   });
-  expect(await withLease(api(), "reader", () => sh("reader", "echo here"))).toBe("here\n");
+  expect(await withLease("reader", () => sh("reader", "echo here"))).toBe("here\n");
   expect(await listTemporaryGuests()).toEqual([]);
 });

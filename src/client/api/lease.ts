@@ -30,8 +30,3 @@ export async function takeLease(client: Client, id: string): Promise<() => Promi
     return ended;
   };
 }
-
-export async function withLease<T>(client: Client, id: string, work: () => Promise<T>): Promise<T> {
-  const release = await takeLease(client, id);
-  return work().finally(release);
-}

@@ -3179,6 +3179,15 @@ export type CommitTemplateRequest = {
       is_changeable?: boolean | undefined;
       [field: string]: unknown;
     } | undefined;
+    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    saved_volumes?: ReadonlyArray<{
+      size_bytes: number;
+      mounts: ReadonlyArray<{
+        /** folder in which the sandbox sees it; created if necessary */
+        path: string;
+        read_only?: boolean | undefined;
+      }>;
+    }> | undefined;
     /** in snapshots: the main command that was started in their sandbox */
     main_command?: {
       /** the program and its arguments */
@@ -3698,6 +3707,15 @@ export type CreateTemplateRequest = {
     is_changeable?: boolean | undefined;
     [field: string]: unknown;
   } | undefined;
+  /** in snapshots: the anonymous volumes that were saved with their sandbox */
+  saved_volumes?: ReadonlyArray<{
+    size_bytes: number;
+    mounts: ReadonlyArray<{
+      /** folder in which the sandbox sees it; created if necessary */
+      path: string;
+      read_only?: boolean | undefined;
+    }>;
+  }> | undefined;
   /** in snapshots: the main command that was started in their sandbox */
   main_command?: {
     /** the program and its arguments */
@@ -5030,6 +5048,15 @@ export type RenderedRequest = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
+    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    saved_volumes?: Array<{
+      size_bytes: number;
+      mounts: Array<{
+        /** folder in which the sandbox sees it; created if necessary */
+        path: string;
+        read_only?: boolean;
+      }>;
+    }>;
     /** in snapshots: the main command that was started in their sandbox */
     main_command?: {
       /** the program and its arguments */
@@ -5274,6 +5301,15 @@ export type RenderedRequest = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
+    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    saved_volumes?: Array<{
+      size_bytes: number;
+      mounts: Array<{
+        /** folder in which the sandbox sees it; created if necessary */
+        path: string;
+        read_only?: boolean;
+      }>;
+    }>;
     /** in snapshots: the main command that was started in their sandbox */
     main_command?: {
       /** the program and its arguments */
@@ -5642,6 +5678,15 @@ export type ResolveResult = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
+    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    saved_volumes?: Array<{
+      size_bytes: number;
+      mounts: Array<{
+        /** folder in which the sandbox sees it; created if necessary */
+        path: string;
+        read_only?: boolean;
+      }>;
+    }>;
     /** in snapshots: the main command that was started in their sandbox */
     main_command?: {
       /** the program and its arguments */
@@ -6905,6 +6950,15 @@ export type SandboxRequest = {
     is_changeable?: boolean;
     [field: string]: unknown;
   };
+  /** in snapshots: the anonymous volumes that were saved with their sandbox */
+  saved_volumes?: Array<{
+    size_bytes: number;
+    mounts: Array<{
+      /** folder in which the sandbox sees it; created if necessary */
+      path: string;
+      read_only?: boolean;
+    }>;
+  }>;
   /** in snapshots: the main command that was started in their sandbox */
   main_command?: {
     /** the program and its arguments */
@@ -7232,6 +7286,15 @@ export type Snapshot = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
+    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    saved_volumes?: Array<{
+      size_bytes: number;
+      mounts: Array<{
+        /** folder in which the sandbox sees it; created if necessary */
+        path: string;
+        read_only?: boolean;
+      }>;
+    }>;
     /** in snapshots: the main command that was started in their sandbox */
     main_command?: {
       /** the program and its arguments */

@@ -12,6 +12,7 @@ import {
   qualifiedName,
   splitName,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { GuestLeases } from "../leases/guest-leases.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { VolumeNeeds } from "../sandboxes/start-hooks.ts";
@@ -22,7 +23,7 @@ import { sharedVolumeError } from "../volumes/assign-disks.ts";
 /** A start waits this long for a copy of files to end. After that, the copy's guest keeps the disk. */
 export const LEASE_WAIT_MS = 60_000;
 
-export interface HolderDeps {
+export interface HolderDeps extends NodeDeps<"log"> {
   readonly sandboxes: Pick<Sandboxes, "list">;
   readonly volumes: Pick<Volumes, "has" | "isHeld" | "require" | "hooks">;
   readonly leases: Pick<GuestLeases, "take" | "evict" | "awaitRelease">;
@@ -37,6 +38,9 @@ const findDisk = ({ project, volumes }: SandboxInfo, key: string) =>
 
 const runsNoCommand = ({ purpose, lease, mounts, main }: SandboxInfo): boolean =>
   (purpose ?? lease) !== undefined || (mounts !== undefined && main?.pending === true);
+
+const isNotRunning = (error: unknown): boolean =>
+  isAppError(error, "sandbox_not_found") || isAppError(error, "wrong_status");
 
 const listKeys = (needs: VolumeNeeds): string[] =>
   listWantedDisks(needs).map(({ name }) => qualifiedName(needs.project, name));
@@ -133,10 +137,8 @@ export class DiskHolders {
         return { guest, root: path, isReadOnly: read_only, release };
       } catch (error) {
         await release();
-        const hasEnded =
-          isAppError(error, "sandbox_not_found") || isAppError(error, "wrong_status");
         // A server leaves the retry to its mount, because the lock's holder may await its end.
-        if (!hasEnded || endServer !== undefined) throw error;
+        if (!isNotRunning(error) || endServer !== undefined) throw error;
       }
     }
   }
@@ -158,19 +160,30 @@ export class DiskHolders {
       const servers = [...this.#servers].flatMap(([end, guestId]) => (guestId === id ? end : []));
       if (sparesServers === true && servers.length > 0)
         throw sharedVolumeError(splitName(key).name, id);
-      if (await this.hasProcesses(holder).catch(() => false)) continue;
+      if (await this.#mayHaveProcesses(holder)) continue;
       await Promise.all(servers.map((end) => end()));
       await leases.awaitRelease(id, LEASE_WAIT_MS);
       await leases.evict(id);
     }
   }
 
+  /** A guest that does not respond keeps its disks, unless it is temporary, starting or gone. */
+  #mayHaveProcesses(holder: SandboxInfo): Promise<boolean> {
+    const isTemporary = (holder.purpose ?? holder.lease) !== undefined;
+    return this.hasProcesses(holder).catch(
+      (error: unknown) => !isTemporary && !isNotRunning(error),
+    );
+  }
+
   async #fetch(key: string, isShared: boolean): Promise<void> {
-    const { volumes, closing } = this.#deps;
+    const { volumes, closing, log } = this.#deps;
     if (volumes.has(key) && !(isShared && volumes.isHeld(key))) return;
     await volumes.hooks.bringHere?.(key, closing).catch((error: unknown) => {
       // The other node serves a shared volume that cannot move.
       if (!isShared || !isAppError(error)) throw error;
+      if (error.code === "volume_in_use" || error.code === "volume_not_found") return;
+      const fields = { volume: key, reason: error.message };
+      log.warn("a shared volume could not move to its writer, and is served from its node", fields);
     });
   }
 

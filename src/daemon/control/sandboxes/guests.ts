@@ -253,7 +253,8 @@ export function createGuests({
       // not replace the sandbox's own command.
       await sandboxes.update(sandboxId, ({ info, spec }) => ({
         spec: { ...withEnvironment(spec, request.env), main_command },
-        fields: { main: toStarted(info.main, request) },
+        // The end of a lease must no longer stop the guest.
+        fields: { main: toStarted(info.main, request), lease: undefined },
       }));
       return process;
     },
