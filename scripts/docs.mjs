@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 import { apiTypes } from "./docs/api-types.mjs";
 import { commandsPage } from "./docs/commands.mjs";
 import { formatJson } from "./docs/format-json.mjs";
+import { differencesPage } from "./docs/docker-differences.mjs";
 import { load } from "./docs/page.mjs";
 import { alertsPage, apiPage, configurationPage, errorsPage, statesPage } from "./docs/tables.mjs";
 
@@ -35,6 +36,7 @@ const files = {
   "docs/reference/api.md": apiPage(api),
   "docs/reference/commands.md": await commandsPage(version),
   "docs/reference/configuration.md": configurationPage(exampleConfig()),
+  "docs/reference/docker-differences.md": await differencesPage(),
   "docs/reference/errors.md": errorsPage(domain.ERRORS),
   "docs/reference/metrics.md": metrics.metricsPage(metricsRegistry()),
   "docs/reference/states.md": statesPage(domain),

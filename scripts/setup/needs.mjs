@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findStaticBusybox } from "../lib/busybox.mjs";
+import { unpackDockerd } from "../lib/dockerd.mjs";
 import { CURRENT_DOCKER, SEAWEEDFS, findChromium, findPrograms, guestDir } from "../lib/tools.mjs";
 import { DEBIAN_KEYRING, unpackPackages } from "../lib/unpacked-packages.mjs";
 import {
@@ -142,6 +143,8 @@ export const NEEDS = {
       addTool(join(unpackPackages([DOCKER_CLI], { suite: "trixie" }), "usr/bin/docker")),
   },
   "current-docker": { provide: (say) => installFromConda(CURRENT_DOCKER, say) },
+  /** Its name server needs iptables, inside of each container's network namespace. */
+  dockerd: { packages: [KEYRING, withProgram("iptables")], provide: unpackDockerd },
   "npm-clients": { provide: installNpmClients },
   "python-clients": {
     packages: [PYTHON, KEYRING],

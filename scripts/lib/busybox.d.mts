@@ -1,0 +1,1 @@
+export function findStaticBusybox(root?: string): string | undefined;

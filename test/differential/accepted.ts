@@ -1,0 +1,134 @@
+/**
+ * The accepted differences from dockerd and from a plain folder. `npm run docs` shows this table in
+ * the manual. An entry can accept an error or leave a step out, but never accepts other data.
+ */
+interface Difference {
+  readonly subject: string;
+  readonly reference: string;
+  readonly product: string;
+  /** Matches `COMMAND [CIRCUMSTANCE]…`, or `PLACE ACTOR OPERATION [CIRCUMSTANCE]…`. */
+  readonly step?: RegExp;
+  /** The product's refusal, after which the reference skips the step. Without it, both skip it. */
+  readonly error?: RegExp;
+}
+
+const TABLE = {
+  delay: {
+    subject: "a change that the host or another container makes to shared files",
+    reference: "shows at once",
+    product: "shows after a moment",
+  },
+  host: {
+    subject: "the host's network and devices, a bind of a socket, another container's namespaces",
+    reference: "are given to the container",
+    product: "are refused by name",
+    step: /--network host|--device|docker\.sock|--(pid|network) container:/,
+    error: /not supported|socket/,
+  },
+  pausedFiles: {
+    subject: "`cp`, `export` and `commit` of a paused container",
+    reference: "work",
+    product: "are refused",
+    step: /docker (cp|export|commit) .*\[paused\]/,
+    error: /paused/i,
+  },
+  pausedVolume: {
+    subject: "a volume whose first writer is paused",
+    reference: "works for other containers",
+    product:
+      "other containers cannot start with it; running ones wait for `unpause`, and get errors after two minutes",
+    step: /docker (<<<input )?(run|create|start|restart|exec|cp|export|commit|compose) .*\[paused volume\]/,
+  },
+  tmpfsCopy: {
+    subject: "`cp` from or to a tmpfs of a running container",
+    reference: "uses the folder that the tmpfs hides",
+    product: "uses the tmpfs",
+    step: /docker cp \S+:\/host(\/\.)? - .*\[tmpfs\]/,
+  },
+  missingProgram: {
+    subject: "`exec` of a missing program",
+    reference: "exits with 126",
+    product: "exits with 127, like `run`",
+    step: /exec .* missing /,
+  },
+  removedNetwork: {
+    subject: "a stopped container whose network is removed",
+    reference: "cannot start until it is disconnected",
+    product: "is disconnected",
+    step: /\[stopped member\]/,
+  },
+  bridge: {
+    subject: "`network connect` and `disconnect` with the default bridge",
+    reference: "work",
+    product: "are refused",
+    step: /connect bridge /,
+    error: /pre-defined network/,
+  },
+  tmpfsMode: {
+    subject: "a tmpfs inside a bind, without the option `mode`",
+    reference: "has the mode of the folder that it hides",
+    product: "has the mode 1777",
+    step: /--tmpfs \/host\/sub /,
+  },
+  attributes: {
+    subject: "extended attributes in a bind, and for a volume's further containers",
+    reference: "work",
+    product: "give `ENOTSUP`",
+    step: / [gs]etxattr /,
+    error: /Not supported/,
+  },
+  setId: {
+    subject: "set-user-ID and set-group-ID bits that a container gives to a file in a bind",
+    reference: "are stored",
+    product: "are dropped",
+    step: /^bind .*chmod \S+ 4755/,
+  },
+  secondMapping: {
+    subject: "a writable shared mapping of a file that is open for writing outside the container",
+    reference: "works",
+    product: "may give [`ENODEV`, `EIO` or `SIGBUS`](file-locks.md#mappings)",
+    step: / (map|mapping|store) .*\[opened elsewhere\]/,
+    error: /No such device|I\/O error/,
+  },
+  lockOfMapped: {
+    subject: "a lock on a file that another container has mapped for writing",
+    reference: "works",
+    product: "gives `EIO`, or `EAGAIN` on the host",
+    step: / f?lock .*\[mapped elsewhere\]/,
+    error: /I\/O error|temporarily unavailable/,
+  },
+  openOfMapped: {
+    subject: "a volume's first writer opens a file that another container has mapped for writing",
+    reference: "works",
+    product: "gives `EPERM`",
+    step: /^volume \w+ (user )?(open|put|\.\/).*\[mapped elsewhere\]/,
+    error: /not permitted/,
+  },
+  deletedFile: {
+    subject:
+      "a deleted file that was opened before a restart of `docker-api`, or of the volume's first writer",
+    reference: "stays usable",
+    product: "gives `ESTALE`",
+    step: /\[deleted, restarted\]/,
+    error: /Stale file handle/,
+  },
+} satisfies Record<string, Difference>;
+
+export const ACCEPTED: Readonly<Record<string, Difference>> = TABLE;
+
+/** How often this run has met each entry. */
+export const acceptedCounts = new Map<string, number>();
+
+const count = (name: string) => acceptedCounts.set(name, (acceptedCounts.get(name) ?? 0) + 1);
+export const countAccepted: (name: keyof typeof TABLE) => void = count;
+
+function accepts(step: string, fits: (error: RegExp | undefined) => boolean): boolean {
+  const found = Object.entries(ACCEPTED).find(([, one]) => one.step?.test(step) && fits(one.error));
+  if (found !== undefined) count(found[0]);
+  return found !== undefined;
+}
+
+export const isLeftOut = (step: string): boolean => accepts(step, (error) => error === undefined);
+
+export const isAcceptedRefusal = (step: string, message: string): boolean =>
+  accepts(step, (error) => error?.test(message) === true);
