@@ -14,7 +14,7 @@ import { type ContainerMount, inheritMounts, listMounts } from "./container-moun
 import { clientDataSchema, formatClientData } from "./client-data.ts";
 import { OWNER } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
-import { replaceError } from "./errors.ts";
+import { DockerError, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { findPlatform, getImage } from "./images.ts";
@@ -160,7 +160,8 @@ export const configRoutes: EngineRoutes = {
   "POST /containers/*/update": update,
   async "POST /containers/*/rename"({ client, containers }, call, old) {
     const name = call.text("name").replace(/^\//, "");
-    const { sandbox_id: id } = (await containers.get(old)).sandbox;
+    const { sandbox_id: id, name: current } = (await containers.get(old)).sandbox;
+    if (name === current) throw new DockerError(400, `the container already has the name ${name}`);
     await client
       .call("PUT /v1/sandboxes/{id}/settings", { params: { id }, body: { name } })
       .catch(nameConflict(name));

@@ -2,10 +2,10 @@
 import { createHash } from "node:crypto";
 import { createReadStream, createWriteStream } from "node:fs";
 import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { join, posix } from "node:path";
 import { pipeline } from "node:stream/promises";
 import type { ArchiveEntry, SandboxInfo } from "../../domain/index.ts";
-import { changeArchive, listArchive } from "../../formats/archives.ts";
+import { changeArchive, listArchive, writeArchive } from "../../formats/archives.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { ARCHIVE_END } from "../../formats/tar/tar-writer.ts";
 import type { Client } from "../api/client.ts";
@@ -13,6 +13,7 @@ import { runTar } from "../../system/tar-program.ts";
 import { toMounts } from "./container-views.ts";
 import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
+import { ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { getImage, listTags, toDockerConfig, withScratchFolder } from "./images.ts";
 import { takeLease } from "../api/lease.ts";
@@ -23,6 +24,12 @@ const IDENTITY_FILES = /^etc\/(hosts|hostname|resolv\.conf|machine-id)$/;
 /** A container gets these files at its start. */
 const ENGINE_FILES = ["/.dockerenv", "/etc/mtab"];
 const CHANGE_KINDS = { modified: 0, added: 1, deleted: 2 };
+const EMPTY_ENTRY = { linkName: "", mode: 0o755, uid: 0, gid: 0, mtimeSeconds: 0 };
+
+interface MountPoint {
+  readonly path: string;
+  readonly isFile: boolean;
+}
 
 /** Yields an archive of the sandbox's files, without what is mounted. */
 async function* readRoot(
@@ -30,6 +37,7 @@ async function* readRoot(
   id: string,
   signal: AbortSignal,
   mounts: readonly string[] = [],
+  onMountPoint?: (point: MountPoint) => void,
 ) {
   const { items } = await client.call("GET /v1/sandboxes/{id}/files/list", {
     params: { id },
@@ -37,34 +45,94 @@ async function* readRoot(
     signal,
     silenceMs: 0,
   });
-  const isOwn = ({ name }: ArchiveEntry) =>
-    !IDENTITY_FILES.test(name) && !mounts.some((mount) => `/${name}`.startsWith(`${mount}/`));
-  for (const { name } of items) {
-    if (KERNEL_FOLDERS.includes(name) || mounts.includes(`/${name}`)) continue;
+  const isOwn = (name: string, isFile: boolean): boolean => {
+    const path = posix.resolve("/", name);
+    if (IDENTITY_FILES.test(name) || mounts.some((mount) => path.startsWith(`${mount}/`)))
+      return false;
+    if (mounts.includes(path)) onMountPoint?.({ path, isFile });
+    return !mounts.includes(path);
+  };
+  const keepOwn = (entry: ArchiveEntry) =>
+    isOwn(Buffer.from(entry.name, "latin1").toString(), entry.kind !== "directory")
+      ? entry
+      : undefined;
+  for (const { name, type } of items) {
+    if (KERNEL_FOLDERS.includes(name) || !isOwn(name, type !== "folder")) continue;
     const archive = await client.stream("GET /v1/sandboxes/{id}/files", {
       params: { id },
       query: { path: `/${name}`, archive: true },
       signal,
       silenceMs: 0,
     });
-    for await (const bytes of changeArchive(archive, (entry) => (isOwn(entry) ? entry : undefined)))
+    for await (const bytes of changeArchive(archive, keepOwn))
       if (bytes !== ARCHIVE_END) yield bytes;
   }
   yield ARCHIVE_END;
 }
 
-function readContainer({ client }: Engine, container: Container, signal: AbortSignal) {
-  const mounts = [
+const listMountPaths = (container: Container): string[] =>
+  [
     ...toMounts(container).map(({ Destination }) => Destination),
     ...Object.keys(container.config.HostConfig.Tmpfs ?? {}),
-  ];
-  return readRoot(client, container.sandbox.sandbox_id, signal, mounts);
+    ...(container.config.HostConfig.Mounts ?? []).map(({ Target }) => Target),
+  ].map((path) => posix.resolve("/", path));
+
+const readContainer = (
+  { client }: Engine,
+  container: Container,
+  signal: AbortSignal,
+  onMountPoint?: (point: MountPoint) => void,
+) =>
+  readRoot(client, container.sandbox.sandbox_id, signal, listMountPaths(container), onMountPoint);
+
+/** Yields an archive of the image's files at the paths, with an empty entry where it has none. */
+async function* readHidden(
+  client: Client,
+  id: string,
+  signal: AbortSignal,
+  points: readonly MountPoint[],
+) {
+  for (const { path, isFile } of points) {
+    const archive = await client
+      .stream("GET /v1/sandboxes/{id}/files", {
+        params: { id },
+        query: { path, archive: true },
+        signal,
+        silenceMs: 0,
+      })
+      .catch(ignoreErrors("file_not_found"));
+    const name = Buffer.from(path.slice(1)).toString("latin1");
+    const move = (inner: string) => posix.join(posix.dirname(name), inner);
+    const entries = archive
+      ? changeArchive(archive, (entry) => ({
+          ...entry,
+          name: move(entry.name),
+          linkName: entry.kind === "hardlink" ? move(entry.linkName) : entry.linkName,
+        }))
+      : writeArchive([
+          { ...EMPTY_ENTRY, name: isFile ? name : `${name}/`, kind: isFile ? "file" : "directory" },
+        ]);
+    for await (const bytes of entries) if (bytes !== ARCHIVE_END) yield bytes;
+  }
+  yield ARCHIVE_END;
+}
+
+/** A container cannot change the files that its mounts hide, so these come from its image. */
+async function* exportContainer(engine: Engine, container: Container, signal: AbortSignal) {
+  const points: MountPoint[] = [];
+  for await (const bytes of readContainer(engine, container, signal, (point) => points.push(point)))
+    if (bytes !== ARCHIVE_END || points.length === 0) yield bytes;
+  if (points.length > 0)
+    yield* readImage(engine, container.sandbox, signal, (id) =>
+      readHidden(engine.client, id, signal, points),
+    );
 }
 
 async function* readImage(
   { client, size }: Engine,
   { template_id, architecture = "amd64" }: Pick<SandboxInfo, "template_id" | "architecture">,
   signal: AbortSignal,
+  read = (id: string): AsyncIterable<Uint8Array> => readRoot(client, id, signal),
 ) {
   // Without the platform, a node of the other architecture would start the image's variant.
   const body = {
@@ -76,7 +144,7 @@ async function* readImage(
   const { sandbox_id } = await client.call("POST /v1/sandboxes", { body, signal, silenceMs: 0 });
   const release = await takeLease(client, sandbox_id);
   try {
-    yield* readRoot(client, sandbox_id, signal);
+    yield* read(sandbox_id);
   } finally {
     await release();
   }
@@ -95,8 +163,8 @@ async function listChanges(engine: Engine, { signal }: Exchange, name: string) {
   const container = await engine.containers.get(name);
   const before = await describeFiles(readImage(engine, container.sandbox, signal));
   const now = await describeFiles(readContainer(engine, container, signal));
-  const mounts = toMounts(container).map(({ Destination }) => `${Destination}/`);
   for (const path of ENGINE_FILES) if (!before.has(path)) now.delete(path);
+  const mounts = listMountPaths(container).map((path) => `${path}/`);
   const kinds = new Map<string, number>();
   for (const path of new Set([...before.keys(), ...now.keys()])) {
     if (before.get(path) === now.get(path) || mounts.some((mount) => `${path}/`.startsWith(mount)))
@@ -156,7 +224,7 @@ async function save(
 
 export const exportRoutes: EngineRoutes = {
   async "GET /containers/*/export"(engine, call, name) {
-    for await (const bytes of readContainer(
+    for await (const bytes of exportContainer(
       engine,
       await engine.containers.get(name),
       call.signal,
