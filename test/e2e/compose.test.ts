@@ -68,7 +68,7 @@ test("services reach those of their networks by name, and write to one volume", 
   expect(
     await sh(
       "web",
-      `grep -w db /etc/hosts || busybox ip route add ${address} dev net0; busybox ping -c1 -W2 ${address} || true`,
+      `busybox ip route add ${address} dev net0; busybox ping -c1 -W2 ${address} || true`,
     ),
   ).toMatch(/^PING.* 0 packets received/s);
   await compose("cp app:/pages/index.html copied");

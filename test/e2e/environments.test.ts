@@ -5,9 +5,11 @@ import { expect, test } from "vitest";
 import { MARK } from "../../src/daemon/runtime/agent/frames.ts";
 import { BOX } from "../support/docker.ts";
 import {
+  RUN,
   makeFolder,
   own,
   refusal,
+  sh,
   shows,
   startSite,
   usePrivateNetwork,
@@ -28,4 +30,13 @@ test("a sandbox serves a host folder to another sandbox, which writes into a sec
   expect(readFileSync(join(to, "big")).equals(content)).toBe(true);
   await shows("site", "mount -o remount,bind,rw /site; touch /site/new", "Read-only");
   expect(await refusal("network rm shop")).toContain("still has sandboxes: site");
+});
+
+test("a member with --name-server asks 127.0.0.11, and has its address on eth0", async () => {
+  const options = "--name asking --network shop --name-server --link asking:self --dns 127.0.0.1";
+  await own(`${RUN} ${options} ${BOX}`);
+  const script = "ip -o -4 address show eth0; nslookup -type=a Self.shop; nslookup other; true";
+  expect(await sh("asking", script)).toMatch(
+    /inet (10\.99\.0\.\d+)\/24.*127\.0\.0\.11.*Address: \1\n.*SERVFAIL/s,
+  );
 });

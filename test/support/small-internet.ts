@@ -53,7 +53,22 @@ export async function openSmallInternet(servers: Readonly<Record<number, Server>
     return handle;
   };
   const names = await openInside<Socket>(`dgram.createSocket("udp4").bind(53, "11.0.0.53")`);
-  names.on("message", (query, { port, address }) => names.send(answerQuery(query), port, address));
+  /** The name server's queries, as text. */
+  const queries: string[] = [];
+  const answer = (query: Buffer): Buffer => {
+    queries.push(query.toString("latin1", 12));
+    return answerQuery(query);
+  };
+  names.on("message", (query, { port, address }) => names.send(answer(query), port, address));
+  const streams = await openInside<Server>(`net.createServer().listen(53, "11.0.0.53")`);
+  streams.on("connection", (socket) =>
+    socket
+      .on("error", () => undefined)
+      .once("data", (query: Buffer) => {
+        const response = answer(query.subarray(2));
+        socket.end(Buffer.from([response.length >> 8, response.length & 255, ...response]));
+      }),
+  );
   for (const [port, server] of Object.entries(servers))
     (await openInside<Server>(`net.createServer().listen(${port}, "0.0.0.0")`)).on(
       "connection",
@@ -64,5 +79,5 @@ export async function openSmallInternet(servers: Readonly<Record<number, Server>
     ip(`netns delete ${namespace}`);
     rmSync(`/etc/netns/${namespace}`, { recursive: true });
   };
-  return { namespace, close };
+  return { namespace, queries, close };
 }

@@ -171,10 +171,23 @@ int relays_are_done(struct stream *);
 /* networks.c */
 enum { MAX_NETWORKS = 8 };
 void set_networks(uint32_t id, struct reader);
-void write_names(void);
 void take_packet(const uint8_t *packet, size_t bytes);
 int poll_networks(struct pollfd *);
 void serve_networks(const struct pollfd *);
+
+/* addresses.c: addresses have the byte order of packets. */
+#define CARD "eth0"
+/* Routes the subnet through the tunnel. Returns an error number, or 0. */
+int set_card_address(uint32_t own, uint32_t mask, const char *tunnel);
+void reset_card_address(uint32_t own);
+/* `device` is the interface that has `own`, or 0. Returns an error number, or 0. */
+int add_local_route(uint32_t address, uint32_t own, int device);
+
+/* name-files.c */
+/* A table that is not empty starts the name server. Returns an error number, or 0. */
+int set_names(const char *hosts, const char *table);
+/* Call it when the host has replaced a file of the guest's identity. */
+void restore_names(const char *file);
 
 /* folders.c */
 enum { MAX_FOLDERS = 64 };   /* 32 of clients, and 32 paths of served volumes */

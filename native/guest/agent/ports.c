@@ -9,10 +9,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* From <linux/netlink.h> and <linux/rtnetlink.h>. */
-enum { NEW_ROUTE = 24, CREATE_OR_REPLACE_WITH_ACK = 0x505 };
-enum { LOCAL_TABLE = 255, STATIC_ROUTE = 4, HOST_SCOPE = 254, LOCAL_ROUTE = 2 };
-enum { ROUTE_DESTINATION = 1, ROUTE_DEVICE = 4, ROUTE_SOURCE = 7 };
 enum { MAX_ADDRESSES = 256 };
 
 /* Returns the index of the interface that has the address, or 0. */
@@ -37,21 +33,8 @@ static int add_source_route(uint32_t source, uint32_t own) {
   int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, 0);
   if (fd < 0) return errno;
   uint32_t device = find_interface(fd, own);
-  struct head { uint32_t bytes; uint16_t type, flags; uint32_t sequence, sender; };
-  struct {
-    struct head head;
-    struct { uint8_t family, bits, source_bits, tos, table, origin, scope, type; uint32_t flags; } route;
-    struct { uint16_t bytes, type; uint32_t value; } attributes[3];
-  } request = {
-    {sizeof request, NEW_ROUTE, CREATE_OR_REPLACE_WITH_ACK, 0, 0},
-    {AF_INET, 32, 0, 0, LOCAL_TABLE, STATIC_ROUTE, HOST_SCOPE, LOCAL_ROUTE, 0},
-    {{8, ROUTE_DESTINATION, source}, {8, ROUTE_DEVICE, device}, {8, ROUTE_SOURCE, own}},
-  };
-  struct { struct head head; int32_t error; } response = {.error = -EADDRNOTAVAIL};
-  /* The kernel has responded when `send` returns. */
-  if (device && send(fd, &request, sizeof request, 0) > 0) recv(fd, &response, sizeof response, MSG_DONTWAIT);
   close(fd);
-  return -response.error;
+  return add_local_route(source, own, device);
 }
 
 /* Returns a socket that may still be connecting, or -1. With the source 0, the kernel chooses. */

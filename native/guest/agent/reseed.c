@@ -45,8 +45,8 @@ void renew(struct reader from) {
   for (uint32_t files = read_u32(&from); files > 0 && from.at < from.end; files--) {
     char *file = read_text(&from);
     write_identity(file, read_text(&from));
+    restore_names(file);
   }
-  write_names();
   send_frame(DONE, 0, 0, 0);
 }
 

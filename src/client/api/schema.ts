@@ -3470,6 +3470,15 @@ export type CreateNetworkRequest = {
   name: string;
   /** default: a free /24 of 10.88.0.0/13 */
   subnet?: string | undefined;
+  /** the part of `subnet` for members that choose no address */
+  ip_range?: string | undefined;
+  /** clients of published ports have it; default: the first address */
+  gateway?: string | undefined;
+  /** addresses that no member gets, by any name */
+  reserved?: Record<string, string> | undefined;
+  /** default: 65000 */
+  mtu?: number | undefined;
+  client_data?: string | undefined;
   /** a sandbox that starts only in such networks has no way out */
   internal?: boolean | undefined;
   /** the client program that manages the object; this grants no access */
@@ -4275,6 +4284,13 @@ export type JoinNetworkRequest = {
   aliases?: ReadonlyArray<string> | undefined;
   /** default: the first free address */
   address?: string | undefined;
+  /** further names of other members, which only this sandbox sees */
+  links?: ReadonlyArray<{
+    name: string;
+    alias: string;
+  }> | undefined;
+  /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+  name_server?: boolean | undefined;
 };
 
 export type JoinRequest = {
@@ -4360,6 +4376,15 @@ export type Network = {
   name: string;
   project?: string;
   subnet: string;
+  /** the part of `subnet` for members that choose no address */
+  ip_range?: string;
+  /** clients of published ports have it; default: the first address */
+  gateway?: string;
+  /** addresses that no member gets, by any name */
+  reserved?: Record<string, string>;
+  /** default: 65000 */
+  mtu?: number;
+  client_data?: string;
   internal: boolean;
   labels: Record<string, string>;
   /** the client program that manages the object; this grants no access */
@@ -4380,9 +4405,20 @@ export type Network = {
     hostname?: string;
     aliases: Array<string>;
     address: string;
+    links?: Array<{
+      name: string;
+      alias: string;
+      [field: string]: unknown;
+    }>;
+    /** with `name_server`: 0 for eth0 */
+    interface?: number;
+    /** kept while a member has `name_server` */
+    stopped?: boolean;
     [field: string]: unknown;
   }>;
   forked_from?: string;
+  /** of a fork: NETWORK in the names NAME.NETWORK */
+  domain?: string;
   created_at: string;
   created_by: string;
   token_id?: string;
@@ -5957,6 +5993,13 @@ export type RunBatchRequest = {
     aliases?: ReadonlyArray<string> | undefined;
     /** default: the first free address */
     address?: string | undefined;
+    /** further names of other members, which only this sandbox sees */
+    links?: ReadonlyArray<{
+      name: string;
+      alias: string;
+    }> | undefined;
+    /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+    name_server?: boolean | undefined;
     name: string;
   }> | undefined;
   /** false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way */
@@ -6212,6 +6255,13 @@ export type RunSandboxRequest = {
     aliases?: ReadonlyArray<string> | undefined;
     /** default: the first free address */
     address?: string | undefined;
+    /** further names of other members, which only this sandbox sees */
+    links?: ReadonlyArray<{
+      name: string;
+      alias: string;
+    }> | undefined;
+    /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+    name_server?: boolean | undefined;
     name: string;
   }> | undefined;
   /** false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way */
@@ -6752,8 +6802,15 @@ export type SandboxConfig = {
     name: string;
     subnet: string;
     internal: boolean;
+    /** clients of published ports have it; default: the first address */
+    gateway?: string;
     address: string;
     aliases: Array<string>;
+    links?: Array<{
+      name: string;
+      alias: string;
+      [field: string]: unknown;
+    }>;
   }>;
 };
 

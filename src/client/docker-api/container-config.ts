@@ -2,7 +2,9 @@
 import { z } from "zod";
 import { dockerHealthCheckSchema } from "../../domain/index.ts";
 import { deviceSchema, findRefusedDevice } from "./devices.ts";
+import { parseLink } from "../sandboxes/link.ts";
 import { DockerError } from "./errors.ts";
+import { fromDockerId } from "./ids.ts";
 
 const text = z.string();
 const texts = z.array(text);
@@ -19,6 +21,7 @@ const addressSchema = z.looseObject({ IPv4Address: text }).partial();
 export const endpointSchema = z
   .looseObject({
     Aliases: texts,
+    Links: texts,
     IPAMConfig: addressSchema,
     IPAddress: text,
     NetworkID: text,
@@ -49,6 +52,7 @@ const hostSchema = z
     Mounts: z.array(mountSchema),
     VolumesFrom: texts,
     NetworkMode: text,
+    Links: texts,
     PortBindings: portBindingsSchema,
     PublishAllPorts: z.boolean(),
     RestartPolicy: z.object({ Name: text.default("no"), MaximumRetryCount: z.number().default(0) }),
@@ -144,7 +148,15 @@ export function toJoinRequest({
 }: z.infer<typeof endpointSchema> = {}) {
   refuseOthers(endpoint, endpointSchema, "an endpoint");
   refuseOthers(endpoint.IPAMConfig, addressSchema, "an endpoint");
-  return { aliases: endpoint.Aliases, address: endpoint.IPAMConfig?.IPv4Address || undefined };
+  const links = endpoint.Links?.map(parseLink).map(({ name, alias }) => ({
+    name: fromDockerId("sb", name),
+    alias,
+  }));
+  return {
+    aliases: endpoint.Aliases,
+    links: links?.length ? links : undefined,
+    address: endpoint.IPAMConfig?.IPv4Address || undefined,
+  };
 }
 
 /** @returns warnings @throws DockerError for the first option that can't be honoured */

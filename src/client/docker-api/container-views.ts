@@ -71,16 +71,26 @@ export const toMounts = ({ sandbox, stored, binds }: Container) =>
     RW: read_only !== true,
   }));
 
-/** No address of a guest can be reached from the client's machine, so the bridge shows none. */
-function toEndpoints({ id, config, stored: { networks = [] } }: Container) {
+/** Each guest has a bridge of its own, so all have the same address there. */
+const toBridgeAddress = ({ sandbox, config }: Container) =>
+  isMainRunning(sandbox) && /^(|default|bridge)$/.test(config.HostConfig.NetworkMode ?? "")
+    ? { IPAddress: "10.0.2.15", IPPrefixLen: 24 }
+    : { IPAddress: "", IPPrefixLen: 0 };
+
+function toEndpoints(container: Container) {
+  const {
+    id,
+    config,
+    stored: { networks = [] },
+  } = container;
   const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
   const given = config.NetworkingConfig?.EndpointsConfig ?? {};
   return Object.fromEntries<{ NetworkID: string; IPAddress: string }>([
     ...(["bridge", "none"].includes(mode)
-      ? [[mode, { NetworkID: toDockerId(mode), IPAddress: "" }] as const]
+      ? [[mode, { NetworkID: toDockerId(mode), ...toBridgeAddress(container) }] as const]
       : []),
     ...networks.map(
-      ({ name, network_id, address, subnet, aliases }) =>
+      ({ name, network_id, address, subnet, aliases, links }) =>
         [
           name,
           {
@@ -90,6 +100,7 @@ function toEndpoints({ id, config, stored: { networks = [] } }: Container) {
             IPPrefixLen: Number(subnet.split("/")[1]),
             Gateway: "",
             Aliases: aliases,
+            Links: links?.map((link) => `${link.name}:${link.alias}`) ?? null,
             DriverOpts: given[name]?.["DriverOpts"] ?? null,
           },
         ] as const,
@@ -152,7 +163,12 @@ export function inspectContainer(container: Container, nowMs: number) {
         Config: HostConfig.LogConfig?.Config ?? {},
       },
     },
-    NetworkSettings: { IPAddress: "", Gateway: "", Ports, Networks: toEndpoints(container) },
+    NetworkSettings: {
+      ...toBridgeAddress(container),
+      Gateway: "",
+      Ports,
+      Networks: toEndpoints(container),
+    },
   };
 }
 

@@ -6,6 +6,7 @@ import { createParser } from "eventsource-parser";
 import {
   type ChangeEvent,
   KeyedLock,
+  type NetworkRecord,
   type SandboxInfo,
   backoffMs,
   errorText,
@@ -19,6 +20,7 @@ import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
 import { type Container, Containers } from "./containers.ts";
 import { ignoreErrors } from "./errors.ts";
+import { toDockerId } from "./ids.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { ServedFolders } from "./served-folders.ts";
 import type { Signatures } from "./signatures.ts";
@@ -26,7 +28,8 @@ import type { Signatures } from "./signatures.ts";
 const MAX_EVENTS_KEPT = 1_000;
 const UNREACHABLE_RETRY_MS = 5_000;
 
-export interface ContainerEvent {
+export interface EngineEvent {
+  readonly type: "container" | "network";
   readonly action: string;
   readonly id: string;
   readonly attributes: Readonly<Record<string, string>>;
@@ -62,12 +65,21 @@ function listActions(before: SandboxInfo | undefined, now: SandboxInfo): string[
   ].filter((action) => action !== false);
 }
 
+type NamedNetwork = Pick<NetworkRecord, "network_id" | "name">;
+
+function listNetworks({ config, stored: { networks = [] } }: Container): NamedNetwork[] {
+  const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
+  return ["bridge", "none"].includes(mode)
+    ? [{ network_id: mode, name: mode }, ...networks]
+    : networks;
+}
+
 export class ContainerWatch {
   /** Oldest first. */
-  readonly history: ContainerEvent[] = [];
+  readonly history: EngineEvent[] = [];
   readonly #deps: WatchDeps;
   readonly #known = new Map<string, Container>();
-  readonly #listeners = new Set<(event: ContainerEvent) => void>();
+  readonly #listeners = new Set<(event: EngineEvent) => void>();
   /** Sandboxes whose next refresh is planned. */
   readonly #retries = new Set<string>();
   readonly #lock = new KeyedLock();
@@ -76,7 +88,7 @@ export class ContainerWatch {
     this.#deps = deps;
   }
 
-  subscribe(signal: AbortSignal, listener: (event: ContainerEvent) => void): void {
+  subscribe(signal: AbortSignal, listener: (event: EngineEvent) => void): void {
     if (signal.aborted) return;
     this.#listeners.add(listener);
     signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
@@ -101,7 +113,7 @@ export class ContainerWatch {
         now = { ...before, sandbox: { ...ended, status: "DELETED" } };
         this.#known.delete(sandboxId);
       } else this.#known.set(sandboxId, now);
-      for (const action of listActions(before?.sandbox, now.sandbox)) this.#publish(action, now);
+      this.#publishChanges(before, now);
       if (["STOPPED", "DELETED"].includes(now.sandbox.status)) folders.close(sandboxId);
       else folders.open(now);
       if (isMainRunning(now.sandbox)) await ports.open(now);
@@ -143,14 +155,42 @@ export class ContainerWatch {
 
   #warn = (error: unknown): void => this.#deps.io.err(`warning: ${plain(errorText(error))}\n`);
 
-  #publish(action: string, { id, name, labels, config, sandbox }: Container): void {
+  publishNetwork(action: string, { network_id, name }: NamedNetwork, container?: Container): void {
+    const attributes = { ...(container && { container: container.id }), name, type: "bridge" };
+    this.#publish({ type: "network", action, id: toDockerId(network_id), attributes });
+  }
+
+  /** For docker, a container is connected to its networks only while it runs. */
+  #publishChanges(before: Container | undefined, now: Container): void {
+    let connected = before && isMainRunning(before.sandbox) ? listNetworks(before) : [];
+    const connect = (wanted: NamedNetwork[]): void => {
+      const isNotIn = (all: NamedNetwork[]) => (one: NamedNetwork) =>
+        all.every(({ network_id }) => network_id !== one.network_id);
+      for (const one of connected.filter(isNotIn(wanted)))
+        this.publishNetwork("disconnect", one, now);
+      for (const one of wanted.filter(isNotIn(connected))) this.publishNetwork("connect", one, now);
+      connected = wanted;
+    };
+    for (const action of listActions(before?.sandbox, now.sandbox)) {
+      if (action === "start") connect(listNetworks(now));
+      if (action === "die") connect([]);
+      this.#publishContainer(action, now);
+    }
+    connect(isMainRunning(now.sandbox) ? listNetworks(now) : []);
+  }
+
+  #publishContainer(action: string, { id, name, labels, config, sandbox }: Container): void {
     const attributes = {
       ...labels,
       name,
       image: config.Image,
       ...(action === "die" && { exitCode: String(toExitCode(findMainEnd(sandbox))) }),
     };
-    const event = { action, id, attributes, atMs: this.#deps.io.clock.now() };
+    this.#publish({ type: "container", action, id, attributes });
+  }
+
+  #publish(fields: Omit<EngineEvent, "atMs">): void {
+    const event = { ...fields, atMs: this.#deps.io.clock.now() };
     if (this.history.push(event) > MAX_EVENTS_KEPT) this.history.shift();
     for (const listener of this.#listeners) listener(event);
   }

@@ -10,37 +10,19 @@ import {
   withoutOwnerLabels,
   isAppError,
 } from "../../domain/index.ts";
-import {
-  type ContainerConfig,
-  endpointSchema,
-  refuseOthers,
-  toJoinRequest,
-  unsupported,
-} from "./container-config.ts";
+import { type ContainerConfig, endpointSchema, toJoinRequest } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { compileFilters } from "./filters.ts";
 import { findByShortId, toDockerId } from "./ids.ts";
+import {
+  describeNetworkOptions,
+  networkOptionsSchema,
+  toNetworkRequest,
+} from "./network-options.ts";
 import { compilePrune } from "./prune-routes.ts";
 
-const rangeSchema = z.looseObject({ Subnet: z.string(), Gateway: z.string() }).partial();
-const ipamSchema = z
-  .looseObject({ Driver: z.enum(["", "default"]), Config: z.array(rangeSchema).max(1) })
-  .partial();
-const createSchema = z
-  .looseObject({
-    Driver: z.string(),
-    Internal: z.boolean(),
-    Labels: z.record(z.string(), z.string()),
-    IPAM: ipamSchema,
-    // Every network is like this.
-    CheckDuplicate: z.boolean(),
-    Attachable: z.boolean(),
-    EnableIPv4: z.literal(true),
-  })
-  .partial()
-  .extend({ Name: z.string() });
 const connectSchema = z.object({
   Container: z.string(),
   EndpointConfig: endpointSchema.optional(),
@@ -68,28 +50,19 @@ const BUILT_IN = ["bridge", "none"].map((Name) => ({
   Labels: {},
 }));
 
-const describe = ({
-  name,
-  network_id,
-  created_at,
-  subnet,
-  internal,
-  members,
-  labels,
-}: NetworkRecord) => ({
+const describe = (network: NetworkRecord) => ({
   ...COMMON,
-  Name: name,
-  Id: toDockerId(network_id),
-  Created: created_at,
-  Internal: internal,
-  IPAM: { Driver: "default", Config: [{ Subnet: subnet }] },
+  ...describeNetworkOptions(network),
+  Name: network.name,
+  Id: toDockerId(network.network_id),
+  Created: network.created_at,
   Containers: Object.fromEntries(
-    members.map((one) => [
-      toDockerId(one.sandbox_id),
-      { Name: one.name ?? one.sandbox_id, IPv4Address: subnet.replace(/^[^/]+/, one.address) },
+    network.members.map(({ sandbox_id, name = sandbox_id, address }) => [
+      toDockerId(sandbox_id),
+      { Name: name, IPv4Address: network.subnet.replace(/^[^/]+/, address) },
     ]),
   ),
-  Labels: withoutOwnerLabels(labels),
+  Labels: withoutOwnerLabels(network.labels),
 });
 
 const listNetworks = async ({ client, project }: Engine) =>
@@ -116,15 +89,21 @@ async function getNetwork(engine: Engine, text: string, status = 404): Promise<N
 /** Undefined without a private network. */
 export async function listStartNetworks(
   engine: Engine,
-  { HostConfig: { NetworkMode = "" }, NetworkingConfig }: ContainerConfig,
+  { HostConfig: { NetworkMode = "", Links }, NetworkingConfig }: ContainerConfig,
 ) {
   const wanted = new Map<string, JoinNetworkRequest & { name: string }>();
   for (const [text, endpoint] of Object.entries({
     [NetworkMode]: {},
     ...NetworkingConfig?.EndpointsConfig,
   })) {
-    const request = toJoinRequest(endpoint);
-    if (/^(|default|bridge|none)$/.test(text)) continue;
+    const request = toJoinRequest({ Links: text === NetworkMode ? Links : undefined, ...endpoint });
+    if (/^(|default|bridge|none)$/.test(text)) {
+      if (request.links === undefined) continue;
+      throw new DockerError(
+        400,
+        "links need a network: run `docker network create NAME`, and start both containers with `--network NAME`",
+      );
+    }
     // After a 404, clients would pull the image.
     const { name } = await getNetwork(engine, text, 400);
     wanted.set(name, { name, ...request });
@@ -150,11 +129,13 @@ async function withRunningMembers(
 }
 
 /** For docker, only running containers keep a network in use. */
-const remove = ({ client }: Engine, { name }: NetworkRecord) =>
-  client.call("DELETE /v1/networks/{name}", {
-    params: { name },
+async function remove({ client, watch }: Engine, network: NetworkRecord): Promise<void> {
+  await client.call("DELETE /v1/networks/{name}", {
+    params: { name: network.name },
     query: { disconnect: OWNER.client },
   });
+  watch.publishNetwork("destroy", network);
+}
 
 async function changeMember(
   engine: Engine,
@@ -162,12 +143,15 @@ async function changeMember(
   text: string,
   method: "PUT" | "DELETE",
 ): Promise<void> {
-  const { client, containers } = engine;
+  const { client, containers, watch } = engine;
   const { Container, EndpointConfig } = await call.json(connectSchema);
   const { name } = await getNetwork(engine, text);
-  const { sandbox, config } = await containers.get(Container);
+  const { sandbox, config, stored, name: own } = await containers.get(Container);
   if (config.HostConfig.NetworkMode === "none")
     throw new DockerError(400, "a container with the network none cannot be connected to networks");
+  const isMember = stored.networks?.some((one) => one.name === name) === true;
+  if (method === "PUT" && isMember && isMainRunning(sandbox))
+    throw new DockerError(403, `endpoint with name ${own} already exists in network ${name}`);
   const params = { id: sandbox.sandbox_id, network: name };
   if (method === "DELETE")
     await client.call("DELETE /v1/sandboxes/{id}/networks/{network}", { params });
@@ -176,6 +160,7 @@ async function changeMember(
       params,
       body: toJoinRequest(EndpointConfig),
     });
+  await watch.refresh(sandbox.sandbox_id);
   call.send(200);
 }
 
@@ -200,30 +185,14 @@ export const dockerNetworkRoutes: EngineRoutes = {
   "GET /networks/*": async (engine, _call, text) =>
     BUILT_IN.find(({ Name, Id }) => Name === text || Id === text) ??
     describe(await withRunningMembers(engine, await getNetwork(engine, text))),
-  async "POST /networks/create"({ client }, call) {
-    const given = await call.json(createSchema);
-    const { Name: name, Driver, Internal: internal, Labels, IPAM } = given;
-    const [range] = IPAM?.Config ?? [];
-    refuseOthers(given, createSchema, "a network");
-    refuseOthers(IPAM, ipamSchema, "a network");
-    refuseOthers(range, rangeSchema, "a network");
-    if (Driver && Driver !== COMMON.Driver) throw unsupported(`the network driver ${Driver}`);
-    const body = {
-      name,
-      internal,
-      subnet: range?.Subnet || undefined,
-      labels: Labels,
-      owner: OWNER,
-    };
-    const { network_id } = await client
-      .call("POST /v1/networks", { body })
-      .catch(
-        replaceError("network_already_exists", 409, `network with name ${name} already exists`),
-      );
-    call.send(201, {
-      Id: toDockerId(network_id),
-      Warning: range?.Gateway ? "Gateway has no effect: each container has its own way out" : "",
-    });
+  async "POST /networks/create"({ client, watch }, call) {
+    const { request, warnings } = toNetworkRequest(await call.json(networkOptionsSchema));
+    const conflict = `network with name ${request.name} already exists`;
+    const network = await client
+      .call("POST /v1/networks", { body: { ...request, owner: OWNER } })
+      .catch(replaceError("network_already_exists", 409, conflict));
+    watch.publishNetwork("create", network);
+    call.send(201, { Id: toDockerId(network.network_id), Warning: warnings.join("; ") });
   },
   "POST /networks/*/connect": (engine, call, text) => changeMember(engine, call, text, "PUT"),
   "POST /networks/*/disconnect": (engine, call, text) => changeMember(engine, call, text, "DELETE"),

@@ -5,7 +5,7 @@ import { fetchFirstArchitecture } from "../api/node-architectures.ts";
 import { listAll } from "../api/pages.ts";
 import { unsupported } from "./container-config.ts";
 import { inspectContainer, toContainerState } from "./container-views.ts";
-import type { ContainerEvent } from "./container-watch.ts";
+import type { EngineEvent } from "./container-watch.ts";
 import { listContainers } from "./container-list.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { ignoreErrors } from "./errors.ts";
@@ -52,23 +52,27 @@ async function stats(
   } while (!call.flag("one-shot") && (call.text("stream") === "" || call.flag("stream")));
 }
 
+const isAbout =
+  (wanted: EngineEvent["type"]) =>
+  ({ type, id, attributes }: EngineEvent, value: string): boolean =>
+    type === wanted && (id.startsWith(value) || attributes["name"] === value);
+
 async function events({ io: { clock }, watch }: Engine, call: Exchange): Promise<void> {
-  const fits = compileFilters<ContainerEvent>(call, {
-    type: (_event, value) => value === "container",
+  const fits = compileFilters<EngineEvent>(call, {
+    type: ({ type }, value) => value === type,
     event: ({ action }, value) => action === value || action.startsWith(`${value}:`),
-    container: ({ id, attributes }, value) => id.startsWith(value) || attributes["name"] === value,
+    container: isAbout("container"),
+    network: isAbout("network"),
     image: ({ attributes }, value) => isSameName(attributes["image"] ?? "", value),
     label: ({ attributes }, value) => labelFilter(value)(attributes),
   });
   const [since, until = Infinity] = [call.time("since"), call.time("until")];
-  const send = (event: ContainerEvent): void => {
-    const { action, id, attributes, atMs } = event;
+  const send = (event: EngineEvent): void => {
+    const { type, action, id, attributes, atMs } = event;
     if (atMs < (since ?? 0) || atMs > until || !fits(event)) return;
     void call.line({
-      status: action,
-      id,
-      from: attributes["image"],
-      Type: "container",
+      ...(type === "container" && { status: action, id, from: attributes["image"] }),
+      Type: type,
       Action: action,
       Actor: { ID: id, Attributes: attributes },
       scope: "local",

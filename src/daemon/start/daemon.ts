@@ -135,6 +135,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     autoDelete,
     ...volumeMounts,
     packets,
+    announceStart: core.networkMembers.announceStart,
     readHealth: (id) => healthChecks.read(id),
   });
   const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });

@@ -12,10 +12,29 @@ export interface GuestMessages {
   close(): void;
 }
 
+export interface NameEntry {
+  readonly address: string;
+  /** Each name also counts as NAME.DOMAIN. */
+  readonly domain: string;
+  readonly names: readonly string[];
+}
+
 export interface GuestNetworks {
-  readonly addresses: readonly { readonly address: number; readonly mask: number }[];
+  readonly addresses: readonly {
+    readonly address: number;
+    readonly mask: number;
+    /** 0 for eth0. Without it, the address is on net0 or a later device of that name. */
+    readonly interface?: number | undefined;
+    readonly mtu?: number | undefined;
+  }[];
   /** Lines for /etc/hosts. */
   readonly hosts: readonly string[];
+  /** Takes the place of `hosts`, except in the guest of an earlier release. */
+  readonly nameServer?: {
+    readonly hosts: readonly string[];
+    /** A name means its entries in the first rank that has it. */
+    readonly ranks: readonly (readonly NameEntry[])[];
+  };
 }
 
 export interface NetworkLink extends GuestMessages {

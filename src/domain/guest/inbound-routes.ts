@@ -1,5 +1,5 @@
 /** The addresses with which the clients of a published port appear in a guest. */
-import { parseSubnet, toAddressNumber } from "./private-network.ts";
+import { findGateway, toAddressNumber } from "./private-network.ts";
 
 interface InboundRoute {
   readonly source: number;
@@ -21,10 +21,15 @@ const WITHOUT_NETWORK: InboundRoute = {
 
 /** In the order of the attempts. As with docker, a client has the network's gateway address. */
 export const listInboundRoutes = (
-  networks: readonly { readonly subnet: string; readonly address: string }[] = [],
+  networks: readonly {
+    readonly subnet: string;
+    readonly gateway?: string | undefined;
+    readonly address: string;
+  }[] = [],
 ): InboundRoute[] => [
-  ...networks.map(({ subnet, address }) => {
-    const [gateway, destination] = [parseSubnet(subnet).first + 1, toAddressNumber(address)];
+  ...networks.map((network) => {
+    const gateway = toAddressNumber(findGateway(network));
+    const destination = toAddressNumber(network.address);
     return { source: gateway === destination ? WITHOUT_NETWORK.source : gateway, destination };
   }),
   WITHOUT_NETWORK,

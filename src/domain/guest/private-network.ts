@@ -32,6 +32,15 @@ export function subnetsOverlap(one: string, other: string): boolean {
   return a.first < b.first + b.size && b.first < a.first + a.size;
 }
 
+function contains(subnet: string, address: number): boolean {
+  const { first, size } = parseSubnet(subnet);
+  return address >= first && address < first + size;
+}
+
+/** The first and last address of a subnet belong to no host. */
+const isHostAddress = (subnet: string, address: number): boolean =>
+  contains(subnet, address - 1) && contains(subnet, address + 1) && !contains(OUTGOING, address);
+
 function isUsable(subnet: string): boolean {
   const { first, size } = parseSubnet(subnet);
   return (
@@ -39,7 +48,8 @@ function isUsable(subnet: string): boolean {
     size >= 8 &&
     size <= 65_536 &&
     PRIVATE.some((one) => subnetsOverlap(one, subnet)) &&
-    !subnetsOverlap(OUTGOING, subnet)
+    // Nodes with 0.3.0 assign the first addresses, whichever those are.
+    !contains(OUTGOING, first)
   );
 }
 
@@ -50,13 +60,27 @@ const word = z
     "must be up to 128 letters, digits, dots, dashes and underscores",
   );
 
+const networkOptionsSchema = z
+  .object({
+    ip_range: z.cidrv4().describe("the part of `subnet` for members that choose no address"),
+    gateway: z.ipv4().describe("clients of published ports have it; default: the first address"),
+    reserved: z
+      .record(word, z.ipv4())
+      .refine((all) => Object.keys(all).length <= 64, "must have at most 64 addresses")
+      .describe("addresses that no member gets, by any name"),
+    mtu: z.number().int().min(576).max(65_535).describe("default: 65000"),
+    client_data: z.string().max(4_096),
+  })
+  .partial();
+
 export const createNetworkSchema = z.strictObject({
   name: word.refine((name) => !/^(none|host|bridge|default)$/.test(name), "is reserved"),
   subnet: z
     .cidrv4()
-    .refine(isUsable, `must be a private subnet from /16 to /29, outside of ${OUTGOING}`)
+    .refine(isUsable, `must be a private subnet from /16 to /29 that does not begin in ${OUTGOING}`)
     .optional()
     .describe("default: a free /24 of 10.88.0.0/13"),
+  ...networkOptionsSchema.shape,
   internal: z
     .boolean()
     .optional()
@@ -68,9 +92,45 @@ export const createNetworkSchema = z.strictObject({
 });
 export type CreateNetworkRequest = z.infer<typeof createNetworkSchema>;
 
+/** @throws AppError invalid_request */
+export function assertWithinSubnet({
+  subnet,
+  ip_range,
+  gateway,
+  reserved = {},
+}: CreateNetworkRequest): void {
+  const refusal = (what: string) =>
+    new AppError(
+      "invalid_request",
+      subnet === undefined
+        ? `${what} needs a subnet`
+        : `${what} is not usable in the subnet ${subnet}`,
+    );
+  if (gateway !== undefined && !(subnet && isHostAddress(subnet, toAddressNumber(gateway))))
+    throw refusal(`the gateway ${gateway}`);
+  for (const address of Object.values(reserved))
+    if (!(subnet && contains(subnet, toAddressNumber(address))))
+      throw refusal(`the reserved address ${address}`);
+  if (ip_range === undefined) return;
+  const { first, size } = parseSubnet(ip_range);
+  if (!(subnet && contains(subnet, first) && size <= parseSubnet(subnet).size))
+    throw refusal(`the range ${ip_range}`);
+}
+
 export const joinNetworkSchema = z.strictObject({
   aliases: z.array(word).max(16).optional().describe("besides the sandbox's name and host name"),
   address: z.ipv4().optional().describe("default: the first free address"),
+  links: z
+    .array(z.strictObject({ name: word, alias: word }))
+    .max(256)
+    .optional()
+    .describe("further names of other members, which only this sandbox sees"),
+  name_server: z
+    .boolean()
+    .optional()
+    .describe(
+      "names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container`",
+    ),
 });
 export type JoinNetworkRequest = z.infer<typeof joinNetworkSchema>;
 
@@ -87,6 +147,9 @@ const memberSchema = z.looseObject({
   hostname: z.string().optional(),
   aliases: z.array(z.string()),
   address: z.ipv4(),
+  links: z.array(z.looseObject({ name: z.string(), alias: z.string() })).optional(),
+  interface: z.number().optional().describe("with `name_server`: 0 for eth0"),
+  stopped: z.boolean().optional().describe("kept while a member has `name_server`"),
 });
 export type NetworkMember = z.infer<typeof memberSchema>;
 
@@ -95,11 +158,13 @@ export const networkRecordSchema = z.looseObject({
   name: z.string(),
   project: z.string().optional(),
   subnet: z.cidrv4(),
+  ...networkOptionsSchema.shape,
   internal: z.boolean(),
   labels: z.record(z.string(), z.string()),
   owner: managingClientSchema.optional(),
   members: z.array(memberSchema).describe("newest first"),
   forked_from: z.string().optional(),
+  domain: z.string().optional().describe("of a fork: NETWORK in the names NAME.NETWORK"),
   created_at: z.string(),
   created_by: z.string(),
   token_id: z.string().optional(),
@@ -108,8 +173,14 @@ export type NetworkRecord = z.infer<typeof networkRecordSchema>;
 
 /** A sandbox's place in a network. */
 export const membershipSchema = z.object({
-  ...networkRecordSchema.pick({ network_id: true, name: true, subnet: true, internal: true }).shape,
-  ...memberSchema.pick({ address: true, aliases: true }).shape,
+  ...networkRecordSchema.pick({
+    network_id: true,
+    name: true,
+    subnet: true,
+    internal: true,
+    gateway: true,
+  }).shape,
+  ...memberSchema.pick({ address: true, aliases: true, links: true }).shape,
 });
 
 export const forkNetworkSchema = z.strictObject({
@@ -125,6 +196,21 @@ export const listMemberNames = ({
   name = hostname,
   aliases,
 }: NetworkMember): string[] => [...new Set([hostname, name, ...aliases])];
+
+/** The name comes first, for reverse lookups. Docker's short id is a part of the sandbox's id. */
+export function listServedNames(member: NetworkMember): string[] {
+  const shortId = /^sb-[0-9a-f]{6}([0-9a-f]{12})[0-9a-f]{6}$/.exec(member.sandbox_id)?.[1];
+  return [...new Set([member.name ?? [], listMemberNames(member), shortId ?? []].flat())];
+}
+
+export const usesNameServer = (member: Partial<NetworkMember>): boolean =>
+  member.interface !== undefined;
+
+export const findGateway = ({
+  subnet,
+  gateway,
+}: Pick<NetworkRecord, "subnet" | "gateway">): string =>
+  gateway ?? toAddressText(parseSubnet(subnet).first + 1);
 
 /**
  * The search begins at a place that follows from the name, so that nodes seldom choose the same
@@ -144,6 +230,19 @@ export function chooseSubnet(name: string, others: readonly NetworkRecord[]): st
   throw new AppError("no_capacity", "all subnets are taken: delete networks, or name a subnet");
 }
 
+/** Returns the chosen address if it is free, or else the first free address of the range. */
+function findFreeAddress(network: NetworkRecord, used: readonly string[], chosen?: string) {
+  const { subnet, ip_range = subnet, reserved = {} } = network;
+  // A member may ask for the first address, unless the network names that as its gateway.
+  const gateway = chosen === undefined ? findGateway(network) : (network.gateway ?? []);
+  const taken = new Set([used, gateway, Object.values(reserved)].flat().map(toAddressNumber));
+  const { first, size } = parseSubnet(chosen === undefined ? ip_range : `${chosen}/32`);
+  const start = first - (first % size);
+  for (let number = start; number < start + size; number++)
+    if (!taken.has(number) && isHostAddress(subnet, number)) return toAddressText(number);
+  return undefined;
+}
+
 /** A member keeps its address unless it asks for another. @throws AppError network_conflict */
 export function addMember(
   network: NetworkRecord,
@@ -155,17 +254,18 @@ export function addMember(
   const others = network.members.filter((one) => one.sandbox_id !== wanted.sandbox_id);
   const chosen =
     wanted.address ?? network.members.find((one) => one.sandbox_id === wanted.sandbox_id)?.address;
-  const taken = new Set(others.map(({ address }) => toAddressNumber(address)));
-  const { first, size } = parseSubnet(network.subnet);
-  // Docker's clients take the first address for a gateway.
-  let number = chosen === undefined ? first + 2 : toAddressNumber(chosen);
-  while (chosen === undefined && taken.has(number)) number++;
-  if (taken.has(number) || number <= first || number >= first + size - 1)
-    throw refusal(`has no free address ${chosen ?? "left"} in ${network.subnet}`);
-  const next = {
-    ...network,
-    members: [withoutUndefined({ ...wanted, address: toAddressText(number) }), ...others],
-  };
+  const address = findFreeAddress(
+    network,
+    others.map((one) => one.address),
+    chosen,
+  );
+  if (address === undefined) {
+    const { subnet, ip_range = subnet } = network;
+    throw refusal(
+      `has no free address ${chosen ? `${chosen} in ${subnet}` : `left in ${ip_range}`}`,
+    );
+  }
+  const next = { ...network, members: [withoutUndefined({ ...wanted, address }), ...others] };
   if (others.length >= MAX_MEMBERS || JSON.stringify(next).length > MAX_RECORD_CHARACTERS)
     throw refusal(`is full, with ${others.length} sandboxes`);
   return next;

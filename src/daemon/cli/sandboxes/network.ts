@@ -7,6 +7,23 @@ import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
 import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
+import { parseLink } from "../../../client/sandboxes/link.ts";
+
+interface CreateFlags {
+  internal?: true;
+  subnet?: string;
+  ipRange?: string;
+  gateway?: string;
+  reserve?: string[];
+  mtu?: number;
+  json?: true;
+}
+interface ConnectFlags {
+  alias?: string[];
+  ip?: string;
+  link?: string[];
+  nameServer?: true;
+}
 
 const EXAMPLES = `
 Examples:
@@ -22,6 +39,10 @@ const networkText = (one: NetworkRecord): string =>
     ["name", one.name],
     ["project", one.project],
     ["subnet", one.subnet],
+    ["ip_range", one.ip_range],
+    ["gateway", one.gateway],
+    ["reserved", one.reserved && Object.values(one.reserved).join(", ")],
+    ["mtu", one.mtu],
     ["internal", one.internal],
     ["forked_from", one.forked_from],
     ["created_at", one.created_at],
@@ -60,12 +81,18 @@ export function registerNetworks(program: Command, context: CliContext): void {
     .argument("<name>")
     .option("--internal", "sandboxes that start only in such networks have no way out")
     .option("--subnet <cidr>", "its addresses (default: a free /24 of 10.88.0.0/13)")
-    .action(
-      (name: string, flags: { internal?: true; subnet?: string; json?: true }, command: Command) =>
-        context.withClient(command, async (client) => {
-          const body = { name, internal: flags.internal, subnet: flags.subnet };
-          io.out((flags.json ? json : nameLine)(await client.call("POST /v1/networks", { body })));
-        }),
+    .option("--ip-range <cidr>", "the part of the subnet for members that choose no address")
+    .option("--gateway <address>", "the address of published ports' clients (default: the first)")
+    .option("--reserve <address>", "an address that no member gets (repeat)", collect)
+    .option("--mtu <bytes>", "size of its packets (default: 65000)", positive)
+    .action((name: string, flags: CreateFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { internal, subnet, ipRange: ip_range, gateway, mtu } = flags;
+        const reserved =
+          flags.reserve && Object.fromEntries(flags.reserve.map((one) => [one, one]));
+        const body = { name, internal, subnet, ip_range, gateway, reserved, mtu };
+        io.out((flags.json ? json : nameLine)(await client.call("POST /v1/networks", { body })));
+      }),
     );
 
   addListFlags(withJson(group.command("list").alias("ls")), "name")
@@ -121,16 +148,22 @@ function registerMembers(group: Command, context: CliContext): void {
     .argument("<sandbox>", "sandbox id or name")
     .option("--alias <name>", "further name (repeat)", collect)
     .option("--ip <address>", "its address (default: the first free address)")
-    .action(
-      (name: string, id: string, flags: { alias?: string[]; ip?: string }, command: Command) =>
-        context.withClient(command, async (client) => {
-          const body = { aliases: flags.alias, address: flags.ip };
-          const { members } = await client.call("PUT /v1/sandboxes/{id}/networks/{network}", {
-            params: { id, network: name },
-            body,
-          });
-          context.io.out(`${members[0]?.address}\n`);
-        }),
+    .option("--link <name:alias>", "its own name for another member (repeat)", collect)
+    .option("--name-server", "names come from 127.0.0.11, and eth0 has the network's address")
+    .action((name: string, id: string, flags: ConnectFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const body = {
+          aliases: flags.alias,
+          address: flags.ip,
+          links: flags.link?.map(parseLink),
+          name_server: flags.nameServer,
+        };
+        const { members } = await client.call("PUT /v1/sandboxes/{id}/networks/{network}", {
+          params: { id, network: name },
+          body,
+        });
+        context.io.out(`${members[0]?.address}\n`);
+      }),
     );
 
   group

@@ -1,5 +1,6 @@
 /** `sandbox network`: shows or replaces the rules for what a running sandbox may reach. */
 import type { Command } from "commander";
+import { parseLink } from "../../../client/sandboxes/link.ts";
 import { AppError, formatNetworkRules, formatNoWayOut } from "../../../domain/core.ts";
 import type { NetworkConfig, SandboxInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -8,6 +9,8 @@ import { json, lines } from "../kit/table.ts";
 export interface NetworkFlags {
   network?: string[];
   networkAlias?: string[];
+  link?: string[];
+  nameServer?: true;
   allowInternetAccess?: boolean;
   allowOut?: string[];
   denyOut?: string[];
@@ -44,13 +47,17 @@ export function registerNetwork(group: Command, context: CliContext): void {
 }
 
 /** Undefined without a private network. */
-export function toNetworks({ network = [], networkAlias: aliases }: NetworkFlags) {
+export function toNetworks(flags: NetworkFlags) {
+  const { network = [], networkAlias: aliases, nameServer: name_server } = flags;
+  const links = flags.link?.map(parseLink);
   if (network.includes("host"))
     throw new AppError("invalid_request", "a sandbox cannot have the host's network");
   const names = network.filter((name) => !["none", "bridge", "default"].includes(name));
-  if (names.length > 0) return names.map((name) => ({ name, aliases }));
-  if (aliases === undefined) return undefined;
-  throw new AppError("invalid_request", "--network-alias needs --network NAME");
+  if (names.length > 0) return names.map((name) => ({ name, aliases, links, name_server }));
+  const flag =
+    (aliases && "--network-alias") ?? (links && "--link") ?? (name_server && "--name-server");
+  if (flag === undefined) return undefined;
+  throw new AppError("invalid_request", `${flag} needs --network NAME`);
 }
 
 /** Undefined when no flag gives a rule. */

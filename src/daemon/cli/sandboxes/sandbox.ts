@@ -272,6 +272,8 @@ export function registerRun(
     )
     .option("--secret <name[=variable]>", "secret whose placeholder it gets (repeat)", collect)
     .option("--network-alias <name>", "further name in its private networks (repeat)", collect)
+    .option("--link <name:alias>", "its own name for another member (repeat)", collect)
+    .option("--name-server", "names come from 127.0.0.11, and eth0 has the network's address")
     .action(
       async (template: string | undefined, argv: string[], flags: RunFlags, command: Command) =>
         context.withClient(command, async (client) => {

@@ -1,5 +1,6 @@
 /** The networks of the catalog, in the forms in which packets and sandboxes look them up. */
 import {
+  MAX_SANDBOX_NETWORKS,
   type NetworkMember,
   type NetworkRecord,
   type SandboxInfo,
@@ -10,6 +11,8 @@ export interface Membership {
   readonly network: NetworkRecord;
   readonly member: NetworkMember;
 }
+
+const toPosition = ({ member }: Membership): number => member.interface ?? MAX_SANDBOX_NETWORKS + 1;
 
 export class NetworkIndex {
   readonly #byKey = new Map<string, NetworkRecord>();
@@ -52,12 +55,14 @@ export class NetworkIndex {
     ...(this.#memberships.get(sandboxId)?.values() ?? []),
   ];
 
-  /** A copy of the sandbox that a takeover has left behind is no member. */
+  /** A copy of the sandbox that a takeover has left behind is no member. eth0 comes first. */
   list = ({ sandbox_id, created_at, project, move_count = 0 }: SandboxInfo): Membership[] =>
-    this.listById(sandbox_id).filter(
-      ({ network, member }) =>
-        network.project === project &&
-        member.created_at === created_at &&
-        (member.move_count ?? 0) <= move_count,
-    );
+    this.listById(sandbox_id)
+      .filter(
+        ({ network, member }) =>
+          network.project === project &&
+          member.created_at === created_at &&
+          (member.move_count ?? 0) <= move_count,
+      )
+      .sort((a, b) => toPosition(a) - toPosition(b));
 }

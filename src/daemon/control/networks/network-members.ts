@@ -1,4 +1,4 @@
-/** Keeps the members in the records of networks: joins, moves, renames and deletions. */
+/** Keeps the members in the records of networks: joins, starts, stops, moves, renames and deletions. */
 import { z } from "zod";
 import {
   AppError,
@@ -9,8 +9,10 @@ import {
   type NetworkRecord,
   type NetworkService,
   type SandboxInfo,
+  type SandboxRequest,
   addMember,
   isAppError,
+  isMainRunning,
   mayHaveBeenMissed,
   mayWorkIn,
   networkKey,
@@ -18,6 +20,7 @@ import {
   ownerRecordId,
   splitName,
   subnetsOverlap,
+  usesNameServer,
   withoutUndefined,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -27,6 +30,7 @@ import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { WorkQueue } from "../work/work-queue.ts";
 import { type AccessDeps, MemberAccess } from "./member-access.ts";
+import type { Membership } from "./network-index.ts";
 import { PacketSwitch } from "./packet-switch.ts";
 
 /** A join waits this long for the other members to learn the new name. */
@@ -85,6 +89,17 @@ export const describeMember = ({
 
 const isOf = (member: NetworkMember) => (other: Pick<NetworkMember, "sandbox_id" | "created_at">) =>
   other.sandbox_id === member.sandbox_id && other.created_at === member.created_at;
+
+/** A member keeps its interface. With the default network, eth0 has that network's address. */
+function chooseInterface(
+  memberships: readonly Membership[],
+  name: string,
+  spec: SandboxRequest,
+): number {
+  let free = spec.default_network === true ? 1 : 0;
+  while (memberships.some(({ member }) => member.interface === free)) free++;
+  return memberships.find(({ network }) => network.name === name)?.member.interface ?? free;
+}
 
 export class NetworkMembers {
   readonly rpc;
@@ -155,16 +170,42 @@ export class NetworkMembers {
     );
   }
 
-  join: NetworkService["join"] = async (idOrName, name, { aliases = [], address }, context) => {
+  /**
+   * Resolves when the other members find the names of a sandbox whose command starts. A start needs
+   * no quorum, so the wait is limited, and the queues repeat what has failed.
+   */
+  announceStart = async (id: string): Promise<void> => {
+    const { packets, nodeId, clock } = this.#deps;
+    const isRemoteClient = (one: NetworkMember) => usesNameServer(one) && one.node_id !== nodeId;
+    const steps = [
+      ...packets.listNameClients(id).map((other) => packets.connect(other)),
+      ...packets.index
+        .listById(id)
+        .filter(({ network }) => network.members.some(isRemoteClient))
+        .map(async ({ network }) => {
+          await this.#change(networkKey(network), this.#updateMember);
+          await this.announce(network);
+        }),
+    ];
+    if (steps.length > 0) await Promise.race([Promise.allSettled(steps), clock.sleep(REFRESH_MS)]);
+  };
+
+  join: NetworkService["join"] = async (idOrName, name, request, context) => {
     const { sandboxes, packets, records } = this.#deps;
     const { info, spec } = sandboxes.read(idOrName);
+    const {
+      aliases = [],
+      address,
+      links,
+      name_server = spec.guest?.container !== undefined,
+    } = request;
     const key = ownReference(info.project, name);
     if (!isNetworkKey(key)) throw networkNotFound(key);
     const add = (network: NetworkRecord | undefined) => {
       if (network === undefined || network.project !== info.project) throw networkNotFound(key);
       assertMayUseNetwork(context, network);
-      const others = packets.index
-        .list(info)
+      const memberships = packets.index.list(info);
+      const others = memberships
         .map((one) => one.network)
         .filter((one) => one.name !== network.name);
       const clash = others.find(({ subnet }) => subnetsOverlap(subnet, network.subnet));
@@ -183,6 +224,9 @@ export class NetworkMembers {
         hostname: spec.guest?.hostname,
         aliases,
         address,
+        links,
+        interface: name_server ? chooseInterface(memberships, network.name, spec) : undefined,
+        stopped: (name_server && !isMainRunning(info)) || undefined,
       });
     };
     return this.#joins.run(info.sandbox_id, async () => {
@@ -237,28 +281,36 @@ export class NetworkMembers {
     }
   }
 
+  /** Returns the same object if the record is right about the member. */
+  #updateMember = (member: NetworkMember, network: NetworkRecord): NetworkMember | [] => {
+    const { sandboxes, nodeId, members } = this.#deps;
+    const isHere = member.node_id === nodeId;
+    const info = sandboxes.list([member.sandbox_id]).find(isOf(member));
+    if (info === undefined) return isHere && sandboxes.ended().some(isOf(member)) ? [] : member;
+    const hasArrived =
+      (info.move_count ?? 0) > (member.move_count ?? 0) ||
+      (!isHere && !members.has(member.node_id));
+    const stopped = (!isMainRunning(info) && network.members.some(usesNameServer)) || undefined;
+    return hasArrived || (isHere && (info.name !== member.name || stopped !== member.stopped))
+      ? withoutUndefined({ ...member, ...describeMember(info), node_id: nodeId, stopped })
+      : member;
+  };
+
   async #publishChanges(key: string): Promise<void> {
-    const { records, sandboxes, nodeId, members } = this.#deps;
-    const update = (member: NetworkMember): NetworkMember | [] => {
-      const isHere = member.node_id === nodeId;
-      const info = sandboxes.list([member.sandbox_id]).find(isOf(member));
-      if (info === undefined) return isHere && sandboxes.ended().some(isOf(member)) ? [] : member;
-      const hasArrived =
-        (info.move_count ?? 0) > (member.move_count ?? 0) ||
-        (!isHere && !members.has(member.node_id));
-      return hasArrived || (isHere && info.name !== member.name)
-        ? withoutUndefined({ ...member, ...describeMember(info), node_id: nodeId })
-        : member;
-    };
-    if (records.get("network", key)?.members.some((member) => update(member) !== member))
-      await this.#change(key, update);
+    const network = this.#deps.records.get("network", key);
+    if (network?.members.some((member) => this.#updateMember(member, network) !== member))
+      await this.#change(key, this.#updateMember);
   }
 
-  #change(key: string, change: (member: NetworkMember) => NetworkMember | []) {
+  #change(
+    key: string,
+    change: (member: NetworkMember, network: NetworkRecord) => NetworkMember | [],
+  ) {
     return this.#deps.records.update(
       "network",
       key,
-      (network) => network && { ...network, members: network.members.flatMap(change) },
+      (network) =>
+        network && { ...network, members: network.members.flatMap((one) => change(one, network)) },
     );
   }
 }

@@ -5,12 +5,16 @@ import {
   KeyedLock,
   type NetworkRecord,
   type NetworkService,
+  assertWithinSubnet,
   chooseSubnet,
   findEnvironment,
   listMemberNames,
+  listServedNames,
   networkKey,
+  pickFields,
   splitName,
   timestampNow,
+  usesNameServer,
   withoutUndefined,
   completeOwner,
 } from "../../../domain/index.ts";
@@ -106,11 +110,16 @@ async function fork(deps: NetworkServiceDeps, key: string, count: number, contex
           labels: {},
           owner: undefined,
           forked_from: network.name,
+          domain: network.domain ?? network.name,
           members: network.members.flatMap((member) => {
             const copy = copies.get(member.sandbox_id)?.[index];
             return copy === undefined
               ? []
-              : { ...copy, address: member.address, aliases: listMemberNames(member) };
+              : {
+                  ...copy,
+                  ...pickFields(member, ["address", "links", "interface"]),
+                  aliases: (usesNameServer(member) ? listServedNames : listMemberNames)(member),
+                };
           }),
         })),
     );
@@ -136,15 +145,18 @@ export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
   return {
     list: () => [...records.list("network")],
     get: (key) => readNetwork(deps, key),
-    create: ({ name, subnet, internal = false, labels = {}, owner }, context) =>
+    create: (request, context) =>
       creations.run(context.caller?.project ?? "", async () => {
+        const { name, subnet, internal = false, labels = {}, owner, ...options } = request;
         const project = context.caller?.project;
+        assertWithinSubnet(request);
         assertFits(deps, project, 1);
         return add(deps, {
           ...describeNew(deps, context),
           name,
           project,
           subnet: subnet ?? chooseSubnet(name, listOwn(deps, project)),
+          ...options,
           internal,
           ...completeOwner({ labels, owner }),
           members: [],

@@ -31,7 +31,10 @@ export async function adaptNetworksToNode(
   const { default_network, ...released } = request;
   const node = deps.nodes.get(nodeId);
   // The field and `mounts` came with the same release.
-  if (default_network === undefined || node === undefined || supportsMounts(node)) return request;
+  if (node === undefined || supportsMounts(node)) return request;
+  if (request.networks?.some(({ links, name_server }) => (links ?? name_server) !== undefined))
+    throw new AppError("no_capacity", `upgrade node ${nodeId} for links and the name server`);
+  if (default_network === undefined) return request;
   const hasWayOut =
     default_network ||
     (await readNetworks(deps, request, context)).some(({ internal }) => !internal);

@@ -7,20 +7,23 @@ import {
   type GuestNetworks,
   KeyedLock,
   type NetworkLink,
+  type NetworkMember,
   type RuntimeDriver,
   type SandboxInfo,
   hasProcess,
   isAsleep,
-  listMemberNames,
+  isMainRunning,
   networkKey,
-  parseSubnet,
   pickFields,
+  supportsMounts,
   toAddressNumber,
+  usesNameServer,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, WorkQueue } from "../work/work-queue.ts";
-import { NetworkIndex, type Membership } from "./network-index.ts";
+import { type MemberState, toGuestNetworks } from "./guest-networks.ts";
+import { NetworkIndex } from "./network-index.ts";
 import { PacketPipes } from "./packet-pipes.ts";
 
 const IP = { headBytes: 20, sourceAt: 12, destinationAt: 16 };
@@ -33,7 +36,7 @@ const MIN_BURST_BYTES = 131_072;
 export interface SwitchDeps extends NodeDeps<
   "nodeId" | "clock" | "catalog" | "records" | "queues" | "hub" | "nodes" | "members" | "transport"
 > {
-  readonly sandboxes: Pick<Sandboxes, "list" | "wake">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "wake" | "findRow">;
   readonly driver: Pick<RuntimeDriver, "guest">;
 }
 
@@ -55,16 +58,6 @@ const readAddress = (packet: Uint8Array, at: number): number | undefined =>
     ? undefined
     : new DataView(packet.buffer, packet.byteOffset).getUint32(at);
 
-const toGuestNetworks = (memberships: readonly Membership[]): GuestNetworks => ({
-  addresses: memberships.map(({ network, member }) => ({
-    address: toAddressNumber(member.address),
-    mask: parseSubnet(network.subnet).mask,
-  })),
-  hosts: memberships.flatMap(({ network }) =>
-    network.members.map((one) => `${one.address}\t${listMemberNames(one).join(" ")}`),
-  ),
-});
-
 export class PacketSwitch {
   readonly index = new NetworkIndex();
   readonly #deps: SwitchDeps;
@@ -72,6 +65,7 @@ export class PacketSwitch {
   readonly #pipes: PacketPipes;
   readonly #queue: WorkQueue;
   readonly #watchers = new Set<(sandboxId: string) => void>();
+  readonly #silentNodes = new Set<string>();
   readonly #lock = new KeyedLock();
   /** Networks whose packets are dropped, by the id of the operation that needs that. */
   readonly #holds = new Map<string, { networkIds: readonly string[]; timer: { cancel(): void } }>();
@@ -89,9 +83,7 @@ export class PacketSwitch {
         hub.subscribe(({ type, subject, node_id }) => {
           if (type === "sandbox" && node_id === undefined) this.#update(subject);
         }),
-        nodes.onChange(
-          (nodeId) => nodes.get(nodeId)?.healthy === true || this.#pipes.close([nodeId]),
-        ),
+        nodes.onChange((nodeId) => this.#followNode(nodeId)),
       ],
       run: (id) => this.connect(id),
     });
@@ -129,10 +121,11 @@ export class PacketSwitch {
   }
 
   describe = (sandbox: SandboxInfo) =>
-    this.index.list(sandbox).map(({ network, member: { address, aliases } }) => ({
-      ...pickFields(network, ["network_id", "name", "subnet", "internal"]),
+    this.index.list(sandbox).map(({ network, member: { address, aliases, links } }) => ({
+      ...pickFields(network, ["network_id", "name", "subnet", "internal", "gateway"]),
       address,
       aliases,
+      links,
     }));
 
   /** Drops the networks' packets for that time. @returns whether the hold was in force */
@@ -151,6 +144,33 @@ export class PacketSwitch {
   receive = (networkId: string, packet: Uint8Array): void =>
     this.#deliver(networkId, packet, false);
 
+  #followNode(nodeId: string): void {
+    const isSilent = this.#deps.nodes.get(nodeId)?.healthy !== true;
+    if (isSilent) this.#pipes.close([nodeId]);
+    if (isSilent === this.#silentNodes.has(nodeId)) return;
+    this.#silentNodes[isSilent ? "add" : "delete"](nodeId);
+    for (const [id, { applied }] of this.#ports) if (applied?.nameServer) this.#queue.add(id);
+  }
+
+  /** The states of this node's own members need no record, and so no quorum. */
+  #readState = ({ sandbox_id, created_at, node_id, stopped }: NetworkMember): MemberState => {
+    const { sandboxes, nodes, nodeId } = this.#deps;
+    const info = node_id === nodeId ? sandboxes.findRow(sandbox_id)?.info : undefined;
+    if (info?.created_at === created_at) return isMainRunning(info) ? "running" : "stopped";
+    const node = nodes.get(node_id);
+    // A node with 0.3.0 does not clear the field of a member that has moved there.
+    if (stopped === true && supportsMounts(node)) return "stopped";
+    return node?.healthy === true ? "running" : "unknown";
+  };
+
+  /** Returns the sandboxes of this node whose name servers know the given one. */
+  listNameClients = (id: string): string[] =>
+    this.index
+      .listById(id)
+      .flatMap(({ network }) => network.members.filter(usesNameServer))
+      .map(({ sandbox_id }) => sandbox_id)
+      .filter((other) => other !== id && this.#ports.has(other));
+
   #update(id: string): void {
     for (const listener of this.#watchers) listener(id);
     const known = this.#ports.get(id);
@@ -167,6 +187,8 @@ export class PacketSwitch {
         .map(({ network, member }) => [toAddressNumber(member.address), network.network_id]),
     );
     if (known === undefined && networks.size === 0) return;
+    if (known !== undefined && isMainRunning(known.info) !== isMainRunning(info))
+      for (const other of this.listNameClients(id)) this.#queue.hurry(other);
     this.#ports.set(
       id,
       Object.assign(known ?? { waiting: [], busyUntil: { sent: 0, received: 0 } }, {
@@ -185,7 +207,9 @@ export class PacketSwitch {
       await sandboxes.wake(id, { resumes: false });
     const [info] = sandboxes.list([id]);
     if (info === undefined || !hasProcess(info)) return void port.waiting.splice(0);
-    const wanted = toGuestNetworks(this.index.list(info));
+    const { hostname = id, domain_name } = sandboxes.findRow(id)?.spec?.guest ?? {};
+    const ownNames = domain_name ? [`${hostname}.${domain_name}`, hostname] : [hostname];
+    const wanted = toGuestNetworks(this.index.list(info), ownNames, this.#readState);
     if (wanted.addresses.length === 0 && port.applied === undefined)
       return void this.#ports.delete(id);
     if (port.link === undefined) {

@@ -114,6 +114,7 @@ export function createGuests({
   clock,
   readHealth,
   packets,
+  announceStart,
   starts,
   temporary,
 }: {
@@ -124,6 +125,8 @@ export function createGuests({
     connect(sandboxId: string): Promise<void>;
     describe(sandbox: SandboxInfo): SandboxConfig["networks"];
   };
+  /** Tells the name servers of its networks that a sandbox runs. */
+  readonly announceStart: (sandboxId: string) => Promise<void>;
   readonly clock: Clock;
   /** Absent where no health checks run. */
   readonly readHealth?: (sandboxId: string) => HealthLog | undefined;
@@ -211,6 +214,7 @@ export function createGuests({
       if (mustBePending && info.main?.pending !== true) throw refusal();
       return { fields: { main: toStarted(info.main, main_command) } };
     });
+    await announceStart(sandboxId);
     return launchMain(sandboxId, guest, fromMainCommand(main_command)).catch(
       async (cause: unknown) => {
         const error = {

@@ -15,16 +15,28 @@ import { assertProtocol } from "./guest-options.ts";
 import { GuestError, GuestStream, numberAt } from "./guest-stream.ts";
 
 export const LINKS_PROTOCOL = 3;
+const NAME_SERVER_PROTOCOL = 4;
 /** For the guest to load a module on a busy host, and for a client to connect. */
 const WAIT_MS = 30_000;
 const FOLDER_FLAG = { file: 1, readOnly: 2, volume: 4, checksPermissions: 8 };
 
-const encodeNetworks = ({ addresses, hosts }: GuestNetworks): Buffer =>
-  encode(
+/** Earlier agents read only as far as the lines for /etc/hosts. */
+function encodeNetworks({ protocol }: AgentConnection, networks: GuestNetworks): Buffer {
+  const { addresses } = networks;
+  const server = protocol >= NAME_SERVER_PROTOCOL ? networks.nameServer : undefined;
+  const table = (server?.ranks ?? []).flatMap((entries, rank) =>
+    entries.map(
+      ({ address, domain, names }) => `${rank} ${address} ${domain} ${names.join(" ")}\n`,
+    ),
+  );
+  return encode(
     addresses.length,
     ...addresses.flatMap(({ address, mask }) => [address, mask]),
-    hosts.map((line) => `${line} # network\n`).join(""),
+    (server ?? networks).hosts.map((line) => `${line} # network\n`).join(""),
+    table.join(""),
+    ...addresses.flatMap((one) => [(one.interface ?? -1) + 1, one.mtu ?? 0]),
   );
+}
 
 export class AgentLinks implements GuestLinks {
   readonly #connection: AgentConnection;
@@ -40,7 +52,7 @@ export class AgentLinks implements GuestLinks {
 
   openNetworks: GuestLinks["openNetworks"] = async (first, onPacket) => {
     assertProtocol(this.#connection, LINKS_PROTOCOL, "private networks");
-    const stream = this.#connection.open(REQUEST.networks, encodeNetworks(first));
+    const stream = this.#connection.open(REQUEST.networks, encodeNetworks(this.#connection, first));
     const link = this.#toMessages(stream, onPacket);
     const check = async (response: Promise<Buffer>): Promise<void> => {
       try {
@@ -58,7 +70,8 @@ export class AgentLinks implements GuestLinks {
     await check(stream.started);
     return {
       ...link,
-      configure: (next) => check(stream.request(REQUEST.networks, encodeNetworks(next))),
+      configure: (next) =>
+        check(stream.request(REQUEST.networks, encodeNetworks(this.#connection, next))),
     };
   };
 

@@ -1,0 +1,89 @@
+/* Changes the guest's addresses and routes. The card can get the address of a private network,
+ * because programs announce the address of eth0 or of the default route to their peers. */
+#define _GNU_SOURCE
+#include "agent.h"
+#include <errno.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+/* From <linux/rtnetlink.h> and its includes. */
+enum { ADD_ADDRESS = 20, DELETE_ADDRESS = 21, ADD_ROUTE = 24, DELETE_ROUTE = 25 };
+enum { REQUEST_WITH_ACK = 5, CREATE_OR_REPLACE = 0x500 };
+enum { LOCAL_ADDRESS = 2, ADDRESS_FLAGS = 8, NO_PREFIX_ROUTE = 0x200 };
+enum { DESTINATION = 1, DEVICE = 4, GATEWAY = 5, SOURCE = 7 };
+enum { UNICAST = 1, LOCAL = 2, BROADCAST = 3, MAIN_TABLE = 254, LOCAL_TABLE = 255 };
+enum { BY_KERNEL = 2, BY_BOOT = 3, LINK_SCOPE = 253, HOST_SCOPE = 254 };
+/* QEMU's user-mode network, as the init script sets it up. */
+enum { QEMU_SUBNET = 0x0a000200, QEMU_BITS = 24, QEMU_GATEWAY = 0x0a000202, QEMU_GUEST = 0x0a00020f };
+
+struct head { uint32_t bytes; uint16_t type, flags; uint32_t sequence, port; };
+struct attribute { uint16_t bytes, type; uint32_t value; };
+struct route { int type, device; uint32_t to; int bits; uint32_t source, gateway; };
+
+/* Returns an error number, or 0. */
+static int send_request(struct head *request, size_t bytes, int type) {
+  int adds = type == ADD_ADDRESS || type == ADD_ROUTE;
+  *request = (struct head){bytes, type, REQUEST_WITH_ACK | (adds ? CREATE_OR_REPLACE : 0), 0, 0};
+  struct { struct head head; int error; } response;
+  int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, 0);
+  int failed = send(fd, request, bytes, 0) < 0 || recv(fd, &response, sizeof response, 0) < 0;
+  int error = failed ? errno : -response.error;
+  close(fd);
+  return error;
+}
+
+static int change_address(int type, int device, uint32_t address, int bits) {
+  struct { struct head head; uint8_t fields[4]; uint32_t device; struct attribute all[2]; } request = {
+    {0}, {AF_INET, bits}, device, {{8, LOCAL_ADDRESS, address}, {8, ADDRESS_FLAGS, NO_PREFIX_ROUTE}}};
+  return send_request(&request.head, sizeof request, type);
+}
+
+static int change_route(int type, struct route route) {
+  int table = route.type == UNICAST ? MAIN_TABLE : LOCAL_TABLE;
+  int origin = route.type == BROADCAST ? BY_KERNEL : BY_BOOT;
+  int scope = route.type == LOCAL ? HOST_SCOPE : route.gateway ? 0 : LINK_SCOPE;
+  struct { struct head head; uint8_t fields[12]; struct attribute all[4]; } request = {
+    {0}, {AF_INET, route.bits, 0, 0, table, origin, scope, route.type},
+    {{8, DESTINATION, route.to}, {8, DEVICE, route.device}, {8, SOURCE, route.source},
+     {8, GATEWAY, route.gateway}}};
+  return send_request(&request.head, sizeof request - (route.gateway ? 0 : sizeof *request.all), type);
+}
+
+/* The card never lacks an address, which would remove the routes that programs have added. */
+static int replace_address(int card, uint32_t old, uint32_t new, int bits) {
+  uint32_t guest = htonl(QEMU_GUEST);
+  int error = change_address(ADD_ADDRESS, card, new, bits);
+  if (error) return error;
+  change_address(DELETE_ADDRESS, card, old, 0);
+  const struct route routes[] = {
+    /* Forwarded ports lead to this address. As a route, it is in no program's list of addresses. */
+    {LOCAL, if_nametoindex("lo"), guest, 32, 0, 0},
+    {UNICAST, card, htonl(QEMU_SUBNET), QEMU_BITS, guest, 0},
+    {UNICAST, card, 0, 0, new, htonl(QEMU_GATEWAY)},
+  };
+  for (size_t i = 0; i < sizeof routes / sizeof *routes && !error; i++) {
+    error = change_route(ADD_ROUTE, routes[i]);
+  }
+  return error;
+}
+
+int set_card_address(uint32_t own, uint32_t mask, const char *tunnel) {
+  int card = if_nametoindex(CARD), bits = __builtin_popcount(mask);
+  int error = replace_address(card, htonl(QEMU_GUEST), own, bits);
+  if (error) return error;
+  /* The network's broadcasts must not leave through the card. */
+  change_route(DELETE_ROUTE, (struct route){BROADCAST, card, own | ~mask, 32, 0, 0});
+  return change_route(ADD_ROUTE, (struct route){UNICAST, if_nametoindex(tunnel), own & mask, bits, own, 0});
+}
+
+void reset_card_address(uint32_t own) {
+  replace_address(if_nametoindex(CARD), own, htonl(QEMU_GUEST), QEMU_BITS);
+}
+
+int add_local_route(uint32_t address, uint32_t own, int device) {
+  /* The card of a member's copy still has the network's address. */
+  if (!device && own == htonl(QEMU_GUEST)) device = if_nametoindex(CARD);
+  return device ? change_route(ADD_ROUTE, (struct route){LOCAL, device, address, 32, own, 0}) : EADDRNOTAVAIL;
+}
