@@ -57,6 +57,7 @@ test("a stop kills a command without a handler, unless an init passes the signal
   await docker(`run -d --name plain ${BOX}`);
   await docker(`run -d --name below --init -u 70 -e WORD=own ${BOX}`);
   expect(await inside("below", "cat /proc/1/comm /proc/1/environ")).toMatch(/^docker-init\n.*=own/);
+  expect(await docker("exec -u 7:8 below busybox id")).toBe("uid=7 gid=8 groups=8");
   const orphan = await inside("below", "sleep 600 >/dev/null 2>&1 & echo $!");
   expect(await inside("below", `cat /proc/${orphan}/status`)).toContain("PPid:\t1\n");
   await inside("below", `kill ${orphan}; while [ -e /proc/${orphan} ]; do :; done`);
@@ -91,6 +92,26 @@ test("a command that could not start is process 1 at the next attempt, and sees 
   await inside("late", "busybox mount -t tmpfs own /data; cat /tools/job >/data/copy");
   expect(await docker("cp late:/data/copy -")).toContain("echo pid");
   await docker("rm -f late");
+});
+
+test("a command that waits for its frozen cgroup holds up no other request", async () => {
+  await docker(`run -d --name frozen ${BOX}`);
+  await expectFailure("exec frozen missing", 127, "not found");
+  const setFrozen = (value: string) => {
+    writeFileSync(join(dir, "value"), value);
+    return own(`sandbox cp ${dir}/value frozen:/sys/fs/cgroup/commands/cgroup.freeze`);
+  };
+  await setFrozen("1");
+  const waiting = inside("frozen", "echo thawed");
+  await waitFor("the new process", async () => (await docker("top frozen")).split("\n").length > 2);
+  await setFrozen("0");
+  expect(await waiting).toBe("thawed");
+  await docker("rm -f frozen");
+});
+
+test("an init starts a long command, in the foreground of its terminal", async () => {
+  const script = `: ${"x".repeat(70_000)}; set -- $(cat /proc/$$/stat); [ $8 = $$ ] && echo $PPID`;
+  expect(await docker(`run --rm -t --init ${BOX} sh -c`, script)).toBe("1");
 });
 
 test("the cgroup shows and enforces the limits, which an update changes", async () => {

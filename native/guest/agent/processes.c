@@ -182,10 +182,16 @@ static void run_child(const struct wanted *wanted, const struct ends *ends, int 
   _exit(127);
 }
 
-/* The report is closed without a word when the program runs. */
+/* The report is closed without a word when the program runs. A process that does not even report
+ * its numbers was killed. */
 void finish_start(struct stream *one) {
-  uint32_t failed[2], started[2] = {one->seen_pid, 0};
-  if (read(one->report, failed, sizeof failed) == sizeof failed) {
+  struct pids pids;
+  if (!one->seen_pid && read(one->report, &pids, sizeof pids) == sizeof pids) {
+    one->seen_pid = pids.seen;
+    return;
+  }
+  uint32_t failed[2] = {ESRCH, PREPARING}, started[2] = {one->seen_pid, 0};
+  if (!one->seen_pid || read(one->report, failed, sizeof failed) == sizeof failed) {
     send_frame(DONE, one->id, failed, sizeof failed);
     remove_stream(one);
     return;
@@ -229,7 +235,7 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
   ends->report[0] = -1;
   one->connecting = 1;
   if (folder_count) add_relays(one);
-  else finish_start(one);
+  else if (!(wanted->flags & JOINS_CONTAINER)) finish_start(one);
 }
 
 /* Clients try bash first, which small images lack, and a failed start would cost two forks. Paths
@@ -263,9 +269,11 @@ void start_process(uint32_t id, struct reader from) {
       struct pids pids = {0, 0};
       close(ends.report[1]);
       ends.report[1] = -1;
-      (void)!read(ends.report[0], &pids, sizeof pids);
+      /* A container's group may be throttled or frozen, which must not hold up the agent. */
+      int joins = wanted.flags & JOINS_CONTAINER;
+      if (!joins) (void)!read(ends.report[0], &pids, sizeof pids);
       /* The program may be in a client's folder, whose requests this process must pass on. */
-      if (folder_count || read(ends.report[0], failed, sizeof failed) != sizeof failed) {
+      if (joins || folder_count || read(ends.report[0], failed, sizeof failed) != sizeof failed) {
         add_process(id, &wanted, &ends, pid, pids);
         failed[0] = 0;
       } else waitpid(pid, 0, 0);

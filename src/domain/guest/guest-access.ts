@@ -29,7 +29,7 @@ export interface GuestCommand {
   readonly terminal?: TerminalSize;
   /** It is the sandbox's main command: its output goes to the log, and the sandbox ends with it. */
   readonly isMain?: boolean;
-  /** Makes a main command, or its init, process 1 of namespaces that later commands join. */
+  /** The sandbox's container, which its main command begins and later commands join. */
   readonly container?: { readonly init?: boolean };
   /**
    * Plain objects that describe the process to a daemon which finds it later. The first one that

@@ -174,7 +174,8 @@ export function createGuests({
       workingDir: request.working_dir ?? spec.workingDir,
       ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
       ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
-      ...(request.main === true ? { isMain: true, container } : {}),
+      ...(request.main === true ? { isMain: true } : {}),
+      container,
     });
   };
   const launchMain = async (

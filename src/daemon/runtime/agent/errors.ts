@@ -19,6 +19,7 @@ const MESSAGES: Readonly<Record<number, string>> = {
   [errno.ECONNREFUSED]: "nothing listens there",
   [errno.EOPNOTSUPP]: "its file system has no extended attributes",
   [errno.E2BIG]: "its arguments and variables are too long for Linux",
+  [errno.ESRCH]: "its command has ended",
   [errno.EAGAIN]: "it can start no more processes",
 };
 

@@ -89,7 +89,9 @@ export async function startCommand(
 ): Promise<Started> {
   const user = command.account ?? (await resolveUser(connection, command.user));
   const { argv, workingDir, terminal } = command;
-  const groups = [...user.groups];
+  const begun = command.isMain === true ? command.container : undefined;
+  // As in docker, so that a set-group-ID program does not drop the primary group.
+  const groups = [...new Set([...(command.container ? [user.gid] : []), ...user.groups])];
   for (const name of command.groups ?? [])
     groups.push((await resolveUser(connection, `0:${name}`)).gid);
   const flags =
@@ -98,8 +100,8 @@ export async function startCommand(
     (options.main === true ? FLAG.main : 0) |
     (options.tool === true ? FLAG.tool : 0) |
     (command.isMain === true ? FLAG.command : 0) |
-    (command.container === undefined ? 0 : CONTAINER_FLAG.begins) |
-    (command.container?.init === true ? CONTAINER_FLAG.init : 0) |
+    (begun === undefined ? 0 : CONTAINER_FLAG.begins) |
+    (begun?.init === true ? CONTAINER_FLAG.init : 0) |
     (options.inContainer === true ? CONTAINER_FLAG.joins : 0) |
     (options.service === true ? FLAG.service : 0);
   const describe = (startFlags: number, words: readonly string[], variables: readonly string[]) =>
