@@ -82,6 +82,7 @@ export * from "./guest/end-reason.ts";
 export * from "./guest/cpu-features.ts";
 export * from "./guest/inbound-routes.ts";
 export * from "./guest/frozen.ts";
+export * from "./guest/fuse-session.ts";
 export * from "./guest/guest-groups.ts";
 export * from "./guest/guest-groups-text.ts";
 export * from "./guest/machine-compat.ts";

@@ -204,10 +204,14 @@ void pass_notices(int from, int device, const char *path);
 /* folder-mount.c */
 enum { IS_FILE = 1, IS_READ_ONLY = 2, IS_VOLUME = 4, CHECKS_PERMISSIONS = 8 };
 int leads_to_mount(const char *name);
-int mount_folder(struct reader, int device, int report, int notices);
+int mount_folder(struct reader, int device, int report, int notices, uint64_t *mount_device);
 
 /* export.c */
 void export_folder(uint32_t id, struct reader);
+void stop_exports(void);
+
+/* host-locks.c */
+int hold_host_locks(const char *access);
 
 /* size.c */
 int write_text(const char *path, const char *text);

@@ -2,8 +2,7 @@
  * file's handle in ext4, so whichever guest has the volume next can continue. Nothing is cached. */
 #define _GNU_SOURCE
 #include "../mounts.h"
-#include "agent.h"
-#include "fuse.h"
+#include "session.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -17,22 +16,23 @@
 
 enum { ROOT_NODE = 1, EXT4_ROOT = 2, MAX_OPEN = 65536, ENTRY_BYTES = 128, DIRENT_BYTES = 24 };
 enum { SET_MODE = 1, SET_UID = 2, SET_GID = 4, SET_SIZE = 8, SET_ATIME = 16, SET_MTIME = 32 };
-/* The helper's descriptor of /proc. */
-enum { PROC = 1 };
+enum { MOUNT_COUNT_AT = 1024 + 0x34, STOP_MS = 20000 };
+enum action { SERVE, RESTORE_SESSIONS, STOP_SESSIONS };
 
 struct handle { uint32_t bytes; int type; uint64_t node; };
 
-static int volume, volume_mount, is_read_only;
+int volume, mount_count = -1;
+static int volume_mount;
 /* By descriptor. An open file only keeps the content of a deleted file. */
-static uint64_t open_nodes[MAX_OPEN];
-static struct fuse_request request;
-static struct { struct fuse_response head; uint8_t body[FRAME_BYTES]; } response;
-static uint8_t *out;
+static uint64_t open_handles[MAX_OPEN];
+static int open_end;
+/* The agent's end and the sessions' end of the connection STOP. */
+static int stop[2] = {-1, -1}, has_stopped;
 
 static void put32(uint32_t number) { out = mempcpy(out, &number, 4); }
 static void put64(uint64_t number) { out = mempcpy(out, &number, 8); }
 
-static int open_node(uint64_t node, int how) {
+int open_node(uint64_t node, int how) {
   struct handle handle = {8, 1, node == ROOT_NODE ? EXT4_ROOT : node};
   return syscall(SYS_open_by_handle_at, volume, &handle, how);
 }
@@ -62,10 +62,13 @@ static int put_attributes(int fd, const char *name) {
   return 0;
 }
 
+/* Unlike a blank name from a request, this name stands for the descriptor's own file. */
+static char SELF[1];
+
 static int put_entry(int folder, const char *name) {
   struct handle handle = {.bytes = 8};
   int mount_id;
-  if (syscall(SYS_name_to_handle_at, folder, name, &handle, &mount_id, 0)) return -1;
+  if (syscall(SYS_name_to_handle_at, folder, name, &handle, &mount_id, name == SELF ? AT_EMPTY_PATH : 0)) return -1;
   if (mount_id != volume_mount) return errno = EXDEV, -1;
   put64(handle.node), put64(0), put64(0), put64(0), put64(0);
   return put_attributes(folder, name);
@@ -88,12 +91,23 @@ static int set_mode(int fd, uint32_t mode) {
   return fchmodat(PROC, path, mode & 07777, 0);
 }
 
-static int put_open(uint64_t node) {
+static void close_handle(uint64_t handle) {
+  for (int fd = 0; handle && fd < open_end; fd++) {
+    if (open_handles[fd] == handle) open_handles[fd] = 0, close(fd);
+  }
+}
+
+/* The handle is the request's id, which no other server of the mount has used for another file. */
+static int put_open(uint64_t node, uint32_t how) {
+  if (request.is_repeated) close_handle(request.unique);
   int fd = open_node(node, O_PATH);
   if (fd < 0) return -1;
   if (fd >= MAX_OPEN) return close(fd), errno = ENFILE;
-  open_nodes[fd] = node;
-  return put64(fd), put64(0), 0;
+  if (fd >= open_end) open_end = fd + 1;
+  open_handles[fd] = request.unique;
+  /* The cache would split an append at a page's end, and another guest's append could come between. */
+  int is_uncached = how & O_RDWR ? reserve_mapping(fd, node, request.unique) : how & O_WRONLY && how & O_APPEND;
+  return put64(request.unique), put64(is_uncached ? OPEN_UNCACHED : 0), 0;
 }
 
 static int set_attributes(int fd, int *other, struct reader from) {
@@ -113,11 +127,12 @@ static int set_attributes(int fd, int *other, struct reader from) {
 /* Leaves the attributes out, which the kernel would ask for again anyway. */
 static int put_listing(int fd, uint64_t offset, size_t most) {
   static union { struct dirent first; char bytes[4096]; } found;
+  uint8_t *end = out + most;
   long bytes = lseek(fd, offset, SEEK_SET) < 0 ? -1 : syscall(SYS_getdents64, fd, &found, sizeof found);
   for (long at = 0; at < bytes;) {
     struct dirent *one = (struct dirent *)(found.bytes + at);
     size_t length = strlen(one->d_name), size = (ENTRY_BYTES + DIRENT_BYTES + length + 7) & ~7;
-    if (out + size > response.body + most) break;
+    if (out + size > end) break;
     uint8_t *start = memset(out, 0, size);
     out += ENTRY_BYTES;
     put64(one->d_ino), put64(one->d_off), put32(length), put32(one->d_type);
@@ -128,17 +143,27 @@ static int put_listing(int fd, uint64_t offset, size_t most) {
   return bytes < 0;
 }
 
+/* Served guests drop cached pages when a file's time changes, but the clock advances only in ticks. */
+static ssize_t write_visibly(int fd, struct reader data) {
+  struct stat before, after;
+  ssize_t done = fstat(fd, &before) ? -1 : write(fd, data.at, data.end - data.at);
+  if (done > 0 && !fstat(fd, &after) && after.st_mtime == before.st_mtime && after.st_mtim.tv_nsec <= before.st_mtim.tv_nsec) {
+    futimens(fd, (struct timespec[]){{0, UTIME_OMIT}, {before.st_mtime, before.st_mtim.tv_nsec + 1}});
+  }
+  return done;
+}
+
 static int transfer(int fd, int *other, struct reader from) {
   read_u64(&from);
   uint64_t offset = read_u64(&from);
-  uint32_t bytes = read_u32(&from), is_of_cache = read_u32(&from) & 1;
+  uint32_t bytes = read_u32(&from), is_of_cache = read_u32(&from) & WRITE_FROM_MAPPING;
   read_u64(&from);
   int appends = read_u64(&from) & O_APPEND && !is_of_cache, writes = request.opcode == FUSE_WRITE;
   if (bytes > FUSE_DATA_BYTES) bytes = FUSE_DATA_BYTES;
   if ((*other = open_content(fd, !writes ? O_RDONLY : O_WRONLY | (appends ? O_APPEND : 0))) < 0) return -1;
   if (request.opcode == FUSE_READDIRPLUS) return put_listing(*other, offset, bytes);
   if (lseek(*other, offset, SEEK_SET) < 0) return -1;
-  ssize_t done = writes ? write(*other, from.at, from.end - from.at) : read(*other, out, bytes);
+  ssize_t done = writes ? write_visibly(*other, from) : read(*other, out, bytes);
   if (done < 0) return -1;
   if (writes) put64(done);
   else out += done;
@@ -169,41 +194,70 @@ static int change(int fd, int *other, struct reader from) {
       /* Another sandbox was faster. This error makes the kernel look the name up again. */
       return errno = errno == EEXIST && !(number & O_EXCL) ? ESTALE : errno;
     }
-    return put_new_entry(fd, name) || (memcpy(&number, response.body, 8), put_open(number));
-  default:
+    return put_new_entry(fd, name);
+  case FUSE_RENAME: case FUSE_LINK:
     if ((*other = open_node(read_u64(&from), O_PATH)) < 0) return -1;
     name = read_name(&from);
     if (request.opcode == FUSE_RENAME) return renameat(fd, name, *other, read_name(&from));
     return linkat(*other, "", fd, name, AT_EMPTY_PATH) || put_entry(fd, name);
+  default: return errno = ENOSYS;
   }
+}
+
+/* `result` is the start of the first response: a count of bytes, or a node. */
+static int repeat_response(int fd, int *other, uint64_t result) {
+  switch (request.opcode) {
+  case FUSE_UNLINK: case FUSE_RMDIR: case FUSE_RENAME: return 0;
+  case FUSE_WRITE: return put64(result), 0;
+  case FUSE_SETATTR: return put64(0), put64(0), put_attributes(fd, "");
+  /* ESTALE would make the kernel create the file again, which another guest has deleted since. */
+  default: return (*other = open_node(result, O_PATH)) < 0 ? (errno = EIO) : put_entry(*other, SELF);
+  }
+}
+
+static int change_once(int fd, int *other, struct reader from) {
+  uint8_t *start = out;
+  uint64_t result;
+  if (server.is_read_only) return errno = EROFS;
+  int is_done = recall_change(&result);
+  if (is_done ? repeat_response(fd, other, result) : change(fd, other, from)) return -1;
+  if (!is_done) remember_change(result = read_u64(&(struct reader){start, out}));
+  return request.opcode == FUSE_CREATE && put_open(result, read_u32(&from));
 }
 
 /* Returns 0, or something else with `errno`. The caller closes `other`. */
 static int serve(int fd, int *other, struct reader from) {
   struct statvfs space;
   ssize_t length;
-  uint64_t held;
+  uint64_t first = read_u64(&(struct reader){from.at, from.end});
+  if (request.extensions & IS_MAPPED && begin_mapping(fd, request.node, first)) return -1;
   switch (request.opcode) {
   case FUSE_LOOKUP: return put_entry(fd, read_name(&from));
   case FUSE_GETATTR: return put64(0), put64(0), put_attributes(fd, "");
   case FUSE_READLINK: return (length = readlinkat(fd, "", (char *)out, 4095)) < 0 || (out += length, 0);
-  case FUSE_OPEN: case FUSE_OPENDIR: return put_open(request.node);
+  case FUSE_OPEN: case FUSE_OPENDIR: return put_open(request.node, first);
   case FUSE_READ: case FUSE_READDIRPLUS: return transfer(fd, other, from);
   case FUSE_FSYNC: case FUSE_FSYNCDIR: return (*other = open_content(fd, O_RDONLY)) < 0 || fsync(*other);
-  case FUSE_RELEASE: case FUSE_RELEASEDIR:
-    held = read_u64(&from);
-    if (held < MAX_OPEN && open_nodes[held] == request.node) open_nodes[held] = 0, *other = held;
-    return 0;
+  case FUSE_GETLK: case FUSE_SETLK: case FUSE_SETLKW: return serve_lock(fd, from);
   case FUSE_STATFS:
     if (fstatvfs(volume, &space)) return -1;
     put64(space.f_blocks), put64(space.f_bfree), put64(space.f_bavail), put64(space.f_files);
     put64(space.f_ffree), put32(space.f_bsize), put32(space.f_namemax), put64(space.f_frsize);
     return put64(0), put64(0), put64(0), 0;
-  case FUSE_SETATTR: case FUSE_WRITE: case FUSE_UNLINK: case FUSE_RMDIR: case FUSE_SYMLINK:
-  case FUSE_MKDIR: case FUSE_MKNOD: case FUSE_CREATE: case FUSE_RENAME: case FUSE_LINK:
-    return is_read_only ? (errno = EROFS) : change(fd, other, from);
-  default: return errno = ENOSYS;
+  default: return is_change(request.opcode) ? change_once(fd, other, from) : (errno = ENOSYS);
   }
+}
+
+static int serve_request(struct reader from) {
+  keep_changes(request.extensions & PENDING_MASK);
+  if (request.opcode == FUSE_FLUSH && session.key) return serve_close(from), 0;
+  if (request.opcode == FUSE_RELEASE || request.opcode == FUSE_RELEASEDIR) {
+    return serve_close(from), close_handle(read_u64(&from)), 0;
+  }
+  int fd = open_node(request.node, O_PATH), other = -1;
+  int error = fd < 0 || serve(fd, &other, from) ? errno : 0;
+  close(fd), close(other);
+  return errno = error;
 }
 
 /* Gives the helper a mount of its own, in which no other mount hides a file. A volume that is
@@ -218,8 +272,14 @@ static int open_volume(const char *path, const char *device) {
   return openat(own, ".", O_RDONLY | O_DIRECTORY);
 }
 
-static void serve_all(const char *path, const char *device) {
-  static uint8_t body[FRAME_BYTES];
+static void read_mount_count(const char *device) {
+  uint16_t count;
+  int fd = open(device, O_RDONLY);
+  if (pread(fd, &count, sizeof count, MOUNT_COUNT_AT) == sizeof count) mount_count = count;
+  close(fd);
+}
+
+static void run_helper(enum action action, const char *path, const char *device, int is_read_only) {
   struct handle root = {.bytes = 8};
   struct stat own, system;
   umask(0);
@@ -227,30 +287,36 @@ static void serve_all(const char *path, const char *device) {
   /* Handles reach a whole file system, which must not be the guest's own. */
   if (own.st_dev == system.st_dev || own.st_ino != EXT4_ROOT) return;
   if (syscall(SYS_name_to_handle_at, volume, "", &root, &volume_mount, AT_EMPTY_PATH)) return;
-  while (recv(0, &request, sizeof request, MSG_WAITALL) == sizeof request) {
-    size_t bytes = request.bytes - sizeof request;
-    if (bytes > sizeof body || (bytes && recv(0, body, bytes, MSG_WAITALL) != (ssize_t)bytes)) return;
-    if (!needs_response(request.opcode)) continue;
-    out = response.body;
-    int fd = open_node(request.node, O_PATH), other = -1;
-    int error = fd < 0 || serve(fd, &other, (struct reader){body, body + bytes}) ? errno : 0;
-    close(fd), close(other);
-    bytes = sizeof response.head + (error ? 0 : out - response.body);
-    response.head = (struct fuse_response){bytes, -error, request.unique};
-    if (write(0, &response, bytes) != (ssize_t)bytes) return;
-  }
+  read_mount_count(device);
+  server = (struct server){own.st_dev, is_read_only, serve_request};
+  if (action == SERVE) run_session(1);
+  else restore_sessions();
 }
 
-/* The volume's path, whether it is only read, and its device. The stream takes requests and gives
- * responses. */
+/* Waits until each session has stored its record. Nothing is served afterwards. */
+void stop_exports(void) {
+  if (has_stopped++ || stop[0] < 0) return;
+  shutdown(stop[0], SHUT_WR), close(stop[1]);
+  poll(&(struct pollfd){stop[0], POLLIN, 0}, 1, STOP_MS);
+}
+
+/* The volume's path, whether it is only read, its device, and the action. To serve, the stream takes
+ * requests and gives responses. Otherwise it ends when the action is complete. */
 void export_folder(uint32_t id, struct reader from) {
   char *path = read_text(&from);
-  int both[2] = {-1, -1};
-  is_read_only = read_u32(&from);
+  int both[2] = {-1, -1}, is_read_only = !!read_u32(&from);
   char *device = read_text(&from);
-  int failed = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, both);
-  int pid = failed ? -1 : fork_helper(2, (int[]){both[1], proc_fd});
-  if (pid == 0) serve_all(path, device), _exit(0);
+  enum action action = read_u32(&from);
+  if (action == STOP_SESSIONS) stop_exports();
+  if (action == STOP_SESSIONS || (action == RESTORE_SESSIONS && !folder_count && !has_records(path))) {
+    send_number(DONE, id, 0);
+    return;
+  }
+  int failed = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, both) ||
+               (stop[0] < 0 && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, stop));
+  /* After a stop the stream ends at once, and the mount looks for the disk's next guest. */
+  int pid = failed ? -1 : has_stopped ? 1 : fork_helper(3, (int[]){both[1], proc_fd, stop[1]});
+  if (pid == 0) run_helper(action, path, device, is_read_only), _exit(0);
   struct stream *one = pid < 0 ? 0 : add_stream(id, SOCKET_STREAM);
   if (one) unblock(one->input = one->output = both[0]), send_frame(STARTED, id, 0, 0);
   else send_number(DONE, id, errno), close(both[0]);

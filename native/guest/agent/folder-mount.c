@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include "../mounts.h"
 #include "agent.h"
+#include "file-users.h"
 #include "fuse.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -83,10 +84,11 @@ int leads_to_mount(const char *name) {
 
 /* The path, flags, and then the paths below it that stay as they are, such as those of volumes.
  * Returns the helper's pid, or -1 with `errno`. */
-int mount_folder(struct reader from, int device, int report, int notices) {
+int mount_folder(struct reader from, int device, int report, int notices, uint64_t *mount_device) {
   char *path = read_text(&from);
   int flags = read_u32(&from), fd = create_mount(device, flags);
   if (fd < 0) return -1;
+  *mount_device = identify_file(fd, "").device;
   int pid = fork_helper(4, (int[]){notices, report, device, fd});
   if (pid) return close(fd), pid;
   uint32_t result[4] = {place(3, path, flags, from)};

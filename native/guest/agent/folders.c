@@ -3,7 +3,7 @@
 #define _GNU_SOURCE
 #include "agent.h"
 #include "folder-cache.h"
-#include "fuse.h"
+#include "folder-session.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -28,6 +28,7 @@ static struct folder {
   int count, sent;              /* the first `sent` have gone to the present stream */
   long silent_since;
   int is_lost;                  /* requests fail at once */
+  struct folder_session session;
 } folders[MAX_FOLDERS];
 int folder_count;
 
@@ -47,16 +48,32 @@ static int choose_error(const struct fuse_request *request) {
   return request->opcode == FUSE_LOOKUP && leads_to_mount((const char *)(request + 1)) ? ENOMEM : EIO;
 }
 
+/* A failure of this request would end the mount for good, so the agent responds. */
+static void respond_to_init(const struct folder *folder, uint64_t unique) {
+  struct {
+    struct fuse_response head;
+    uint32_t major, minor, read_ahead, features;
+    uint16_t max_background, congestion;
+    uint32_t max_write, time_step, unused[9];
+  } response = {{sizeof response, 0, unique}, 7, 31, ~0U, FEATURES, 48, 48, FUSE_DATA_BYTES, 1, {0}};
+  if (!(folder->flags & IS_VOLUME)) response.features |= HANDLE_KILLPRIV;
+  if (!folder->session.has_old_server) response.features |= LOCK_FEATURES;
+  (void)!write(folder->device, &response, sizeof response);
+}
+
 static void fail_requests(struct folder *folder) {
   for (; folder->count; drop_request(folder, 0)) {
     struct fuse_response response = {sizeof response, -choose_error(folder->requests[0]), folder->requests[0]->unique};
-    (void)!write(folder->device, &response, sizeof response);
+    note_failure(&folder->session, folder->requests[0]);
+    if (folder->requests[0]->opcode == FUSE_INIT) respond_to_init(folder, response.unique);
+    else (void)!write(folder->device, &response, sizeof response);
   }
 }
 
 static void close_folder(struct folder *folder) {
   if (folder->device < 0) return;
   fail_requests(folder);
+  end_folder_session(&folder->session);
   /* A helper that has ended no longer reads the pipe, and its number may be another's. */
   struct pollfd reader = {folder->notices, 0, 0};
   if (folder->helper > 0 && !poll(&reader, 1, 0)) kill(folder->helper, SIGKILL);
@@ -73,7 +90,8 @@ static int open_folder(struct folder *folder, struct stream *one, struct reader 
   int report[2] = {-1, -1}, notices[2] = {-1, -1};
   if ((folder->device = open("/dev/fuse", O_RDWR | O_NONBLOCK | O_CLOEXEC)) < 0) return errno;
   int failed = pipe2(report, O_CLOEXEC) || pipe2(notices, O_CLOEXEC);
-  folder->helper = failed ? -1 : mount_folder(from, folder->device, report[1], notices[0]);
+  folder->session = (struct folder_session){.path = folder->path, .device = folder->device, .notices = notices[1]};
+  folder->helper = failed ? -1 : mount_folder(from, folder->device, report[1], notices[0], &folder->session.mount_device);
   int error = folder->helper < 0 ? errno : 0;
   close(report[1]), close(notices[0]);
   unblock(folder->notices = notices[1]);
@@ -114,6 +132,7 @@ void attach_folder(uint32_t id, struct reader from) {
   }
   folder->stream_id = id;
   folder->sent = folder->is_lost = 0;
+  folder->session.state = SESSION_CLOSED;
   folder->silent_since = now_ms();
 }
 
@@ -125,26 +144,25 @@ void take_response(uint32_t id, const uint8_t *bytes, size_t count) {
   memcpy(&response, bytes, sizeof response);
   folder->is_lost = 0;
   folder->silent_since = now_ms();
+  if (take_session(&folder->session, bytes, count)) return;
+  if (response.unique == CONNECTION_ENDED) {
+    folder->session.state = SESSION_CLOSED;
+    folder->sent = 0;
+    if (response.error) fail_requests(folder);
+  }
   if (!response.unique && !take_summary(&folder->cache, bytes, count)) (void)!write(folder->notices, bytes, count);
   for (int at = 0; at < folder->count; at++) {
     if (folder->requests[at]->unique != response.unique) continue;
     note_attributes(&folder->cache, folder->requests[at], bytes, count);
-    (void)!write(folder->device, bytes, count);
+    if (!intercept_response(&folder->session, folder->requests[at], bytes, count)) (void)!write(folder->device, bytes, count);
     drop_request(folder, at);
     return;
   }
 }
 
-/* A failure of this request would end the mount for good, so it does not wait for the client. */
-static void respond_to_init(const struct folder *folder, uint64_t unique) {
-  struct {
-    struct fuse_response head;
-    uint32_t major, minor, read_ahead, features;
-    uint16_t max_background, congestion;
-    uint32_t max_write, time_step, unused[9];
-  } response = {{sizeof response, 0, unique}, 7, 31, ~0U, FEATURES, 48, 48, FUSE_DATA_BYTES, 1, {0}};
-  if (!(folder->flags & IS_VOLUME)) response.features |= HANDLE_KILLPRIV;
-  (void)!write(folder->device, &response, sizeof response);
+static void add_request(struct folder *folder, struct fuse_request *request) {
+  if (!folder->count) folder->silent_since = now_ms();
+  folder->requests[folder->count++] = request;
 }
 
 static void read_requests(struct folder *folder) {
@@ -154,12 +172,16 @@ static void read_requests(struct folder *folder) {
     if (bytes < 0 && errno == ENODEV) close_folder(folder);
     if (bytes <= 0) return;
     if (respond_from_cache(&folder->cache, folder->device, &next.head)) continue;
-    if (next.head.opcode == FUSE_INIT) respond_to_init(folder, next.head.unique);
-    void *copy = next.head.opcode == FUSE_INTERRUPT ? 0 : malloc(bytes);
-    if (!copy) continue;
-    if (!folder->count) folder->silent_since = now_ms();
-    folder->requests[folder->count++] = memcpy(copy, &next, bytes);
+    void *copy = respond_locally(&folder->session, &next.head) ? 0 : malloc(bytes);
+    if (copy) add_request(folder, memcpy(copy, &next, bytes));
   }
+}
+
+/* Reports whether the next request needs a session. The response to INIT depends on the server. */
+static int needs_session(const struct folder *folder) {
+  if (folder->sent == folder->count) return 0;
+  uint32_t opcode = folder->requests[folder->sent]->opcode;
+  return opcode == FUSE_INIT || needs_response(opcode);
 }
 
 static int is_held(const struct folder *folder) {
@@ -169,6 +191,7 @@ static int is_held(const struct folder *folder) {
 
 static int can_send(const struct folder *folder) {
   if (is_held(folder)) return 0;
+  if (folder->session.state != SESSION_OPEN && needs_session(folder)) return 0;
   return folder->sent < folder->count && link_has_room() && is_attached(folder);
 }
 
@@ -178,6 +201,10 @@ int poll_folders(struct pollfd *polled, int *timeout_ms) {
     polled[at] = (struct pollfd){folder->count < MAX_REQUESTS ? folder->device : -1, POLLIN, 0};
     int wait_ms = is_held(folder) ? HOLD_MS : can_send(folder) ? 0 : 1000;
     if (folder->count && (*timeout_ms < 0 || *timeout_ms > wait_ms)) *timeout_ms = wait_ms;
+    if (folder->count < MAX_REQUESTS) limit_timeout(&folder->session, timeout_ms);
+    if (is_attached(folder) && request_session(&folder->session, folder->stream_id, needs_session(folder))) {
+      *timeout_ms = 0;
+    }
   }
   return folder_count;
 }
@@ -186,11 +213,19 @@ void serve_folders(const struct pollfd *polled) {
   for (int at = 0; at < folder_count; at++) {
     struct folder *folder = folders + at;
     if (polled[at].revents) read_requests(folder);
+    for (struct fuse_request *due; folder->count < MAX_REQUESTS && (due = take_due_lock(&folder->session));) {
+      add_request(folder, due);
+    }
     if (!folder->count) continue;
     long limit = is_attached(folder) ? ATTACHED_MS : DETACHED_MS;
     if ((folder->is_lost |= now_ms() - folder->silent_since > limit)) fail_requests(folder);
     while (can_send(folder)) {
       struct fuse_request *request = folder->requests[folder->sent++];
+      if (request->opcode == FUSE_INIT) respond_to_init(folder, request->unique);
+      if (prepare_request(&folder->session, request, folder->count)) {
+        drop_request(folder, folder->sent - 1);
+        continue;
+      }
       send_frame(GUEST_MESSAGE, folder->stream_id, request, request->bytes);
       request->is_repeated = 1;
       if (!needs_response(request->opcode)) drop_request(folder, folder->sent - 1);

@@ -277,6 +277,7 @@ static void boot_image(void) {
 
 int main(int count, char **words) {
   if (count > 2 && !strcmp(words[0], INIT_NAME)) return run_init(words + 2);
+  if (count == 3 && !strcmp(words[1], "--locks")) return hold_host_locks(words[2]);
   link_fd = count > 1 ? open(words[1], O_RDWR | O_CLOEXEC) : 3;
   if (link_fd < 0) return perror(words[1]), 1;
   fcntl(link_fd, F_SETFD, FD_CLOEXEC);

@@ -381,6 +381,7 @@ void tell_ends(void) {
 
 void power_off(void) {
   close_folders();
+  stop_exports();
   sync();
   mount(0, "/", 0, MS_REMOUNT | MS_RDONLY, 0);
   reboot(RB_POWER_OFF);

@@ -15,6 +15,7 @@ import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
 import { toStatePath } from "../api/state-folder.ts";
+import { FolderLocks } from "./folder-locks.ts";
 import { FolderServer } from "./folder-server.ts";
 import { FolderState } from "./folder-state.ts";
 import { FuseRequest, OPCODE, REQUEST_BYTES } from "./fuse-messages.ts";
@@ -47,6 +48,7 @@ export interface LinkDeps {
  */
 async function keepConnected(
   { io, client, sandbox, signal }: LinkDeps,
+  onStopped: () => Promise<void>,
   connect: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   for (let [failures, misses] = [0, 0]; !signal.aborted;) {
@@ -61,6 +63,7 @@ async function keepConnected(
       // Another sandbox may have got the id.
       if (created_at !== sandbox.created_at) return;
       if (status === "RUNNING") await connect(ended.signal);
+      else if (status === "STOPPED") await onStopped();
       misses = 0;
     } catch (error) {
       misses = FINAL.includes(toErrorCode(error)) ? misses + 1 : 0;
@@ -118,9 +121,10 @@ function openState(io: CliIo, mountName: string, path: string): FolderState | un
 export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<void> {
   const server = new FolderServer(folder);
   const mountName = `${deps.sandbox.sandbox_id} ${deps.sandbox.created_at} ${folder.path}`;
+  const locks = new FolderLocks(server, mountName, folder.read_only === true);
   const state = openState(deps.io, mountName, folder.path);
   let isConfigured = false;
-  await keepConnected(deps, async (signal) => {
+  await keepConnected(deps, locks.release, async (signal) => {
     if (isConfigured) server.dropCaches();
     else
       server.configure(
@@ -152,7 +156,7 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
       const batch = [...reader.read(bytes as Buffer)];
       const parts: Buffer[] = [];
       for (const request of batch) {
-        const response = await server.respond(request);
+        const response = await locks.respond(request);
         if (response !== undefined) parts.push(server.takeNotices(), response);
         // No program waits for a release, so its response travels with the next.
         const mayWait =
@@ -165,7 +169,9 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     }
   }).finally(async () => {
     server.close();
-    if (await hasEnded(deps)) state?.remove();
+    if (!(await hasEnded(deps))) return locks.disconnect();
+    state?.remove();
+    await locks.release();
   });
 }
 

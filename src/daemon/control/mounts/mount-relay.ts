@@ -1,8 +1,9 @@
 /**
- * Carries the FUSE requests of one served mount. A request is kept until its response, and waits
- * while the volume's disk goes to another guest or node. Neither guest is trusted.
+ * Carries the FUSE requests of one served mount. Requests wait while the volume's disk goes to another
+ * guest or node. The agent then opens its session again, and decides which requests to repeat. For
+ * an agent of release 0.3.0, which has no session, the relay repeats them. Neither guest is trusted.
  */
-import { type Clock, type GuestMessages, backoffMs } from "../../../domain/index.ts";
+import { type Clock, FUSE_SESSION, type GuestMessages, backoffMs, toSessionEnd } from "../../../domain/index.ts";
 import type { VolumeChannel } from "./volume-channel.ts";
 
 const HEAD = { requestBytes: 40, responseBytes: 16, opcodeAt: 4, errorAt: 4, idAt: 8 };
@@ -16,12 +17,15 @@ const EIO = 5;
 const KEEP_ALIVE = { id: 2n ** 64n - 1n, ms: 10_000 };
 /** Requests fail after this time without a response. */
 export const MAX_SILENCE_MS = 120_000;
+const RELEASE_ATTEMPTS = 10;
 export const RECONNECT = { firstMs: 50, maxMs: 1_000 };
 
 type Channel = Pick<VolumeChannel, "messages" | "send" | "close">;
 
 interface RelayDeps {
   readonly clock: Pick<Clock, "after" | "sleep">;
+  /** Names the mount's session, so that no guest can name the session of another guest. */
+  readonly key: Buffer;
   readonly attach: (onRequest: (request: Uint8Array) => void) => GuestMessages;
   readonly connect: () => Promise<Channel>;
   /** A process that waits for a response cannot be killed, so a stop shortens the wait. */
@@ -33,10 +37,13 @@ interface RelayDeps {
 const toBuffer = ({ buffer, byteOffset, length }: Uint8Array) =>
   Buffer.from(buffer, byteOffset, length);
 
-function toErrorResponse(id: bigint): Buffer {
+const opensSession = (request: Buffer): boolean =>
+  request.readUInt32LE(HEAD.opcodeAt) === FUSE_SESSION.openOpcode;
+
+function toErrorResponse(id: bigint, errno = EIO): Buffer {
   const response = Buffer.alloc(HEAD.responseBytes);
   response.writeUInt32LE(response.length);
-  response.writeInt32LE(-EIO, HEAD.errorAt);
+  response.writeInt32LE(-errno, HEAD.errorAt);
   response.writeBigUInt64LE(id, HEAD.idAt);
   return response;
 }
@@ -46,8 +53,13 @@ export class MountRelay {
   readonly #deps: RelayDeps;
   readonly #requests = new Map<bigint, Buffer>();
   #channel: Channel | undefined;
-  #isRunning = false;
+  #running: Promise<void> | undefined;
   #isClosed = false;
+  #isDisconnected = false;
+  /** Requests for an ended session were under way when its channel ended. */
+  #session: "none" | "open" | "ended" = "none";
+  #holdsLocks = false;
+  #released: Promise<void> | undefined;
   #silentMs = 0;
   #timer: { cancel(): void } | undefined;
   #lastError: unknown;
@@ -58,11 +70,46 @@ export class MountRelay {
     this.link = deps.attach((request) => this.#take(Buffer.from(request)));
     void this.link.closed.then(() => {
       this.#isClosed = true;
-      this.#requests.clear();
       this.#timer?.cancel();
-      this.#channel?.close();
+      // The channel keeps a session's locks, until `disconnect` or `release`.
+      if (this.#session === "none") this.disconnect();
     });
-    if (first !== undefined) void this.#run(first);
+    if (first !== undefined) this.#running = this.#run(first);
+  }
+
+  get holdsLocks(): boolean {
+    return this.#holdsLocks;
+  }
+
+  /** Ends the relay. The server keeps the session's locks for a minute. */
+  disconnect(): void {
+    this.#isDisconnected = true;
+    this.link.close();
+    this.#channel?.close();
+  }
+
+  /** Ends the session of a guest that has ended. Never rejects: the locks would expire by themselves. */
+  release(): Promise<void> {
+    return (this.#released ??= this.#endSession());
+  }
+
+  async #endSession(): Promise<void> {
+    const { clock, connect, key } = this.#deps;
+    const timer = clock.after(MAX_SILENCE_MS, () => this.disconnect());
+    void this.#channel?.send(toSessionEnd(key));
+    await this.#running;
+    // The disk's next guest restores the locks, however much later it starts.
+    for (let attempt = 1; attempt <= RELEASE_ATTEMPTS; attempt++) {
+      if (!this.#holdsLocks || this.#isDisconnected) break;
+      this.#channel = await connect().catch(() => undefined);
+      if (this.#isDisconnected) break;
+      void this.#channel?.send(toSessionEnd(key));
+      if ((await this.#channel?.messages.next())?.done === false) break;
+      this.#channel?.close();
+      await clock.sleep(backoffMs(RECONNECT, attempt));
+    }
+    timer.cancel();
+    this.disconnect();
   }
 
   #take(request: Buffer): void {
@@ -70,18 +117,23 @@ export class MountRelay {
       return this.link.close();
     const id = request.readBigUInt64LE(HEAD.idAt);
     if (WITHOUT_RESPONSE.includes(request.readUInt32LE(HEAD.opcodeAt))) return;
+    if (opensSession(request)) {
+      if (request.length !== FUSE_SESSION.openBytes) return this.link.close();
+      this.#deps.key.copy(request, FUSE_SESSION.keyAt, 0, FUSE_SESSION.keyBytes);
+      this.#session = "open";
+    } else if (this.#session === "ended") return;
+    this.#holdsLocks = (request.readUInt16LE(FUSE_SESSION.flagsAt) & FUSE_SESSION.flags.holdsLocks) !== 0;
     if (this.#requests.has(id) || this.#requests.size >= MAX_REQUESTS) return this.link.close();
     this.#requests.set(id, request);
     void this.#channel?.send(request);
     this.#watch();
-    if (!this.#isRunning) void this.#run();
+    this.#running ??= this.#run();
   }
 
   async #run(first?: Channel): Promise<void> {
     const { connect, clock } = this.#deps;
-    this.#isRunning = true;
     if (first !== undefined) await this.#use(first);
-    for (let failures = 0; this.#requests.size > 0;) {
+    for (let failures = 0; this.#requests.size > 0 && !this.#isClosed;) {
       const hasResponded = await connect().then(
         (channel) => this.#use(channel),
         (error: unknown) => void (this.#lastError = error),
@@ -91,7 +143,7 @@ export class MountRelay {
       if (this.#silentMs >= MAX_SILENCE_MS) this.#failRequests();
       if (failures > 0) await clock.sleep(backoffMs(RECONNECT, failures));
     }
-    this.#isRunning = false;
+    this.#running = undefined;
   }
 
   /** Resolves at the channel's end, with true if any response has come. */
@@ -102,7 +154,11 @@ export class MountRelay {
     for (const request of this.#requests.values()) void channel.send(request);
     for await (const response of channel.messages) {
       if (response.length < HEAD.responseBytes || response.length > MAX_RESPONSE_BYTES) break;
-      if (!this.#requests.delete(toBuffer(response).readBigUInt64LE(HEAD.idAt))) break;
+      const id = toBuffer(response).readBigUInt64LE(HEAD.idAt);
+      // This is the response to `toSessionEnd`.
+      if (id === 0n && this.#released !== undefined) this.#holdsLocks = false;
+      if (!this.#requests.delete(id)) break;
+      if (this.#isClosed) continue;
       hasResponded = true;
       this.#silentMs = 0;
       this.#lastError = undefined;
@@ -111,7 +167,17 @@ export class MountRelay {
     }
     this.#channel = undefined;
     channel.close();
+    // A request for a session waits for the next channel by itself.
+    const [oldest] = this.#requests.values();
+    if (this.#session === "open" && !(this.#requests.size === 1 && oldest && opensSession(oldest)))
+      this.#reportEnd(0);
     return hasResponded;
+  }
+
+  #reportEnd(errno: number): void {
+    this.#session = "ended";
+    this.#requests.clear();
+    if (!this.#isClosed) this.link.send(toErrorResponse(FUSE_SESSION.connectionEnded, errno));
   }
 
   #watch(): void {
@@ -130,6 +196,7 @@ export class MountRelay {
 
   #failRequests(): void {
     this.#channel?.close();
+    if (this.#session !== "none") return this.#reportEnd(EIO);
     for (const id of this.#requests.keys()) this.link.send(toErrorResponse(id));
     this.#requests.clear();
   }

@@ -1,4 +1,5 @@
 /** Gives this node's guests the volumes whose disks other guests have, and keeps them connected. */
+import { createHash } from "node:crypto";
 import { posix } from "node:path";
 import {
   type GuestAccess,
@@ -59,9 +60,12 @@ export class ServedMounts {
   readonly #deps: ServedMountsDeps;
   /** By sandbox: a relay for each served mount. */
   readonly #relays = new Map<string, MountRelay[]>();
+  /** By sandbox: relays without a link to the guest, which keep the locks of a paused sandbox. */
+  readonly #detached = new Map<string, readonly MountRelay[]>();
   readonly #lock = new KeyedLock();
   /** Connects guests again after a pause, a move or a restart of the daemon. */
   readonly #queue: WorkQueue;
+  #isStopped = false;
 
   constructor(deps: ServedMountsDeps) {
     this.#deps = deps;
@@ -72,8 +76,9 @@ export class ServedMounts {
       list: () => deps.sandboxes.list().map(({ sandbox_id }) => sandbox_id),
       watch: () => [
         deps.hub.subscribe(({ type, subject, node_id }) => {
-          if (type === "sandbox" && node_id === undefined && this.#findServed(subject))
-            this.#queue.hurry(subject);
+          if (type !== "sandbox" || node_id !== undefined) return;
+          this.#settleSessions(subject);
+          if (this.#findServed(subject)) this.#queue.hurry(subject);
         }),
       ],
       isDue: (id) => this.#findServed(id) !== undefined,
@@ -87,6 +92,8 @@ export class ServedMounts {
     return () => {
       void this.#queue.stop();
       for (const [id, relays] of this.#relays) if (this.#findServed(id)) this.#close(id, relays);
+      this.#isStopped = true;
+      for (const id of this.#detached.keys()) this.#disconnect(id);
     };
   }
 
@@ -114,6 +121,7 @@ export class ServedMounts {
     const mounts = listServedMounts(info);
     const channels: VolumeChannel[] = [];
     const relays: MountRelay[] = [];
+    this.#disconnect(id);
     this.#relays.set(id, relays);
     try {
       for (const mount of isMounted ? [] : mounts) {
@@ -167,6 +175,7 @@ export class ServedMounts {
     return new MountRelay(
       {
         clock,
+        key: createHash("sha256").update(`${info.sandbox_id} ${info.created_at} ${path}`).digest(),
         attach: (onRequest) => links.attachFolder(folder, this.#listInner(info, path), onRequest),
         connect: () => this.#open(info, mount),
         isStopping: () => sandboxes.isStopping(info.sandbox_id),
@@ -186,10 +195,34 @@ export class ServedMounts {
     return listInnerPaths(info, guest, path).filter((inner) => !served.includes(inner));
   }
 
+  #settleSessions(id: string): void {
+    const relays = this.#detached.get(id);
+    if (relays === undefined || this.#isStopped) return this.#disconnect(id);
+    const [info] = this.#deps.sandboxes.list([id]);
+    if (info === undefined || info.status === "STOPPED" || listServedMounts(info).length === 0) {
+      void Promise.all(relays.map((relay) => relay.release())).then(() => {
+        if (this.#detached.get(id) === relays) this.#detached.delete(id);
+      });
+    } else if (!hasProcess(info)) {
+      // A channel may keep a temporary guest.
+      for (const relay of relays) if (!relay.holdsLocks) relay.disconnect();
+    }
+  }
+
+  #disconnect(id: string): void {
+    for (const relay of this.#detached.get(id) ?? []) relay.disconnect();
+    this.#detached.delete(id);
+  }
+
   #close(id: string, relays: readonly MountRelay[]): void {
     for (const { link } of relays) link.close();
-    if (this.#relays.get(id) !== relays) return;
+    if (this.#relays.get(id) !== relays) {
+      if (this.#detached.get(id) !== relays) for (const relay of relays) relay.disconnect();
+      return;
+    }
     this.#relays.delete(id);
+    this.#detached.set(id, relays);
+    this.#settleSessions(id);
     // The pause keeps a guest that ends each link at once from occupying the daemon.
     this.#queue.addAfter(RETRY.bulk.firstMs, id);
   }

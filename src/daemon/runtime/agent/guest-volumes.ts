@@ -11,10 +11,23 @@ import { describeErrno, fileError } from "./errors.ts";
 import { workOn, writeBytes } from "./file-work.ts";
 import { readText, startCommand, resolveUser } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
+import { REQUEST } from "./frames.ts";
 import { readGuestProgram } from "./guest-programs.ts";
-import { type MountStep, planMounts } from "./mount-plan.ts";
+import { type MountStep, planMounts, toDeviceLink } from "./mount-plan.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
+const SESSIONS_PROTOCOL = 4;
+const SESSION_ACTION = { restore: 1, stop: 2 };
+
+/** Passes the locks and the latest changes of served sandboxes from a disk's guest to its next guest. */
+async function handOverSessions(
+  connection: AgentConnection,
+  action: keyof typeof SESSION_ACTION,
+  path = "",
+): Promise<void> {
+  if (connection.protocol < SESSIONS_PROTOCOL) return;
+  await connection.open(REQUEST.export, path, 0, toDeviceLink(path), SESSION_ACTION[action]).collect();
+}
 
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
   const error = await writeBytes(connection, path, Buffer.from(text));
@@ -107,6 +120,7 @@ export async function mountVolumes(
       throw explainFailure("restore_failed", "the volumes could not be mounted", cause);
     });
   if (output !== "") throw new AppError("restore_failed", describeFailure(steps, output));
+  await Promise.all(volumes.map(({ mountPath }) => handOverSessions(connection, "restore", mountPath)));
 }
 
 export const hasMounts = (volumes: readonly DriverVolume[]): boolean =>
@@ -132,6 +146,7 @@ export async function closeVolumes(
   connection: AgentConnection,
   volumes: readonly DriverVolume[],
 ): Promise<void> {
+  await handOverSessions(connection, "stop");
   for (const { mountPath, readOnly } of volumes) {
     if (readOnly) continue;
     const output = await runTool(connection, "fsfreeze", "--freeze", mountPath);

@@ -5,6 +5,7 @@ import {
   MountRelay,
 } from "../../../../../src/daemon/control/mounts/mount-relay.ts";
 import { VolumeChannel } from "../../../../../src/daemon/control/mounts/volume-channel.ts";
+import { FUSE_SESSION } from "../../../../../src/domain/index.ts";
 import { waitFor } from "../../../../support/daemon.ts";
 import { steppedClock } from "../../../../support/stepped-clock.ts";
 
@@ -26,8 +27,9 @@ function startRelay() {
   const close = vi.fn<() => void>();
   const closed = new Promise<void>((resolve) => close.mockImplementation(resolve));
   const onFailure = vi.fn();
-  const { link } = new MountRelay({
+  const relay = new MountRelay({
     clock,
+    key: Buffer.from("own name"),
     onFailure,
     isStopping: () => false,
     attach(onRequest) {
@@ -42,10 +44,16 @@ function startRelay() {
       return new VolumeChannel(own);
     },
   });
-  onTestFinished(() => link.close());
+  onTestFinished(() => relay.disconnect());
   return {
     clock,
     servers,
+    relay,
+    openSession(id: number) {
+      const request = toMessage(FUSE_SESSION.openBytes, FUSE_SESSION.openOpcode, id);
+      request.writeUInt16LE(FUSE_SESSION.flags.holdsLocks, FUSE_SESSION.flagsAt);
+      take(request);
+    },
     responses,
     close,
     onFailure,
@@ -103,4 +111,41 @@ it("ends the link of a guest that has too many requests under way", () => {
   expect(close).not.toHaveBeenCalled();
   request(129);
   expect(close).toHaveBeenCalled();
+});
+
+it("names the session itself, and sends the next server nothing before the session", async () => {
+  const { request, openSession, awaitServer, responses } = startRelay();
+  openSession(1);
+  const first = await awaitServer(0);
+  expect(Buffer.from((await first.messages.next()).value!).toString()).toContain("own name");
+  await first.send(toMessage(16, 0, 1));
+  request(2);
+  void first.end();
+  await expect.poll(() => responses.at(-1)).toEqual([-2, 0]);
+  request(3);
+  openSession(4);
+  expect(await readId(await awaitServer(1))).toBe(4);
+});
+
+it("leaves the errors of a lost volume to an agent that has a session", async () => {
+  const { openSession, awaitServer, responses, clock } = startRelay();
+  openSession(1);
+  await readId(await awaitServer(0));
+  clock.advance(MAX_SILENCE_MS);
+  expect(responses.at(-1)).toEqual([-2, EIO]);
+});
+
+it("connects once more to release the locks of a guest that has ended", async () => {
+  const { relay, openSession, awaitServer } = startRelay();
+  openSession(1);
+  const first = await awaitServer(0);
+  await first.send(toMessage(16, 0, 1));
+  relay.link.close();
+  void first.end();
+  const released = relay.release();
+  const next = await awaitServer(1);
+  await next.messages.next();
+  expect((await next.messages.next()).value?.[4]).toBe(FUSE_SESSION.destroyOpcode);
+  await next.send(toMessage(16, 0, 0));
+  await released;
 });
