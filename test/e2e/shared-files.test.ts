@@ -122,6 +122,17 @@ it("checks a served volume's permissions, and executes only executable files", a
   expect(await sh("-u 1234 two", `${run}; cat private || rm -f private || echo refused`)).toBe("ran\n1\n126\nrefused");
 });
 
+it("keeps a mount inside a served volume when another container renames a folder above it", async () => {
+  await sh("two", "echo inner >/v/outer/masked/note; mkdir /v/bare /v/many; cd /v/many; mkdir $(seq 270)");
+  await sh("two", "test -d /v/bare");
+  await sh("one", "mv /v/outer /v/renamed; mv /v/bare /v/bare2");
+  expect(await sh("two", "! ls /v/bare 2>&1")).toContain("No such file");
+  const awaitMissing = "until ls /v/outer 2>&1 | grep -q 'No such file'; do sleep .1; done";
+  expect(await sh("two", `${awaitMissing}; cat /v/renamed/masked/note`)).toBe("inner");
+  await sh("one", "mv /v/renamed /v/outer");
+  expect(await sh("two", "cat /v/outer/masked/note")).toBe("inner");
+});
+
 /** Takes a lock in the volume and a lock in the host folder. */
 async function lockBoth(container: string, name: string) {
   const holders = await Promise.all(["/v", "/w"].map(async (folder) => {

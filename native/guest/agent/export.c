@@ -74,6 +74,23 @@ static int put_entry(int folder, const char *name) {
   return put_attributes(folder, name);
 }
 
+static int look_up(int folder, int *other, const char *name) {
+  uint8_t *start = out;
+  uint64_t known = request.uid | (uint64_t)request.gid << 32;
+  int error = put_entry(folder, name) ? errno : 0;
+  if (!(request.extensions & KNOWS_NODE) || (error ? error != ENOENT : !memcmp(start, &known, 8))) return errno = error;
+  struct stat found;
+  char link[32];
+  if ((*other = open_node(known, O_PATH | O_DIRECTORY)) < 0 || fstat(*other, &found) || !found.st_nlink) return errno = error;
+  snprintf(link, sizeof link, "self/fd/%d", *other);
+  ssize_t length = readlinkat(PROC, link, (char *)start + ENTRY_BYTES, PATH_MAX);
+  if (length <= 0) return errno = error;
+  /* Node 0 says that the name is missing. */
+  if (error) memset(start, 0, ENTRY_BYTES);
+  out = start + ENTRY_BYTES + length;
+  return 0;
+}
+
 static int put_new_entry(int folder, const char *name) {
   struct stat parent;
   if (fstat(folder, &parent)) return -1;
@@ -232,7 +249,7 @@ static int serve(int fd, int *other, struct reader from) {
   uint64_t first = read_u64(&(struct reader){from.at, from.end});
   if (request.extensions & IS_MAPPED && begin_mapping(fd, request.node, first)) return -1;
   switch (request.opcode) {
-  case FUSE_LOOKUP: return put_entry(fd, read_name(&from));
+  case FUSE_LOOKUP: return look_up(fd, other, read_name(&from));
   case FUSE_GETATTR: return put64(0), put64(0), put_attributes(fd, "");
   case FUSE_READLINK: return (length = readlinkat(fd, "", (char *)out, 4095)) < 0 || (out += length, 0);
   case FUSE_OPEN: case FUSE_OPENDIR: return put_open(request.node, first);

@@ -228,6 +228,7 @@ int prepare_request(struct folder_session *session, struct fuse_request *request
     if (one->kind != UNSYNCED && one->node == request->node && one->handle == first_field(request)) flags |= ENDS_CLAIMS;
   }
   request->extensions = flags | pending;
+  if (opcode == FUSE_LOOKUP && session->is_volume) add_known_node(session, request);
   if (request->unique > session->known.last_unique) session->known.last_unique = request->unique;
   return 0;
 }
@@ -303,6 +304,7 @@ int intercept_response(struct folder_session *session, const struct fuse_request
   case FUSE_FLUSH: return respond(session, request->unique, take_write_error(session, request));
   case FUSE_SETLK: case FUSE_SETLKW:
     return is_unlock(request) ? finish_unlock(session, request, error, read_u32(&body)) : finish_lock(session, request, error);
+  case FUSE_LOOKUP: case FUSE_MKDIR: return session->is_volume && note_entry(session, request, body);
   case FUSE_OPEN: case FUSE_CREATE: note_open(session, request, body); break;
   case FUSE_WRITE:
     if (!error) add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
@@ -325,6 +327,7 @@ void note_failure(struct folder_session *session, const struct fuse_request *req
 }
 
 void end_folder_session(struct folder_session *session) {
+  forget_folders(session);
   while (session->uses) remove_use(session, session->uses);
   while (session->waiters) remove_waiter(session, session->waiters->request.head.unique);
 }

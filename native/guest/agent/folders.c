@@ -90,7 +90,9 @@ static int open_folder(struct folder *folder, struct stream *one, struct reader 
   int report[2] = {-1, -1}, notices[2] = {-1, -1};
   if ((folder->device = open("/dev/fuse", O_RDWR | O_NONBLOCK | O_CLOEXEC)) < 0) return errno;
   int failed = pipe2(report, O_CLOEXEC) || pipe2(notices, O_CLOEXEC);
-  folder->session = (struct folder_session){.path = folder->path, .device = folder->device, .notices = notices[1]};
+  folder->session = (struct folder_session){
+    .path = folder->path, .device = folder->device, .notices = notices[1], .is_volume = folder->flags & IS_VOLUME,
+  };
   folder->helper = failed ? -1 : mount_folder(from, folder->device, report[1], notices[0], &folder->session.mount_device);
   int error = folder->helper < 0 ? errno : 0;
   close(report[1]), close(notices[0]);

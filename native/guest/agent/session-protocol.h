@@ -27,6 +27,9 @@ enum {
   HOLDS_LOCKS = 0x1000,         /* the mount has locks or mappings */
   IS_MAPPED = 0x2000,           /* the request's handle is mapped for writing */
   ENDS_CLAIMS = 0x4000,         /* the released handle has locks, or the right to map */
+  /* A LOOKUP's user and group are the node that the name had. If that folder has moved, its path
+   * follows the entry in the response. */
+  KNOWS_NODE = 0x8000,
 };
 
 /* The response to SETLK has 4 bytes, which say whether the owner still has a lock on the file. */
