@@ -216,6 +216,13 @@ static int find_refusal(struct folder_session *session, const struct fuse_reques
   return has_claims(session, request->node, 1) ? EIO : opcode != FUSE_READ && session->has_old_server ? ENOLCK : 0;
 }
 
+int ends_claims(const struct folder_session *session, const struct fuse_request *request) {
+  for (struct use *one = session->uses; one && request->opcode == FUSE_RELEASE; one = one->next) {
+    if (one->kind != UNSYNCED && one->node == request->node && one->handle == first_field(request)) return 1;
+  }
+  return 0;
+}
+
 /* Returns 0 if the request is to be sent. Otherwise it has got an error. */
 int prepare_request(struct folder_session *session, struct fuse_request *request, int pending) {
   int error = find_refusal(session, request), opcode = request->opcode;
@@ -224,9 +231,7 @@ int prepare_request(struct folder_session *session, struct fuse_request *request
   int flags = request->extensions & IS_MAPPED, locks = is_lock_request(opcode) && !is_unlock(request);
   if ((locks || opcode == FUSE_READ || opcode == FUSE_WRITE) && is_mapped(session, request)) flags = IS_MAPPED;
   if (flags || locks || has_claims(session, 0, 0)) flags |= HOLDS_LOCKS;
-  for (struct use *one = session->uses; one && opcode == FUSE_RELEASE; one = one->next) {
-    if (one->kind != UNSYNCED && one->node == request->node && one->handle == first_field(request)) flags |= ENDS_CLAIMS;
-  }
+  if (ends_claims(session, request)) flags |= ENDS_CLAIMS;
   request->extensions = flags | pending;
   if (opcode == FUSE_LOOKUP && session->is_volume) add_known_node(session, request);
   if (request->unique > session->known.last_unique) session->known.last_unique = request->unique;

@@ -188,7 +188,7 @@ static int needs_session(const struct folder *folder) {
 
 static int is_held(const struct folder *folder) {
   return folder->count == 1 && !folder->sent && may_wait(&folder->cache, folder->requests[0]) &&
-         now_ms() - folder->silent_since < HOLD_MS;
+         !ends_claims(&folder->session, folder->requests[0]) && now_ms() - folder->silent_since < HOLD_MS;
 }
 
 static int can_send(const struct folder *folder) {
