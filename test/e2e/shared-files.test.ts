@@ -3,7 +3,16 @@ import { execa } from "execa";
 import { describe, expect, it } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import { cli } from "../support/web-cluster.ts";
-import { daemon, hostFolder, probe, restartDaemon, sh, startProgram, useSharedFiles, user } from "./setup/shared-files.ts";
+import {
+  daemon,
+  hostFolder,
+  probe,
+  restartDaemon,
+  sh,
+  startProgram,
+  useSharedFiles,
+  user,
+} from "./setup/shared-files.ts";
 
 useSharedFiles();
 
@@ -34,7 +43,8 @@ describe.each([
     const holder = await startProgram(first);
     const steps = `open=${base}.ranges test=w5 fcntl=w5 fcntl=w6 fcntl=w7`;
     await holder(`open=${base}.ranges fcntl=w5 fcntl=w6 fcntl=u6 ofd=w7`);
-    for (const other of [first, second]) expect(await probe(other, steps)).toBe("ok w5 EAGAIN ok EAGAIN");
+    for (const other of [first, second])
+      expect(await probe(other, steps)).toBe("ok w5 EAGAIN ok EAGAIN");
     await holder("close-other");
     expect(await probe(second, steps)).toBe("ok u5 ok ok EAGAIN");
     await holder("close");
@@ -50,20 +60,30 @@ describe.each([
     expect(await probe(second, `${open} map store=C msync read`)).toBe("ok ok ok ok CB23");
   });
 
-  it.each(["delete", "wal"])("SQLite keeps each acknowledged row with the journal %s", async (mode) => {
-    const sqlite = `${SQLITE} ${base}.${mode}`;
-    await sh(first, `${sqlite} 'pragma journal_mode=${mode}; create table t (row)'`);
-    // With -bail, a row's name is printed only after its commit.
-    const insert = (name: string) =>
-      sh(name, `for run in 1 2 3 4; do for n in $(seq ${ROWS / 4}); do
+  it.each(["delete", "wal"])(
+    "SQLite keeps each acknowledged row with the journal %s",
+    async (mode) => {
+      const sqlite = `${SQLITE} ${base}.${mode}`;
+      await sh(first, `${sqlite} 'pragma journal_mode=${mode}; create table t (row)'`);
+      // With -bail, a row's name is printed only after its commit.
+      const insert = (name: string) =>
+        sh(
+          name,
+          `for run in 1 2 3 4; do for n in $(seq ${ROWS / 4}); do
         echo "insert into t values ('${name}$run$n');"; echo ".print ${name}$run$n"
-      done | stdbuf -oL ${sqlite} -bail; done; true`);
-    const acknowledged = (await Promise.all([first, second].map(insert))).join(" ").match(/\w+/g) ?? [];
-    if (mode === "delete") expect(acknowledged).toHaveLength(2 * ROWS);
-    else expect(acknowledged.length).toBeGreaterThan(0);
-    const found = await sh(second, `${sqlite} 'pragma integrity_check; select row from t order by row'`);
-    expect(found.split("\n")).toEqual(["ok", ...acknowledged.sort()]);
-  });
+      done | stdbuf -oL ${sqlite} -bail; done; true`,
+        );
+      const acknowledged =
+        (await Promise.all([first, second].map(insert))).join(" ").match(/\w+/g) ?? [];
+      if (mode === "delete") expect(acknowledged).toHaveLength(2 * ROWS);
+      else expect(acknowledged.length).toBeGreaterThan(0);
+      const found = await sh(
+        second,
+        `${sqlite} 'pragma integrity_check; select row from t order by row'`,
+      );
+      expect(found.split("\n")).toEqual(["ok", ...acknowledged.sort()]);
+    },
+  );
 
   it("the processes of one container share SQLite's WAL, and another container gets an error", async () => {
     const sqlite = `${SQLITE} ${base}.single`;
@@ -79,13 +99,22 @@ describe.each([
 
 it("shares a host folder's locks with the host's programs and with another client", async () => {
   const onHost = async (code: string) =>
-    (await execa("python3", ["-c", `import fcntl, os; fd = os.open("host", os.O_RDWR); ${code}`], { cwd: hostFolder, reject: false })).stderr;
+    (
+      await execa("python3", ["-c", `import fcntl, os; fd = os.open("host", os.O_RDWR); ${code}`], {
+        cwd: hostFolder,
+        reject: false,
+      })
+    ).stderr;
   const readLock = "fcntl.lockf(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)";
   const holder = await startProgram("one");
   await holder("open=/w/host write=data fcntl=w flock=w");
   expect(await onHost(readLock)).toContain("BlockingIOError");
-  expect(await onHost("fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)")).toContain("BlockingIOError");
-  expect(await user.own(`run --rm -v ${hostFolder}:/w services sh -c`, "flock -n /w/host true; echo $?")).toBe("1\n");
+  expect(await onHost("fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)")).toContain(
+    "BlockingIOError",
+  );
+  expect(
+    await user.own(`run --rm -v ${hostFolder}:/w services sh -c`, "flock -n /w/host true; echo $?"),
+  ).toBe("1\n");
   await holder("fcntl=u map store=x");
   expect(await onHost(readLock)).toContain("BlockingIOError");
   await holder("close");
@@ -110,20 +139,29 @@ it("writes a served volume's mapped pages in place, also for a file that is open
 });
 
 it("keeps the appended lines of several containers whole", async () => {
-  const append = (name: string) => sh(name, `for n in $(seq 100); do printf '%999s\\n' ${name}; done >>/v/lines`);
+  const append = (name: string) =>
+    sh(name, `for n in $(seq 100); do printf '%999s\\n' ${name}; done >>/v/lines`);
   await Promise.all(["two", "three"].map(append));
   expect(await sh("two", "grep -cE '^( {996}two| {994}three)$' /v/lines")).toBe("200");
 });
 
 it("checks a served volume's permissions, and executes only executable files", async () => {
-  await sh("one", "cd /v; echo 'echo ran' | tee plain tool private; chmod 755 tool; chmod 600 private");
+  await sh(
+    "one",
+    "cd /v; echo 'echo ran' | tee plain tool private; chmod 755 tool; chmod 600 private",
+  );
   const run = "cd /v; ./tool; test -x plain; echo $?; ./plain; echo $?";
   expect(await sh("two", run)).toBe("ran\n1\n126");
-  expect(await sh("-u 1234 two", `${run}; cat private || rm -f private || echo refused`)).toBe("ran\n1\n126\nrefused");
+  expect(await sh("-u 1234 two", `${run}; cat private || rm -f private || echo refused`)).toBe(
+    "ran\n1\n126\nrefused",
+  );
 });
 
 it("keeps a mount inside a served volume when another container renames a folder above it", async () => {
-  await sh("two", "echo inner >/v/outer/masked/note; mkdir /v/bare /v/many; cd /v/many; mkdir $(seq 270)");
+  await sh(
+    "two",
+    "echo inner >/v/outer/masked/note; mkdir /v/bare /v/many; cd /v/many; mkdir $(seq 270)",
+  );
   await sh("two", "test -d /v/bare");
   await sh("one", "mv /v/outer /v/renamed; mv /v/bare /v/bare2");
   expect(await sh("two", "! ls /v/bare 2>&1")).toContain("No such file");
@@ -135,28 +173,34 @@ it("keeps a mount inside a served volume when another container renames a folder
 
 /** Takes a lock in the volume and a lock in the host folder. */
 async function lockBoth(container: string, name: string) {
-  const holders = await Promise.all(["/v", "/w"].map(async (folder) => {
-    const holder = await startProgram(container);
-    expect(await holder(`open=${folder}/${name} fcntl=w flock=w`)).toBe("ok ok ok");
-    return holder;
-  }));
+  const holders = await Promise.all(
+    ["/v", "/w"].map(async (folder) => {
+      const holder = await startProgram(container);
+      expect(await holder(`open=${folder}/${name} fcntl=w flock=w`)).toBe("ok ok ok");
+      return holder;
+    }),
+  );
   return {
     run: (steps: string) => Promise.all(holders.map((holder) => holder(steps))),
-    attempt: (other: string) => probe(other, `open=/v/${name} fcntl=w flock=w open=/w/${name} fcntl=w flock=w`),
+    attempt: (other: string) =>
+      probe(other, `open=/v/${name} fcntl=w flock=w open=/w/${name} fcntl=w flock=w`),
   };
 }
 const [HELD, FREE] = ["ok EAGAIN EAGAIN ok EAGAIN EAGAIN", "ok ok ok ok ok ok"];
 
 it("keeps locks and a WAL through pauses, restarts and changes of the disk's guest", async () => {
   const { run, attempt } = await lockBoth("two", "kept");
-  const queries = await Promise.all(["/v", "/w"].map((folder) => startProgram("two", `${SQLITE} ${folder}/kept.db`)));
+  const queries = await Promise.all(
+    ["/v", "/w"].map((folder) => startProgram("two", `${SQLITE} ${folder}/kept.db`)),
+  );
   for (const query of queries) await query("create table t (n); pragma journal_mode=wal;");
   let rows = 0;
   const expectKept = async (other = "one") => {
     expect(await attempt(other)).toBe(HELD);
     expect(await run("write=mine")).toEqual(["ok", "ok"]);
     rows++;
-    for (const query of queries) expect(await query("insert into t values (1); select count(*) from t;")).toBe(`${rows}`);
+    for (const query of queries)
+      expect(await query("insert into t values (1); select count(*) from t;")).toBe(`${rows}`);
   };
   await expectKept();
   await user.own("sandbox pause two");
@@ -183,11 +227,15 @@ it("keeps locks and a WAL through pauses, restarts and changes of the disk's gue
 it("makes each change once while the disk's guest is killed and the daemon restarts", async () => {
   await sh("two", "echo inner >/v/outer/masked/note; touch /v/log /v/steps");
   const loop = (name: string, step: string) =>
-    user.docker("exec -d two sh -c", `cd /v; exec 3>>${name} 2>>/tmp/errors; n=0
-      until [ -e /tmp/stop ]; do n=$((n + 1)); ${step} echo $n >&3; done; echo $n >/tmp/${name}`);
+    user.docker(
+      "exec -d two sh -c",
+      `cd /v; exec 3>>${name} 2>>/tmp/errors; n=0
+      until [ -e /tmp/stop ]; do n=$((n + 1)); ${step} echo $n >&3; done; echo $n >/tmp/${name}`,
+    );
   await loop("log", "");
   await loop("steps", "mkdir d; mv d e; ln -s x e/l; rm e/l; rmdir e;");
-  const awaitProgress = () => sh("three", "n=$(wc -c </v/log); until [ $(wc -c </v/log) -gt $n ]; do sleep .1; done");
+  const awaitProgress = () =>
+    sh("three", "n=$(wc -c </v/log); until [ $(wc -c </v/log) -gt $n ]; do sleep .1; done");
   for (let round = 0; round < 2; round++) {
     for (const command of ["kill one", "start one"]) {
       await awaitProgress();
@@ -208,7 +256,9 @@ it("leaves a lock with the original of a fork, and gives the copy an error", asy
   expect(await holder("exec 3</v/forked; flock 3 && echo locked")).toBe("locked");
   const { items } = await user.call("POST", "/sandboxes/reader/fork", { count: 1 });
   const copy = (items as { sandbox: { sandbox_id: string } }[])[0]!.sandbox.sandbox_id;
-  expect(await user.own(`exec ${copy} sh -c`, "! cat /v/forked 2>&1")).toContain("Input/output error");
+  expect(await user.own(`exec ${copy} sh -c`, "! cat /v/forked 2>&1")).toContain(
+    "Input/output error",
+  );
   await user.own(`sandbox delete ${copy}`);
   expect(await holder("cat /v/forked")).toBe("data");
   expect(await probe("one", "open=/v/forked flock=w")).toBe("ok EAGAIN");
@@ -217,7 +267,11 @@ it("leaves a lock with the original of a fork, and gives the copy an error", asy
 });
 
 async function crash(container: string): Promise<void> {
-  const inspect = async () => JSON.parse(await cli(daemon, `sandbox info acme/${container} --json`)) as { pid: number; status: string };
+  const inspect = async () =>
+    JSON.parse(await cli(daemon, `sandbox info acme/${container} --json`)) as {
+      pid: number;
+      status: string;
+    };
   process.kill((await inspect()).pid, "SIGKILL");
   await waitFor("the guest's end", async () => (await inspect()).status === "STOPPED");
 }

@@ -19,7 +19,10 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(source, { recursive: true }));
 
-async function connect(sandbox: string, { ids = pack(0n, 0n), lastUnique = unique, read_only = false } = {}) {
+async function connect(
+  sandbox: string,
+  { ids = pack(0n, 0n), lastUnique = unique, read_only = false } = {},
+) {
   const server = new FolderServer({ source, read_only });
   const locks = new FolderLocks(server, `${source} ${sandbox}`, read_only);
   onTestFinished(() => locks.release().then(() => server.close()));
@@ -31,8 +34,10 @@ async function connect(sandbox: string, { ids = pack(0n, 0n), lastUnique = uniqu
   const session = await send(FUSE_SESSION.openOpcode, 1n, pack(0n), ids, pack(lastUnique));
   const node = (await send(OPCODE.lookup, 1n, Buffer.from("file\0"))).readBigUInt64LE(16);
   const handle = (await send(OPCODE.open, node, pack(0n))).subarray(16, 24);
-  const sendLock = async (rest: Buffer) => Math.abs((await send(SETLK, node, handle, rest)).readInt32LE(4));
-  const lock = (type = WRITE_LOCK, start = 0n, end = 9n) => sendLock(pack(7n, start, end, type, 0, 0n));
+  const sendLock = async (rest: Buffer) =>
+    Math.abs((await send(SETLK, node, handle, rest)).readInt32LE(4));
+  const lock = (type = WRITE_LOCK, start = 0n, end = 9n) =>
+    sendLock(pack(7n, start, end, type, 0, 0n));
   return { locks, lock, sendLock, ids: session.subarray(24, 40) };
 }
 

@@ -62,7 +62,10 @@ export class FolderLocks {
     if (opcode === FLUSH) return this.#send(request, body);
     if (opcode === OPCODE.release && flags & FUSE_SESSION.flags.endsClaims)
       await this.#send(request, body);
-    if ((opcode === OPCODE.read || opcode === OPCODE.write) && flags & FUSE_SESSION.flags.isMapped) {
+    if (
+      (opcode === OPCODE.read || opcode === OPCODE.write) &&
+      flags & FUSE_SESSION.flags.isMapped
+    ) {
       const verdict = await this.#sendWithFile(request, body, flags);
       if (hasFailed(verdict)) return verdict;
     }
@@ -78,7 +81,7 @@ export class FolderLocks {
   release = async (): Promise<void> => {
     await this.#holder?.send(toSessionEnd(this.#key));
     this.disconnect();
-  }
+  };
 
   /** Leaves the locks to the client's next process. */
   disconnect(): void {

@@ -25,7 +25,10 @@ export const probe = (container: string, steps: string) => sh(container, `/probe
 export async function startProgram(container: string, command = "/probe stay") {
   const pipe = `/tmp/program${++programCount}`;
   await sh(container, `mkfifo ${pipe}.in ${pipe}.out`);
-  await user.docker(`exec -d ${container} sh -c`, `exec ${command} <>${pipe}.in 1<>${pipe}.out 2>&1`);
+  await user.docker(
+    `exec -d ${container} sh -c`,
+    `exec ${command} <>${pipe}.in 1<>${pipe}.out 2>&1`,
+  );
   return (line: string) => sh(container, `echo "${line}" >${pipe}.in; head -n1 ${pipe}.out`);
 }
 

@@ -3,7 +3,13 @@
  * guest or node. The agent then opens its session again, and decides which requests to repeat. For
  * an agent of release 0.3.0, which has no session, the relay repeats them. Neither guest is trusted.
  */
-import { type Clock, FUSE_SESSION, type GuestMessages, backoffMs, toSessionEnd } from "../../../domain/index.ts";
+import {
+  type Clock,
+  FUSE_SESSION,
+  type GuestMessages,
+  backoffMs,
+  toSessionEnd,
+} from "../../../domain/index.ts";
 import type { VolumeChannel } from "./volume-channel.ts";
 
 const HEAD = { requestBytes: 40, responseBytes: 16, opcodeAt: 4, errorAt: 4, idAt: 8 };
@@ -122,7 +128,8 @@ export class MountRelay {
       this.#deps.key.copy(request, FUSE_SESSION.keyAt, 0, FUSE_SESSION.keyBytes);
       this.#session = "open";
     } else if (this.#session === "ended") return;
-    this.#holdsLocks = (request.readUInt16LE(FUSE_SESSION.flagsAt) & FUSE_SESSION.flags.holdsLocks) !== 0;
+    this.#holdsLocks =
+      (request.readUInt16LE(FUSE_SESSION.flagsAt) & FUSE_SESSION.flags.holdsLocks) !== 0;
     if (this.#requests.has(id) || this.#requests.size >= MAX_REQUESTS) return this.link.close();
     this.#requests.set(id, request);
     void this.#channel?.send(request);

@@ -26,7 +26,9 @@ async function handOverSessions(
   path = "",
 ): Promise<void> {
   if (connection.protocol < SESSIONS_PROTOCOL) return;
-  await connection.open(REQUEST.export, path, 0, toDeviceLink(path), SESSION_ACTION[action]).collect();
+  await connection
+    .open(REQUEST.export, path, 0, toDeviceLink(path), SESSION_ACTION[action])
+    .collect();
 }
 
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
@@ -120,7 +122,9 @@ export async function mountVolumes(
       throw explainFailure("restore_failed", "the volumes could not be mounted", cause);
     });
   if (output !== "") throw new AppError("restore_failed", describeFailure(steps, output));
-  await Promise.all(volumes.map(({ mountPath }) => handOverSessions(connection, "restore", mountPath)));
+  await Promise.all(
+    volumes.map(({ mountPath }) => handOverSessions(connection, "restore", mountPath)),
+  );
 }
 
 export const hasMounts = (volumes: readonly DriverVolume[]): boolean =>
