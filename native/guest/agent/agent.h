@@ -228,6 +228,7 @@ void log_begin(int fd);
 void log_seek(uint64_t from);
 void log_read(void);
 enum log_source { FROM_OUTPUT, FROM_ERRORS, FROM_KERNEL };
+extern int log_blocks;
 void log_add(enum log_source, const uint8_t *bytes, size_t count);
 void log_read_kernel(void);
 void log_send(void);

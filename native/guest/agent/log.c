@@ -9,11 +9,12 @@
 #include <string.h>
 #include <unistd.h>
 
-/* A host that is there gets everything, so the command waits for it; without one it never waits. */
+/* A host that is there gets everything, so the command waits for it. Without a host, the command
+ * waits only if `log_blocks` is set. */
 enum { KEPT_BYTES = 262144, UNTAKEN_BYTES = 131072, PART_BYTES = 16384, LEAST_PRIORITY = 4 };
 enum { MAX_KERNEL_MESSAGES = 8192, MAX_MARKS = 4096, MARK_MS = 10, MAX_AGE_MS = (1 << 30) - 1 };
 
-int log_fd = -1, kernel_fd = -1;
+int log_fd = -1, kernel_fd = -1, log_blocks;
 static uint8_t kept[KEPT_BYTES];
 static uint64_t total, told, taken;
 
@@ -68,7 +69,7 @@ void log_taken(uint64_t to) {
   if (to > taken && to <= told) taken = to;
 }
 
-int log_wants_more(void) { return !host_is_there || total - taken < UNTAKEN_BYTES; }
+int log_wants_more(void) { return (!host_is_there && !log_blocks) || total - taken < UNTAKEN_BYTES; }
 int log_is_told(void) { return taken == total; }
 
 void log_read(void) {

@@ -112,7 +112,10 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case RENEW: renew(from); return;
   case CLOCK: tell_time(id); return;
   case ADJUST: adjust_clock(from); return;
-  case LOG_TAKEN: log_taken(read_u64(&from)); return;
+  case LOG_TAKEN:
+    log_taken(read_u64(&from));
+    if (from.at < from.end) log_blocks = read_u32(&from);
+    return;
   case ENTER_ROOT: host_confirms_end = 1; send_number(DONE, id, enter_root()); return;
   case MOUNT: send_number(DONE, id, mount_for_host(from)); return;
   case LIMIT: send_number(DONE, id, set_limits(from)); return;
@@ -220,6 +223,7 @@ static void end_with_main(void) {
   static long since;
   static int is_told;
   if (!main_process || !main_process->exited) return;
+  if (!since && log_blocks && !log_is_told()) return;
   if (!since) since = now_ms();
   if (log_fd >= 0) log_read();
   /* The host finds out from the kernel's messages that memory ran out. */

@@ -5,6 +5,7 @@ import { deviceSchema, findRefusedDevice } from "./devices.ts";
 import { parseLink } from "../sandboxes/link.ts";
 import { DockerError } from "./errors.ts";
 import { fromDockerId } from "./ids.ts";
+import { checkLogOptions } from "./log-options.ts";
 
 const text = z.string();
 const texts = z.array(text);
@@ -174,11 +175,6 @@ export function checkOptions(config: ContainerConfig): string[] {
   if (device !== undefined) throw unsupported(device);
   if (/^(host$|container:)/.test(host.NetworkMode ?? ""))
     throw unsupported(`the network ${host.NetworkMode}`);
-  if (!/^(|json-file|local|none)$/.test(host.LogConfig?.Type ?? ""))
-    throw new DockerError(
-      400,
-      `logger: no log driver named '${host.LogConfig?.Type}' is registered`,
-    );
   for (const mount of host.Mounts ?? []) {
     if (!/^(volume|tmpfs|bind)$/.test(mount.Type))
       throw unsupported(`a mount of type ${mount.Type}`);
@@ -192,7 +188,6 @@ export function checkOptions(config: ContainerConfig): string[] {
       if (isSet(endpoint[name]))
         warnings.push(`${name} has no effect: a network passes only IP packets`);
   }
-  if (isSet(host.LogConfig?.Config) || host.LogConfig?.Type === "none")
-    warnings.push("LogConfig has no effect: the last 1 to 2 MiB of the log are kept");
+  warnings.push(...checkLogOptions(host.LogConfig));
   return warnings;
 }

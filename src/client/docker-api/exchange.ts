@@ -16,6 +16,20 @@ const HEADERS = {
   "Builder-Version": "1",
 };
 
+/** Without a terminal, each part has a head with its stream and length. */
+export function frameOutput(
+  source: "stdout" | "stderr",
+  bytes: Buffer,
+  isTerminal: boolean,
+): Buffer {
+  if (isTerminal) return bytes;
+  const frame = Buffer.allocUnsafe(8 + bytes.length);
+  frame.writeUInt32LE(source === "stdout" ? 1 : 2);
+  frame.writeUInt32BE(bytes.length, 4);
+  frame.set(bytes, 8);
+  return frame;
+}
+
 export class Exchange {
   readonly request: IncomingMessage;
   readonly url: URL;
@@ -95,12 +109,8 @@ export class Exchange {
 
   line = (value: object): Promise<void> => this.write(`${JSON.stringify(value)}\r\n`);
 
-  /** Without a terminal, each part has a head with its stream and length. */
-  output(source: "stdout" | "stderr", bytes: Buffer, isTerminal: boolean): Promise<void> {
-    const head = Buffer.of(source === "stdout" ? 1 : 2, 0, 0, 0, 0, 0, 0, 0);
-    head.writeUInt32BE(bytes.length, 4);
-    return this.write(isTerminal ? bytes : Buffer.concat([head, bytes]));
-  }
+  output = (...part: Parameters<typeof frameOutput>): Promise<void> =>
+    this.write(frameOutput(...part));
 
   end(): void {
     this.#output.end();

@@ -19,6 +19,7 @@ import { parseExtraHost } from "../sandboxes/extra-host.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import { toAnonymousMount } from "./container-mounts.ts";
 import { DockerError } from "./errors.ts";
+import { toLogOptions } from "./log-options.ts";
 
 type Host = ContainerConfig["HostConfig"];
 
@@ -105,6 +106,7 @@ function toGuestOptions({ Hostname, Domainname, HostConfig: host }: ContainerCon
       })),
     ],
     shm_bytes: host.ShmSize || undefined,
+    ...toLogOptions(host.LogConfig),
     read_only: host.ReadonlyRootfs,
     ulimits: host.Ulimits?.map(toUlimit),
     pids_limit: Math.max(0, host.PidsLimit ?? 0) || undefined,

@@ -1,5 +1,6 @@
 /** Names, mounts and limits inside a guest, as container engines offer them. */
 import { z } from "zod";
+import { LOG_BYTES } from "./sandbox-log.ts";
 
 /** In the order of Linux's numbers. */
 export const ULIMIT_NAMES = [
@@ -67,6 +68,13 @@ export const guestOptionsSchema = z
       .int()
       .positive()
       .describe("size of /dev/shm; default: half of the memory"),
+    log_bytes: z
+      .number()
+      .int()
+      .min(LOG_BYTES.min)
+      .max(LOG_BYTES.max)
+      .describe("size of the log; default: 2 MiB"),
+    log_blocking: z.boolean().describe("while the daemon is down, output waits and is not dropped"),
     read_only: z.boolean().describe("mounts the root file system read-only"),
     writable_folders: z
       .array(folder)

@@ -13,7 +13,7 @@ import type { GuestAccess, GuestFiles, GuestTrust } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
 import type { GuestOptions } from "./guest-options.ts";
 import type { SandboxLimits } from "./sandbox-limits.ts";
-import type { LogPart } from "./sandbox-log.ts";
+import type { LogPart, LogRequest, LogTail } from "./sandbox-log.ts";
 import type { DriverUse, GuestTraffic } from "./sandbox-stats.ts";
 import type { DriverSleep } from "./sleep.ts";
 
@@ -504,14 +504,10 @@ export interface RuntimeDriver {
    */
   clockOffset?(sandboxId: string): number | undefined;
   /**
-   * Reads the kept part of the log of a sandbox's command, also after its end. With `onPart`, calls
-   * that for each later part until the signal aborts.
+   * Reads a part of the log of a sandbox's command, also after its end.
    * @throws AppError sandbox_not_found, driver_unsupported
    */
-  commandLog(
-    sandboxId: string,
-    options?: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
-  ): Promise<LogPart>;
+  commandLog(sandboxId: string, options?: LogRequest): Promise<LogTail>;
   /**
    * Calls the listener right after a sandbox's process has ended, with its pid, unless `remove`
    * ended it. Without this method, only `list` shows the end.

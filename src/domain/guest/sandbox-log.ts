@@ -21,6 +21,25 @@ export interface LogPart {
   readonly marks?: readonly LogMark[];
 }
 
+export interface LogTail extends LogPart {
+  /** Output before `position` is kept too. */
+  readonly hasEarlier?: boolean;
+}
+
+/** Names a small part of the kept output: the first from a position on, or the last before it. */
+export type LogPage = { readonly from: number } | { readonly before: number };
+
+export interface LogRequest {
+  /** Default: about the last 2 MiB. Excludes `onPart`. */
+  readonly page?: LogPage;
+  /** Called for each later part, until the signal aborts. */
+  readonly onPart?: (part: LogPart) => void;
+  readonly signal?: AbortSignal;
+}
+
+/** The sizes that can be chosen for a log. */
+export const LOG_BYTES = { min: 1_000, max: 2 ** 36 } as const;
+
 export interface LogSegment extends LogOrigin, Omit<LogPart, "marks"> {}
 
 /** @param defaultMs the time of bytes without a mark, which count as standard output */

@@ -12,6 +12,7 @@ const FLAGS: Readonly<Record<string, readonly string[]>> = {
   template_id: ["id"],
   exposed_ports: ["expose-port", "expose"],
   ports: ["publish"],
+  log_bytes: ["log-size"],
   mem: ["memory"],
   env: ["env-file"],
   envs: ["env-file"],

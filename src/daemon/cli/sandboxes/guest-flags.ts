@@ -13,6 +13,8 @@ export interface GuestFlags {
   readonly dns?: string[];
   readonly tmpfs?: string[];
   readonly shmSize?: number;
+  readonly logSize?: number;
+  readonly logBlocking?: boolean;
   readonly ulimit?: object[];
   readonly pidsLimit?: number;
   readonly readOnly?: boolean;
@@ -53,6 +55,8 @@ export const addGuestFlags = (command: Command): Command =>
     .option("--dns <address>", "name server (repeat)", collect)
     .option("--tmpfs <folder[:options]>", "folder in the sandbox's memory (repeat)", collect)
     .option("--shm-size <size>", "size of /dev/shm (default: half of the memory)", parseBytes)
+    .option("--log-size <size>", "size of the log (default: 2m)", parseBytes)
+    .option("--log-blocking", "while the daemon is down, let output wait instead of dropping it")
     .option("--ulimit <name=soft[:hard]>", "limit of commands (repeat)", parseUlimit)
     .option("--pids-limit <number>", "most processes and threads of all commands", positive)
     .option("--read-only", "mount the root file system read-only")
@@ -89,6 +93,8 @@ export function toGuestField(
       return { path, options: options.join(":") || undefined };
     }),
     shm_bytes: flags.shmSize,
+    log_bytes: flags.logSize,
+    log_blocking: flags.logBlocking,
     ulimits: flags.ulimit,
     pids_limit: flags.pidsLimit,
     read_only: flags.readOnly,

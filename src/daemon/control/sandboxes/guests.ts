@@ -6,7 +6,8 @@ import {
   type GuestFiles,
   type GuestProcess,
   type HealthLog,
-  type LogPart,
+  type LogRequest,
+  type LogTail,
   type MainRequest,
   type MainState,
   type ProcessInfo,
@@ -101,10 +102,7 @@ export interface SandboxGuests extends TemporaryGuests {
   /** Returns the id of the sandbox with whose token the request was signed. */
   findSigner(signed: SignedFile): string | undefined;
   /** Reads the command's log from the driver. */
-  log(
-    sandboxId: string,
-    options: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
-  ): Promise<LogPart>;
+  log(sandboxId: string, options: LogRequest): Promise<LogTail>;
 }
 
 export function createGuests({
@@ -317,7 +315,9 @@ export function createGuests({
       const sandboxId = sandboxes.resolveId(idOrName);
       if (!sandboxes.list().some(({ sandbox_id }) => sandbox_id === sandboxId)) {
         const ended = findSandbox(sandboxes.ended(), idOrName);
-        if (ended !== undefined) return sandboxes.endedLog(ended.sandbox_id);
+        // The log of a deleted sandbox has other positions.
+        if (ended !== undefined && options.page === undefined)
+          return sandboxes.endedLog(ended.sandbox_id);
         throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);
       }
       assertCapability(driver, "commandLog");

@@ -1,7 +1,10 @@
-/** Sends a sandbox's log over a WebSocket, from its beginning, while it grows. */
+/** Sends a sandbox's log over a WebSocket while it grows. */
 import type { WebSocket } from "ws";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
 import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
+
+/** A large log would keep the browser busy with lines that it does not keep. */
+const MAX_LINES = 10_000;
 
 interface LogSocketDeps {
   readonly api: SandboxApi;
@@ -14,7 +17,7 @@ export async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<vo
   const left = new AbortController();
   socket.once("close", () => left.abort());
   const { caller, from, sandboxId } = plan;
-  const call = { caller, from, path: "/log?follow=true", signal: left.signal };
+  const call = { caller, from, path: `/log?follow=true&tail=${MAX_LINES}`, signal: left.signal };
   const response = await api.send(sandboxId, call);
   if (response.ok && response.body !== null) {
     const reader = response.body.getReader();

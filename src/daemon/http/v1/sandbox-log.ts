@@ -1,118 +1,123 @@
 /** The route that reads and follows a sandbox's log. */
 import { z } from "zod";
-import {
-  type LogEvent,
-  type LogPart,
-  type LogSegment,
-  type SandboxInfo,
-  splitLog,
-} from "../../../domain/index.ts";
+import type { LogEvent, LogPart, LogSegment } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
 import { ALIVE_MS, LINES, requireGuests } from "./guest-routes.ts";
-
-const NEWLINE = 10;
-/** Bytes that may wait for a reader. A slower reader misses some. */
-const MAX_WAITING_BYTES = 16 * 1_048_576;
+import { LogReader } from "./log-reader.ts";
 
 const logQuery = z.strictObject({
   follow: flag.optional().describe("streams what comes later, too"),
   tail: count(0, 1_000_000_000).optional().describe("begins with this many last lines"),
+  from: count(0, Number.MAX_SAFE_INTEGER)
+    .optional()
+    .describe("skips stored bytes before this position"),
+  since_ms: count(0, Number.MAX_SAFE_INTEGER)
+    .optional()
+    .describe("skips output before this Unix time"),
+  kernel: flag.optional().describe("false leaves out the kernel's messages"),
   events: flag.optional().describe("gives one event a line, with the source and time of the bytes"),
 });
 type LogQuery = z.output<typeof logQuery>;
 
-/** Returns the offset of the last lines. An unfinished last line counts as a line. */
-function findTail(bytes: Uint8Array, wanted: number | undefined): number {
-  if (wanted === undefined) return 0;
-  let from = bytes.length;
-  for (let left = wanted; left > 0 && from > 0; left--) {
-    from = from < 2 ? 0 : bytes.lastIndexOf(NEWLINE, from - 2) + 1;
-  }
-  return from;
+function toEventLine({ source, atMs, position, bytes }: LogSegment): string {
+  const event: LogEvent = {
+    source,
+    at: new Date(atMs).toISOString(),
+    position,
+    bytes: Buffer.from(bytes).toString("base64"),
+  };
+  return `${JSON.stringify(event)}\n`;
 }
 
-/** Encodes the part from that position of the log on. */
-function toEventLines(part: LogPart, from: number, { created_at }: SandboxInfo): string {
-  const toLine = ({ source, atMs, position, bytes }: LogSegment): string => {
-    const skipped = Math.max(0, from - position);
-    if (skipped >= bytes.length) return "";
-    const event: LogEvent = {
-      source,
-      at: new Date(atMs).toISOString(),
-      position: position + skipped,
-      bytes: Buffer.from(bytes.subarray(skipped)).toString("base64"),
-    };
-    return `${JSON.stringify(event)}\n`;
-  };
-  return splitLog(part, Date.parse(created_at)).map(toLine).join("");
+function abortUnlessRunning({ services }: RouteDeps, id: string, stop: AbortController): void {
+  const isRunning = services.sandboxes
+    .listLocal()
+    .some((one) => one.sandbox_id === id && one.status === "RUNNING");
+  if (!isRunning) return stop.abort();
+  const unsubscribe = services.events.subscribe(({ type, subject, data }) => {
+    if (type === "sandbox" && subject === id && data["status"] !== "RUNNING") stop.abort();
+  });
+  stop.signal.addEventListener("abort", unsubscribe, { once: true });
+}
+
+/** Reads the next chunk only when the client has taken the last one. */
+function toStream(chunks: AsyncGenerator<Uint8Array, void>, onEnd: () => void) {
+  let isOpen = true;
+  return new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      for (;;) {
+        const { done, value } = await chunks.next().catch((error: unknown) => {
+          onEnd();
+          throw error;
+        });
+        if (!isOpen) return;
+        if (done === true) break;
+        if (value.length > 0) return controller.enqueue(value);
+      }
+      onEnd();
+      controller.close();
+    },
+    cancel() {
+      isOpen = false;
+      onEnd();
+    },
+  });
 }
 
 /** A followed log ends when the sandbox no longer runs here, or when the reader disconnects. */
-async function openLog(deps: RouteDeps, c: AppContext, { follow, tail, events = false }: LogQuery) {
+async function openLog(deps: RouteDeps, c: AppContext, query: LogQuery) {
+  const { follow = false, events = false, kernel = true, tail, from = 0, since_ms = 0 } = query;
   const { clock, services, streams } = deps;
   const guests = requireGuests(deps, c);
-  const sandbox = services.sandboxes.get(param(c), { all: true });
-  const { sandbox_id: id } = sandbox;
+  const { sandbox_id: id, created_at } = services.sandboxes.get(param(c), { all: true });
+  const reader = new LogReader({
+    clock,
+    readPage: (page) => guests.log(id, { page }),
+    defaultMs: Date.parse(created_at),
+    withKernel: kernel,
+  });
   const blank = Buffer.from(events ? "{}\n" : "");
-  const encode = (part: LogPart, offset = 0): Uint8Array =>
-    events
-      ? Buffer.from(toEventLines(part, part.position + offset, sandbox))
-      : part.bytes.subarray(offset);
-  const encodeFirst = (part: LogPart) =>
-    Buffer.concat([encode(part, findTail(part.bytes, tail)), blank]);
-  if (follow !== true) return encodeFirst(await guests.log(id, {}));
+  const encode = (segments: readonly LogSegment[]): Uint8Array => {
+    const wanted = segments.filter(({ atMs }) => atMs >= since_ms);
+    return events
+      ? Buffer.from(wanted.map(toEventLine).join(""))
+      : Buffer.concat(wanted.map(({ bytes }) => bytes));
+  };
 
   const stop = new AbortController();
-  const signal = AbortSignal.any([stop.signal, streams.closing]);
-  const early: LogPart[] = [];
-  let onPart = (part: LogPart): void => void early.push(part);
-  const first = await guests.log(id, { onPart: (part) => onPart(part), signal });
-  const known = first.position + first.bytes.length;
-  let isOpen = true;
-  const start = (controller: ReadableStreamDefaultController<Uint8Array>): void => {
-    const send = (bytes: Uint8Array): void => {
-      if (bytes.length > 0 && (controller.desiredSize ?? 0) > 0) controller.enqueue(bytes);
-    };
-    onPart = (part) => {
-      if (part.position >= known) send(encode(part));
-    };
-    send(encodeFirst(first));
-    for (const part of early) onPart(part);
-    const isRunning = services.sandboxes
-      .listLocal()
-      .some((one) => one.sandbox_id === id && one.status === "RUNNING");
-    if (!isRunning) stop.abort();
-    if (signal.aborted) return controller.close();
-    const keepAlive = (): void => {
-      send(blank);
-      timer = clock.after(ALIVE_MS, keepAlive);
-    };
-    let timer = clock.after(ALIVE_MS, keepAlive);
-    const unsubscribe = services.events.subscribe(({ type, subject, data }) => {
-      if (type === "sandbox" && subject === id && data["status"] !== "RUNNING") stop.abort();
-    });
-    signal.addEventListener(
-      "abort",
-      () => {
+  const signal = follow ? AbortSignal.any([stop.signal, streams.closing]) : stop.signal;
+  let wake = (): void => undefined;
+  const onPart = (part: LogPart): void => {
+    reader.add(part);
+    wake();
+  };
+  const last = await guests.log(id, follow ? { onPart, signal } : {});
+  signal.addEventListener("abort", () => wake(), { once: true });
+  if (follow) abortUnlessRunning(deps, id, stop);
+  else stop.abort();
+
+  async function* readChunks() {
+    const first = tail === undefined ? 0 : await reader.findLastLines(last, tail);
+    for await (const segments of reader.readStored(last, Math.max(from, first)))
+      yield encode(segments);
+    yield blank;
+    while (reader.hasNew || !signal.aborted) {
+      if (!reader.hasNew) {
+        const timer = clock.after(ALIVE_MS, () => wake());
+        await new Promise<void>((resolve) => (wake = resolve));
         timer.cancel();
-        unsubscribe();
-        if (isOpen) controller.close();
-      },
-      { once: true },
-    );
-  };
-  const cancel = (): void => {
-    isOpen = false;
-    stop.abort();
-  };
-  // A small part takes more memory than its bytes.
-  const size = ({ length }: Uint8Array) => length + 256;
-  return new ReadableStream<Uint8Array>(
-    { start, cancel },
-    { highWaterMark: MAX_WAITING_BYTES, size },
-  );
+        if (!reader.hasNew && !signal.aborted) yield blank;
+      }
+      for await (const segments of reader.readNew()) {
+        const chunk = encode(segments);
+        // Output that the query skips must not silence the stream.
+        yield chunk.length > 0 ? chunk : blank;
+      }
+    }
+  }
+  return toStream(readChunks(), () => stop.abort());
 }
 
 const log = route(
@@ -130,7 +135,7 @@ const log = route(
     responses: {
       200: {
         description:
-          "the last 1 to 2 MiB. An event has `source` (stdout, stderr or kernel), `at`, `position` " +
+          "the kept output. An event has `source` (stdout, stderr or kernel), `at`, `position` " +
           "and `bytes` in base64; the first blank event follows what was written before the request",
         contentType: "text/plain",
         orTypes: [LINES],

@@ -1,70 +1,53 @@
-/**
- * The log of a sandbox's command in the sandbox's folder. It has a bounded size: of two files the
- * older one is dropped when the newer one is full. Their names contain their first position.
- * Each has a file of marks beside it, with lines of offset, source and time.
- */
-import {
-  type FileHandle,
-  appendFile,
-  open,
-  readFile,
-  readdir,
-  rm,
-  stat,
-  writeFile,
-} from "node:fs/promises";
+/** Writes the log of a sandbox's command to its folder. A full log drops its oldest part. */
+import { type FileHandle, appendFile, open, readFile, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
-import type { LogMark, LogOrigin, LogPart } from "../../../domain/index.ts";
+import type { LogOrigin, LogPart, LogTail } from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
+import {
+  type StoredPart,
+  findMarkAfter,
+  listParts,
+  marksName,
+  partName,
+  readCommandLog,
+} from "./log-files.ts";
 
-const PART_BYTES = 1_048_576;
-const NAME = /^command-(\d+)\.log$/;
-const partName = (position: number): string => `command-${position}.log`;
-const marksName = (position: number): string => `command-${position}.marks`;
+/** The parts of a log without a chosen size. */
+const SMALL_PARTS = { count: 2, bytes: 1_048_576, markBytes: 524_288 };
+/** The parts of other logs are few, because a checkpoint has a limited number of files. */
+const MAX_PARTS = 4;
+/** A part ends with a whole line, unless the line is longer than this. */
+const MAX_LINE_BYTES = 16_384;
+const NEWLINE = 10;
 /** Output within this time shares a mark. */
 const MARK_MS = 10;
-/** Bounds the marks of a part, and the time to read them. */
-const MAX_MARK_BYTES = 524_288;
-/** Has the position at which the log of a guest that was booted again begins. */
+/** Has the difference between the log's positions and the guest's. */
 const OFFSET_FILE = "command-offset";
+/** Tells the next daemon the log's size. Each new VM writes the file again. */
+const LIMIT_FILE = "command-limit";
 
-async function partsIn(dir: string): Promise<number[]> {
-  const names = await readdir(dir).catch((): string[] => []);
-  const starts = names.flatMap((name) => NAME.exec(name)?.[1] ?? []);
-  return starts.map(Number).sort((a, b) => a - b);
-}
+const readNumber = async (path: string): Promise<number | undefined> =>
+  Number(await readFile(path, "utf8").catch(() => 0)) || undefined;
 
-/** Reads what is kept. Also works for a sandbox that has ended. */
-export async function readCommandLog(dir: string): Promise<LogPart> {
-  const starts = await partsIn(dir);
-  const read = (name: string) => readFile(join(dir, name)).catch(() => Buffer.alloc(0));
-  const parts: Buffer[] = [];
-  const marks: LogMark[] = [];
-  let before = 0;
-  for (const start of starts) {
-    // In this order, because a mark is written before its bytes.
-    const part = await read(partName(start));
-    const lines = (await read(marksName(start))).toString();
-    for (const [, from, source, time] of lines.matchAll(
-      /^(\d+) (stdout|stderr|kernel) (\d{1,14});$/gm,
-    )) {
-      const offset = before + Number(from);
-      // After a power cut, there may be marks of bytes that were lost.
-      while ((marks.at(-1)?.offset ?? -1) >= offset) marks.pop();
-      marks.push({ offset, source: source as LogMark["source"], atMs: Number(time) });
-    }
-    parts.push(part);
-    before += part.length;
-  }
-  return { position: starts[0] ?? 0, bytes: Buffer.concat(parts), marks };
+/** Replaces the file, which may be a link to that of the sandbox's earlier folder. */
+const writeNumber = (path: string, value: number): Promise<void> =>
+  replaceFile(path, String(value), { mode: 0o640, flush: "none" });
+
+const sumBytes = (parts: readonly StoredPart[]): number =>
+  parts.reduce((sum, { bytes, markBytes }) => sum + bytes + markBytes, 0);
+
+/** A power cut can leave marks of lost bytes, and readers need the marks in order. */
+async function dropLostMarks(dir: string, part: StoredPart): Promise<void> {
+  const length = await findMarkAfter(dir, part, part.bytes);
+  if (length < part.markBytes) await truncate(join(dir, marksName(part.start)), length);
+  part.markBytes = length;
 }
 
 /** Appends the log of a guest that counts from 0 again to the log in the folder. */
 export async function continueCommandLog(dir: string): Promise<void> {
   const log = await CommandLog.open(dir);
   await log.close();
-  // The file may be a link to that of the sandbox's earlier folder.
-  await rm(join(dir, OFFSET_FILE), { force: true });
-  await writeFile(join(dir, OFFSET_FILE), String(log.end), { mode: 0o640 });
+  await writeNumber(join(dir, OFFSET_FILE), log.end);
 }
 
 export class CommandLog {
@@ -72,14 +55,16 @@ export class CommandLog {
   readonly #folder: FileHandle;
   readonly #listeners = new Set<(part: LogPart) => void>();
   #file: FileHandle | undefined;
-  #start = 0;
-  /** Sizes of the current part and of its marks. */
-  #sizes = { bytes: 0, marks: 0 };
+  #parts: StoredPart[] = [];
+  #maxBytes: number | undefined;
+  #endsLine = true;
   #lastMark: LogOrigin | undefined;
   #end = 0;
   #offset = 0;
   #writing: Promise<void> = Promise.resolve();
   #isClosed = false;
+  /** Called with each change in the size of the files, if the log has a chosen size. */
+  onGrowth: (bytes: number) => void = () => undefined;
 
   private constructor(folder: FileHandle) {
     this.#folder = folder;
@@ -87,15 +72,17 @@ export class CommandLog {
 
   static async open(dir: string): Promise<CommandLog> {
     const log = new CommandLog(await open(dir));
-    const start = (await partsIn(dir)).at(-1);
-    if (start === undefined) return log;
+    [log.#parts, log.#maxBytes] = await Promise.all([
+      listParts(dir),
+      readNumber(join(dir, LIMIT_FILE)),
+    ]);
+    const last = log.#parts.at(-1);
+    if (last === undefined) return log;
     try {
-      log.#offset = Number(await readFile(join(dir, OFFSET_FILE), "utf8").catch(() => 0)) || 0;
-      log.#file = await open(join(dir, partName(start)), "a", 0o640);
-      log.#start = start;
-      const marks = await stat(join(dir, marksName(start))).catch(() => undefined);
-      log.#sizes = { bytes: (await log.#file.stat()).size, marks: marks?.size ?? 0 };
-      log.#end = start + log.#sizes.bytes;
+      log.#offset = (await readNumber(join(dir, OFFSET_FILE))) ?? 0;
+      log.#file = await open(join(dir, partName(last.start)), "a", 0o640);
+      log.#end = last.start + last.bytes;
+      await dropLostMarks(dir, last).catch(() => undefined);
       return log;
     } catch (error) {
       await log.close();
@@ -118,8 +105,19 @@ export class CommandLog {
     return Math.max(0, this.#end - this.#offset);
   }
 
+  /** Sets the size of the log's files, marks included. */
+  limit(maxBytes: number): void {
+    this.#maxBytes = maxBytes;
+    void this.#enqueue(() => writeNumber(this.#path(LIMIT_FILE), maxBytes));
+  }
+
   /** Resolves when the part is written. A full disk loses it, but not the sandbox. */
   append(guestPosition: number, bytes: Buffer, origin: LogOrigin): Promise<void> {
+    if (this.#end > 0 && guestPosition + this.#offset > this.#end) {
+      // The guest has dropped output while no daemon ran. Positions must still match the files.
+      const offset = (this.#offset = this.#end - guestPosition);
+      void this.#enqueue(() => writeNumber(this.#path(OFFSET_FILE), offset));
+    }
     const position = guestPosition + this.#offset;
     // The guest keeps only the last part of its log, and a new connection may repeat some of it.
     const known = Math.max(0, this.#end - position);
@@ -131,8 +129,7 @@ export class CommandLog {
     if (part.bytes.length === 0) return Promise.resolve();
     this.#end = part.position + part.bytes.length;
     for (const listener of this.#listeners) listener(part);
-    this.#writing = this.#writing.then(() => this.#write(part, origin)).catch(() => undefined);
-    return this.#writing;
+    return this.#enqueue(() => this.#write(part, origin));
   }
 
   onPart(listener: (part: LogPart) => void): () => void {
@@ -140,44 +137,92 @@ export class CommandLog {
     return () => this.#listeners.delete(listener);
   }
 
-  async read(): Promise<LogPart> {
+  async read(): Promise<LogTail> {
     await this.#writing;
     return readCommandLog(this.#path());
   }
 
   async close(): Promise<void> {
-    await this.#writing;
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    // A failing disk reports lost writes here. They cost the log, as in `append`.
-    await Promise.allSettled([this.#file?.close(), this.#folder.close()]);
+    await this.#enqueue(async () => {
+      this.#isClosed = true;
+      // A failing disk reports lost writes here. They cost the log, as in `append`.
+      await Promise.allSettled([this.#file?.close(), this.#folder.close()]);
+    });
   }
 
-  #path(): string {
-    return `/proc/self/fd/${this.#folder.fd}`;
+  #path(name = ""): string {
+    return join(`/proc/self/fd/${this.#folder.fd}`, name);
   }
 
-  async #write({ position, bytes }: LogPart, { source, atMs }: LogOrigin): Promise<void> {
-    if (this.#isClosed) return;
-    const isFull = position - this.#start > PART_BYTES || this.#sizes.marks > MAX_MARK_BYTES;
-    if (this.#file === undefined || isFull) {
-      await this.#file?.close();
-      this.#file = await open(join(this.#path(), partName(position)), "a", 0o640);
-      this.#start = position;
-      this.#sizes = { bytes: 0, marks: 0 };
-      this.#lastMark = undefined;
-      for (const old of (await partsIn(this.#path())).slice(0, -2)) {
-        await rm(join(this.#path(), marksName(old)), { force: true });
-        await rm(join(this.#path(), partName(old)), { force: true });
+  #enqueue(work: () => Promise<void>): Promise<void> {
+    this.#writing = this.#writing
+      .then(() => (this.#isClosed ? undefined : work()))
+      .catch(() => undefined);
+    return this.#writing;
+  }
+
+  #measureRoom({ bytes, markBytes }: StoredPart): number {
+    if (this.#maxBytes !== undefined)
+      return Math.ceil(this.#maxBytes / MAX_PARTS) - bytes - markBytes;
+    return markBytes > SMALL_PARTS.markBytes ? -Infinity : SMALL_PARTS.bytes - bytes;
+  }
+
+  async #write({ position, bytes }: LogPart, origin: LogOrigin): Promise<void> {
+    const before = sumBytes(this.#parts);
+    // A very small log skips the lines that it would drop at once.
+    const excess = bytes.length - (this.#maxBytes ?? Infinity);
+    let from = excess > 0 ? bytes.lastIndexOf(NEWLINE, excess - 1) + 1 : 0;
+    try {
+      while (from < bytes.length) {
+        let part = this.#parts.at(-1);
+        if (
+          part === undefined ||
+          from > 0 ||
+          this.#measureRoom(part) <= (this.#endsLine ? 0 : -MAX_LINE_BYTES)
+        )
+          part = await this.#beginPart(position + from);
+        const full = from + Math.max(0, this.#measureRoom(part) - 1);
+        const to = bytes.indexOf(NEWLINE, full) + 1 || bytes.length;
+        await this.#writeTo(part, bytes.subarray(from, to), origin);
+        await this.#dropOldParts();
+        from = to;
       }
+    } finally {
+      if (this.#maxBytes !== undefined) this.onGrowth(sumBytes(this.#parts) - before);
     }
+  }
+
+  async #beginPart(start: number): Promise<StoredPart> {
+    const [earlier, part] = [this.#file, { start, bytes: 0, markBytes: 0 }];
+    this.#file = await open(this.#path(partName(start)), "a", 0o640);
+    this.#parts.push(part);
+    this.#lastMark = undefined;
+    await earlier?.close();
+    await this.#dropOldParts();
+    return part;
+  }
+
+  async #writeTo(part: StoredPart, bytes: Uint8Array, { source, atMs }: LogOrigin): Promise<void> {
     if (this.#lastMark?.source !== source || Math.abs(atMs - this.#lastMark.atMs) >= MARK_MS) {
       // The line break comes first, to end a line that a full disk has cut off.
-      const line = `\n${this.#sizes.bytes} ${source} ${Math.round(atMs)};`;
-      await appendFile(join(this.#path(), marksName(this.#start)), line, { mode: 0o640 });
-      this.#sizes.marks += line.length;
+      const line = `\n${part.bytes} ${source} ${Math.round(atMs)};`;
+      await appendFile(this.#path(marksName(part.start)), line, { mode: 0o640 });
+      part.markBytes += line.length;
       this.#lastMark = { source, atMs };
     }
-    this.#sizes.bytes += (await this.#file.write(bytes)).bytesWritten;
+    part.bytes += (await this.#file?.write(bytes))?.bytesWritten ?? 0;
+    this.#endsLine = bytes.at(-1) === NEWLINE;
+  }
+
+  async #dropOldParts(): Promise<void> {
+    const maxCount = this.#maxBytes === undefined ? SMALL_PARTS.count : MAX_PARTS;
+    for (const { start } of this.#parts.slice(0, -1)) {
+      if (this.#parts.length <= maxCount && sumBytes(this.#parts) <= (this.#maxBytes ?? Infinity))
+        return;
+      // The marks go last, because a reader takes bytes without marks for standard output.
+      await rm(this.#path(partName(start)), { force: true });
+      await rm(this.#path(marksName(start)), { force: true });
+      this.#parts.shift();
+    }
   }
 }

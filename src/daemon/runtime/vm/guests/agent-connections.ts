@@ -11,11 +11,14 @@ import {
   type GuestTraffic,
   type Log,
   type LogPart,
+  type LogRequest,
+  type LogTail,
   type Random,
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
-import { CommandLog, readCommandLog } from "../../agent/command-log.ts";
+import { CommandLog } from "../../agent/command-log.ts";
+import { readCommandLog, readLogPage } from "../../agent/log-files.ts";
 import { flushLog } from "../../agent/log-flush.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
@@ -44,6 +47,7 @@ export class AgentConnections {
   readonly #parked = new Map<string, AgentConnection>();
   /** Readers of the sandboxes' logs. Unlike a log's own listeners, they outlast a connection. */
   readonly #followers = new Map<string, Set<(part: LogPart) => void>>();
+  readonly #logGrowth = new Map<string, number>();
   readonly #watchdog: AgentWatchdog;
   /** Why the guests that are being stopped take no requests. */
   readonly #refusals = new Map<string, AppError>();
@@ -111,7 +115,12 @@ export class AgentConnections {
   #onConnected(sandboxId: string, agent: ConnectedAgent): void {
     this.#watchdog.watch(sandboxId, agent.connection);
     const onPart = (part: LogPart) => this.#followers.get(sandboxId)?.forEach((one) => one(part));
-    agent.log.then((log) => log.onPart(onPart)).catch(() => undefined);
+    agent.log
+      .then((log) => {
+        log.onPart(onPart);
+        log.onGrowth = (bytes) => this.#logGrowth.set(sandboxId, this.logGrowth(sandboxId) + bytes);
+      })
+      .catch(() => undefined);
     this.#deps.onConnected?.(sandboxId, agent);
   }
 
@@ -225,10 +234,8 @@ export class AgentConnections {
   }
 
   /** Also works for a sandbox that has ended. */
-  async commandLog(
-    sandboxId: string,
-    { onPart, signal }: { onPart?: (part: LogPart) => void; signal?: AbortSignal } = {},
-  ): Promise<LogPart> {
+  async commandLog(sandboxId: string, { onPart, signal, page }: LogRequest = {}): Promise<LogTail> {
+    if (page !== undefined) return readLogPage(this.#folder(sandboxId), page);
     const isSuspended = this.#parked.has(sandboxId) || this.#deps.isDiskFull(sandboxId);
     const getting = isSuspended ? undefined : this.get(sandboxId);
     const agent = await getting?.catch((error: unknown) => {
@@ -255,9 +262,13 @@ export class AgentConnections {
   }
 
   /** Call this for a deleted sandbox, because a new sandbox may get its id. */
-  dropFollowers(sandboxId: string): void {
+  forgetLog(sandboxId: string): void {
     this.#followers.delete(sandboxId);
+    this.#logGrowth.delete(sandboxId);
   }
+
+  /** By how many bytes a log with a chosen size has grown since the daemon's start. */
+  logGrowth = (sandboxId: string): number => this.#logGrowth.get(sandboxId) ?? 0;
 
   async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {
     const dir = this.#folder(sandboxId);

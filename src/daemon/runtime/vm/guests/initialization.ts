@@ -4,6 +4,7 @@ import { awaitLegacyDone, restoreMessage } from "../../agent/legacy-agent.ts";
 import { ENTROPY_BYTES, supportsConnections } from "../../guest/guest-agent.ts";
 import { CommandLog } from "../../agent/command-log.ts";
 import { AgentConnection, type GuestIdentity } from "../../agent/agent-connection.ts";
+import { REQUEST, encode } from "../../agent/frames.ts";
 import { createIdentity } from "../../agent/identity.ts";
 import type { OwnVm } from "../hypervisor.ts";
 
@@ -72,7 +73,7 @@ export function initializeGuest(
   }
   const own = createIdentity(sandboxId, deps, guest.options);
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
-  return toInitialization(connectGuest(vm, deps, { identity, parked }), clock);
+  return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, clock);
 }
 
 /** Like `initializeGuest`, for a suspended guest of the warm pool that has its connection. */
@@ -82,7 +83,7 @@ export function handOver(
   deps: { readonly clock: Clock; readonly random: Random },
 ): Initialization {
   agent.connection.handOver(createIdentity(sandboxId, deps, guest.options));
-  return toInitialization(agent, deps.clock);
+  return toInitialization(agent, guest, deps.clock);
 }
 
 /** @param options.identity without it, the guest stays as in its snapshot */
@@ -102,7 +103,21 @@ export function connectGuest(
   return { connection, log };
 }
 
-function toInitialization(agent: ConnectedAgent, clock: Clock): Initialization {
+function configureLog({ connection, log }: ConnectedAgent, { options }: GuestOwner["guest"]): void {
+  const { log_bytes, log_blocking } = options ?? {};
+  if (log_bytes !== undefined) log.then((opened) => opened.limit(log_bytes)).catch(() => undefined);
+  if (log_blocking === undefined) return;
+  // Earlier agents read only the position, which confirms nothing.
+  const payload = encode(0n, Number(log_blocking));
+  connection.ready.then(() => connection.send(REQUEST.logTaken, 0, payload)).catch(() => undefined);
+}
+
+function toInitialization(
+  agent: ConnectedAgent,
+  guest: GuestOwner["guest"],
+  clock: Clock,
+): Initialization {
+  configureLog(agent, guest);
   const { connection } = agent;
   const confirmed = new Promise<boolean>((resolve) => {
     const timer = clock.after(CONFIRM_TIMEOUT_MS, () => resolve(false));

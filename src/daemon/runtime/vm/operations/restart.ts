@@ -19,7 +19,8 @@ import {
   toGuestSize,
 } from "../../../../domain/index.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
-import { continueCommandLog, readCommandLog } from "../../agent/command-log.ts";
+import { continueCommandLog } from "../../agent/command-log.ts";
+import { readCommandLog } from "../../agent/log-files.ts";
 import { describeEnd, idles } from "../../agent/guest-start.ts";
 import { hasMounts, mountVolumes } from "../../agent/guest-volumes.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";

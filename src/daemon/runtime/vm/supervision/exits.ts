@@ -3,7 +3,7 @@
  * hypervisor's shutdown event, and from the last messages of the guest's kernel.
  */
 import type { Clock, DriverExit } from "../../../../domain/index.ts";
-import { readCommandLog } from "../../agent/command-log.ts";
+import { readCommandLog } from "../../agent/log-files.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import type { StreamEnd } from "../../agent/guest-stream.ts";
 import { bootMark, isAlive, type ProcessId } from "../../../host/process-id.ts";

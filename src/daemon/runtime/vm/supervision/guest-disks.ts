@@ -24,7 +24,7 @@ import type { RunningSandboxes } from "./running.ts";
 /** Time in which a guest without programs flushes its disks and powers off. */
 const POWER_OFF_MS = 30_000;
 const POLL_MS = 50;
-/** Logs, and files that have lost their other links, change a size without a write of the guest. */
+/** Small logs, and files that have lost their other links, change a size unnoticed. */
 const MAX_SIZE_AGE_MS = 5 * 60_000;
 
 export interface GuestDiskDeps extends VmDeps {
@@ -37,7 +37,8 @@ export interface GuestDiskDeps extends VmDeps {
 interface RunningDisk {
   readonly key: string;
   readonly pid: number;
-  readonly files: WrittenDiskSize;
+  /** Of the disk and the log. */
+  readonly measureGrowth: () => number;
   /** Absent until the VM's record is read. */
   volumes?: readonly WrittenDiskSize[];
   /**
@@ -79,7 +80,7 @@ export class GuestDisks implements DriverDisks {
     const { content } = hypervisor.layeredDisks.deps;
     const [dir, disk] = [running.folder(sandboxId), this.#find(sandboxId)];
     if (disk === undefined) return (await measureFolder(content, dir)).bytes;
-    const [last, written, at] = [disk.size, disk.files.measureGrowth(), clock.monotonic()];
+    const [last, written, at] = [disk.size, disk.measureGrowth(), clock.monotonic()];
     // The temporary files of an operation, such as the memory that a pause saves, do not count.
     if (last !== undefined && running.isBusy(sandboxId)) {
       return Math.max(0, last.bytes + written - last.written);
@@ -108,13 +109,13 @@ export class GuestDisks implements DriverDisks {
 
   listGuests(): WritingGuest[] {
     const guests: WritingGuest[] = [];
-    for (const [sandboxId, { key, files, volumes }] of this.#running) {
+    for (const [sandboxId, { key, measureGrowth, volumes }] of this.#running) {
       guests.push({
         key,
         sandboxId,
         isBoot: false,
         isSuspended: this.#deps.running.connectedVm(sandboxId)?.isDiskFull === true,
-        diskBytes: files.measureGrowth(),
+        diskBytes: measureGrowth(),
         volumeBytes: volumes?.reduce((sum, one) => sum + one.measureGrowth(), 0) ?? 0,
       });
     }
@@ -160,13 +161,15 @@ export class GuestDisks implements DriverDisks {
 
   /** Undefined for a sandbox without a VM. */
   #find(sandboxId: string): RunningDisk | undefined {
-    const { running } = this.#deps;
+    const { running, agents } = this.#deps;
     const [vm, known] = [running.get(sandboxId), this.#running.get(sandboxId)];
     if (vm === undefined) return undefined;
     if (known?.pid === vm.pid) return known;
     const dir = running.folder(sandboxId);
     const files = new WrittenDiskSize(vmDisk(dir), vm.own !== undefined);
-    const disk: RunningDisk = { key: `${sandboxId}/${vm.pid}`, pid: vm.pid, files };
+    const earlierLog = agents.logGrowth(sandboxId);
+    const measureGrowth = () => files.measureGrowth() + agents.logGrowth(sandboxId) - earlierLog;
+    const disk: RunningDisk = { key: `${sandboxId}/${vm.pid}`, pid: vm.pid, measureGrowth };
     this.#running.set(sandboxId, disk);
     void readVmRecord(dir).then((record) => {
       const volumes = volumesFrom(dir, record?.sandbox.volumes).filter((one) => !one.readOnly);

@@ -13,7 +13,7 @@ import type {
   RuntimeDriver,
 } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
-import { readCommandLog } from "../../agent/command-log.ts";
+import { readCommandLog } from "../../agent/log-files.ts";
 import { writeKernelLog } from "../../agent/kernel-log.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { beingDeleted, findSandboxFolder } from "../folders/sandbox-folders.ts";
@@ -240,7 +240,7 @@ export class Supervisor {
     this.running.delete(sandboxId);
     this.exits.forget(sandboxId);
     this.onRemove(sandboxId);
-    this.agents.dropFollowers(sandboxId);
+    this.agents.forgetLog(sandboxId);
     await this.agents.close(sandboxId);
     await running?.own?.kill();
     await endVm(this.deps.hypervisor, dir, clock);

@@ -1,0 +1,99 @@
+/** Large logs of containers, with docker's client and real guests. */
+import { expect, onTestFinished, test } from "vitest";
+import { waitFor } from "../support/daemon.ts";
+import { BOX, DockerUser } from "../support/docker.ts";
+import { startMember } from "../support/guest-daemon.ts";
+import { cli } from "../support/web-cluster.ts";
+import { daemon, useDockerNode } from "./setup/docker-node.ts";
+
+const user = new DockerUser();
+const { docker, expectFailure, own } = user;
+
+useDockerNode(user);
+
+/** Writes numbered lines of about 1,000 bytes. */
+const flood = (from: number, to: number) =>
+  `busybox awk 'BEGIN { p = sprintf("%0990d", 0); for (i = ${from}; i <= ${to}; i++) print i, p }'`;
+const awaitFile = (path: string) => `until [ -e ${path} ]; do sleep .2; done`;
+
+/** Returns the runs of consecutive numbers, such as `1-5 8-9`. */
+function toRanges(log: string): string {
+  const numbers = log
+    .trimEnd()
+    .split("\n")
+    .map((line) => Number(/^(\d+) 0{990}$/.exec(line)?.[1]));
+  return numbers
+    .map(
+      (number, at) =>
+        (numbers[at - 1] === number - 1 ? "" : ` ${number}`) +
+        (numbers[at + 1] === number + 1 ? "" : `-${number}`),
+    )
+    .join("")
+    .trim();
+}
+
+const awaitLine = (name: string, number: number) =>
+  waitFor(`line ${number}`, async () =>
+    (await docker(`logs --tail 1 ${name}`)).startsWith(`${number} `),
+  );
+
+test("max-size and max-file bound the log, and wrong options are refused", async () => {
+  await docker(
+    `run --name small --log-opt max-size=50k --log-opt max-file=2 ${BOX} sh -c`,
+    flood(1, 500),
+  );
+  expect(toRanges(await docker("logs small"))).toMatch(/^4[0-2]\d-500$/);
+  await docker("rm small");
+  await expectFailure(`create --log-opt max-size=much ${BOX}`, 1, "max-size=much");
+  await expectFailure(`create --log-opt max-file=0 ${BOX}`, 1, "max-file=0");
+  await expectFailure(`create --log-opt maxsize=1m ${BOX}`, 1, "unknown log opt 'maxsize'");
+});
+
+test("run has an option for the log's size", async () => {
+  await own(`run -d --name own --memory 160m --log-size 8m ${BOX} sh -c`, flood(1, 4_000));
+  expect(toRanges(await own("logs -f own"))).toBe("1-4000");
+  expect(toRanges(await own("logs own"))).toBe("1-4000");
+  await own("rm -f own");
+});
+
+test("a fast writer loses no line when the daemon is killed", async () => {
+  await docker(
+    `run -d --name fast ${BOX} sh -c`,
+    `${flood(1, 1)}; ${awaitFile("/1")}; ${flood(2, 20_000)}; exit 3`,
+  );
+  await awaitLine("fast", 1);
+  await docker("exec fast sh -c >/1");
+  await Promise.all([daemon.kill(), user.killApi()]);
+  await daemon.start();
+  await user.startApi();
+  expect(await docker("wait fast")).toBe("3");
+  expect(toRanges(await docker("logs fast"))).toBe("1-20000");
+  await docker("rm fast");
+});
+
+test("a large log counts for the quota, and is whole after a pause, a move and a start", async () => {
+  const script = `[ -e /2 ] && exec ${flood(9_001, 9_002)}; ${awaitFile("/1")}; ${flood(1, 8_000)}; ${awaitFile("/2")}; ${flood(8_001, 9_000)}`;
+  await docker(`run -d --name loud ${BOX} sh -c`, script);
+  const measure = async () =>
+    ((await user.call("GET", "/projects/acme/quota"))["used"] as { disk_bytes: number }).disk_bytes;
+  const before = await measure();
+  const following = docker("logs -f loud");
+  await docker("exec loud sh -c >/1");
+  await awaitLine("loud", 8_000);
+  await waitFor("the quota's use", async () => (await measure()) > before + 7_900_000);
+
+  await docker("pause loud");
+  expect(toRanges(await docker("logs --tail 5000 loud"))).toBe("3001-8000");
+  const since = new Date().toISOString();
+  const other = await startMember(daemon, "b");
+  onTestFinished(() => other.remove());
+  await cli(daemon, "sandbox move acme/loud b");
+  await docker("unpause loud");
+  await docker("exec -d loud sh -c >/2");
+  expect(toRanges(await following)).toBe("1-9000");
+  await docker("start -a loud");
+  expect(toRanges(await docker("logs loud"))).toBe("1-9002");
+  expect(toRanges(await docker(`logs --since ${since} loud`))).toBe("8001-9002");
+  expect(toRanges(await docker(`logs --until ${since} loud`))).toBe("1-8000");
+  expect(await docker("logs --tail 0 loud")).toBe("");
+});
