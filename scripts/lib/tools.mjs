@@ -55,6 +55,7 @@ export const CURRENT_DOCKER = describeConda("docker-clients", [
   "docker-compose=5.5.1",
   "docker-py=7.1.0",
 ]);
+export const BUILDX = describeConda("docker-buildx", ["docker-buildx=0.34.1"]);
 export const SEAWEEDFS = describeConda("seaweedfs", ["seaweedfs=4.18"]);
 
 /** The Python modules of httpx and of docker's SDK. */

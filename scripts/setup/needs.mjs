@@ -5,7 +5,14 @@ import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findStaticBusybox } from "../lib/busybox.mjs";
 import { unpackDockerd } from "../lib/dockerd.mjs";
-import { CURRENT_DOCKER, SEAWEEDFS, findChromium, findPrograms, guestDir } from "../lib/tools.mjs";
+import {
+  BUILDX,
+  CURRENT_DOCKER,
+  SEAWEEDFS,
+  findChromium,
+  findPrograms,
+  guestDir,
+} from "../lib/tools.mjs";
 import { DEBIAN_KEYRING, unpackPackages } from "../lib/unpacked-packages.mjs";
 import {
   addTool,
@@ -142,6 +149,7 @@ export const NEEDS = {
     provide: () =>
       addTool(join(unpackPackages([DOCKER_CLI], { suite: "trixie" }), "usr/bin/docker")),
   },
+  buildx: { provide: (say) => installFromConda(BUILDX, say) },
   "current-docker": { provide: (say) => installFromConda(CURRENT_DOCKER, say) },
   /** Its name server needs iptables, inside of each container's network namespace. */
   dockerd: { packages: [KEYRING, withProgram("iptables")], provide: unpackDockerd },

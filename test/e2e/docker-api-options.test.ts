@@ -16,7 +16,7 @@ useDockerNode(user);
 
 test("refuses or reports options by name, and gives 127 for a missing program", async () => {
   await expectFailure(`run --device /dev/null ${BOX}`, 125, "Devices");
-  await expectFailure(`run -v ${socket}:/run/docker.sock ${BOX}`, 125, "no folder or regular file");
+  await expectFailure(`run -v ${socket}:/run/docker.sock ${BOX}`, 125, "a bind of docker's socket");
   await expectFailure(
     `run --rm --cap-drop ALL --name gone ${BOX} missing`,
     127,

@@ -68,9 +68,9 @@ await exec.resize({ h: 31, w: 97 });
 stream.write("\\n");
 console.log((await text(stream)).trim());
 await site.stop();`;
-  expect(
-    await runSdk(script, {
-      env: { ...env, TESTCONTAINERS_RYUK_DISABLED: "true" },
-    }),
-  ).toMatchObject({ code: 0, stdout: "copied\n5\n31 97\n", stderr: "" });
+  expect(await runSdk(script, { env })).toMatchObject({
+    code: 0,
+    stdout: "copied\n5\n31 97\n",
+    stderr: "",
+  });
 });

@@ -2,7 +2,8 @@
 import { expect, onTestFinished, test } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
-import { startMember } from "../support/guest-daemon.ts";
+import { guestDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 import { cli } from "../support/web-cluster.ts";
 import { daemon, useDockerNode } from "./setup/docker-node.ts";
 
@@ -63,9 +64,9 @@ test("a fast writer loses no line when the daemon is killed", async () => {
   );
   await awaitLine("fast", 1);
   await docker("exec fast sh -c >/1");
-  await Promise.all([daemon.kill(), user.killApi()]);
+  await daemon.kill();
   await daemon.start();
-  await user.startApi();
+  await user.follow(daemon);
   expect(await docker("wait fast")).toBe("3");
   expect(toRanges(await docker("logs fast"))).toBe("1-20000");
   await docker("rm fast");
@@ -85,9 +86,14 @@ test("a large log counts for the quota, and is whole after a pause, a move and a
   await docker("pause loud");
   expect(toRanges(await docker("logs --tail 5000 loud"))).toBe("3001-8000");
   const since = new Date().toISOString();
-  const other = await startMember(daemon, "b");
+  const other = await guestDaemon(["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
   onTestFinished(() => other.remove());
-  await cli(daemon, "sandbox move acme/loud b");
+  await other.start();
+  await cli(other, "cluster join", (await cli(daemon, "cluster token")).trim());
+  // The new node takes sandboxes once it is a healthy member.
+  await expect
+    .poll(() => cli(daemon, "sandbox move acme/loud b"), { timeout: scaled(40_000), interval: 500 })
+    .toBeDefined();
   await docker("unpause loud");
   await docker("exec -d loud sh -c >/2");
   expect(toRanges(await following)).toBe("1-9000");

@@ -65,13 +65,13 @@ export class DockerUser {
   };
   program = "docker";
   token = "";
-  #daemon: TestDaemon | undefined;
+  #url = "";
   #api: CliProcess | undefined;
 
   /** Creates the project, and loads `BOX`. */
   async open(daemon: TestDaemon, project = "acme"): Promise<void> {
     await cli(daemon, `project create ${project}`);
-    this.#daemon = daemon;
+    this.#url = daemon.url;
     this.token = String(
       (
         JSON.parse(
@@ -87,7 +87,7 @@ export class DockerUser {
   start = async (line: string, ...last: string[]): Promise<CliProcess> =>
     startCli(
       await buildExecutable(),
-      ["--server", this.#daemon!.url, "--token", this.token, ...line.split(" "), ...last],
+      ["--server", this.#url, "--token", this.token, ...line.split(" "), ...last],
       { env: this.env },
     );
 
@@ -100,7 +100,7 @@ export class DockerUser {
   /** Sends a request to /v1 that must succeed. */
   async call(method: string, path: string, body?: object): Promise<Row> {
     const headers = { authorization: `Bearer ${this.token}`, "content-type": "application/json" };
-    const response = await fetch(`${this.#daemon!.url}/v1${path}`, {
+    const response = await fetch(`${this.#url}/v1${path}`, {
       method,
       headers,
       body: JSON.stringify(body),

@@ -1133,6 +1133,12 @@ export interface Routes {
         follow?: boolean | undefined;
         /** begins with this many last lines */
         tail?: number | string | undefined;
+        /** skips stored bytes before this position */
+        from?: number | string | undefined;
+        /** skips output before this Unix time */
+        since_ms?: number | string | undefined;
+        /** false leaves out the kernel's messages */
+        kernel?: boolean | undefined;
         /** gives one event a line, with the source and time of the bytes */
         events?: boolean | undefined;
       };
@@ -3100,6 +3106,10 @@ export type CommitTemplateRequest = {
       }> | undefined;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number | undefined;
+      /** size of the log; default: 2 MiB */
+      log_bytes?: number | undefined;
+      /** while the daemon is down, output waits and is not dropped */
+      log_blocking?: boolean | undefined;
       /** mounts the root file system read-only */
       read_only?: boolean | undefined;
       /** created if missing, and writable in spite of read_only */
@@ -3637,6 +3647,10 @@ export type CreateTemplateRequest = {
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
+    /** size of the log; default: 2 MiB */
+    log_bytes?: number | undefined;
+    /** while the daemon is down, output waits and is not dropped */
+    log_blocking?: boolean | undefined;
     /** mounts the root file system read-only */
     read_only?: boolean | undefined;
     /** created if missing, and writable in spite of read_only */
@@ -4040,6 +4054,15 @@ export type Image = {
   names: Array<string>;
   /** REPOSITORY@DIGEST, if it has come from a registry */
   source?: string;
+  /** what docker's clients know a loaded image by */
+  identity?: {
+    id: string;
+    layers: Array<string>;
+    /** the id is not the digest of its configuration */
+    unverified?: boolean;
+  };
+  /** of its file system */
+  rootfs_digest?: string;
   created_at: string;
   /** of its files */
   size_bytes: number;
@@ -4128,6 +4151,15 @@ export type ImageTemplateRequest = {
   registry_password?: string | undefined;
   /** when to look the image up at its source. Default: missing for images of a registry, always for local ones, except with the role use. An unchanged image keeps its template */
   pull?: "missing" | "always" | "never" | undefined;
+  /** what docker's clients know a loaded image by */
+  identity?: {
+    id: string;
+    layers: ReadonlyArray<string>;
+    /** the id is not the digest of its configuration */
+    unverified?: boolean | undefined;
+  } | undefined;
+  /** an image of the project that is the result, if it can still be started */
+  same_as?: string | undefined;
   /** default: 10Gi */
   writable_layer_size?: string | undefined;
   /** of the sandbox that is to start, such as 2 */
@@ -4194,6 +4226,13 @@ export type Job = {
     key?: string;
     /** of the image that was converted */
     digest?: string;
+    /** what docker's clients know a loaded image by */
+    identity?: {
+      id: string;
+      layers: Array<string>;
+      /** the id is not the digest of its configuration */
+      unverified?: boolean;
+    };
     /** hash of the build that has made it */
     build_key?: string;
     [field: string]: unknown;
@@ -5005,6 +5044,10 @@ export type RenderedRequest = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
+      /** size of the log; default: 2 MiB */
+      log_bytes?: number;
+      /** while the daemon is down, output waits and is not dropped */
+      log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
@@ -5258,6 +5301,10 @@ export type RenderedRequest = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
+      /** size of the log; default: 2 MiB */
+      log_bytes?: number;
+      /** while the daemon is down, output waits and is not dropped */
+      log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
@@ -5635,6 +5682,10 @@ export type ResolveResult = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
+      /** size of the log; default: 2 MiB */
+      log_bytes?: number;
+      /** while the daemon is down, output waits and is not dropped */
+      log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
@@ -6060,6 +6111,10 @@ export type RunBatchRequest = {
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
+    /** size of the log; default: 2 MiB */
+    log_bytes?: number | undefined;
+    /** while the daemon is down, output waits and is not dropped */
+    log_blocking?: boolean | undefined;
     /** mounts the root file system read-only */
     read_only?: boolean | undefined;
     /** created if missing, and writable in spite of read_only */
@@ -6322,6 +6377,10 @@ export type RunSandboxRequest = {
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
+    /** size of the log; default: 2 MiB */
+    log_bytes?: number | undefined;
+    /** while the daemon is down, output waits and is not dropped */
+    log_blocking?: boolean | undefined;
     /** mounts the root file system read-only */
     read_only?: boolean | undefined;
     /** created if missing, and writable in spite of read_only */
@@ -6751,6 +6810,10 @@ export type SandboxConfig = {
     }>;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number;
+    /** size of the log; default: 2 MiB */
+    log_bytes?: number;
+    /** while the daemon is down, output waits and is not dropped */
+    log_blocking?: boolean;
     /** mounts the root file system read-only */
     read_only?: boolean;
     /** created if missing, and writable in spite of read_only */
@@ -6928,6 +6991,10 @@ export type SandboxRequest = {
     }>;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number;
+    /** size of the log; default: 2 MiB */
+    log_bytes?: number;
+    /** while the daemon is down, output waits and is not dropped */
+    log_blocking?: boolean;
     /** mounts the root file system read-only */
     read_only?: boolean;
     /** created if missing, and writable in spite of read_only */
@@ -7264,6 +7331,10 @@ export type Snapshot = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
+      /** size of the log; default: 2 MiB */
+      log_bytes?: number;
+      /** while the daemon is down, output waits and is not dropped */
+      log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
@@ -7615,6 +7686,13 @@ export type Template = {
     key?: string;
     /** of the image that was converted */
     digest?: string;
+    /** what docker's clients know a loaded image by */
+    identity?: {
+      id: string;
+      layers: Array<string>;
+      /** the id is not the digest of its configuration */
+      unverified?: boolean;
+    };
     /** hash of the build that has made it */
     build_key?: string;
     [field: string]: unknown;

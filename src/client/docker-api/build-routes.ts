@@ -15,7 +15,7 @@ import { runTar } from "../../system/tar-program.ts";
 import { unsupported } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError } from "./errors.ts";
-import { Exchange } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
 import { parseFields } from "./field-names.ts";
 import { toDockerId, toImageId } from "./ids.ts";
 import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
@@ -33,18 +33,27 @@ import { toMemory } from "./sandbox-request.ts";
 
 const pairsSchema = z.record(z.string(), z.string());
 
-const readPairs = (call: Exchange, name: string) => parseFields(pairsSchema, call.text(name));
+const readPairs = (call: Query, name: string) => parseFields(pairsSchema, call.text(name));
+
+interface DockerfileBuild {
+  readonly context: { readonly dir: string; readonly dockerfile: string; readonly file: string };
+  readonly names: readonly string[];
+  readonly print: (line: string) => void;
+  readonly findLogin: (host: string) => Promise<object>;
+  /** Returns the image that stands for a name in the Dockerfile. */
+  readonly resolveName?: (name: string, architecture: string) => Promise<string>;
+  /** Called when the request has proved valid. */
+  readonly onStart?: () => void;
+}
 
 /** Finds or pulls the images that the Dockerfile names, with the client's logins. */
 async function findParents(
   engine: Engine,
-  call: Exchange,
+  call: Query,
+  { findLogin, resolveName }: DockerfileBuild,
   text: string,
   options: TranslateOptions,
 ) {
-  const logins = Object.entries(
-    readJsonHeader(call, "x-registry-config", z.record(z.string(), loginSchema)),
-  );
   const parents = new Map<string, ParentImage & { readonly template: string }>();
   // An image's ENV or ONBUILD can name further stages, so each result may change the list.
   for (;;) {
@@ -52,44 +61,46 @@ async function findParents(
       ({ image }) => image !== SCRATCH && !parents.has(image),
     )?.image;
     if (!name) return parents;
-    let image = await findImage(engine.client, name);
+    const source = (await resolveName?.(name, options.architecture)) ?? name;
+    let image = await findImage(engine.client, source);
     const isOther =
       findPlatform(call) !== undefined && image?.config.architecture !== options.architecture;
     if (image === undefined || ((call.flag("pull") || isOther) && image.source !== undefined)) {
-      const reference = parseReference(name);
-      const host = reference.kind === "registry" ? reference.host : undefined;
-      const [, login = {}] =
-        logins.find(
-          ([server]) =>
-            server.replace(/^https?:\/\/|\/.*/g, "").replace(/^index\.(?=docker\.io$)/, "") ===
-            host,
-        ) ?? [];
-      image = await pullImage(engine, call, name, login);
+      const reference = parseReference(source);
+      const login = reference.kind === "registry" ? await findLogin(reference.host) : {};
+      image = await pullImage(engine, call, source, login);
     }
     const { env, shell = [], on_build = [] } = image.config;
     parents.set(name, { env, shell, on_build, template: image.template_id });
   }
 }
 
-async function build(engine: Engine, call: Exchange, scratch: string): Promise<void> {
-  for (const name of ["remote", "extrahosts", "ulimits", "networkmode", "cpuquota", "cpusetcpus"]) {
-    if (!/^(|0|null|\[\]|default|bridge)$/.test(call.text(name)))
-      throw unsupported(`the option ${name} of a build`);
-  }
-  const names = call.url.searchParams.getAll("t").filter((name) => name !== "");
-  for (const name of names) parseReference(name);
+/** @returns the folder with the files */
+export async function unpackContext(
+  archive: AsyncIterable<Uint8Array>,
+  scratch: string,
+): Promise<string> {
   // The archive may set the mode of its own folder, which must stay private.
   const dir = join(scratch, "context");
   await mkdir(dir);
   await runTar(["-x", "-p", "--no-same-owner", "-f", "-", "-C", dir], ({ input, output }) => {
     output.resume();
     return pipeline(
-      changeArchive(call.request, (entry) => entry),
+      changeArchive(archive, (entry) => entry),
       input,
     );
   });
-  const file = call.text("dockerfile") || "Dockerfile";
-  const dockerfile = join(dir, join("/", file));
+  return dir;
+}
+
+/** @returns the template's id */
+export async function buildDockerfile(
+  engine: Engine,
+  call: Query,
+  wanted: DockerfileBuild,
+): Promise<string> {
+  const { context, names, print } = wanted;
+  const { dockerfile, file } = context;
   if (!existsSync(dockerfile))
     throw new DockerError(400, `Cannot locate specified Dockerfile: ${file}`);
   const text = await readTextFile(dockerfile, "the Dockerfile");
@@ -102,10 +113,9 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
     target: call.text("target") || undefined,
     buildArgs: new Map(Object.entries(readPairs(call, "buildargs"))),
   };
-  const print = (line: string) => void (call.flag("q") || call.line({ stream: `${line}\n` }));
-  call.begin();
+  wanted.onStart?.();
 
-  const parents = await findParents(engine, call, text, options);
+  const parents = await findParents(engine, call, wanted, text, options);
   if (call.flag("shmsize"))
     print("note: shmsize has no effect: /dev/shm may take half of the VM's memory");
   const complete = ({ memory, image_changes, ...request }: BuildTemplateRequest) => ({
@@ -118,14 +128,36 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
       labels: { ...image_changes?.labels, ...readPairs(call, "labels") },
     },
   });
-  const templateId = await buildImage(engine, call, {
-    text,
-    options,
-    parents,
+  return buildImage(engine, call, { text, options, parents, context, names, complete, print });
+}
+
+async function build(engine: Engine, call: Exchange, scratch: string): Promise<void> {
+  if (call.text("version") === "2")
+    throw new DockerError(
+      400,
+      `${unsupported("BuildKit without buildx").message}: set DOCKER_BUILDKIT=0`,
+    );
+  for (const name of ["remote", "extrahosts", "ulimits", "networkmode", "cpuquota", "cpusetcpus"]) {
+    if (!/^(|0|null|\[\]|default|bridge)$/.test(call.text(name)))
+      throw unsupported(`the option ${name} of a build`);
+  }
+  const names = call.url.searchParams.getAll("t").filter((name) => name !== "");
+  for (const name of names) parseReference(name);
+  const dir = await unpackContext(call.request, scratch);
+  const file = call.text("dockerfile") || "Dockerfile";
+  const dockerfile = join(dir, join("/", file));
+  const print = (line: string) => void (call.flag("q") || call.line({ stream: `${line}\n` }));
+  const logins = Object.entries(
+    readJsonHeader(call, "x-registry-config", z.record(z.string(), loginSchema)),
+  );
+  const toHost = (server: string) =>
+    server.replace(/^https?:\/\/|\/.*/g, "").replace(/^index\.(?=docker\.io$)/, "");
+  const templateId = await buildDockerfile(engine, call, {
     context: { dir, dockerfile, file },
     names,
-    complete,
     print,
+    findLogin: async (host) => logins.find(([server]) => toHost(server) === host)?.[1] ?? {},
+    onStart: () => call.begin(),
   });
   const ID = toImageId(templateId);
   await call.line(call.flag("q") ? { stream: `${ID}\n` } : { aux: { ID } });

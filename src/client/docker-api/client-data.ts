@@ -5,6 +5,8 @@ import { containerConfigSchema, portBindingsSchema } from "./container-config.ts
 export const clientDataSchema = z.object({
   /** Without variables, labels and the command, which the sandbox has. */
   config: containerConfigSchema,
+  /** Present if the image has an id apart from its template's. */
+  imageId: z.string().optional(),
   entrypointLength: z.number(),
   /** Of the docker-api that has created it, which alone opens its machine to the container. */
   signature: z.string().optional(),

@@ -54,6 +54,11 @@ async function resolveMounts(
       return volume && isBindVolume(volume) ? toBind(signatures, volume, mount) : mount;
     }),
   );
+  for (const { name, bind } of mounts) {
+    // Clients name the usual path, at which `-v` would otherwise create a folder.
+    if (bind !== undefined && (name.endsWith("/docker.sock") || name === signatures.origin.socket))
+      throw unsupported(`a bind of docker's socket ${name}`);
+  }
   return {
     volumes: mounts.filter(({ bind }) => bind === undefined),
     binds: mounts
@@ -78,6 +83,7 @@ async function startSandbox(
   const name = call.text("name").replace(/^\//, "");
   const data = clientDataSchema.parse({
     config: { ...kept, Env: Env.filter((variable) => !variable.includes("=")) },
+    imageId: image.identity?.id,
     entrypointLength: Entrypoint.length,
     ...(await ports.choose(config)),
     binds: mounts.binds,

@@ -1,5 +1,5 @@
 /** `docker ps`. Filters apply to the list of sandboxes first, which saves a request for each. */
-import { labelFilter, listNeededVolumes } from "../../domain/index.ts";
+import { isMainRunning, labelFilter, listNeededVolumes } from "../../domain/index.ts";
 import { listAll } from "../api/pages.ts";
 import { isBindVolume } from "./bind-volumes.ts";
 import { summarizeContainer, toContainerState, toMounts } from "./container-views.ts";
@@ -29,9 +29,38 @@ function hasLabel({ name, labels, sandbox }: Container, value: string): boolean 
 const hasMount = (container: Container, value: string): boolean =>
   toMounts(container).some(({ Name, Destination }) => Name === value || Destination === value);
 
+/** Reads `PORT[-PORT][/PROTOCOL]`. The result tests a port such as `80/tcp`. @throws DockerError */
+function parsePortFilter(value: string): (port: string) => boolean {
+  const [, first, last = first, wanted = "tcp"] =
+    /^(\d+)(?:-(\d+))?(?:\/(\w+))?$/.exec(value) ?? [];
+  if (!(Number(first) <= Number(last) && Number(last) <= 65_535))
+    throw new DockerError(400, `invalid port filter '${value}': expected PORT[-PORT][/PROTOCOL]`);
+  return (port) => {
+    const [number, protocol = "tcp"] = port.split("/");
+    return protocol === wanted && Number(number) >= Number(first) && Number(number) <= Number(last);
+  };
+}
+
+/** As in docker, only a running container has ports, and a match of either filter is enough. */
+function compilePortFilters(call: FilterSource, nowMs: number) {
+  const { publish = [], expose = [] } = readFilters(call);
+  const [outer, inner] = [publish.map(parsePortFilter), expose.map(parsePortFilter)];
+  return (container: Container): boolean => {
+    const { Ports } = summarizeContainer(container, nowMs);
+    const published = Ports.map(({ PublicPort, Type }) => `${PublicPort}/${Type}`);
+    const exposed = isMainRunning(container.sandbox)
+      ? Object.keys(container.config.ExposedPorts ?? {})
+      : [];
+    return outer.some((fits) => published.some(fits)) || inner.some((fits) => exposed.some(fits));
+  };
+}
+
 /** Makes the tests that need no configuration. They keep each container that may fit. */
-async function prepareTests({ client }: ListDeps, call: FilterSource, nowMs: number) {
-  const { ancestor = [], network = [], volume = [] } = readFilters(call);
+async function prepareTests({ client, containers }: ListDeps, call: FilterSource, nowMs: number) {
+  const { ancestor = [], network = [], volume = [], before = [], since = [] } = readFilters(call);
+  const creations = new Map<string, string>();
+  for (const text of [...before, ...since])
+    creations.set(text, (await containers.getLastKnown(text)).sandbox.created_at);
   const imageIds = new Map<string, string | undefined>();
   for (const text of ancestor) imageIds.set(text, (await findImage(client, text))?.template_id);
   const networks = network.length > 0 ? await listAll(client, "GET /v1/networks") : [];
@@ -45,6 +74,10 @@ async function prepareTests({ client }: ListDeps, call: FilterSource, nowMs: num
     id: ({ id }, value) => id.startsWith(value),
     name: ({ name }, value) => [name, `/${name}`].some((text) => new RegExp(value).test(text)),
     label: hasLabel,
+    before: ({ sandbox }, value) => sandbox.created_at < (creations.get(value) ?? ""),
+    since: ({ sandbox }, value) => sandbox.created_at > (creations.get(value) ?? ""),
+    publish: () => true,
+    expose: () => true,
     status: (container, value) => state(container).Status === value,
     exited: (container, value) =>
       state(container).Status === "exited" && state(container).ExitCode === Number(value),
@@ -69,7 +102,13 @@ export async function listContainers(deps: ListDeps, call: Pick<Exchange, "text"
   const nowMs = deps.io.clock.now();
   const tests = await prepareTests(deps, call, nowMs);
   const mayFit = compileFilters<Container>(call, tests);
-  const fits = compileFilters<Container>(call, { ...tests, volume: hasMount });
+  const hasPort = compilePortFilters(call, nowMs);
+  const fits = compileFilters<Container>(call, {
+    ...tests,
+    volume: hasMount,
+    publish: hasPort,
+    expose: hasPort,
+  });
   const limit = Math.max(0, Number(call.text("limit"))) || undefined;
   const showsAll = call.flag("all") || limit !== undefined || "status" in readFilters(call);
   const candidates = await deps.containers.list(

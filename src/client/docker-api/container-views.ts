@@ -134,7 +134,7 @@ export function inspectContainer(container: Container, nowMs: number) {
     Path: command[0],
     Args: command.slice(1),
     State: toContainerState(container, nowMs),
-    Image: toImageId(sandbox.variant_of ?? sandbox.template_id),
+    Image: container.imageId ?? toImageId(sandbox.variant_of ?? sandbox.template_id),
     RestartCount: sandbox.restart_count ?? 0,
     Driver: "templatecenter",
     Platform: "linux",
@@ -197,7 +197,7 @@ export function summarizeContainer(container: Container, nowMs: number) {
     Id: id,
     Names: [`/${name}`],
     Image: config.Image,
-    ImageID: toImageId(sandbox.variant_of ?? sandbox.template_id),
+    ImageID: container.imageId ?? toImageId(sandbox.variant_of ?? sandbox.template_id),
     Command: stored.main?.command.join(" ") ?? "",
     Created: Math.floor(Date.parse(sandbox.created_at) / 1_000),
     Ports: listOpenPorts(container).map(({ port, host, local, protocol }) => ({

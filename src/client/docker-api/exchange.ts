@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import type { z } from "zod";
 import { DockerError } from "./errors.ts";
@@ -30,12 +31,16 @@ export function frameOutput(
   return frame;
 }
 
+/** The parameters of a request, and its lifetime. */
+export type Query = Pick<Exchange, "text" | "flag" | "signal">;
+
 export class Exchange {
   readonly request: IncomingMessage;
   readonly url: URL;
   /** Aborts when the response has ended, or the client has disconnected. */
   readonly signal: AbortSignal;
   readonly #output: ServerResponse | Socket;
+  #body: string | undefined;
   hasResponded = false;
 
   /** @param output the socket, for a request with an Upgrade header */
@@ -64,6 +69,10 @@ export class Exchange {
   }
 
   async json<Body>(schema: z.ZodType<Body>): Promise<Body> {
+    return parseFields(schema, (this.#body ??= await this.#readBody()));
+  }
+
+  async #readBody(): Promise<string> {
     let bytes = await buffer(this.request);
     const length = Number(this.request.headers["content-length"] ?? 0);
     // Older versions of Node.js leave the body of an upgrade in the socket.
@@ -72,7 +81,7 @@ export class Exchange {
       if (part === null) await once(this.input, "readable", { signal: this.signal });
       else bytes = Buffer.concat([bytes, part]);
     }
-    return parseFields(schema, bytes.toString());
+    return bytes.toString();
   }
 
   #writeHead(status: number, own: Record<string, string>): void {
@@ -88,6 +97,16 @@ export class Exchange {
   begin(type = "application/json", headers: Record<string, string> = {}): void {
     if (this.input === undefined) this.#writeHead(200, { "Content-Type": type, ...headers });
     else this.#writeHead(101, { "Content-Type": type, Connection: "Upgrade", Upgrade: "tcp" });
+  }
+
+  /** Hands the connection over to another protocol. @throws DockerError */
+  upgrade(protocol: string): Duplex {
+    const { input: socket } = this;
+    if (socket === undefined) throw new DockerError(400, `expected an upgrade to ${protocol}`);
+    this.#writeHead(101, { Connection: "Upgrade", Upgrade: protocol });
+    socket.once("end", () => socket.destroy());
+    // HTTP/2 would take over a socket's handle, and bypass what the socket has buffered.
+    return Duplex.from({ readable: socket, writable: socket }).on("error", () => undefined);
   }
 
   send(status: number, value?: object): void {

@@ -6,6 +6,7 @@ import { join, posix } from "node:path";
 import { pipeline } from "node:stream/promises";
 import type { ArchiveEntry, SandboxInfo } from "../../domain/index.ts";
 import { changeArchive, listArchive, writeArchive } from "../../formats/archives.ts";
+import { computeDigest } from "../../formats/oci/digest.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
 import { ARCHIVE_END } from "../../formats/tar/tar-writer.ts";
 import type { Client } from "../api/client.ts";
@@ -15,7 +16,7 @@ import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { getImage, listTags, toDockerConfig, withScratchFolder } from "./images.ts";
+import { getIdentity, getImage, listTags, toDockerConfig, withScratchFolder } from "./images.ts";
 import { takeLease } from "../api/lease.ts";
 
 const KERNEL_FOLDERS = ["dev", "proc", "sys", "lost+found"];
@@ -194,8 +195,7 @@ async function save(
     );
     await pipeline(createReadStream(join(dir, layer)), hash);
     const rootfs = { type: "layers", diff_ids: [`sha256:${hash.digest("hex")}`] };
-    await writeFile(
-      join(dir, Config),
+    const config = Buffer.from(
       JSON.stringify({
         architecture,
         os,
@@ -204,9 +204,12 @@ async function save(
         rootfs,
       }),
     );
+    await writeFile(join(dir, Config), config);
     manifest.push({
       Config,
       Layers: [layer],
+      // The layer is packed anew, so the configuration's digest is not the image's id.
+      SavedFrom: { [computeDigest(config)]: getIdentity(image) },
       RepoTags: listTags(image).filter((tag) => isSameName(tag, name)),
     });
   }

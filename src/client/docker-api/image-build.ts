@@ -13,7 +13,7 @@ import { followLog } from "../api/job-lines.ts";
 import { supportsPublishing } from "../sandboxes/port-publisher.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError } from "./errors.ts";
-import { Exchange } from "./exchange.ts";
+import type { Query } from "./exchange.ts";
 import { publishImage } from "./images.ts";
 
 export type Parents = ReadonlyMap<string, ParentImage & { readonly template: string }>;
@@ -46,7 +46,7 @@ function describeFailure(message: string, step: BuildStep | undefined): string {
 /** @returns the template's id @throws DockerError */
 export async function buildImage(
   engine: Engine,
-  call: Exchange,
+  call: Query,
   {
     text,
     options,

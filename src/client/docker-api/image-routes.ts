@@ -1,21 +1,15 @@
 /** Routes that pull, load, list, name and remove images. */
-import { createReadStream, createWriteStream } from "node:fs";
-import { join } from "node:path";
-import { pipeline } from "node:stream/promises";
-import { z } from "zod";
 import { type ImageInfo, labelFilter } from "../../domain/index.ts";
-import { openArchive } from "../../formats/oci/archive.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
-import { createUpload } from "../dockerfile/archive.ts";
-import { sendUploads } from "../dockerfile/build-calls.ts";
 import { importImage } from "./commit-routes.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { compileFilters, isTrue, readFilters } from "./filters.ts";
-import { toDockerId, toImageId } from "./ids.ts";
+import { toDockerId } from "./ids.ts";
+import { loadImages } from "./image-load.ts";
 import {
-  convertImage,
+  getIdentity,
   getImage,
   joinName,
   listImages,
@@ -34,16 +28,22 @@ import {
   type ReferencePattern,
   parseReferencePattern,
 } from "../../formats/oci/reference-pattern.ts";
-import { open } from "node:fs/promises";
-
-const manifestSchema = z.array(z.object({ RepoTags: z.array(z.string()).nullish() }));
 
 const describe = (image: ImageInfo) => ({
-  Id: toImageId(image.template_id),
+  Id: getIdentity(image).id,
   RepoTags: listTags(image),
   RepoDigests: image.source === undefined ? [] : [shortName(image.source)],
   Size: image.size_bytes,
   VirtualSize: image.size_bytes,
+});
+
+export const summarizeImage = (image: ImageInfo) => ({
+  ...describe(image),
+  ParentId: "",
+  Created: Math.floor(Date.parse(image.created_at) / 1_000),
+  Labels: image.config.labels,
+  SharedSize: -1,
+  Containers: -1,
 });
 
 /** As docker does, a list with patterns shows only the names that match. */
@@ -89,40 +89,22 @@ async function pull(engine: Engine, call: Exchange): Promise<void> {
   await report({ status: `Status: ${outcome} for ${shortName(name)}` });
 }
 
-async function load(engine: Engine, call: Exchange, dir: string): Promise<void> {
-  const { io, client } = engine;
-  const path = join(dir, "image");
-  await pipeline(call.request, createWriteStream(path));
-  call.begin();
-  const archive = await openArchive(path, () => open(join(dir, "plain"), "wx+"), call.signal);
-  const manifest = await archive
-    .find("manifest.json")
-    .then((file) => file.read())
-    .finally(() => archive.close());
-  const entries = manifestSchema.parse(JSON.parse(Buffer.from(manifest).toString()));
-  const upload = await createUpload(() => createReadStream(path));
-  await sendUploads(io, client, new Map([[upload.hash, upload]]), false);
-  for (const [index, { RepoTags }] of entries.entries()) {
-    const names = RepoTags ?? [];
-    const image = await convertImage(
-      engine,
-      call,
-      { image: `docker-archive:@${upload.hash}:@${index}` },
-      names,
-    );
-    for (const name of names) await call.line({ stream: `Loaded image: ${shortName(name)}\n` });
-    if (names.length === 0)
-      await call.line({ stream: `Loaded image ID: ${toImageId(image.template_id)}\n` });
-  }
+/** Makes the filter `before` or `since`. */
+async function compareAge(client: Engine["client"], names: readonly string[] = [], sign: 1 | -1) {
+  const others = await Promise.all(names.map((name) => getImage(client, name)));
+  return ({ created_at }: ImageInfo) =>
+    others.every((other) => sign * (Date.parse(created_at) - Date.parse(other.created_at)) > 0);
 }
 
 export const imageRoutes: EngineRoutes = {
   "POST /images/create": (engine, call) => withErrorLine(call, () => pull(engine, call)),
   "POST /images/load": (engine, call) =>
-    withErrorLine(call, () => withScratchFolder((dir) => load(engine, call, dir))),
+    withErrorLine(call, () => withScratchFolder((dir) => loadImages(engine, call, dir))),
   async "GET /images/json"({ client }, call) {
     const fits = compileFilters<ImageInfo>(call, {
       reference: () => true,
+      before: await compareAge(client, readFilters(call)["before"], -1),
+      since: await compareAge(client, readFilters(call)["since"], 1),
       label: ({ config }, value) => labelFilter(value)(config.labels),
       dangling: ({ names }, value) => (names.length === 0) === isTrue(value),
     });
@@ -130,14 +112,7 @@ export const imageRoutes: EngineRoutes = {
     const images = (await listImages(client))
       .filter(fits)
       .flatMap((image) => withMatchingNames(image, patterns));
-    return images.map((image) => ({
-      ...describe(image),
-      ParentId: "",
-      Created: Math.floor(Date.parse(image.created_at) / 1_000),
-      Labels: image.config.labels,
-      SharedSize: -1,
-      Containers: -1,
-    }));
+    return images.map(summarizeImage);
   },
   async "GET /images/*/json"({ client }, _call, name) {
     const image = await getImage(client, name);
@@ -149,6 +124,7 @@ export const imageRoutes: EngineRoutes = {
       Architecture: config.architecture,
       Os: config.os,
       Config: toDockerConfig(config),
+      RootFS: { Type: "layers", Layers: getIdentity(image).layers },
     };
   },
   /** An image is one file system here, without layers. */

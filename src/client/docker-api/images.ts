@@ -4,7 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { z } from "zod";
 import {
+  type ImageIdentity,
   type ImageInfo,
+  type ImageTemplateRequest,
   type JobInfo,
   type RemoveImageOptions,
   isAppError,
@@ -17,15 +19,15 @@ import { watchJob } from "../api/job-watch.ts";
 import { parsePlatform } from "../sandboxes/platform.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
-import { Exchange } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
 import { parseFields } from "./field-names.ts";
-import { findByShortId, fromDockerId, toImageId } from "./ids.ts";
+import { fromDockerId, toImageId } from "./ids.ts";
 import { toKeys } from "./sandbox-request.ts";
 
 export const shortName = (reference: string): string =>
   reference.replace(/^docker\.io\/(library\/)?/, "");
 
-export const findPlatform = (call: Exchange): string | undefined =>
+export const findPlatform = (call: Query): string | undefined =>
   call.text("platform") === "" ? undefined : parsePlatform(call.text("platform"));
 
 /** Returns a header that has JSON in base64. */
@@ -41,20 +43,23 @@ export const loginSchema = z
 export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
   (await client.call("GET /v1/images", { query: { name } })).items;
 
+/** A loaded image has the id and the layers of its archive. Any other image is one layer. */
+export const getIdentity = ({ identity, template_id, rootfs_digest }: ImageInfo): ImageIdentity =>
+  identity ?? { id: toImageId(template_id), layers: rootfs_digest ? [rootfs_digest] : [] };
+
 /** @param text a name, an id, or the beginning of an id */
 export async function findImage(client: Client, text: string): Promise<ImageInfo | undefined> {
   const bare = text.replace(/^sha256:/, "");
   const named = await listImages(client, fromDockerId("tpl", bare)).catch(
     ignoreErrors("image_not_found", "invalid_image_reference"),
   );
-  return (
-    named?.[0] ??
-    findByShortId(
-      bare,
-      () => listImages(client),
-      (one) => one.template_id,
-    )
+  if (named?.[0] !== undefined || !/^[0-9a-f]{1,64}$/.test(bare)) return named?.[0];
+  const found = (await listImages(client)).filter((one) =>
+    getIdentity(one).id.startsWith(`sha256:${bare}`),
   );
+  if (new Set(found.map((one) => getIdentity(one).id)).size > 1)
+    throw new DockerError(400, `multiple IDs found with provided prefix: ${bare}`);
+  return found[0];
 }
 
 export async function getImage(client: Client, text: string): Promise<ImageInfo> {
@@ -77,8 +82,8 @@ export async function publishImage(
 /** @param onJob is called only if the image needs a conversion */
 export async function convertImage(
   engine: Engine,
-  call: Exchange,
-  request: { readonly image: string },
+  call: Query,
+  request: ImageTemplateRequest,
   names: readonly string[],
   onJob: (job: JobInfo) => void = () => undefined,
 ): Promise<ImageInfo> {
@@ -96,7 +101,7 @@ export async function convertImage(
 
 export const pullImage = (
   engine: Engine,
-  call: Exchange,
+  call: Query,
   image: string,
   login: object,
   onJob?: (job: JobInfo) => void,
@@ -154,11 +159,12 @@ export const toDockerConfig = (config: ImageInfo["config"]) => ({
 
 /** @param name one of its names, or its template's id */
 export async function removeImage(client: Client, name: string, options: RemoveImageOptions) {
+  const [image] = await listImages(client, name);
   const { untagged, deleted } = await client.call("DELETE /v1/images", {
     query: { name, ...options },
   });
   return [
     ...untagged.map((one) => ({ Untagged: shortName(one) })),
-    ...(deleted === undefined ? [] : [{ Deleted: toImageId(deleted) }]),
+    ...(deleted === undefined ? [] : [{ Deleted: image?.identity?.id ?? toImageId(deleted) }]),
   ];
 }

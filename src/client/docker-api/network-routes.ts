@@ -65,11 +65,12 @@ const describe = (network: NetworkRecord) => ({
   Labels: withoutOwnerLabels(network.labels),
 });
 
-const listNetworks = async ({ client, project }: Engine) =>
+export const listNetworks = async ({ client, project }: Engine) =>
   (await client.call("GET /v1/networks")).items.filter((one) => one.project === project);
 
 /** Like volumes, other networks can be used by their name. */
-const isDockers = (network: NetworkRecord): boolean => readOwner(network)?.client === OWNER.client;
+export const isDockers = (network: NetworkRecord): boolean =>
+  readOwner(network)?.client === OWNER.client;
 
 async function getNetwork(engine: Engine, text: string, status = 404): Promise<NetworkRecord> {
   const all = await listNetworks(engine);
@@ -129,7 +130,10 @@ async function withRunningMembers(
 }
 
 /** For docker, only running containers keep a network in use. */
-async function remove({ client, watch }: Engine, network: NetworkRecord): Promise<void> {
+export async function removeNetwork(
+  { client, watch }: Engine,
+  network: NetworkRecord,
+): Promise<void> {
   await client.call("DELETE /v1/networks/{name}", {
     params: { name: network.name },
     query: { disconnect: OWNER.client },
@@ -197,7 +201,7 @@ export const dockerNetworkRoutes: EngineRoutes = {
   "POST /networks/*/connect": (engine, call, text) => changeMember(engine, call, text, "PUT"),
   "POST /networks/*/disconnect": (engine, call, text) => changeMember(engine, call, text, "DELETE"),
   async "DELETE /networks/*"(engine, _call, text) {
-    await remove(engine, await getNetwork(engine, text)).catch((error: unknown) => {
+    await removeNetwork(engine, await getNetwork(engine, text)).catch((error: unknown) => {
       if (!isAppError(error, "network_in_use")) throw error;
       throw new DockerError(
         403,
@@ -210,7 +214,7 @@ export const dockerNetworkRoutes: EngineRoutes = {
     for (const network of (await listNetworks(engine))
       .filter(isDockers)
       .filter(compilePrune(engine, call))) {
-      await remove(engine, network).then(
+      await removeNetwork(engine, network).then(
         () => NetworksDeleted.push(network.name),
         ignoreErrors("network_in_use", "network_not_found"),
       );

@@ -7,11 +7,13 @@ import { AppError } from "../../domain/index.ts";
 import { plain } from "../api/plain-text.ts";
 import { archiveRoutes } from "./archive-routes.ts";
 import { buildRoutes } from "./build-routes.ts";
+import { createBuildKitRoutes } from "./buildkit/routes.ts";
 import { commitRoutes } from "./commit-routes.ts";
 import { configRoutes } from "./config-routes.ts";
 import { unsupported } from "./container-config.ts";
 import { ContainerWatch } from "./container-watch.ts";
 import { Containers } from "./containers.ts";
+import { reportDiskUsage } from "./disk-usage.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, toDockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -23,6 +25,7 @@ import { dockerNetworkRoutes } from "./network-routes.ts";
 import { outputRoutes } from "./output-routes.ts";
 import { pruneRoutes } from "./prune-routes.ts";
 import { PublishedPorts } from "./published-ports.ts";
+import { withReapers } from "./reaper/routes.ts";
 import { reportRoutes } from "./report-routes.ts";
 import { ServedFolders } from "./served-folders.ts";
 import { Signatures } from "./signatures.ts";
@@ -37,14 +40,16 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
     ...archiveRoutes,
     ...imageRoutes,
     ...buildRoutes,
+    ...createBuildKitRoutes(),
     ...volumeRoutes,
     ...dockerNetworkRoutes,
     ...commitRoutes,
     ...exportRoutes,
     ...pruneRoutes,
     ...configRoutes,
+    "GET /system/df": reportDiskUsage,
   };
-  const routes = Object.entries(table).map(([key, handle]) => ({
+  const routes = Object.entries(withReapers(table)).map(([key, handle]) => ({
     pattern: new RegExp(`^${key.replace("*", "(.+)")}$`),
     handle,
   }));
@@ -52,8 +57,7 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
     const line = `${call.request.method} ${call.url.pathname}`;
     try {
       const found = routes.find(({ pattern }) => pattern.test(line));
-      const advice = /^POST \/(session|grpc)/.test(line) ? ": set DOCKER_BUILDKIT=0" : "";
-      if (found === undefined) throw new DockerError(501, unsupported(line).message + advice);
+      if (found === undefined) throw new DockerError(501, unsupported(line).message);
       const result = (await found.handle(
         engine,
         call,

@@ -34,7 +34,7 @@ const getVolume = (client: Client, name: string) =>
 export const findVolume = (client: Client, name: string) =>
   getVolume(client, name).catch(ignoreErrors("volume_not_found"));
 
-function describe(volume: VolumeInfo) {
+export function describeVolume(volume: VolumeInfo) {
   const labels = withoutOwnerLabels(volume.labels);
   return {
     Name: volume.name,
@@ -52,7 +52,7 @@ async function inspect(client: Client, name: string) {
   // Compose would take a volume without its labels for another project's.
   if (volume.unreachable === true)
     throw new DockerError(503, `get ${name}: its node ${volume.node_id} does not respond`);
-  return describe(volume);
+  return describeVolume(volume);
 }
 
 /** The daemon names the users of a volume, except for binds, which it does not know. */
@@ -112,7 +112,10 @@ export const volumeRoutes: EngineRoutes = {
       driver: (_volume, value) => value === "local",
       dangling: ({ isUnused }, value) => isUnused === isTrue(value),
     });
-    return { Volumes: (await listVolumes(engine)).filter(fits).map(describe), Warnings: null };
+    return {
+      Volumes: (await listVolumes(engine)).filter(fits).map(describeVolume),
+      Warnings: null,
+    };
   },
   "GET /volumes/*": ({ client }, _call, name) => inspect(client, name),
   async "POST /volumes/create"({ client, signatures }, call) {

@@ -6,6 +6,17 @@ import { z } from "zod";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 
+const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/, "must be a SHA-256 digest");
+
+export const imageIdentitySchema = z
+  .object({
+    id: digestSchema,
+    layers: z.array(digestSchema).max(512),
+    unverified: z.boolean().optional().describe("the id is not the digest of its configuration"),
+  })
+  .describe("what docker's clients know a loaded image by");
+export type ImageIdentity = z.infer<typeof imageIdentitySchema>;
+
 export const templatePurposeSchema = z.object({
   purpose: shortTextSchema
     .optional()
@@ -16,6 +27,7 @@ export const templatePurposeSchema = z.object({
         .optional()
         .describe("hash of its reference and settings, while it has the name of its source"),
       digest: shortTextSchema.optional().describe("of the image that was converted"),
+      identity: imageIdentitySchema.optional(),
       build_key: shortTextSchema.optional().describe("hash of the build that has made it"),
     })
     .optional()

@@ -67,7 +67,13 @@ export function adaptContainerToNode(
   node: Pick<NodeFact, "features"> | undefined,
 ): RunSandboxRequest {
   if (request.guest === undefined || node === undefined || supportsMounts(node)) return request;
-  const { container: _container, domain_name, ...guest } = request.guest;
+  const {
+    container: _container,
+    log_bytes: _bytes,
+    log_blocking: _blocking,
+    domain_name,
+    ...guest
+  } = request.guest;
   if (domain_name !== undefined)
     guest.sysctls = { "kernel.domainname": domain_name, ...guest.sysctls };
   return { ...request, guest };

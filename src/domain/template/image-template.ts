@@ -5,6 +5,7 @@
 import { z } from "zod";
 import { inspectImageSchema } from "../image/image-inspection.ts";
 import { imageConfigSchema } from "../records/artifact-schema.ts";
+import { imageIdentitySchema } from "../records/template-purpose.ts";
 
 export const imageTemplateRequestSchema = inspectImageSchema.extend({
   pull: z
@@ -14,6 +15,12 @@ export const imageTemplateRequestSchema = inspectImageSchema.extend({
       "when to look the image up at its source. Default: missing for images of a registry, " +
         "always for local ones, except with the role use. An unchanged image keeps its template",
     ),
+  identity: imageIdentitySchema.optional(),
+  same_as: z
+    .string()
+    .max(256)
+    .optional()
+    .describe("an image of the project that is the result, if it can still be started"),
   writable_layer_size: z.string().trim().min(1).max(32).optional().describe("default: 10Gi"),
   cpus: z.string().max(32).optional().describe("of the sandbox that is to start, such as 2"),
   memory: z.string().max(32).optional().describe("of the sandbox that is to start, such as 512Mi"),
@@ -47,6 +54,8 @@ export const imageInfoSchema = z.object({
   template_id: z.string(),
   names: z.array(z.string()).describe("normalised references that mean it"),
   source: z.string().optional().describe("REPOSITORY@DIGEST, if it has come from a registry"),
+  identity: imageIdentitySchema.optional(),
+  rootfs_digest: z.string().optional().describe("of its file system"),
   created_at: z.string(),
   size_bytes: z.number().describe("of its files"),
   config: imageConfigSchema.describe("without variables if the caller may not run it"),

@@ -55,7 +55,7 @@ export function findNamedImage(
   return template !== undefined && isOwnImage(template, project) ? template.template_id : undefined;
 }
 
-const isOwnImage = (template: TemplateRecord, project: string | undefined): boolean =>
+export const isOwnImage = (template: TemplateRecord, project: string | undefined): boolean =>
   template.project === project &&
   template.variant_of === undefined &&
   isImage(template) &&
@@ -194,8 +194,11 @@ export class ImageNames {
     const byTemplate = groupBy([...targets], ([, id]) => id);
     const describe = (template: TemplateRecord): ImageInfo[] => {
       const { template_id, created_at, artifact_id = "" } = template;
-      const { image_config: config, data_bytes: size_bytes = 0 } =
-        records.get("artifact", artifact_id) ?? {};
+      const {
+        image_config: config,
+        data_bytes: size_bytes = 0,
+        digest,
+      } = records.get("artifact", artifact_id) ?? {};
       if (config === undefined) return [];
       const names = (byTemplate.get(template_id) ?? []).map(([name]) => name).sort();
       const { caller } = this.#context;
@@ -208,6 +211,8 @@ export class ImageNames {
           template_id,
           names,
           source: findSource(template)?.pinned,
+          identity: template.image?.identity,
+          rootfs_digest: digest || undefined,
           created_at,
           size_bytes,
           config: { ...config, env },

@@ -28,7 +28,7 @@ import {
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import { type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
-import { findNamedImage } from "./image-names.ts";
+import { findNamedImage, isOwnImage } from "./image-names.ts";
 
 const WRITABLE_SIZE = "10Gi";
 const EXPIRE_AFTER_S = 7 * 86_400;
@@ -70,12 +70,15 @@ function isStale(templates: Templates, { template_id }: TemplateInfo): boolean {
   }
 }
 
+const isUsable = (templates: Templates, one: TemplateInfo): boolean =>
+  !["FAILED", "DELETING"].includes(one.status) && !isStale(templates, one);
+
 /** Lists the project's usable templates with the key, newest first. */
 const listUsable = (templates: Templates, key: string, project: string | undefined) =>
   templates
     .list({ image_key: key, kind: "template", ...(project && { project }) })
     .items.filter((template) => template.project === project)
-    .filter((one) => !["FAILED", "DELETING"].includes(one.status) && !isStale(templates, one));
+    .filter((one) => isUsable(templates, one));
 
 /** The settings that tell an image's templates apart. They idle until they get a main command. */
 function toSettings(request: ImageTemplateRequest, hasSize: boolean) {
@@ -193,9 +196,18 @@ export async function ensureImageTemplate(
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
   const found = await templates.inspectImage({ image, platform, ...login }, context, signal);
-  const same = find().find((template) => template.image?.digest === found.digest);
+  const { identity, same_as = "" } = request;
+  const named = records.get("template", same_as);
+  const offered =
+    named && isOwnImage(named, context.caller?.project) ? [templates.get(same_as)] : [];
+  const same =
+    offered.find((template) => isUsable(templates, template) && hasPlatform(template)) ??
+    find().find((template) => template.image?.digest === found.digest);
   if (same !== undefined) return { ...describe(same), ...describeImage(found) };
-  const madeFor = { purpose: "image", image: { key, digest: found.digest } };
+  const madeFor = {
+    purpose: "image",
+    image: { key, digest: found.digest, ...(identity && { identity }) },
+  };
   const { template_id, job_id } = await templates.createFromImage(
     {
       request_id: `run-${key}`,

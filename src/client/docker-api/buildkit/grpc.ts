@@ -1,0 +1,137 @@
+/** gRPC in both directions, on connections that an HTTP upgrade has handed over. */
+import {
+  type ClientHttp2Session,
+  type IncomingHttpHeaders,
+  type OutgoingHttpHeaders,
+  type ServerHttp2Stream,
+  connect,
+  createServer,
+} from "node:http2";
+import type { Duplex } from "node:stream";
+import { DockerError, toDockerError } from "../errors.ts";
+import { type Fields, Message, encode } from "./protobuf.ts";
+
+const HEAD_BYTES = 5;
+const MAX_MESSAGE_BYTES = 16 * 2 ** 20;
+const STATUS = { ok: 0, unknown: 2, unimplemented: 12 };
+const CONTENT_TYPE = { "content-type": "application/grpc" };
+const ignore = (): void => undefined;
+
+function toFrame(fields: Fields): Buffer {
+  const frame = Buffer.concat([Buffer.alloc(HEAD_BYTES), encode(fields)]);
+  frame.writeUInt32BE(frame.length - HEAD_BYTES, 1);
+  return frame;
+}
+
+async function* readMessages(stream: Duplex): AsyncGenerator<Message, void> {
+  let rest = Buffer.alloc(0);
+  for await (const bytes of stream.iterator({ destroyOnReturn: false })) {
+    rest = Buffer.concat([rest, bytes as Buffer]);
+    while (rest.length >= HEAD_BYTES) {
+      const end = HEAD_BYTES + rest.readUInt32BE(1);
+      if (rest[0] !== 0 || end > MAX_MESSAGE_BYTES)
+        throw new DockerError(400, "a gRPC message is compressed or too large");
+      if (rest.length < end) break;
+      yield new Message(rest.subarray(HEAD_BYTES, end));
+      rest = rest.subarray(end);
+    }
+  }
+}
+
+export interface GrpcCall {
+  readonly method: string;
+  readonly request: Message;
+  /** The further requests of a stream. */
+  readonly later: AsyncIterable<Message>;
+  readonly headers: IncomingHttpHeaders;
+  /** Aborts when the call has ended, or the client has cancelled it. */
+  readonly signal: AbortSignal;
+  readonly send: (response: Fields) => void;
+}
+
+/** A `DockerError` with the status 501 reports a missing method. */
+export type GrpcHandler = (call: GrpcCall) => Promise<void> | void;
+
+async function respond(
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+  handle: GrpcHandler,
+) {
+  const closed = new AbortController();
+  let trailers: OutgoingHttpHeaders = { "grpc-status": STATUS.ok };
+  stream.on("error", ignore).once("close", () => closed.abort());
+  stream.once("wantTrailers", () => stream.sendTrailers(trailers));
+  const send = (response: Fields) => void (stream.writable && stream.write(toFrame(response)));
+  try {
+    stream.respond(CONTENT_TYPE, { waitForTrailers: true });
+    const later = readMessages(stream);
+    for await (const request of later) {
+      await handle({
+        method: headers[":path"] ?? "",
+        request,
+        later,
+        headers,
+        signal: closed.signal,
+        send,
+      });
+      break;
+    }
+  } catch (error) {
+    const { status, message } = toDockerError(error);
+    trailers = {
+      "grpc-status": status === 501 ? STATUS.unimplemented : STATUS.unknown,
+      // Headers have a limited size.
+      "grpc-message": encodeURIComponent(Buffer.from(message).subarray(0, 4_096).toString()),
+    };
+  }
+  stream.end().resume();
+}
+
+export function serveGrpc(connection: Duplex, handle: GrpcHandler): void {
+  createServer()
+    .on("stream", (stream, headers) => void respond(stream, headers, handle))
+    .emit("connection", connection);
+}
+
+export class GrpcClient {
+  readonly #session: ClientHttp2Session;
+
+  constructor(connection: Duplex) {
+    // The patterns of a .dockerignore travel as headers.
+    const options = {
+      createConnection: () => connection,
+      maxSendHeaderBlockLength: MAX_MESSAGE_BYTES,
+    };
+    this.#session = connect("http://session", options).on("error", ignore);
+  }
+
+  /** `responses` throws unless the call ends with a success. */
+  open(method: string, metadata: OutgoingHttpHeaders = {}) {
+    const stream = this.#session.request({
+      ":method": "POST",
+      ":path": method,
+      te: "trailers",
+      ...CONTENT_TYPE,
+      ...metadata,
+    });
+    let outcome: IncomingHttpHeaders = {};
+    const keep = (headers: IncomingHttpHeaders) => (outcome = headers);
+    stream.on("error", ignore).on("response", keep).on("trailers", keep);
+    async function* read() {
+      try {
+        yield* readMessages(stream);
+      } finally {
+        stream.destroy();
+      }
+      const { "grpc-status": status, "grpc-message": text = "the client has disconnected" } =
+        outcome;
+      if (status !== String(STATUS.ok))
+        throw new DockerError(400, decodeURIComponent(String(text)));
+    }
+    return {
+      responses: read(),
+      send: (request: Fields) => void stream.write(toFrame(request)),
+      end: () => void stream.end(),
+    };
+  }
+}

@@ -1,0 +1,47 @@
+/** `docker system df`. */
+import PQueue from "p-queue";
+import { summarizeContainer } from "./container-views.ts";
+import type { Container } from "./containers.ts";
+import type { Engine } from "./engine.ts";
+import { ignoreErrors } from "./errors.ts";
+import { summarizeImage } from "./image-routes.ts";
+import { listImages } from "./images.ts";
+import { describeVolume, listVolumes } from "./volume-routes.ts";
+
+export async function reportDiskUsage(engine: Engine) {
+  const { io, client } = engine;
+  const [images, containers, volumes] = await Promise.all([
+    listImages(client),
+    engine.containers.list(),
+    listVolumes(engine),
+  ]);
+  const getTemplateId = ({ sandbox }: Container) => sandbox.variant_of ?? sandbox.template_id;
+  const measure = async (container: Container) => {
+    const stats = await client
+      .call("GET /v1/sandboxes/{id}/stats", { params: container.params })
+      .catch(ignoreErrors("sandbox_not_found", "sandbox_unavailable", "peer_unreachable"));
+    const image = images.find(({ template_id }) => template_id === getTemplateId(container));
+    const SizeRw = stats?.disk_host_bytes ?? 0;
+    return {
+      ...summarizeContainer(container, io.clock.now()),
+      SizeRw,
+      SizeRootFs: SizeRw + (image?.size_bytes ?? 0),
+    };
+  };
+  return {
+    LayersSize: images.reduce((sum, { size_bytes }) => sum + size_bytes, 0),
+    Images: images.map((image) => ({
+      ...summarizeImage(image),
+      SharedSize: 0,
+      Containers: containers.filter((one) => getTemplateId(one) === image.template_id).length,
+    })),
+    Containers: await new PQueue({ concurrency: 8 }).addAll(
+      containers.map((one) => () => measure(one)),
+    ),
+    Volumes: volumes.map((volume) => ({
+      ...describeVolume(volume),
+      UsageData: { Size: volume.used_bytes, RefCount: volume.users.length },
+    })),
+    BuildCache: [],
+  };
+}

@@ -1,0 +1,130 @@
+/**
+ * Does the work of Ryuk, testcontainers' reaper. Clients connect by TCP and send label filters, one
+ * a line. When the last client has been gone for a while, the objects with those labels are removed.
+ */
+import { once } from "node:events";
+import { type AddressInfo, type Socket, createServer } from "node:net";
+import { type Clock, errorText, labelFilter } from "../../../domain/index.ts";
+import type { Removable } from "./removables.ts";
+
+const MAX_LINE_LENGTH = 8_192;
+const MAX_FILTERS = 10_000;
+/** Outlasts a restart of the daemon. */
+const RETRY = { times: 20, pauseMs: 3_000 };
+export const REAPER_HOST = "127.0.0.1";
+
+interface ReaperDeps {
+  readonly clock: Clock;
+  readonly list: () => Promise<Removable[]>;
+  readonly warn: (text: string) => void;
+  /** How long to wait for the first client, and for another one after the last. */
+  readonly timeouts: { readonly connectionMs: number; readonly reconnectionMs: number };
+}
+
+export class Reaper {
+  readonly #deps: ReaperDeps;
+  readonly #server = createServer((socket) => this.#serve(socket)).unref();
+  readonly #clients = new Set<Socket>();
+  readonly #filters = new Map<string, ReturnType<typeof labelFilter>[]>();
+  readonly #ended = new AbortController();
+  /** Any user of this machine can connect, so what is older than the reaper stays. */
+  #spared = new Set<string>();
+  #timer: ReturnType<Clock["after"]> | undefined;
+  readonly ended = this.#ended.signal;
+
+  constructor(deps: ReaperDeps) {
+    this.#deps = deps;
+  }
+
+  /** @returns the port on which it listens */
+  async start(port: number): Promise<number> {
+    const { list, timeouts, warn } = this.#deps;
+    this.#spared = new Set((await list()).map(({ key }) => key));
+    this.ended.throwIfAborted();
+    await once(this.#server.listen(port, REAPER_HOST), "listening");
+    this.#server.on("error", (error) => warn(errorText(error)));
+    this.#cleanUpAfter(timeouts.connectionMs);
+    return (this.#server.address() as AddressInfo).port;
+  }
+
+  /** Cleans up now, unless a client still uses the objects. */
+  async stop(): Promise<void> {
+    if (this.#clients.size === 0 && this.#server.listening) await this.#cleanUp();
+    this.kill();
+  }
+
+  kill(): void {
+    this.#close();
+    for (const socket of this.#clients) socket.destroy();
+    this.#ended.abort();
+  }
+
+  #close(): void {
+    this.#timer?.cancel();
+    this.#server.close();
+  }
+
+  #serve(socket: Socket): void {
+    this.#timer?.cancel();
+    this.#clients.add(socket.unref().setEncoding("utf8"));
+    let rest = "";
+    socket.on("data", (text: string) => {
+      const lines = (rest + text).split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines.map((one) => one.trim()).filter(Boolean)) {
+        if (!this.#addFilter(line)) return void socket.destroy();
+        socket.write("ACK\n");
+      }
+      if (rest.length > MAX_LINE_LENGTH || socket.writableNeedDrain) socket.destroy();
+    });
+    socket
+      .on("error", () => undefined)
+      .once("close", () => {
+        this.#clients.delete(socket);
+        if (this.#clients.size === 0 && this.#server.listening)
+          this.#cleanUpAfter(this.#deps.timeouts.reconnectionMs);
+      });
+  }
+
+  #addFilter(line: string): boolean {
+    const terms = [...new URLSearchParams(line)];
+    const isValid =
+      terms.length > 0 && terms.every(([name, value]) => name === "label" && /^[^=]+=/.test(value));
+    if (!isValid || line.length > MAX_LINE_LENGTH || this.#filters.size >= MAX_FILTERS) {
+      this.#deps.warn(`refused ${JSON.stringify(line.slice(0, 100))}: expected label=NAME=VALUE`);
+      return false;
+    }
+    this.#filters.set(
+      line,
+      terms.map(([, value]) => labelFilter(value)),
+    );
+    return true;
+  }
+
+  #cleanUpAfter(ms: number): void {
+    this.#timer = this.#deps.clock.after(ms, () => void this.#cleanUp());
+  }
+
+  async #cleanUp(): Promise<void> {
+    const { clock, list, warn } = this.#deps;
+    this.#close();
+    const filters = [...this.#filters.values()];
+    const isDue = ({ key, labels }: Removable) =>
+      !this.#spared.has(key) && filters.some((tests) => tests.every((fits) => fits(labels)));
+    let due: Set<Removable> | undefined;
+    for (let left = RETRY.times; ; left--) {
+      const report =
+        (what: string) =>
+        (error: unknown): undefined => {
+          if (left === 0) warn(`cannot ${what}: ${errorText(error)}`);
+        };
+      due ??= await list().then((all) => new Set(all.filter(isDue)), report("list the objects"));
+      // The next reaper may get the same labels, so it must not start before the list is made.
+      if (due !== undefined || left === 0) this.#ended.abort();
+      for (const one of due ?? [])
+        await one.remove().then(() => due?.delete(one), report(`remove ${one.key}`));
+      if (due?.size === 0 || left === 0) return;
+      await clock.sleep(RETRY.pauseMs);
+    }
+  }
+}
