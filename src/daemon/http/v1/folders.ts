@@ -1,20 +1,10 @@
 /** Routes that carry the FUSE messages of a sandbox. The daemon opens no file for them. */
-import { PassThrough } from "node:stream";
 import { z } from "zod";
-import {
-  AppError,
-  type GuestConnection,
-  type GuestMessages,
-  MessageReader,
-  listInnerPaths,
-} from "../../../domain/index.ts";
+import { AppError, listInnerPaths } from "../../../domain/index.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
+import { relayFolder } from "./folder-relay.ts";
 import { BYTES, guestRoute, requireGuests } from "./guest-routes.ts";
 import { relayConnection } from "./tunnel.ts";
-
-const RESPONSE_BYTES = { min: 16, max: 65_536 };
-/** Twice of what an agent has under way. */
-const MAX_QUEUED_BYTES = 8 * 1_048_576;
 
 const common = {
   method: "post",
@@ -26,30 +16,6 @@ const common = {
   upload: { type: BYTES, interactive: true },
 } as const;
 const isBelow = (inner: string, outer: string): boolean => inner.startsWith(`${outer}/`);
-
-function toConnection(
-  attach: (onRequest: (request: Uint8Array) => void) => GuestMessages,
-): GuestConnection {
-  const requests = new PassThrough();
-  const reader = new MessageReader(RESPONSE_BYTES);
-  const link = attach((request) => {
-    if (requests.writableLength > MAX_QUEUED_BYTES) link.close();
-    else requests.write(Buffer.from(request));
-  });
-  void link.closed.then(() => requests.end());
-  return {
-    async *output() {
-      yield* requests.on("error", () => undefined) as AsyncIterable<Buffer>;
-    },
-    async write(bytes) {
-      for (const response of reader.read(bytes)) link.send(response);
-      await link.drained();
-      return link.backlog() < MAX_QUEUED_BYTES;
-    },
-    endInput: () => link.close(),
-    close: () => link.close(),
-  };
-}
 
 const folder = route(
   {
@@ -82,10 +48,7 @@ const folder = route(
     await links.awaitFolders(folders.filter((one) => isBelow(path, one.path)));
     const inner = listInnerPaths(sandbox, options, path);
     const mount = { ...wanted, checks_permissions: options?.container !== undefined };
-    return relayConnection(
-      c,
-      toConnection((onRequest) => links.attachFolder(mount, inner, onRequest)),
-    );
+    return relayFolder(c, (onRequest) => links.attachFolder(mount, inner, onRequest));
   },
 );
 
