@@ -188,6 +188,8 @@ export class EntryChanges {
     tree.unwatch(node);
     node.generation++;
     node.isLost = true;
+    // The guest may now forget the node, and with it a generation that no later process would know.
+    if (node.lookups === Infinity) node.lookups = 1;
   }
 
   /** Skips the work if the client's previous process has changed what the name stands for. */

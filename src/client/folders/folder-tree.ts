@@ -228,7 +228,8 @@ export class FolderTree {
     if (node.isFolder && !this.isSame(node, stats)) {
       this.unwatch(node);
       // In the same place, overlayfs may only have copied the folder to its upper layer.
-      if (node.parent !== parent || node.name !== name) node.generation++;
+      const isElsewhere = node.parent !== parent || node.name !== name;
+      if (isElsewhere && node.lookups > 0 && node.lookups < Infinity) node.generation++;
     }
     this.move(node, parent, name);
     return Object.assign(node, this.identify(stats), {
