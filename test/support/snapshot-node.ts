@@ -340,6 +340,7 @@ export async function startNode(
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),
     volumes: {
+      usedBytes: () => Promise.resolve(0),
       has: () => false,
       get: () => undefined,
       copies: new VolumeCopies(),
