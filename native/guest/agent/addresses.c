@@ -22,6 +22,9 @@ struct head { uint32_t bytes; uint16_t type, flags; uint32_t sequence, port; };
 struct attribute { uint16_t bytes, type; uint32_t value; };
 struct route { int type, device; uint32_t to; int bits; uint32_t source, gateway; };
 
+/* The local route for the gateway of the card's network. */
+static struct route gateway_route;
+
 /* Returns an error number, or 0. */
 static int send_request(struct head *request, size_t bytes, int type) {
   int adds = type == ADD_ADDRESS || type == ADD_ROUTE;
@@ -79,11 +82,15 @@ int set_card_address(uint32_t own, uint32_t mask, const char *tunnel) {
 }
 
 void reset_card_address(uint32_t own) {
+  /* The kernel removes such a route only with the last address of its device. */
+  if (gateway_route.source == own) change_route(DELETE_ROUTE, gateway_route);
   replace_address(if_nametoindex(CARD), own, htonl(QEMU_GUEST), QEMU_BITS);
 }
 
 int add_local_route(uint32_t address, uint32_t own, int device) {
+  int card = if_nametoindex(CARD), is_guest = own == htonl(QEMU_GUEST);
   /* The card of a member's copy still has the network's address. */
-  if (!device && own == htonl(QEMU_GUEST)) device = if_nametoindex(CARD);
-  return device ? change_route(ADD_ROUTE, (struct route){LOCAL, device, address, 32, own, 0}) : EADDRNOTAVAIL;
+  struct route route = {LOCAL, is_guest ? card : device, address, 32, own, 0};
+  if (device == card && !is_guest) gateway_route = route;
+  return route.device ? change_route(ADD_ROUTE, route) : EADDRNOTAVAIL;
 }
