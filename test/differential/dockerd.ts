@@ -41,7 +41,7 @@ export class Dockerd extends Engine {
 
   /** The processes end with the run's PID namespace, but cgroups would stay. */
   async close(): Promise<void> {
-    await this.clear();
+    await this.attempt("docker ps -aq | xargs -r docker rm -f");
     for (const controller of ["", ...readdirSync(CGROUPS)]) {
       const path = join(CGROUPS, controller, this.#cgroup);
       if (existsSync(path)) rmdirSync(path);

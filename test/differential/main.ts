@@ -27,6 +27,7 @@ hideExtraCertificates();
 const product = new Product(root, "product");
 const dockerd = part === "containers" ? new Dockerd(root, "reference") : undefined;
 const totals = { steps: 0, passed: 0, failed: 0 };
+let isClosing = false;
 
 async function runSequence(
   name: string,
@@ -39,7 +40,7 @@ async function runSequence(
   const steps: string[] = [];
   let findings = 0;
   const report = (error: unknown): string => {
-    if (!(error instanceof Finding)) throw error;
+    if (!(error instanceof Finding) || isClosing) throw error;
     findings++;
     console.log(`\n${name}: FAILED`);
     for (const [index, step] of steps.entries()) console.log(`${index + 1}. ${step}`);
@@ -92,6 +93,7 @@ const interruption = new Promise((_resolve, reject) => {
     process.on(signal, () => reject(new Error(`interrupted by ${signal}`)));
 });
 await Promise.race([run(), interruption]).catch(reportError);
+isClosing = true;
 for (const engine of [product, dockerd]) await engine?.close().catch(reportError);
 rmSync(root, { recursive: true, force: true });
 const accepted = [...acceptedCounts].map(([name, count]) => `${name} ${count}`);

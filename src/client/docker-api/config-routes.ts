@@ -28,12 +28,17 @@ import {
 } from "./sandbox-request.ts";
 import { findVolume } from "./volume-routes.ts";
 
+const describeConflict = (name: string): string =>
+  `Conflict. The container name "/${name}" is already in use. You have to remove (or rename) that container to be able to reuse that name.`;
+
 const nameConflict = (name: string) =>
-  replaceError(
-    "sandbox_already_exists",
-    409,
-    `Conflict. The container name "/${name}" is already in use. You have to remove (or rename) that container to be able to reuse that name.`,
-  );
+  replaceError("sandbox_already_exists", 409, describeConflict(name));
+
+/** The daemon decides about the name, but only after it has created the named volumes, which stay. */
+async function refuseTakenName({ containers }: Engine, name: string): Promise<void> {
+  const found = await containers.find(name).catch(() => undefined);
+  if (found?.name === name) throw new DockerError(409, describeConflict(name));
+}
 
 /** Looks up the containers of `--volumes-from`, and the volumes that stand for host folders. */
 async function resolveMounts(
@@ -81,6 +86,7 @@ async function startSandbox(
   const request = toSandboxRequest(given, image, mounts);
   const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
   const name = call.text("name").replace(/^\//, "");
+  if (name !== "" && mounts.volumes.length > 0) await refuseTakenName(engine, name);
   const data = clientDataSchema.parse({
     config: { ...kept, Env: Env.filter((variable) => !variable.includes("=")) },
     imageId: image.identity?.id,
