@@ -17,6 +17,7 @@
 enum { ROOT_NODE = 1, EXT4_ROOT = 2, MAX_OPEN = 65536, ENTRY_BYTES = 128, DIRENT_BYTES = 24 };
 enum { SET_MODE = 1, SET_UID = 2, SET_GID = 4, SET_SIZE = 8, SET_ATIME = 16, SET_MTIME = 32 };
 enum { MOUNT_COUNT_AT = 1024 + 0x34, STOP_MS = 20000 };
+enum { NO_REPLACE = 1, EXCHANGE = 2 };
 enum action { SERVE, RESTORE_SESSIONS, STOP_SESSIONS };
 
 struct handle { uint32_t bytes; int type; uint64_t node; };
@@ -187,6 +188,12 @@ static int transfer(int fd, int *other, struct reader from) {
   return 0;
 }
 
+static int allocate(int fd, int *other, struct reader from) {
+  read_u64(&from);
+  uint64_t offset = read_u64(&from), length = read_u64(&from);
+  return (*other = open_content(fd, O_WRONLY)) < 0 || fallocate(*other, read_u32(&from), offset, length);
+}
+
 static int change(int fd, int *other, struct reader from) {
   uint64_t number;
   char *name;
@@ -212,6 +219,13 @@ static int change(int fd, int *other, struct reader from) {
       return errno = errno == EEXIST && !(number & O_EXCL) ? ESTALE : errno;
     }
     return put_new_entry(fd, name);
+  case FUSE_FALLOCATE: return allocate(fd, other, from);
+  case FUSE_RENAME2:
+    if ((*other = open_node(read_u64(&from), O_PATH)) < 0) return -1;
+    number = (uint32_t)read_u64(&from), name = read_name(&from);
+    /* The remaining flag, RENAME_WHITEOUT, would create a device. */
+    if (number & ~(NO_REPLACE | EXCHANGE)) return errno = EINVAL;
+    return syscall(SYS_renameat2, fd, name, *other, read_name(&from), number);
   case FUSE_RENAME: case FUSE_LINK:
     if ((*other = open_node(read_u64(&from), O_PATH)) < 0) return -1;
     name = read_name(&from);
@@ -224,7 +238,7 @@ static int change(int fd, int *other, struct reader from) {
 /* `result` is the start of the first response: a count of bytes, or a node. */
 static int repeat_response(int fd, int *other, uint64_t result) {
   switch (request.opcode) {
-  case FUSE_UNLINK: case FUSE_RMDIR: case FUSE_RENAME: return 0;
+  case FUSE_UNLINK: case FUSE_RMDIR: case FUSE_RENAME: case FUSE_RENAME2: case FUSE_FALLOCATE: return 0;
   case FUSE_WRITE: return put64(result), 0;
   case FUSE_SETATTR: return put64(0), put64(0), put_attributes(fd, "");
   /* ESTALE would make the kernel create the file again, which another guest has deleted since. */
