@@ -1,7 +1,14 @@
 /** Reads and changes the attributes of a served folder's files. */
 import { type BigIntStats, constants, fstatSync, utimesSync } from "node:fs";
 import type { FileOwners } from "./file-owners.ts";
-import { type FileNode, type FolderTree, toPath, toStamp, toSystemPath } from "./folder-tree.ts";
+import {
+  type FileNode,
+  type FolderTree,
+  VALID_S,
+  toPath,
+  toStamp,
+  toSystemPath,
+} from "./folder-tree.ts";
 import { type FuseRequest, errnoError, pack, packAttributes } from "./fuse-messages.ts";
 import type { OpenFiles } from "./open-files.ts";
 import { AT_FDCWD, UTIME_NOW, UTIME_OMIT, callSystem, hasSystemCalls } from "./system-calls.ts";
@@ -55,6 +62,7 @@ export class FileAttributes {
   show(node: FileNode, stats: BigIntStats, fd: number, name?: string): Buffer {
     node.stamp = toStamp(stats);
     node.shownMtimeNs = stats.mtimeNs;
+    if (stats.isFile() && stats.nlink !== 1n) node.mayLackEvents = true;
     return packAttributes(node.id, this.#owners.read(stats, fd, name), stats);
   }
 
@@ -72,7 +80,9 @@ export class FileAttributes {
 
   /** A folder's time changes without an event in its parent. */
   validSeconds = (node: FileNode): bigint =>
-    this.#tree.validSeconds(node.isFolder ? node : (node.parent ?? node));
+    !node.isFolder && node.mayLackEvents
+      ? VALID_S.other
+      : this.#tree.validSeconds(node.isFolder ? node : (node.parent ?? node));
 
   get(node: FileNode, attributes = this.read(node)): Buffer[] {
     return [pack(this.validSeconds(node), 0n), attributes];

@@ -28,7 +28,7 @@ const MAX_WATCHED = 20_000;
 /** Marks the id of a file whose inode gave its id to a mount point before. */
 const SECOND_ID = 1n << 63n;
 /** How long a guest may keep what it was told. A notice can be lost, so both times are short. */
-const VALID_S = { watched: 30n, other: 1n };
+export const VALID_S = { watched: 30n, other: 1n };
 /** NFS, FUSE, 9p, CIFS and SMB2, whose changes by other machines cause no event. */
 const REMOTE_TYPES = [0x6969, 0x65735546, 0x1021997, 0xff534d42, 0xfe534d42];
 
@@ -53,6 +53,8 @@ export interface FileNode extends Identity {
   generation: bigint;
   /** Of the attributes that the guest has. */
   stamp: string;
+  /** The file was seen deleted or with several names, so a change may come with an unknown name. */
+  mayLackEvents?: boolean;
   shownMtimeNs?: bigint;
   children?: Map<string, FileNode>;
   /** Null if the folder cannot be watched. */
