@@ -16,7 +16,8 @@ const TABLE = {
   delay: {
     subject: "a change that the host or another container makes to shared files",
     reference: "shows at once",
-    product: "shows after a moment",
+    product:
+      "shows after a moment; in a bind, a change that inotify does not report can take 30 seconds",
   },
   host: {
     subject: "the host's network and devices, a bind of a socket, another container's namespaces",
@@ -86,8 +87,9 @@ const TABLE = {
   secondMapping: {
     subject: "a writable shared mapping of a file that is open for writing outside the container",
     reference: "works",
-    product: "may give [`ENODEV`, `EIO` or `SIGBUS`](file-locks.md#mappings)",
-    step: / (map|mapping|store) .*\[opened elsewhere\]/,
+    product:
+      "may [fail](file-locks.md#mappings) with `ENODEV`, or later with `SIGBUS` and with `EIO` for the file",
+    step: /( map |\[mapped here\]).*\[opened elsewhere\]/,
     error: /No such device|I\/O error/,
   },
   lockOfMapped: {

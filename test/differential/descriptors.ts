@@ -62,10 +62,12 @@ export class Descriptors {
   listCircumstances(actor: string, operation: string): string[] {
     const own = this.#find(actor, operation);
     const file = own && fstatSync(own.fd);
-    const others = this.#all.filter(
-      (one) => one.actor !== actor && (file === undefined || fstatSync(one.fd).ino === file.ino),
+    const related = this.#all.filter(
+      ({ fd }) => file === undefined || fstatSync(fd).ino === file.ino,
     );
+    const others = related.filter((one) => one.actor !== actor);
     const facts = {
+      "mapped here": related.some((one) => one.actor === actor && one.wasMapped),
       "opened elsewhere": others.some(({ flags }) => flags.includes("w")),
       "mapped elsewhere": others.some(({ wasMapped }) => wasMapped),
       "deleted, restarted": own?.hasSeenRestart === true && file?.nlink === 0,

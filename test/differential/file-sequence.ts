@@ -14,7 +14,8 @@ import { Probe } from "./probe.ts";
 import type { Product } from "./product.ts";
 import { type Sequence, drawApiRestart, readApiRestart } from "./sequence.ts";
 
-const SETUPS = ["bind ann host", "bind ann bob host", "volume ann bob", "volume ann bob"] as const;
+/** Seeds take these in turn, so that a short run has all of them. */
+const SETUPS = ["volume ann bob", "bind ann host", "bind ann bob host"];
 /** Opening a file or listing a folder refreshes caches, so the other views must be right first. */
 const VIEWS = ["descriptors", `paths . ${PATHS.join(" ")}`, "tree"];
 /** These must be right even while the actor's view is out of date. */
@@ -46,8 +47,8 @@ export class FileSequence implements Sequence {
     this.#descriptors = new Descriptors(this.#plainDir);
   }
 
-  draw(dice: Dice): string {
-    if (this.#place === "") return `use ${dice.pick(SETUPS)}`;
+  draw(dice: Dice, seed: number): string {
+    if (this.#place === "") return `use ${SETUPS[seed % SETUPS.length]!}`;
     if (dice.below(this.#place === "bind" ? 60 : 300) === 0) return drawApiRestart(dice);
     if (this.#drawn === "" || dice.below(3) === 0)
       this.#drawn = dice.pick([...this.#actors.keys()])!;

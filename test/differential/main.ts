@@ -69,7 +69,7 @@ async function drawSequences(): Promise<void> {
   for (let { seed } = options; continues(); seed++) {
     const dice = new Dice(seed);
     await runSequence(`seed-${seed}`, (sequence, index) =>
-      index < SEQUENCE_STEPS[part] && continues() ? sequence.draw(dice) : undefined,
+      index < SEQUENCE_STEPS[part] && continues() ? sequence.draw(dice, seed) : undefined,
     );
   }
 }

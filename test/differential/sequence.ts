@@ -3,7 +3,7 @@ import type { Dice } from "../support/dice.ts";
 
 export interface Sequence {
   /** Depends only on the dice and on the state of the reference, which skips refused steps. */
-  draw(dice: Dice): string;
+  draw(dice: Dice, seed: number): string;
   /** Runs the step on both sides, and returns a short result. @throws Finding */
   run(step: string): Promise<string>;
   /** Compares all that the steps have left. @throws Finding */
