@@ -24,6 +24,8 @@ export class Dockerd extends Engine {
       "cgroup-parent": `/${this.#cgroup}`,
       "exec-opts": ["native.cgroupdriver=cgroupfs"],
       iptables: false,
+      // Otherwise containers on the default bridge get public name servers, and wait for them.
+      dns: ["127.0.0.1"],
     };
     writeFileSync(join(this.dir, "daemon.json"), JSON.stringify(config));
     writeFileSync(join(this.dir, "containerd.toml"), CONTAINERD);
