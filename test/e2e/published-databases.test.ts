@@ -16,6 +16,7 @@ const SCRIPT = readFileSync(
   new URL("../fixtures/postgres-with-password.sh", import.meta.url),
   "utf8",
 );
+const START = { timeout: scaled(120_000), interval: 2_000 };
 const REFUSED = "password authentication failed";
 
 /** Speaks PostgreSQL's protocol. A server that has let the client in names its `server_version`. */
@@ -34,9 +35,7 @@ test(
     await docker("load -i services.tar");
     await docker("run -d --name db -u postgres -m 512m -p 5432 -p 6379 services sh -ec", SCRIPT);
     const [port, cache] = [await findPort("db", "5432"), await findPort("db", "6379")];
-    await expect
-      .poll(() => logIn(port, "right"), { timeout: scaled(200_000), interval: 2_000 })
-      .toContain("server_version");
+    await expect.poll(() => logIn(port, "right"), START).toContain("server_version");
     for (const host of LOOPBACKS) expect(await logIn(port, "wrong", host)).toContain(REFUSED);
     await expect.poll(() => exchange(cache, ""), WAIT).toContain("protected mode");
   },
@@ -52,11 +51,9 @@ test("a client of port-forward stays local", async () => {
 });
 
 test("the PostgreSQL of run -p asks for the password", async () => {
-  await docker("stop -t 60 db");
-  await docker("commit db initialized");
-  const server = "/usr/lib/postgresql/15/bin/postgres -D /tmp/pg -h * -c fsync=off";
+  await docker("rm -f db");
   const { ports } = JSON.parse(
-    await own(`run -d --json -u postgres -m 512m -p 5432 initialized ${server}`),
+    await own("run -d --json -u postgres -m 512m -p 5432 services sh -ec", SCRIPT),
   );
-  await expect.poll(() => logIn(ports[5432].port, "wrong"), WAIT).toContain(REFUSED);
+  await expect.poll(() => logIn(ports[5432].port, "wrong"), START).toContain(REFUSED);
 });
