@@ -27,7 +27,7 @@ const read = (name: string) => readFileSync(join(dir, name), "utf8");
 
 async function startApi(): Promise<void> {
   const line = `build/dist/daemon/main.js --server ${daemon.url} --token ${user.token} docker-api --cpus 1 --memory 2g --socket ${user.socket}`;
-  api = spawn("./node", line.split(" "), {
+  api = spawn(join(dir, "node"), line.split(" "), {
     cwd: dir,
     env: { HOME: dir },
     stdio: ["ignore", "ignore", "inherit"],

@@ -43,7 +43,9 @@ test("a built image keeps its id here and in another cluster, unless it was edit
   expect(await docker(`images -aq --no-trunc -f since=${BOX}`)).toBe(id);
 
   const [node, other] = [await TestDaemon.make("rootfs"), new DockerUser()];
-  onTestFinished(async () => void (await Promise.all([other.close(), node.remove()])));
+  onTestFinished(async () => {
+    await Promise.all([other.close(), node.remove()]);
+  });
   await node.start();
   await other.open(node);
   await other.docker("load -i", join(dir, "made.tar"));

@@ -45,7 +45,7 @@ test(
 test("a client of port-forward stays local", async () => {
   const forward = await user.start("port-forward db :5432");
   onTestFinished(() => void forward.child.kill());
-  const [line] = (await once(forward.child.stdout!, "data")) as [Buffer];
+  const [line] = (await once(forward.child.stdout, "data")) as [Buffer];
   const local = Number(/:(\d+) to/.exec(String(line))![1]);
   expect(await logIn(local, "wrong")).toContain("server_version");
 });

@@ -38,7 +38,7 @@ export function withContainerSize(
 ): RunSandboxRequest {
   const limits = request.guest?.container;
   if (limits === undefined) return request;
-  const largest = Math.max(0, ...listNodes().map(({ memory_bytes = 0 }) => memory_bytes));
+  const largest = Math.max(0, ...listNodes().map(({ memory_bytes }) => memory_bytes));
   const maxMib = Math.min(MAX_GUEST_SIZE.memoryMib, Math.floor(largest / MIB) || Infinity);
   const { cpus, memory } = toSize(limits, { maxMib });
   return { ...request, cpus: request.cpus ?? cpus, memory: request.memory ?? memory };

@@ -61,7 +61,9 @@ async function respond(
   let trailers: OutgoingHttpHeaders = { "grpc-status": STATUS.ok };
   stream.on("error", ignore).once("close", () => closed.abort());
   stream.once("wantTrailers", () => stream.sendTrailers(trailers));
-  const send = (response: Fields) => void (stream.writable && stream.write(toFrame(response)));
+  const send = (response: Fields) => {
+    if (stream.writable) stream.write(toFrame(response));
+  };
   try {
     stream.respond(CONTENT_TYPE, { waitForTrailers: true });
     const later = readMessages(stream);

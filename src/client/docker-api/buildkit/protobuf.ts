@@ -28,7 +28,9 @@ export const encode = (fields: Fields): Buffer =>
       .map(Number)
       .flatMap((field) => {
         const value = fields[field] ?? [];
-        return (Array.isArray(value) ? value : [value]).flatMap((one) => encodeField(field, one));
+        return (Array.isArray(value) ? value : [value]).flatMap((one: Value) =>
+          encodeField(field, one),
+        );
       }),
   );
 

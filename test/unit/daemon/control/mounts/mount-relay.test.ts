@@ -49,7 +49,7 @@ function startRelay() {
     clock,
     servers,
     relay,
-    openSession(id: number) {
+    openSession: (id: number) => {
       const request = toMessage(FUSE_SESSION.openBytes, FUSE_SESSION.openOpcode, id);
       request.writeUInt16LE(FUSE_SESSION.flags.holdsLocks, FUSE_SESSION.flagsAt);
       take(request);
