@@ -66,11 +66,11 @@ it("leaves the guest to another main command that starts during the lease", asyn
   await withLease("other", async () => {
     const output = await api().stream("POST /v1/sandboxes/{id}/processes", {
       params: { id: "other" },
-      body: { command: ["tail", "-f", "/dev/null"], main: true },
+      body: { command: ["sh", "-c", "sleep 600"], main: true },
     });
     output.destroy();
   });
-  expect(await sh("other", "pidof tail")).toMatch(/^\d+/);
+  expect(await sh("other", "pidof sleep")).toMatch(/^\d+/);
 });
 
 it("stops the guest when its client or its daemon is gone", async () => {
