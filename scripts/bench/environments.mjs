@@ -9,24 +9,11 @@ import { execa } from "execa";
 import { assembleServicesImage } from "../lib/services-image.mjs";
 import { root, run } from "./daemon-process.mjs";
 import { startCluster } from "./local-cluster.mjs";
-import { median, printRow } from "./table.mjs";
+import { printRow } from "./table.mjs";
+import { timeInTurns } from "./turns.mjs";
 
-const ROUNDS = 3;
 const BYTES = 200_000_000;
 const RUN = "run -qd --cpus 1 -m 512m";
-
-/** Runs the steps in turns. @returns the median of each step's milliseconds */
-async function timeInTurns(...steps) {
-  const times = steps.map(() => []);
-  for (let round = 0; round < ROUNDS; round++) {
-    for (const [index, step] of steps.entries()) {
-      const began = performance.now();
-      await step();
-      times[index].push(performance.now() - began);
-    }
-  }
-  return times.map(median);
-}
 
 const speedRow = (name, ms, otherMs, least) =>
   printRow({
@@ -36,13 +23,13 @@ const speedRow = (name, ms, otherMs, least) =>
     target: `≥ ${least}`,
     met: otherMs / ms >= least,
   });
-const timeRow = (name, [ms, otherMs], most = 3) =>
+const timeRow = (name, [ms, otherMs]) =>
   printRow({
     name,
     ours: `${ms.toFixed(0)} against ${otherMs.toFixed(0)} ms`,
     ratio: (ms / otherMs).toFixed(2),
-    target: `≤ ${most}`,
-    met: ms / otherMs <= most,
+    target: "≤ 3",
+    met: ms / otherMs <= 3,
   });
 
 async function benchNetwork({ daemon, cli, shell, image }, hostPort) {
@@ -107,34 +94,13 @@ async function benchFolder({ cli, shell, image }, dir, content) {
   ];
 }
 
-async function benchExtraction({ cli, shell, image }, dir) {
-  for (let n = 0; n < 2_000; n++) {
-    mkdirSync(join(dir, `files/${n % 20}`), { recursive: true });
-    writeFileSync(join(dir, `files/${n % 20}/${n}.txt`), String(n).repeat(100));
-  }
-  await execa("tar", ["-cf", "files.tar", "files"], { cwd: dir });
-  await cli(`${RUN} --name dev --container -v ${dir}:/host ${image} sleep infinity`);
-  await cli(`cp ${dir}/files.tar dev:/files.tar`);
-  const extract = (path) => () => shell("dev", `tar -xf /files.tar -C $(mktemp -dp ${path})`);
-  const times = await timeInTurns(extract("/host"), extract("/"));
-  return [
-    timeRow(
-      "Extracting 2,000 small files into a container's bind, against the guest's disk",
-      times,
-      5,
-    ),
-  ];
-}
-
-async function withNodes(count, measure) {
+export async function benchEnvironments() {
   const image = await assembleServicesImage();
+  const content = randomBytes(BYTES);
+  const server = createServer((socket) => socket.on("error", () => undefined).end(content));
+  await once(server.listen(0, "127.0.0.1"), "listening");
   const dir = mkdtempSync(join(tmpdir(), "tc-bench-folder-"));
-  const { daemons, stop } = await startCluster(count, [
-    "--driver",
-    "qemu",
-    "--guest-network",
-    "open",
-  ]);
+  const { daemons, stop } = await startCluster(2, ["--driver", "qemu", "--guest-network", "open"]);
   const [daemon] = daemons;
   const cli = (line) =>
     execa(process.execPath, [
@@ -150,22 +116,12 @@ async function withNodes(count, measure) {
     shell: (sandbox_id, script) => run(daemon, { sandbox_id }, "bash", "-ec", script),
   };
   try {
-    return await measure(bench, dir);
+    const folder = await benchFolder(bench, dir, content).finally(() => cli("rm -f dev"));
+    return [...folder, ...(await benchNetwork(bench, server.address().port))];
   } finally {
+    server.close();
     for (const one of daemons) await one.deleteSandboxes();
     await stop();
     rmSync(dir, { recursive: true });
   }
-}
-
-export const benchBinds = () => withNodes(1, benchExtraction);
-
-export async function benchEnvironments() {
-  const content = randomBytes(BYTES);
-  const server = createServer((socket) => socket.on("error", () => undefined).end(content));
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  return withNodes(2, async (bench, dir) => {
-    const folder = await benchFolder(bench, dir, content).finally(() => bench.cli("rm -f dev"));
-    return [...folder, ...(await benchNetwork(bench, server.address().port))];
-  }).finally(() => server.close());
 }
