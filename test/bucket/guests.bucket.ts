@@ -57,7 +57,12 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   const background = `busybox mkdir -p /dev/shm; ${COUNTER} >/dev/null 2>&1 &`;
   await shell(b, reader, background);
   const { snapshot_id } = await change(b, "POST", `/v1/sandboxes/${reader}/snapshots`, {});
-  await uploaded(b, 2);
+  const mounts = [{ name: "own", path: "/data", anonymous: true, create: { size_bytes: 2 ** 25 } }];
+  await change(a, "POST", "/v1/sandboxes", { template_id: "web", node: "a", name: "db", mounts });
+  await shell(a, "db", "echo row > /data/note; busybox sync; echo 3 > /proc/sys/vm/drop_caches");
+  await succeeds(a, "snapshot", "create", "db", "--name", "rows");
+  await change(a, "DELETE", "/v1/sandboxes/db");
+  await uploaded(b, 3);
   const backup = join(dir, "backup");
   await succeeds(a, "backup", backup);
 
@@ -81,7 +86,7 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   await shell(a, "user", "echo spare > /data/note; busybox sync");
   await change(a, "DELETE", "/v1/sandboxes/user");
   await succeeds(a, "volume", "copies", "spare", "2");
-  expect(await bucketStatus(a)).toMatchObject({ stored_count: 4, pending_count: 0 });
+  expect(await bucketStatus(a)).toMatchObject({ stored_count: 5, pending_count: 0 });
 
   await a.remove();
   const before = s3.state.requests.length;
@@ -97,9 +102,10 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   await rm(join(dir, "image"), { recursive: true });
 
   const c = await start("c");
-  expect(await succeeds(c, "restore", backup)).toContain("ready: 2\n");
+  expect(await succeeds(c, "restore", backup)).toContain("ready: 3\n");
   expect(await shell(c, await runs(c, "web"), read)).toContain(sum);
   await expectCounting(c, await runs(c, String(snapshot_id)));
+  expect(await shell(c, await runs(c, "rows"), "busybox cat /data/note")).toBe("row\n");
   await succeeds(c, "sandbox", "resume", "kept");
   await expectCounting(c, "kept");
   expect(await shell(c, "kept", "busybox cat /note /data/note")).toBe("second\nsecond\n");
@@ -109,5 +115,5 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
 
   // The bucket is the only other holder of a node that is alone.
   await succeeds(c, "sandbox", "pause", "kept");
-  await uploaded(c, 4);
+  await uploaded(c, 5);
 });

@@ -1,9 +1,10 @@
 /** Snapshots, rollbacks and commits of a sandbox with anonymous volumes, with real guests. */
 import { readdir, truncate } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { callsWith } from "../support/customers.ts";
 import type { Row } from "../support/daemon.ts";
+import { guestDaemon } from "../support/guest-daemon.ts";
 import { a, b, cli, sh, tryCli, useVolumePair } from "./setup/volume-pair.ts";
 
 useVolumePair();
@@ -18,7 +19,8 @@ const anonymous = (name: string, path: string) => ({
 });
 const FILES = `/data/row "${INNER}/row" /row`;
 /** The page cache is a part of the saved memory, and would hide a wrong disk. */
-const read = (id: string) => sh(id, `sync; echo 3 > /proc/sys/vm/drop_caches; cat ${FILES}`);
+const READ_FILES = `sync; echo 3 > /proc/sys/vm/drop_caches; cat ${FILES}`;
+const read = (id: string) => sh(id, READ_FILES);
 const write = (id: string, word: string) =>
   sh(id, `for file in ${FILES}; do echo ${word} > "$file"; done; sync`);
 const thrice = (word: string) => `${word}\n`.repeat(3);
@@ -105,6 +107,17 @@ test("the volumes travel to another node, and in a bundle", async () => {
   await cli("snapshot", "delete", "files");
   await cli("import", bundle);
   expect(await readCopy("files")).toBe(thrice("next"));
+});
+
+test("a backup brings the volumes to a new cluster", async () => {
+  const backup = join(b.dataDir, "cluster.backup");
+  await cli("backup", backup, "--artifacts");
+  const fresh = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  onTestFinished(() => fresh.remove());
+  await fresh.start();
+  expect(await tryCli(fresh, "restore", backup)).toMatchObject({ code: 0 });
+  const copy = await tryCli(fresh, "run", "--rm", "first", "sh", "-c", READ_FILES);
+  expect(copy).toMatchObject({ code: 0, stdout: thrice("saved") });
 });
 
 test("a commit continues with volumes, and its root filesystem has their files", async () => {
