@@ -114,6 +114,21 @@ test("in a network, clients come from its gateway, and the loopback is not publi
   await docker("rm -f member");
 });
 
+test("datagrams reach a server at any one of its container's addresses", async () => {
+  await docker("network create --internal --subnet 172.30.1.0/24 other");
+  await docker("run -d --name both -p 7-9/udp servers /cgi-bin/echo 10.0.2.15 7");
+  await docker("network connect inner both");
+  await docker("network connect --ip 172.30.1.9 other both");
+  await docker("exec -d both /cgi-bin/echo 172.30.1.9 8");
+  await docker("exec -d both /cgi-bin/echo 0.0.0.0 9");
+  const sources = { "7/udp": "10.0.2.1", "8/udp": "172.30.1.1", "9/udp": "172.30.0.1" };
+  for (const [key, source] of Object.entries(sources)) {
+    const port = await findPort("both", key);
+    await expect.poll(() => askSource(port), WAIT).toBe(source);
+  }
+  await docker("rm -f both");
+});
+
 test("a range of host ports gives a port that is free at the start", async () => {
   await docker(`run -d --name first -p 80 ${BOX}`);
   const taken = await findPort("first", "80");

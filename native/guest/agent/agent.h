@@ -140,7 +140,9 @@ int connect_socket(int type, uint32_t source, const struct sockaddr *to);
 void dial(uint32_t id, struct reader);
 
 /* datagrams.c */
-int start_datagram_relay(uint32_t source, const struct sockaddr *to);
+/* The addresses and the port have the byte order of packets. */
+struct inbound_route { uint32_t source, destination; };
+int start_datagram_relay(uint16_t port, const struct inbound_route *routes, int count);
 
 /* files.c */
 void open_file(uint32_t id, struct reader);

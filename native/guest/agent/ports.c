@@ -49,8 +49,23 @@ int connect_socket(int type, uint32_t source, const struct sockaddr *to) {
   return failed && errno != EINPROGRESS ? (close(fd), -1) : fd;
 }
 
+/* Adds the routes in `from` whose address the guest has. Returns the stream's descriptor, or -1. */
+static int relay_datagrams(const struct sockaddr_in *to, uint32_t source, struct reader from) {
+  struct inbound_route routes[MAX_NETWORKS + 1] = {{source, to->sin_addr.s_addr}};
+  int count = 1;
+  while (from.at < from.end && count <= MAX_NETWORKS) {
+    struct inbound_route *next = routes + count;
+    next->destination = htonl(read_u32(&from));
+    next->source = htonl(read_u32(&from));
+    /* A second route for one source would change the sender of the first route's responses. */
+    count += next->source == source || !add_source_route(next->source, next->destination);
+  }
+  return start_datagram_relay(to->sin_port, routes, count);
+}
+
 /* The port and the IP version. For version 4, these may follow: the address, whose default is the
- * loopback's, the client's address as the server sees it, and whether the port is one of UDP. */
+ * loopback's, the client's address as the server sees it, whether the port is one of UDP, and for UDP
+ * further pairs of these two addresses. */
 void dial(uint32_t id, struct reader from) {
   uint16_t port = htons(read_u32(&from));
   int is_v6 = read_u32(&from) == 6;
@@ -59,7 +74,7 @@ void dial(uint32_t id, struct reader from) {
   struct sockaddr_in6 v6 = {AF_INET6, port, 0, IN6ADDR_LOOPBACK_INIT, 0};
   struct sockaddr *to = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;
   errno = source ? add_source_route(source, v4.sin_addr.s_addr) : 0;
-  int fd = errno ? -1 : is_udp ? start_datagram_relay(source, to) : connect_socket(SOCK_STREAM, source, to);
+  int fd = errno ? -1 : is_udp ? relay_datagrams(&v4, source, from) : connect_socket(SOCK_STREAM, source, to);
   struct stream *one = fd < 0 ? 0 : add_stream(id, SOCKET_STREAM);
   if (!one) {
     send_number(DONE, id, errno ? errno : ENOMEM);

@@ -65,8 +65,12 @@ export async function connectPort(
   const attempts =
     routes?.map(({ destination, source }) => [4, destination, source]) ??
     LOCAL_ADDRESSES.map((address) => [...address, 0]);
-  for (const addresses of attempts) {
-    const stream = connection.open(REQUEST.dial, port, ...addresses, Number(isUdp));
+  for (const [index, addresses] of attempts.entries()) {
+    // Only a datagram shows whether a server listens, so the agent tries the later routes itself.
+    const later = (isUdp && routes ? routes.slice(index + 1) : []).flatMap(
+      ({ destination, source }) => [destination, source],
+    );
+    const stream = connection.open(REQUEST.dial, port, ...addresses, Number(isUdp), ...later);
     try {
       await stream.started;
     } catch (error) {
