@@ -6865,7 +6865,7 @@ export type SandboxConfig = {
     name: string;
     subnet: string;
     internal: boolean;
-    /** clients of published ports have it; default: the first address */
+    /** the address of the clients of its published ports */
     gateway?: string;
     address: string;
     aliases: Array<string>;
@@ -6874,6 +6874,8 @@ export type SandboxConfig = {
       alias: string;
       [field: string]: unknown;
     }>;
+    /** with `name_server`: 0 for eth0 */
+    interface?: number;
   }>;
 };
 

@@ -1,5 +1,5 @@
 /** The addresses with which the clients of a published port appear in a guest. */
-import { findGateway, toAddressNumber } from "./private-network.ts";
+import { type NetworkRecord, findGateway, toAddressNumber } from "./private-network.ts";
 
 interface InboundRoute {
   readonly source: number;
@@ -7,30 +7,27 @@ interface InboundRoute {
 }
 
 export interface PortOptions {
-  /** Makes the connection arrive from outside. UDP uses the first route that the guest has. */
+  /** Makes the connection arrive from outside, on the first route at which a server listens. */
   readonly routes?: readonly InboundRoute[] | undefined;
   /** With UDP, the connection carries messages: their length, a flow, and one datagram. */
   readonly protocol?: "tcp" | "udp" | undefined;
 }
 
-/** The source is not the guest's router, 10.0.2.2, because the guest must still reach that. */
-const WITHOUT_NETWORK: InboundRoute = {
-  source: toAddressNumber("10.0.2.1"),
-  destination: toAddressNumber("10.0.2.15"),
-};
+/** The gateway is not the guest's router, 10.0.2.2, because the guest must still reach that. */
+const WITHOUT_NETWORK = { gateway: "10.0.2.1", address: "10.0.2.15" };
 
-/** In the order of the attempts. As with docker, a client has the network's gateway address. */
+/** As with docker, that is the gateway's. A guest could no longer reach a member with that address. */
+export function findClientAddress(network: NetworkRecord): string {
+  const gateway = findGateway(network);
+  const isTaken = network.members.some(({ address }) => address === gateway);
+  return isTaken ? WITHOUT_NETWORK.gateway : gateway;
+}
+
+/** In the order of the attempts. */
 export const listInboundRoutes = (
-  networks: readonly {
-    readonly subnet: string;
-    readonly gateway?: string | undefined;
-    readonly address: string;
-  }[] = [],
-): InboundRoute[] => [
-  ...networks.map((network) => {
-    const gateway = toAddressNumber(findGateway(network));
-    const destination = toAddressNumber(network.address);
-    return { source: gateway === destination ? WITHOUT_NETWORK.source : gateway, destination };
-  }),
-  WITHOUT_NETWORK,
-];
+  networks: readonly { readonly gateway?: string | undefined; readonly address: string }[] = [],
+): InboundRoute[] =>
+  [...networks, WITHOUT_NETWORK].map(({ gateway = WITHOUT_NETWORK.gateway, address }) => ({
+    source: toAddressNumber(gateway),
+    destination: toAddressNumber(address),
+  }));

@@ -178,9 +178,9 @@ export const membershipSchema = z.object({
     name: true,
     subnet: true,
     internal: true,
-    gateway: true,
   }).shape,
-  ...memberSchema.pick({ address: true, aliases: true, links: true }).shape,
+  gateway: z.ipv4().optional().describe("the address of the clients of its published ports"),
+  ...memberSchema.pick({ address: true, aliases: true, links: true, interface: true }).shape,
 });
 
 export const forkNetworkSchema = z.strictObject({
@@ -232,9 +232,13 @@ export function chooseSubnet(name: string, others: readonly NetworkRecord[]): st
 
 /** Returns the chosen address if it is free, or else the first free address of the range. */
 function findFreeAddress(network: NetworkRecord, used: readonly string[], chosen?: string) {
-  const { subnet, ip_range = subnet, reserved = {} } = network;
-  // A member may ask for the first address, unless the network names that as its gateway.
-  const gateway = chosen === undefined ? findGateway(network) : (network.gateway ?? []);
+  const { subnet, ip_range = subnet, reserved = {}, members } = network;
+  // A member may ask for the first address, as in 0.3.0. But in a container with a published port,
+  // that address leads back to the container, unless a member had it before.
+  const mayTakeFirst =
+    chosen !== undefined &&
+    (!members.some(usesNameServer) || members.some(({ address }) => address === chosen));
+  const gateway = mayTakeFirst ? (network.gateway ?? []) : findGateway(network);
   const taken = new Set([used, gateway, Object.values(reserved)].flat().map(toAddressNumber));
   const { first, size } = parseSubnet(chosen === undefined ? ip_range : `${chosen}/32`);
   const start = first - (first % size);

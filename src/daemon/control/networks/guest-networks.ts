@@ -37,6 +37,18 @@ function listEntries(
   ].map((entries) => entries.filter(({ names }) => names.length > 0));
 }
 
+/** Resolvers differ in which of several lines they take, so a link's alias is on no other line. */
+function listHostLines({ network, member: own }: Membership): string[] {
+  const aliases = new Set(own.links?.map(({ alias }) => alias.toLowerCase()));
+  return network.members.flatMap((one) => {
+    const names = [
+      ...listMemberNames(one).filter((name) => !aliases.has(name.toLowerCase())),
+      ...listLinkNames(own, one),
+    ];
+    return names.length === 0 ? [] : `${one.address}\t${names.join(" ")}`;
+  });
+}
+
 /** @param ownNames the guest's host name, after its form with the domain */
 export function toGuestNetworks(
   memberships: readonly Membership[],
@@ -50,12 +62,7 @@ export function toGuestNetworks(
       interface: member.interface,
       mtu: network.mtu,
     })),
-    hosts: memberships.flatMap(({ network, member }) =>
-      network.members.map(
-        (one) =>
-          `${one.address}\t${[...listMemberNames(one), ...listLinkNames(member, one)].join(" ")}`,
-      ),
-    ),
+    hosts: memberships.flatMap(listHostLines),
   };
   if (!memberships.some(({ member }) => usesNameServer(member))) return plain;
   const ranks = (["running", "unknown"] as const).flatMap((state) =>

@@ -117,7 +117,14 @@ async function fork(deps: NetworkServiceDeps, key: string, count: number, contex
               ? []
               : {
                   ...copy,
-                  ...pickFields(member, ["address", "links", "interface"]),
+                  ...pickFields(member, ["address", "interface"]),
+                  ...(member.links && {
+                    // A link may name its target by the id, which the target's copy lacks.
+                    links: member.links.map(({ name, alias }) => ({
+                      name: copies.get(name)?.[index]?.sandbox_id ?? name,
+                      alias,
+                    })),
+                  }),
                   aliases: (usesNameServer(member) ? listServedNames : listMemberNames)(member),
                 };
           }),

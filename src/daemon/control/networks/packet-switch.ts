@@ -10,6 +10,7 @@ import {
   type NetworkMember,
   type RuntimeDriver,
   type SandboxInfo,
+  findClientAddress,
   hasProcess,
   isAsleep,
   isMainRunning,
@@ -121,11 +122,10 @@ export class PacketSwitch {
   }
 
   describe = (sandbox: SandboxInfo) =>
-    this.index.list(sandbox).map(({ network, member: { address, aliases, links } }) => ({
-      ...pickFields(network, ["network_id", "name", "subnet", "internal", "gateway"]),
-      address,
-      aliases,
-      links,
+    this.index.list(sandbox).map(({ network, member }) => ({
+      ...pickFields(network, ["network_id", "name", "subnet", "internal"]),
+      ...pickFields(member, ["address", "aliases", "links", "interface"]),
+      gateway: findClientAddress(network),
     }));
 
   /** Drops the networks' packets for that time. @returns whether the hold was in force */
