@@ -189,17 +189,38 @@ test("a network's options decide about addresses, and interfaces follow the netw
   ).toBe("create\nconnect\nconnect\ndisconnect\ndisconnect\ndestroy");
 });
 
-test("the default bridge shows its address, keeps eth0, and refuses links", async () => {
+test("the default bridge shows its address, and keeps eth0", async () => {
   await docker(`run -d --name plain ${BOX}`);
   expect(await docker("inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} plain")).toBe(
     "10.0.2.15",
   );
-  await user.expectFailure(`run --link plain ${BOX}`, 125, "docker network create");
   await docker("network connect --ip 10.77.0.9 shop plain");
   expect(await listAddresses("plain")).toBe("eth0 10.0.2.15/24\neth1 10.77.0.9/24");
   await user.expectFailure("network connect shop plain", 1, "already exists in network");
   await serves("plain", "first", "first");
   await docker("rm -f plain");
+});
+
+test("links on the default bridge survive a rename and a restart, and show no network", async () => {
+  await docker(`run -d --name store ${BOX} httpd -f -h /data`);
+  await docker(`run -d --name app --link store:db ${BOX}`);
+  for (const name of ["db", "store"]) await serves("app", name, "from the image");
+  for (const name of ["app", "store"]) await serves(name, "example.test", "mock");
+  await docker(`create --name next --link app ${BOX}`);
+  await docker("rename store depot");
+  await docker("restart -t 0 depot");
+  await serves("app", "db", "from the image");
+  for (const line of ["network ls", "inspect app depot"])
+    expect(await docker(line)).not.toContain("docker-links");
+  await user.expectFailure(`run --link missing ${BOX}`, 125, "could not get container");
+  await user.expectFailure(`run --link first ${BOX}`, 125, "not on the default bridge");
+  await user.expectFailure(`run --network none --link app ${BOX}`, 125, "links need");
+  await docker("rm -f depot app next");
+  await waitFor(
+    "the members to leave",
+    async () => !(await own("network info docker-links")).includes("sb-"),
+  );
+  await own("network rm docker-links");
 });
 
 test("compose's links work, also in a network that asks for IPv6", async () => {
@@ -215,17 +236,21 @@ test("compose's links work, also in a network that asks for IPv6", async () => {
 });
 
 test("names and the way out survive a pause, a daemon's restart and a fork", async () => {
-  const script = "wget -qO- first.shop; wget -qO- example.test";
+  const script = "wget -qO- first.shop; wget -qO- by-id; wget -qO- example.test";
+  await docker("network disconnect shop client");
+  await docker(
+    `network connect --link ${await docker("inspect -f {{.Id}} second")}:by-id shop client`,
+  );
   await docker("pause client");
   await a.kill();
   await a.start();
   await docker("unpause client");
-  expect(await sh("client", script)).toBe("first\nmock");
+  expect(await sh("client", script)).toBe("first\nsecond\nmock");
   const name = (await own("network fork shop")).trim();
   const copy = new RegExp(`^(sb-\\w+) .* ${CLIENT} `, "m").exec(
     await own(`network info ${name}`),
   )![1];
-  expect(await own(`exec ${copy} sh -c`, script)).toBe("first\nmock");
+  expect(await own(`exec ${copy} sh -c`, script)).toBe("first\nsecond\nmock");
   await own(`network rm --with-sandboxes ${name}`);
 });
 

@@ -13,6 +13,7 @@ import {
 import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
 import { clientDataSchema, formatClientData } from "./client-data.ts";
 import { OWNER } from "./containers.ts";
+import { LINKS_NETWORK } from "./default-bridge.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -101,7 +102,9 @@ async function startSandbox(
     platform: findPlatform(call),
     name: name || undefined,
     networks,
-    default_network: networks === undefined || config.HostConfig.NetworkMode === "bridge",
+    default_network:
+      (networks ?? []).every((one) => one.name === LINKS_NETWORK) ||
+      config.HostConfig.NetworkMode === "bridge",
     node: ANY_NODE,
     // The daemon derives a size from each limit.
     cpus: limits.cpu_millis === undefined ? size.cpus : undefined,

@@ -7,6 +7,7 @@ import {
   wantsRestart,
 } from "../../domain/index.ts";
 import type { Container } from "./containers.ts";
+import { isOnBridge, listUserNetworks } from "./default-bridge.ts";
 import { describeStartError } from "./errors.ts";
 import { toDockerId, toImageId } from "./ids.ts";
 import { toPortKey } from "./published-ports.ts";
@@ -73,23 +74,19 @@ export const toMounts = ({ sandbox, stored, binds }: Container) =>
 
 /** Each guest has a bridge of its own, so all have the same address there. */
 const toBridgeAddress = ({ sandbox, config }: Container) =>
-  isMainRunning(sandbox) && /^(|default|bridge)$/.test(config.HostConfig.NetworkMode ?? "")
+  isMainRunning(sandbox) && isOnBridge(config)
     ? { IPAddress: "10.0.2.15", IPPrefixLen: 24 }
     : { IPAddress: "", IPPrefixLen: 0 };
 
 function toEndpoints(container: Container) {
-  const {
-    id,
-    config,
-    stored: { networks = [] },
-  } = container;
+  const { id, config, stored } = container;
   const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
   const given = config.NetworkingConfig?.EndpointsConfig ?? {};
   return Object.fromEntries<{ NetworkID: string; IPAddress: string }>([
     ...(["bridge", "none"].includes(mode)
       ? [[mode, { NetworkID: toDockerId(mode), ...toBridgeAddress(container) }] as const]
       : []),
-    ...networks.map(
+    ...listUserNetworks(stored).map(
       ({ name, network_id, address, subnet, aliases, links }) =>
         [
           name,

@@ -19,6 +19,7 @@ import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
 import { type Container, Containers } from "./containers.ts";
+import { listUserNetworks } from "./default-bridge.ts";
 import { ignoreErrors } from "./errors.ts";
 import { toDockerId } from "./ids.ts";
 import { PublishedPorts } from "./published-ports.ts";
@@ -67,7 +68,8 @@ function listActions(before: SandboxInfo | undefined, now: SandboxInfo): string[
 
 type NamedNetwork = Pick<NetworkRecord, "network_id" | "name">;
 
-function listNetworks({ config, stored: { networks = [] } }: Container): NamedNetwork[] {
+function listNetworks({ config, stored }: Container): NamedNetwork[] {
+  const networks = listUserNetworks(stored);
   const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
   return ["bridge", "none"].includes(mode)
     ? [{ network_id: mode, name: mode }, ...networks]

@@ -10,6 +10,7 @@ import {
   withoutOwnerLabels,
   isAppError,
 } from "../../domain/index.ts";
+import { prepareBridgeLinks } from "./bridge-links.ts";
 import { type ContainerConfig, endpointSchema, toJoinRequest } from "./container-config.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
@@ -88,22 +89,19 @@ async function getNetwork(engine: Engine, text: string, status = 404): Promise<N
 }
 
 /** Undefined without a private network. */
-export async function listStartNetworks(
-  engine: Engine,
-  { HostConfig: { NetworkMode = "", Links }, NetworkingConfig }: ContainerConfig,
-) {
+export async function listStartNetworks(engine: Engine, config: ContainerConfig) {
+  const { NetworkMode = "", Links } = config.HostConfig;
   const wanted = new Map<string, JoinNetworkRequest & { name: string }>();
   for (const [text, endpoint] of Object.entries({
     [NetworkMode]: {},
-    ...NetworkingConfig?.EndpointsConfig,
+    ...config.NetworkingConfig?.EndpointsConfig,
   })) {
     const request = toJoinRequest({ Links: text === NetworkMode ? Links : undefined, ...endpoint });
     if (/^(|default|bridge|none)$/.test(text)) {
       if (request.links === undefined) continue;
-      throw new DockerError(
-        400,
-        "links need a network: run `docker network create NAME`, and start both containers with `--network NAME`",
-      );
+      const join = await prepareBridgeLinks(engine, config, request.links);
+      wanted.set(join.name, join);
+      continue;
     }
     // After a 404, clients would pull the image.
     const { name } = await getNetwork(engine, text, 400);
