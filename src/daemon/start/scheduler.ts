@@ -8,6 +8,7 @@ import {
   type TemplateService,
   type VolumeService,
   withContainerSize,
+  withIgnoredOptions,
 } from "../../domain/index.ts";
 import { adaptNetworksToNode, planNetworks } from "../control/networks/network-starts.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
@@ -24,6 +25,7 @@ import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { idOfTemplateOrSnapshot } from "../control/snapshots/snapshot-names.ts";
 import { templateNames } from "../control/templates/template-names.ts";
+import { isEarlierAgent } from "../runtime/guest/guest-agent.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
 import { createDurability } from "./durability.ts";
@@ -133,10 +135,20 @@ export function createScheduling(
       const sized = withContainerSize(request, () =>
         nodes.all().filter(({ healthy, drained }) => healthy && !drained),
       );
-      return scheduler.start(await scheduler.plan(sized, context, options), context, {
-        ...options,
-        preferredNode,
-      });
+      const started = await scheduler.start(
+        await scheduler.plan(sized, context, options),
+        context,
+        {
+          ...options,
+          preferredNode,
+        },
+      );
+      const node = nodes.get(started.node_id);
+      return withIgnoredOptions(
+        started,
+        request,
+        node && { features: node.features, hasEarlierAgent: isEarlierAgent(node.agent_version) },
+      );
     },
     fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
     move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),

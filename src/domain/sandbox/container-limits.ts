@@ -1,6 +1,5 @@
 /** Derives the size of a sandbox from the limits of its container. */
 import { AppError } from "../base/errors.ts";
-import { supportsMounts } from "../cluster/releases.ts";
 import type { ContainerLimits } from "../guest/guest-options.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
@@ -59,22 +58,4 @@ export function withResize(
   const size = toSize(limits, { minMib: currentMib });
   const guest = { ...spec.guest, container: { ...spec.guest.container, ...limits } };
   return withSize({ ...spec, guest }, { cpus: cpus ?? size.cpus, memory: memory ?? size.memory });
-}
-
-/** A node with 0.3.0 refuses these options, which came with `mounts`, and runs the command as then. */
-export function adaptContainerToNode(
-  request: RunSandboxRequest,
-  node: Pick<NodeFact, "features"> | undefined,
-): RunSandboxRequest {
-  if (request.guest === undefined || node === undefined || supportsMounts(node)) return request;
-  const {
-    container: _container,
-    log_bytes: _bytes,
-    log_blocking: _blocking,
-    domain_name,
-    ...guest
-  } = request.guest;
-  if (domain_name !== undefined)
-    guest.sysctls = { "kernel.domainname": domain_name, ...guest.sysctls };
-  return { ...request, guest };
 }

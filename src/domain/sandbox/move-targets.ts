@@ -19,6 +19,8 @@ export interface MoveNeeds {
   readonly hasVolumes: boolean;
   /** The node must know `mounts`, or fetch or hand over a volume at a sandbox's next start. */
   readonly needsMounts?: boolean;
+  /** The sandbox has `guest.container`. */
+  readonly hasContainer?: boolean;
   /** A sandbox of the node needs the volume, so the node may be drained. */
   readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
@@ -71,6 +73,11 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
     return obstacle(
       "upgrade_incomplete",
       "runs 0.3.0, which neither shares volumes nor lets them follow their sandboxes",
+    );
+  if (needs.hasContainer === true && !supportsMounts(node))
+    return obstacle(
+      "upgrade_incomplete",
+      "runs 0.3.0, which would cut a new container's log, and serve neither its ports nor its names",
     );
   return node.drained && needs.isWanted !== true
     ? obstacle("no_capacity", "is drained")

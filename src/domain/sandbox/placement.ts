@@ -41,6 +41,8 @@ export interface PlacementNeeds {
   readonly capabilities: readonly DriverCapability[];
   /** The request has `mounts` or a `purpose`. */
   readonly needsMounts?: boolean;
+  /** The request has `guest.container`, which a node with 0.3.0 ignores. */
+  readonly hasContainer?: boolean;
   /** Labels that the node must have, with these values. */
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
@@ -113,8 +115,10 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
   isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
 
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
-function tier({ isEmulated, isTroubled, isCold, capabilities }: Candidate): number {
-  if (isEmulated === true) return 2;
+function findTier(node: Candidate, { hasContainer }: PlacementNeeds): number {
+  const { isEmulated, isTroubled, isCold, capabilities, lacksMounts } = node;
+  if (isEmulated === true) return 3;
+  if (lacksMounts === true && hasContainer === true) return 2;
   const mustDownload = isCold && !capabilities.onDemand;
   return isTroubled || mustDownload ? 1 : 0;
 }
@@ -151,6 +155,7 @@ export interface SampleInput {
 export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleInput): Candidate[] {
   const left = needs.nodeId === undefined ? [...(needs.among ?? nodeIds)] : [needs.nodeId];
   const draw = createDraw(random);
+  const tier = (node: Candidate) => findTier(node, needs);
   let sample: Candidate[] = [];
   let cold: Candidate[] = [];
   let bestTier = Infinity;

@@ -164,6 +164,7 @@ export class Scheduler {
       needs: {
         capabilities: neededCapabilities(request, options),
         needsMounts: (request.mounts ?? request.purpose) !== undefined,
+        hasContainer: request.guest?.container !== undefined,
         labels: node_labels,
         nodeId,
         among,
@@ -215,7 +216,8 @@ export class Scheduler {
     const { candidates, random } = this.#deps;
     const describe = (nodeId: string) =>
       candidates.describe(nodeId, request.template_id, request.platform);
-    return sampleNodes({ nodeIds: [preferredNode], describe, needs, count: 1, random })[0]?.nodeId;
+    const [node] = sampleNodes({ nodeIds: [preferredNode], describe, needs, count: 1, random });
+    return node?.lacksMounts === true && needs.hasContainer === true ? undefined : node?.nodeId;
   }
 
   /** The node's own checks are more recent than its facts, and their errors say more. */

@@ -4,8 +4,10 @@ import {
   adaptContainerToNode,
   toGuestSpec,
   withContainerSize,
+  withIgnoredOptions,
   withResize,
 } from "../../../../src/domain/index.ts";
+import { aSandbox } from "../../../support/fake-http-service.ts";
 
 const MIB = 2 ** 20;
 const listNodes = () => [{ memory_bytes: 4_000 * MIB }, { memory_bytes: 8_000 * MIB + 1 }];
@@ -39,4 +41,15 @@ it("a node of 0.3.0 gets only the options that it knows", () => {
     hostname: "box",
     sysctls: { "kernel.domainname": "example.test" },
   });
+});
+
+it("a start warns about the options that an earlier daemon or agent ignores", () => {
+  const warn = (guest: object, features: string[], hasEarlierAgent: boolean) =>
+    withIgnoredOptions(aSandbox(), { template_id: "box", guest }, { features, hasEarlierAgent })
+      .warning;
+  expect(warn({ container: {} }, [...FEATURES], false)).toBeUndefined();
+  expect(warn({ container: {} }, [...FEATURES], true)).toMatch(/count as local.*guest install/);
+  expect(warn({ log_bytes: MIB }, [...FEATURES], true)).toBeUndefined();
+  expect(warn({ log_bytes: MIB }, [], true)).toContain("runs 0.3.0 (the log keeps 2 MiB)");
+  expect(warn({ hostname: "box" }, [], true)).toBeUndefined();
 });

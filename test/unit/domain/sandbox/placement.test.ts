@@ -21,6 +21,7 @@ const NODES = ["a", "b", "c"].map((nodeId): Candidate => ({
   replica: "ready",
   isCold: false,
   isTroubled: false,
+  lacksMounts: nodeId === "a",
 }));
 const toNeeds = (more: Partial<PlacementNeeds>) => ({ capabilities: [], labels: {}, ...more });
 
@@ -46,4 +47,13 @@ it("moves nothing to a member that is too old, and does not judge a stopped memb
   expect(findMoveObstacle(old, move)?.message).toContain("runs 0.2.0 or earlier");
   expect(findMoveObstacle({ ...old, healthy: false }, move)?.code).toBe("peer_unreachable");
   expect(findMoveObstacle({ ...old, record_level: RECORD_LEVEL }, move)).toBeUndefined();
+});
+
+it("gives a container to a node of 0.3.0 only as the last choice, and moves none there", () => {
+  expect(sample({ hasContainer: true })).toEqual(["b", "c"]);
+  expect(sample({ hasContainer: true, among: ["a"] })).toEqual(["a"]);
+  const move = { hasVolumes: false, hasContainer: true, labels: {}, scope: [] };
+  const old = aNode({ driver_capabilities: ["move"], record_level: RECORD_LEVEL, features: [] });
+  expect(findMoveObstacle(old, move)?.code).toBe("upgrade_incomplete");
+  expect(findMoveObstacle({ ...old, features: ["mounts"] }, move)).toBeUndefined();
 });
