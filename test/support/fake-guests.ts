@@ -87,7 +87,26 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     start: unsupported,
     restartMain: unsupported,
     startPendingMain: unsupported,
-    readConfig: () => ({ env: [] }),
+    readConfig: () => ({
+      env: [],
+      guest: {
+        container: { init: true, memory_bytes: 2 ** 28, cpu_millis: 500 },
+        log_bytes: 2 ** 26,
+        domain_name: "example.test",
+      },
+      networks: [
+        {
+          network_id: "net-1",
+          name: "shop",
+          subnet: "10.88.0.0/24",
+          internal: false,
+          address: "10.88.0.2",
+          aliases: ["web"],
+          interface: 0,
+          links: [{ name: "store", alias: "db" }],
+        },
+      ],
+    }),
     noteUse: () => undefined,
     attach: () => () => undefined,
     process: unsupported,

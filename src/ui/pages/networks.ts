@@ -8,6 +8,7 @@ import {
   projectNote,
   timeAgo,
 } from "../fragments/bits.ts";
+import { describeLookups } from "../fragments/guest-facts.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { type Html, html, join, nothing } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -16,17 +17,27 @@ import { sandboxPath } from "../models/sandboxes.ts";
 export const networkPath = (network: NetworkRecord, action: string): string =>
   `/ui/networks/${encodeURIComponent(networkKey(network))}/${action}`;
 
-const memberLine = ({
-  sandbox_id,
-  name = sandbox_id,
-  address,
-  aliases,
-  node_id,
-}: NetworkMember): Html =>
-  html`<div>
+function memberLine(member: NetworkMember): Html {
+  const { sandbox_id, name = sandbox_id, address, aliases, node_id } = member;
+  const lookups = describeLookups(member);
+  return html`<div>
     <a href="${sandboxPath(sandbox_id)}">${name}</a>
-    <span class="sub">${[address, ...aliases].join(", ")} on ${node_id}</span>
+    <span class="sub"
+      >${[address, ...aliases].join(", ")} on ${node_id}${lookups && `; ${lookups}`}</span
+    >
   </div>`;
+}
+
+const optionLines = ({ internal, ip_range, gateway, reserved, mtu }: NetworkRecord): Html =>
+  join(
+    [
+      internal && "internal",
+      ip_range && `range ${ip_range}`,
+      gateway && `gateway ${gateway}`,
+      reserved && `reserved ${Object.values(reserved).join(", ")}`,
+      mtu && `MTU ${mtu}`,
+    ].map((text) => (text ? html`<div class="sub">${text}</div>` : nothing)),
+  );
 
 const actions = (network: NetworkRecord): Html =>
   network.members.length === 0
@@ -40,7 +51,7 @@ const actions = (network: NetworkRecord): Html =>
 const row = (network: NetworkRecord, now: number): Html =>
   html`<tr>
     <th scope="row"><span class="name">${network.name}</span>${projectNote(network)}</th>
-    <td>${network.subnet}${network.internal ? html`<div class="sub">internal</div>` : nothing}</td>
+    <td>${network.subnet}${optionLines(network)}</td>
     <td>${join(network.members.map(memberLine))}</td>
     <td class="num">${timeAgo(network.created_at, now)}</td>
     <td class="act">${actions(network)}</td>

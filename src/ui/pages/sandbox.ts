@@ -1,6 +1,7 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
 import {
   type NodeFact,
+  type SandboxConfig,
   type SandboxInfo,
   type SandboxStats,
   durationText,
@@ -26,6 +27,7 @@ import {
 } from "../fragments/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
+import { listGuestFacts } from "../fragments/guest-facts.ts";
 import { portList, timeLeft } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import {
@@ -45,6 +47,8 @@ import { timingsText } from "../models/templates.ts";
 
 export interface SandboxModel {
   readonly box: SandboxInfo;
+  /** Absent if the visitor may not read it, or its node does not respond. */
+  readonly config: SandboxConfig | undefined;
   readonly templateName: string;
   readonly nodes: readonly NodeFact[];
   readonly visit: Visit;
@@ -258,6 +262,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Restarts", restartText(box)],
         ["Could not run again", box.restart_error],
         ["Limits", formatLimits(box.limits)],
+        ...listGuestFacts(model.config),
         ["Network rules", formatNetworkRules(box.network)],
         ["Way out", formatNoWayOut(box.suspended_network)],
         [

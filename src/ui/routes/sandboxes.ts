@@ -7,7 +7,7 @@ import {
   isAppError,
   terminalSchema,
 } from "../../domain/index.ts";
-import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
+import type { SandboxConfig, SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { nameOfTemplate } from "../live/regions.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -47,6 +47,17 @@ export async function measure(
     boxes.filter(isMeasurable).map(async (box) => [box.sandbox_id, await read(box)] as const),
   );
   return new Map(found.flatMap((one) => (one.status === "fulfilled" ? [one.value] : [])));
+}
+
+const CONFIG_TIMEOUT_MS = 3_000;
+
+/** The page must also show a sandbox that is deleted, or whose node is down. */
+async function fetchConfig(ui: Ui, c: UiContext, box: SandboxInfo) {
+  if (box.status === "DELETED" || box.unreachable !== undefined) return undefined;
+  const signal = AbortSignal.timeout(CONFIG_TIMEOUT_MS);
+  return callApi(ui, c, box.sandbox_id, { path: "/config", signal })
+    .then((response) => response.json() as Promise<SandboxConfig>)
+    .catch(() => undefined);
 }
 
 function registerList(app: Hono<UiEnv>, ui: Ui): void {
@@ -123,6 +134,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
             : ["graphScript"],
         body: sandboxPage({
           box,
+          config: denial === undefined ? await fetchConfig(ui, c, box) : undefined,
           denial,
           mayChange: denial === undefined || c.get("access").name === undefined,
           nodes: services.nodes.list(),

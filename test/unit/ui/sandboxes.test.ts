@@ -10,6 +10,8 @@ import {
   decodeText,
 } from "../../../src/ui/models/sandboxes.ts";
 import { findObstacle } from "../../../src/ui/models/sandbox-obstacles.ts";
+import type { NetworkRecord } from "../../../src/domain/index.ts";
+import { networksPage } from "../../../src/ui/pages/networks.ts";
 import { sandboxesPage } from "../../../src/ui/pages/sandboxes.ts";
 import { aSandbox, aNode } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
@@ -112,6 +114,14 @@ describe("pages about a sandbox", () => {
     expect(one.headers.get("content-security-policy")).not.toContain("unsafe");
     expect((await textOfPage("/ui/sandboxes", app)).text).not.toContain("assets/terminal");
   });
+  test("show its container, its log's size and its networks", async () => {
+    const { text } = await textOfPage("/ui/sandboxes/sb-4c1f");
+    expect(text.replace(/(<[^>]+>|\s)+/g, " ")).toContain(
+      "Container an init is process 1 Limits of commands 256 MiB of memory, 50% of a processor " +
+        "Log size 64 MiB Domain example.test " +
+        "Networks shop : 10.88.0.2, web, eth0, names from 127.0.0.11, link db to store",
+    );
+  });
   test("name nodes that are silent, and return 404 for an unknown sandbox", async () => {
     const unanswered = [{ node_id: "node-x", reason: "no response within 3 s" }];
     const list = sandboxesPage({
@@ -138,6 +148,7 @@ describe("pages about a sandbox", () => {
     const { app } = createUiApp("full", auth);
     const { text } = await textOfPage("/ui/sandboxes/sb-4c1f", app);
     expect(text).toContain("Sign in to work in it");
+    expect(text).not.toContain("example.test");
     expect(text).not.toContain("assets/terminal");
     const files = await textOfPage("/ui/sandboxes/sb-4c1f/files", app);
     expect(files.status).toBe(401);
@@ -213,4 +224,23 @@ describe("the actions on a sandbox", () => {
     const text = await (await app.request(sent.headers.get("location") ?? "")).text();
     expect(text).toContain("The sandbox is paused. It takes no memory");
   });
+});
+
+test("the list of networks shows their options, and how members find names", async () => {
+  const member = { sandbox_id: "sb-1", created_at: "", node_id: "a", address: "10.9.0.2" };
+  const network: NetworkRecord = {
+    network_id: "net-1",
+    name: "shop",
+    subnet: "10.9.0.0/16",
+    ip_range: "10.9.0.0/24",
+    mtu: 1_400,
+    internal: false,
+    labels: {},
+    members: [{ ...member, aliases: [], interface: 1 }],
+    created_at: "2026-01-02T02:00:00Z",
+    created_by: "socket",
+  };
+  expect(String(await networksPage([network], NOW))).toMatch(
+    /range 10.9.0.0\/24.*MTU 1400.*on a; eth1, names from/s,
+  );
 });
