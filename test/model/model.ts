@@ -27,7 +27,15 @@ export interface Owned {
   project: string;
 }
 
+export interface Container {
+  readonly hasInit: boolean;
+  readonly memoryBytes: number;
+  readonly logBytes: number;
+}
+
 export interface GuestState {
+  /** After a commit, the container runs only where a node loads the saved memory. */
+  container?: Container | "committed";
   memory: Checksums;
   disk: Checksums;
   memoryMib: number;
@@ -148,7 +156,8 @@ export function remove(table: Record<string, unknown>, key: string): void {
   Reflect.deleteProperty(table, key);
 }
 
-export const copyGuestState = ({ memory, disk, memoryMib }: GuestState): GuestState => ({
+export const copyGuestState = ({ memory, disk, memoryMib, container }: GuestState): GuestState => ({
+  container,
   memory: [...memory],
   disk: [...disk],
   memoryMib,

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Dice } from "../support/dice.ts";
 import { isRequestError } from "./client.ts";
 import type { Cluster } from "./cluster.ts";
+import { checkContainer } from "./containers.ts";
 import { awaitAgreement, Finding } from "./finding.ts";
 import { checkContents, startLoad } from "./guests.ts";
 import { compareLists, readLists } from "./lists.ts";
@@ -57,7 +58,8 @@ export class StepRunner implements Runner {
     const sendAll = () => Promise.all(actions.map(send));
     const outcomes = await this.#withLoad(step.hasLoad ? changed : [], sendAll);
     if (step.kill !== undefined) await this.#followTakeovers(step.kill, changed);
-    await this.check(explainOutcomes(this.model, outcomes), changed);
+    const isDisturbed = step.kill !== undefined || calls.length > 1;
+    await this.check(explainOutcomes(this.model, outcomes), changed, isDisturbed);
   }
 
   async perform({ name, routes: [route = ""] }: Operation, subject?: string): Promise<void> {
@@ -71,8 +73,13 @@ export class StepRunner implements Runner {
   /**
    * Waits until all nodes agree with one of the models, and reads the guests' files.
    * @param changed keys of sandboxes that are read even though the read keeps them awake
+   * @param isDisturbed the step had a kill, or two calls
    */
-  async check(models = [this.model], changed: readonly string[] = []): Promise<void> {
+  async check(
+    models = [this.model],
+    changed: readonly string[] = [],
+    isDisturbed = false,
+  ): Promise<void> {
     const views = [
       ...NODES.map((node) => ({ node, caller: OPERATOR })),
       ...PROJECTS.map((caller) => ({ node: this.#dice.pick(NODES), caller })),
@@ -92,7 +99,11 @@ export class StepRunner implements Runner {
     });
     const reads = Object.values(this.model.sandboxes)
       .filter((one) => isRunning(one) && (!fallsAsleep(one) || changed.includes(one.key)))
-      .map((one) => checkContents(this.#anyApi(one.project), one, this.model));
+      .map(async (one) => {
+        const api = this.#anyApi(one.project);
+        await checkContents(api, one, this.model);
+        await checkContainer(api, one, isDisturbed);
+      });
     await Promise.all(reads);
     await checkNetworks(this.cluster.api(NODES[0]), this.model);
     await checkSecrets(this.cluster, this.model);

@@ -2,6 +2,7 @@
 import type { NetworkRecord } from "../../../src/domain/index.ts";
 import { fuseRequest } from "../../support/fuse-requests.ts";
 import { type Api, expectRefusal, isRequestError } from "../client.ts";
+import { checkContainer } from "../containers.ts";
 import { Finding, awaitAgreement } from "../finding.ts";
 import { checkContents } from "../guests.ts";
 import {
@@ -126,6 +127,7 @@ const fork: Work = async (api, model, project, route) => {
     const copy = members.find(({ address }) => address === original.address);
     if (copy === undefined) throw new Finding("fork", `${name} lacks ${original.key}`);
     await checkContents(api, { ...original, id: copy.sandbox_id }, model);
+    await checkContainer(api, { ...original, id: copy.sandbox_id }, false);
     await awaitPing(api, copy.sandbox_id, originals[0]!);
   }
   for (const { sandbox_id } of members)

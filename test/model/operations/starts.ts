@@ -2,6 +2,7 @@
 import type { SandboxInfo } from "../../../src/domain/index.ts";
 import type { Row } from "../../support/daemon.ts";
 import { RequestError, type Api } from "../client.ts";
+import { chooseContainer, startMain, toContainerFields } from "../containers.ts";
 import { VOLUME_PATH } from "../guests.ts";
 import {
   copyGuestState,
@@ -110,17 +111,22 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
   };
   const count = route === BATCH && !volume ? chooseCount(context, caller) : 1;
   const keys = [newKey, `${newKey}-2`].slice(0, count);
+  // A snapshot has its command already, and a pending command would delay a shared volume's fetch.
+  const takesContainer =
+    !isSdkRoute(route) && source.kind === "template" && source.container === undefined && !shares;
+  const container = takesContainer && dice.below(2) === 0 ? chooseContainer(dice) : undefined;
   const body = isSdkRoute(route)
     ? { templateID: source.id, timeout: LONG_TIMEOUT_S, volumeMounts: mounts }
     : {
         template_id: source.id,
         [shares ? "mounts" : "volumes"]: mounts,
         ...options,
+        ...(container && toContainerFields(container, source.memoryMib)),
         ...(route === BATCH && { count }),
       };
   return {
     caller,
-    detail: `${keys.join()} from ${source.key} ${JSON.stringify({ ...options, volume: volume?.key })}`,
+    detail: `${keys.join()} from ${source.key} ${JSON.stringify({ ...options, container, volume: volume?.key })}`,
     changes: [...keys, volume?.key, options.name && `name ${qualify(caller, options.name)}`],
     uses: [source.key],
     async send(api) {
@@ -129,7 +135,9 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
         route === BATCH
           ? text.split("\n").map((line) => JSON.parse(line) as Started)
           : [{ sandbox: JSON.parse(text) as Row }];
-      return readStarted(api, route, results);
+      const started = await readStarted(api, route, results);
+      if (container) await Promise.all(started.map(({ sandbox_id }) => startMain(api, sandbox_id)));
+      return started;
     },
     refusals(now) {
       const current = now.sources[source.key];
@@ -154,6 +162,7 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
         now.sandboxes[key] = {
           ...copyGuestState(current),
           ...(options.boot && { memory: [EMPTY] }),
+          ...(container && { container }),
           restarts: options.restart !== undefined,
           key,
           id,
