@@ -46,12 +46,6 @@ const TABLE = {
     product: "uses the tmpfs",
     step: /docker cp \S+:\/host(\/\.)? - .*\[tmpfs\]/,
   },
-  missingProgram: {
-    subject: "`exec` of a missing program",
-    reference: "exits with 126",
-    product: "exits with 127, like `run`",
-    step: /exec .* missing /,
-  },
   removedNetwork: {
     subject: "a stopped container whose network is removed",
     reference: "cannot start until it is disconnected",
@@ -64,12 +58,6 @@ const TABLE = {
     product: "are refused",
     step: /connect bridge /,
     error: /pre-defined network/,
-  },
-  tmpfsMode: {
-    subject: "a tmpfs inside a bind, without the option `mode`",
-    reference: "has the mode of the folder that it hides",
-    product: "has the mode 1777",
-    step: /--tmpfs \/host\/sub /,
   },
   attributes: {
     subject: "extended attributes in a bind, and for a volume's further containers",

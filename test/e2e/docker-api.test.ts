@@ -44,7 +44,7 @@ box.remove(force=True)`;
   const stdout = (await runPython(script, [], env)).trimEnd();
   expect(stdout.split("\n")).toEqual([
     String.raw`3 (b'12:34:640\n', b'no\n')`,
-    String.raw`b'24 80\r\n' 127`,
+    String.raw`b'24 80\r\n' 126`,
   ]);
 });
 

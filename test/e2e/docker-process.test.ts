@@ -96,7 +96,7 @@ test("a command that could not start is process 1 at the next attempt, and sees 
 
 test("a command that waits for its frozen cgroup holds up no other request", async () => {
   await docker(`run -d --name frozen ${BOX}`);
-  await expectFailure("exec frozen missing", 127, "not found");
+  await expectFailure("exec frozen missing", 126, "not found");
   const setFrozen = (value: string) => {
     writeFileSync(join(dir, "value"), value);
     return own(`sandbox cp ${dir}/value frozen:/sys/fs/cgroup/commands/cgroup.freeze`);

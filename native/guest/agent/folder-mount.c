@@ -11,12 +11,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
 enum { CLONE_WITH_CHILDREN = 0x8001, FROM_DESCRIPTOR_THROUGH_LINKS = 0x14 };
 enum { MAX_INNER = 128 };
+/* As in null-file.ts. The root of any other client's mount has the inode 1. */
+enum { NULL_INODE = 3 };
 
 /* Returns a mount that has no place yet, or -1. */
 static int create_mount(int device, int flags) {
@@ -60,6 +63,7 @@ static int place(int fd, char *path, int flags, struct reader inner) {
   struct stat found;
   char setting[64];
   if (fstat(fd, &found)) return 0;
+  if (flags & IS_FILE && found.st_ino == NULL_INODE) mount("/dev/null", path, 0, MS_BIND, 0);
   /* By default the kernel would keep only two requests under way. */
   snprintf(setting, sizeof setting, "/sys/class/bdi/0:%u/read_ahead_kb", minor(found.st_dev));
   write_text(setting, "1200");

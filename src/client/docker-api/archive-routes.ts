@@ -61,6 +61,27 @@ const withoutFolder: ArchiveChange = (entry) => {
   };
 };
 
+/** The folder that receives an archive keeps its owner and mode. */
+const withoutTarget: ArchiveChange = (entry) =>
+  entry.kind === "directory" && posix.resolve("/", entry.name) === "/" ? undefined : entry;
+
+async function unpack(engine: Engine, call: Exchange, name: string): Promise<void> {
+  const { container, path } = await findFile(engine, call, name);
+  // This decompresses the archive, and leaves only the numbers of its owners.
+  const stream = Readable.from(changeArchive(call.request, withoutTarget));
+  await engine.client
+    .call("PUT /v1/sandboxes/{id}/files", {
+      params: container.params,
+      query: { path, archive: true, owners: true },
+      stream,
+      headers: { "content-type": "application/octet-stream" },
+      silenceMs: 0,
+    })
+    .catch((error: unknown) => {
+      throw isAppError(stream.errored) ? stream.errored : error;
+    });
+}
+
 export const archiveRoutes: EngineRoutes = {
   async "HEAD /containers/*/archive"(engine, call, name) {
     call.begin("application/x-tar", (await findFile(engine, call, name)).headers);
@@ -80,24 +101,10 @@ export const archiveRoutes: EngineRoutes = {
       await call.write(bytes as Uint8Array);
   },
   async "PUT /containers/*/archive"(engine, call, name) {
-    const { container, path } = await findFile(engine, call, name);
+    const container = await engine.containers.get(name);
     if (call.flag("copyUIDGID") && container.config.User)
       throw unsupported("copyUIDGID for a container with a user");
-    // This decompresses the archive, and leaves only the numbers of its owners.
-    const stream = Readable.from(changeArchive(call.request, (entry) => entry));
-    await engine.containers
-      .withGuest(container, () =>
-        engine.client.call("PUT /v1/sandboxes/{id}/files", {
-          params: container.params,
-          query: { path, archive: true, owners: true },
-          stream,
-          headers: { "content-type": "application/octet-stream" },
-          silenceMs: 0,
-        }),
-      )
-      .catch((error: unknown) => {
-        throw isAppError(stream.errored) ? stream.errored : error;
-      });
+    await engine.containers.withGuest(container, () => unpack(engine, call, name));
     call.send(200);
   },
 };

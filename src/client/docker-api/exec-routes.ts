@@ -12,6 +12,8 @@ import { RAW_STREAM } from "./exchange.ts";
 import { toEnvironment, toTerminal } from "./sandbox-request.ts";
 
 const MAX_EXECS_KEPT = 10_000;
+/** dockerd's exit code for any command of `exec` that cannot start. */
+const CANNOT_START = 126;
 const option = z.boolean().default(false);
 const ConsoleSize = z.array(z.number()).optional();
 
@@ -32,6 +34,8 @@ const startSchema = z.object({ Detach: option, Tty: option, ConsoleSize });
 interface Exec {
   readonly container: Pick<Container, "id" | "params">;
   readonly config: z.infer<typeof execSchema>;
+  /** The container is of an earlier release, whose exit codes of `exec` were those of `run`. */
+  readonly hasCodesOfRun: boolean;
   /** Present from its start on. Resolves when it has a `pid`, or has failed. */
   started?: Promise<void>;
   pid?: number;
@@ -77,7 +81,7 @@ async function runExec(
       toDockerError(error).message,
       config.Cmd[0],
     );
-    exec.exitCode = exitCode;
+    exec.exitCode = exec.hasCodesOfRun || exec.pid !== undefined ? exitCode : CANNOT_START;
     for (const { call, isTerminal } of attachments)
       await call.output("stdout", Buffer.from(`OCI runtime exec failed: ${text}\r\n`), isTerminal);
   }
@@ -97,9 +101,10 @@ export function createExecRoutes(): EngineRoutes {
   return {
     async "POST /containers/*/exec"({ containers }, call, name) {
       const config = await call.json(execSchema);
-      const { id, params } = await containers.getRunning(name);
+      const { id, params, stored } = await containers.getRunning(name);
       const Id = randomBytes(32).toString("hex");
-      execs.set(Id, { container: { id, params }, config });
+      const hasCodesOfRun = stored.guest?.container === undefined;
+      execs.set(Id, { container: { id, params }, config, hasCodesOfRun });
       for (const [oldest, exec] of execs) {
         if (execs.size <= MAX_EXECS_KEPT) break;
         if (!isRunning(exec)) execs.delete(oldest);

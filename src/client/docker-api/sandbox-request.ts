@@ -6,7 +6,6 @@ import {
   toContainerRequest,
 } from "../../domain/core.ts";
 import {
-  type GuestFolder,
   type ImageInfo,
   MIN_GUEST_MEMORY_MIB,
   type RunSandboxRequest,
@@ -14,12 +13,13 @@ import {
   tcpPorts,
   toDockerHealthCheck,
 } from "../../domain/index.ts";
-import { toGuestFolder } from "../folders/host-folder.ts";
+import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
 import { parseExtraHost } from "../sandboxes/extra-host.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import { toAnonymousMount } from "./container-mounts.ts";
 import { DockerError } from "./errors.ts";
 import { toLogOptions } from "./log-options.ts";
+import { withBindMode } from "./tmpfs-modes.ts";
 
 type Host = ContainerConfig["HostConfig"];
 
@@ -148,10 +148,15 @@ export const toRestart = ({ RestartPolicy: policy }: Host): string | undefined =
 export function toSandboxRequest(
   config: ContainerConfig,
   { template_id: templateId, config: image }: ImageInfo,
-  { volumes, binds }: { volumes: readonly ContainerVolume[]; binds: readonly GuestFolder[] },
+  { volumes, binds }: { volumes: readonly ContainerVolume[]; binds: readonly HostFolder[] },
 ): RunSandboxRequest {
   const { HostConfig: host, StopTimeout } = config;
-  const guest = { ...toGuestOptions(config), folders: binds.map(toGuestFolder) };
+  const { tmpfs, ...options } = toGuestOptions(config);
+  const guest = {
+    ...options,
+    tmpfs: tmpfs.map((one) => withBindMode(one, [...binds, ...volumes, ...tmpfs])),
+    folders: binds.map(toGuestFolder),
+  };
   const request = toContainerRequest(
     { templateId, image: toContainerImage(image) },
     {

@@ -3,6 +3,8 @@ import { constants } from "node:fs";
 import { type FuseRequest, OPCODE, errnoError, pack, packAttributes } from "./fuse-messages.ts";
 import { DIRECT_IO } from "./open-files.ts";
 
+/** Makes the agent cover the file with the guest's own device. Earlier agents keep the file. */
+const NULL_INODE = 3n;
 const OWNERSHIP = { uid: 0, gid: 0, mode: constants.S_IFREG | 0o666 };
 
 /** Returns the parts of the response. */
@@ -10,7 +12,7 @@ export function respondAsNull(request: FuseRequest): Buffer[] {
   switch (request.opcode) {
     case OPCODE.getattr:
     case OPCODE.setattr:
-      return [pack(30n, 0n), packAttributes(request.nodeId, OWNERSHIP)];
+      return [pack(30n, 0n), packAttributes(NULL_INODE, OWNERSHIP)];
     case OPCODE.open:
       return [pack(0n, DIRECT_IO, 0)];
     case OPCODE.write:
