@@ -102,6 +102,13 @@ const TABLE = {
     step: /\[deleted, restarted\]/,
     error: /Stale file handle/,
   },
+  deletedFolder: {
+    subject: "a deleted folder of a bind that a program still has open",
+    reference: "has attributes, and gives `ENOENT` for new files",
+    product: "gives `ESTALE`",
+    step: /^bind .*\[deleted folder\]/,
+    error: /Stale file handle/,
+  },
 } satisfies Record<string, Difference>;
 
 export const ACCEPTED: Readonly<Record<string, Difference>> = TABLE;

@@ -70,6 +70,7 @@ export class Descriptors {
       "mapped here": related.some((one) => one.actor === actor && one.wasMapped),
       "opened elsewhere": others.some(({ flags }) => flags.includes("w")),
       "mapped elsewhere": others.some(({ wasMapped }) => wasMapped),
+      "deleted folder": file?.isDirectory() === true && file.nlink === 0,
       "deleted, restarted": own?.hasSeenRestart === true && file?.nlink === 0,
     };
     return Object.entries(facts).flatMap(([name, holds]) => (holds ? `[${name}]` : []));

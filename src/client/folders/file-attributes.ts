@@ -63,7 +63,7 @@ export class FileAttributes {
     node.stamp = toStamp(stats);
     node.shownMtimeNs = stats.mtimeNs;
     if (stats.isFile() && stats.nlink !== 1n) node.mayLackEvents = true;
-    return packAttributes(node.id, this.#owners.read(stats, fd, name), stats);
+    return packAttributes(this.#tree.toShownInode(node), this.#owners.read(stats, fd, name), stats);
   }
 
   /** A pinned node has attributes even without a file. */

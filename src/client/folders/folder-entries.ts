@@ -8,6 +8,7 @@ import type { MountPoints } from "./mount-points.ts";
 
 /** The kernel caps it. */
 const FOR_EVER_S = 2n ** 32n;
+const INODE_AT = 40;
 const MODE_AT = 100;
 const ENTRY_BYTES = 128;
 const DIRENT_BYTES = 24;
@@ -82,9 +83,10 @@ export class FolderEntries {
         room -= bytes;
         text.write(name, "latin1");
         const type = isDot ? FOLDER_TYPE : entry.readUInt32LE(MODE_AT) >> 12;
+        const inode = isDot ? this.#tree.toShownInode(folder) : entry.readBigUInt64LE(INODE_AT);
         parts.push(
           entry,
-          pack(entry.readBigUInt64LE(0) || folder.id, BigInt(position), name.length, type),
+          pack(inode, BigInt(position), name.length, type),
           text,
         );
       }

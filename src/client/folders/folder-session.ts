@@ -47,7 +47,7 @@ export class FolderSession {
   constructor(folder: ServedFolder, notify: (notice: Buffer) => void) {
     const { source, path = "/", inner = [], checksPermissions, state } = folder;
     const isReadOnly = (this.#isReadOnly = folder.read_only === true);
-    const tree = (this.tree = new FolderTree(source, folder.is_file === true));
+    const tree = (this.tree = new FolderTree(source, folder.is_file === true, checksPermissions));
     const mounts = new MountPoints(tree, state?.mountPoints);
     for (const one of inner) mounts.expect(path, one);
     const owners = new FileOwners(checksPermissions ? state?.owners : undefined);

@@ -27,6 +27,10 @@ const MAX_DEPTH = 512;
 const MAX_WATCHED = 20_000;
 /** Marks the id of a file whose inode gave its id to a mount point before. */
 const SECOND_ID = 1n << 63n;
+/** An id with this mark has a digest of the file's birth above its inode. The modulus is a prime. */
+const DATED = { mark: 1n << 62n, inodeBits: 40n, modulus: 4_194_301n };
+/** ext4 and XFS give a deleted file's inode to the next file. On overlayfs, a birth can change. */
+const REUSING_TYPES = [0xef53, 0x58465342];
 /** How long a guest may keep what it was told. A notice can be lost, so both times are short. */
 export const VALID_S = { watched: 30n, other: 1n };
 /** NFS, FUSE, 9p, CIFS and SMB2, whose changes by other machines cause no event. */
@@ -96,12 +100,18 @@ export class FolderTree {
   onUnknown: () => void = () => undefined;
   readonly #base: number;
   readonly #device: bigint;
+  readonly #datesIds: boolean;
   readonly #nodes = new Map<bigint, FileNode>();
   #watched = 0;
   #held: { readonly folder: FileNode; readonly fd: number } | undefined;
 
-  /** @param source without links @throws AppError invalid_request if a link has taken its place */
-  constructor(source: string, isFile: boolean) {
+  /**
+   * @param source without links
+   * @param datesIds keeps the id of a deleted file from naming a later file. A guest that a client
+   * of 0.3.0 may have served needs the ids that it knows.
+   * @throws AppError invalid_request if a link has taken the source's place
+   */
+  constructor(source: string, isFile: boolean, datesIds = false) {
     const folder = isFile ? dirname(source) : source;
     this.#base = openSync(folder, O_PATH | constants.O_DIRECTORY);
     if (readlinkSync(toPath(this.#base)) !== folder) {
@@ -112,6 +122,7 @@ export class FolderTree {
       );
     }
     this.#device = fstatSync(this.#base, { bigint: true }).dev;
+    this.#datesIds = datesIds && REUSING_TYPES.includes(statfsSync(toPath(this.#base)).type);
     this.root = Object.assign(this.add(ROOT_ID), {
       name: isFile ? Buffer.from(basename(source)).toString("latin1") : "",
       lookups: Infinity,
@@ -297,8 +308,16 @@ export class FolderTree {
     node.watcher = undefined;
   }
 
-  #toInode = ({ ino, dev }: BigIntStats): bigint =>
-    BigInt.asUintN(63, ino ^ ((dev ^ this.#device) << 40n)) + 2n;
+  /** Programs of 32 bits need small numbers. Another file may have a pinned node's first inode. */
+  toShownInode = ({ id, inode }: FileNode): bigint =>
+    this.#datesIds && id & DATED.mark && id === inode ? id % (1n << DATED.inodeBits) : id;
+
+  #toInode(stats: BigIntStats): bigint {
+    const inode = BigInt.asUintN(63, stats.ino ^ ((stats.dev ^ this.#device) << 40n)) + 2n;
+    if (!this.#datesIds || inode >> DATED.inodeBits !== 0n) return inode;
+    const digest = BigInt.asUintN(64, toBirth(stats)) % DATED.modulus;
+    return DATED.mark | (digest << DATED.inodeBits) | inode;
+  }
 
   #toId(stats: BigIntStats): bigint {
     const inode = this.#toInode(stats);
