@@ -59,6 +59,13 @@ const TABLE = {
     step: /connect bridge /,
     error: /pre-defined network/,
   },
+  bridgeNames: {
+    subject: "a name on the default bridge, for a container that also has another network",
+    reference: "may resolve",
+    product: "does not resolve: containers on the default bridge need a link",
+    step: /wget .*(\.bridge\/|\[only the bridge\])/,
+    error: /bad address/,
+  },
   attributes: {
     subject: "extended attributes in a bind, and for a volume's further containers",
     reference: "work",

@@ -6,7 +6,10 @@ export function withCircumstances(line: string, { containers }: EngineState): st
   const paused = containers.filter(({ status }) => status === "paused");
   const removesNetwork = (name: string) =>
     name !== "bridge" && (line.endsWith(`network rm ${name}`) || line.includes("network prune"));
+  const peer = containers.find(({ name }) => line.includes(`//${name}/`));
+  const shared = peer?.networks.filter((network) => named[0]?.networks.includes(network));
   const facts = {
+    "only the bridge": shared?.join() === "bridge",
     paused: named.some((one) => paused.includes(one)),
     tmpfs: named.some(({ hasTmpfs }) => hasTmpfs),
     "paused volume": paused.some(({ mounts }) => mounts.some((mount) => mount.includes("=volume"))),

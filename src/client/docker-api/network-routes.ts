@@ -154,6 +154,8 @@ async function changeMember(
   const isMember = stored.networks?.some((one) => one.name === name) === true;
   if (method === "PUT" && isMember && isMainRunning(sandbox))
     throw new DockerError(403, `endpoint with name ${own} already exists in network ${name}`);
+  if (method === "DELETE" && !isMember)
+    throw new DockerError(403, `container ${own} is not connected to network ${name}`);
   const params = { id: sandbox.sandbox_id, network: name };
   if (method === "DELETE")
     await client.call("DELETE /v1/sandboxes/{id}/networks/{network}", { params });

@@ -84,11 +84,7 @@ export class FolderEntries {
         text.write(name, "latin1");
         const type = isDot ? FOLDER_TYPE : entry.readUInt32LE(MODE_AT) >> 12;
         const inode = isDot ? this.#tree.toShownInode(folder) : entry.readBigUInt64LE(INODE_AT);
-        parts.push(
-          entry,
-          pack(inode, BigInt(position), name.length, type),
-          text,
-        );
+        parts.push(entry, pack(inode, BigInt(position), name.length, type), text);
       }
       if (parts.length > 0) this.#listings.set(folder, listing);
       else this.#listings.delete(folder);

@@ -38,6 +38,8 @@ export interface GuestSpec {
   readonly user?: string;
   /** Applied at each boot. Needs the capability `guestAccess`. */
   readonly options?: GuestOptions;
+  /** A container's working folder, which exists before its command starts. */
+  readonly containerFolder?: string | undefined;
   readonly cpuMillis: number;
   readonly memoryMib: number;
   readonly limits?: SandboxLimits;

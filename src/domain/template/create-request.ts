@@ -169,6 +169,7 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     ...(request.limits === undefined ? {} : { limits: request.limits }),
     ...(request.disk_sync === false && { skipsDiskSync: true }),
     ...(request.guest && { options: request.guest }),
+    ...(request.guest?.container && { containerFolder: request.main_command?.working_dir }),
     ...toGuestNetwork(request.cube_network_config, isolate, request.inherited_network),
     ...(container.start === undefined ? {} : { start: container.start }),
     exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],

@@ -63,6 +63,7 @@ export function createMounts(deps: MountsDeps): Mounts {
   const starts: StartHooks = {
     create: (needs, isPending, boot) => holders.withDisks(needs, !isPending, boot),
     placeMounts: (id, options) => served.place(id, options),
+    fillVolumes: (id) => served.fill(id),
     start: (id, boot, launch) =>
       leases.whileStarting(id, async () => {
         const [info] = sandboxes.list([id]);

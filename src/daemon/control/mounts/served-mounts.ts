@@ -106,6 +106,24 @@ export class ServedMounts {
     await this.#lock.run(id, () => this.#connect(id, mode));
   }
 
+  /** See `StartHooks.fillVolumes`. */
+  async fill(id: string): Promise<void> {
+    const info = this.#findServed(id);
+    if (info === undefined) return;
+    await this.#lock.run(id, async () => {
+      if (this.#relays.has(id)) return;
+      const guest = await this.#deps.driver.guest(id);
+      for (const mount of listServedMounts(info).filter((one) => mayFill(info, one))) {
+        try {
+          if (await findImageFolder(guest, mount.path))
+            (await this.#open(info, mount, guest)).close();
+        } catch {
+          // The guest with the disk may be paused. The start tries again, and reports a failure.
+        }
+      }
+    });
+  }
+
   #findServed = (id: string): SandboxInfo | undefined =>
     this.#deps.sandboxes
       .list([id])

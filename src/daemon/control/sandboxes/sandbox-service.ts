@@ -156,6 +156,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         : boot());
       try {
         if (main === undefined) await starts.placeMounts(started.sandbox_id, { isNew: true });
+        else if (request.guest?.container) await starts.fillVolumes(started.sandbox_id);
         for (const one of request.networks ?? [])
           await deps.joinNetwork(started.sandbox_id, one.name, one, context);
         if (request.boot === true && request.idle !== true && !request.main)

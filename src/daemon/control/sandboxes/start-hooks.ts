@@ -22,4 +22,6 @@ export interface StartHooks {
    * @param options.isNew the guest has just booted, so its image may fill an empty volume
    */
   placeMounts(id: string, options?: { readonly isNew: boolean }): Promise<void>;
+  /** Fills the empty volumes that a new container gets served, without mounting them. */
+  fillVolumes(id: string): Promise<void>;
 }

@@ -209,7 +209,11 @@ async function applySysctls(
 export async function applyGuestOptions(
   connection: AgentConnection,
   options: GuestOptions,
+  containerFolder?: string,
 ): Promise<void> {
+  // The root may be read-only afterwards. The command's start tries again, and reports a failure.
+  if (containerFolder?.startsWith("/") === true)
+    await makeFolder(connection, containerFolder).catch(() => undefined);
   await applySysctls(connection, options);
   await applyMounts(connection, options);
   await applyLimits(connection, options);

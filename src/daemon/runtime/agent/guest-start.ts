@@ -62,7 +62,7 @@ export async function startMain(
   const user = guest.user ?? "";
   const { options = {} } = guest;
   if (guest.trust !== undefined) await installTrust(connection, guest.trust);
-  await applyGuestOptions(connection, options);
+  await applyGuestOptions(connection, options, guest.containerFolder);
   const hostName = `HOSTNAME=${options.hostname ?? "sandbox"}`;
   const command = { argv, env: [hostName, ...guest.env], user, groups: options.groups, workingDir };
   const main = await startCommand(connection, command, { main: true, tool: isIdle });

@@ -86,6 +86,8 @@ export async function completeStart(
   const { trust } = guest;
   if (trust !== undefined) await step("trust", (connection) => installTrust(connection, trust));
   if (newOptions !== undefined)
-    await step("options", (connection) => applyGuestOptions(connection, options));
+    await step("options", (connection) =>
+      applyGuestOptions(connection, options, guest.containerFolder),
+    );
   return timings;
 }

@@ -16,7 +16,7 @@ import {
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startBeside } from "../../agent/guest-background.ts";
 import { assertOfflineMemory } from "../../agent/guest-machine.ts";
-import { applyGuestOptions } from "../../agent/guest-options.ts";
+import { mountTmpfs } from "../../agent/guest-options.ts";
 import { awaitAgent, idles, startGuest } from "../../agent/guest-start.ts";
 import { mountVolumes, parkDrives } from "../../agent/guest-volumes.ts";
 import { probeGuestPort } from "../../agent/probe-port.ts";
@@ -229,7 +229,7 @@ function follow(
     if (volumes.length === 0) return startGuest(connection, guest);
     // A later tmpfs would hide the volumes inside it.
     const { tmpfs, ...options } = guest.options ?? {};
-    await applyGuestOptions(connection, { tmpfs });
+    await mountTmpfs(connection, { tmpfs, container: options.container });
     await mountVolumes(connection, volumes, await park(), guest);
     return startGuest(connection, { ...guest, options });
   }
