@@ -1,6 +1,6 @@
 /** Searches a served folder for files whose place is unknown. */
 import { type BigIntStats, readdirSync } from "node:fs";
-import { type FileNode, type FolderTree, statEntry, toPath } from "./folder-tree.ts";
+import { type FileNode, type FolderTree, isRecovered, statEntry, toPath } from "./folder-tree.ts";
 
 /** A search holds up the client's other work. */
 export const MAX_SEARCHED = 50_000;
@@ -23,8 +23,8 @@ function findPath(tree: FolderTree, wanted: FileNode): string[] | undefined {
     try {
       const found = tree.usePath(path, (fd) =>
         readdirSync(toPath(fd), { encoding: "latin1", withFileTypes: true }).find((entry) => {
-          if (--left < 0 || !entry.isDirectory()) return false;
-          paths.push([...path, entry.name]);
+          if (entry.isDirectory()) paths.push([...path, entry.name]);
+          if (--left < 0 || entry.isDirectory() !== wanted.isFolder) return false;
           return tree.isSame(wanted, statEntry(fd, entry.name));
         }),
       );
@@ -37,9 +37,12 @@ function findPath(tree: FolderTree, wanted: FileNode): string[] | undefined {
   return undefined;
 }
 
-/** Finds a folder that the host has moved, and places the folders above it. */
-export function findMovedFolder(tree: FolderTree, wanted: FileNode, place: PlaceEntry) {
-  if (!wanted.isFolder || wanted.isLost) return undefined;
+/**
+ * Finds what the host has moved, and places the folders above it. An open file is reached by its
+ * descriptor, so only a file from the client's previous process is worth a search.
+ */
+export function findMoved(tree: FolderTree, wanted: FileNode, place: PlaceEntry) {
+  if (wanted.isLost || !(wanted.isFolder || isRecovered(wanted))) return undefined;
   const path = findPath(tree, wanted) ?? [];
   const name = path.pop();
   wanted.isLost = name === undefined;

@@ -72,7 +72,7 @@ export class FolderServer {
   /** Returns a new descriptor, with O_PATH, of a file that the guest has open. */
   openPlace = (nodeId: bigint, handle: bigint): number => {
     if (this.#session === undefined) throw errnoError("ENOLCK");
-    return this.#session.files.openPlace(this.#session.tree.get(nodeId), handle);
+    return this.#session.files.openPlace(this.#session.locate(nodeId), handle);
   };
 
   close(): void {

@@ -7,7 +7,7 @@ import { FileOwners } from "./file-owners.ts";
 import { FolderEntries } from "./folder-entries.ts";
 import type { FolderState } from "./folder-state.ts";
 import { FolderSummaries } from "./folder-summaries.ts";
-import { type FileNode, FolderTree, toPath } from "./folder-tree.ts";
+import { type FileNode, FolderTree, isRecovered, toPath } from "./folder-tree.ts";
 import {
   FuseRequest,
   OPCODE,
@@ -108,7 +108,7 @@ export class FolderSession {
   async respond(message: Uint8Array, request: FuseRequest): Promise<Buffer> {
     const { opcode, unique, nodeId, isRepeated } = request;
     if (opcode === OPCODE.fsync || opcode === OPCODE.fsyncdir) {
-      await this.files.sync(this.tree.get(nodeId), request.u64());
+      await this.files.sync(this.locate(nodeId), request.u64());
       return toResponse(unique, 0);
     }
     const [read, change] = [this.#reads[opcode], this.#changes[opcode]];
@@ -117,6 +117,13 @@ export class FolderSession {
     if (change === undefined) throw errnoError("ENOSYS");
     if (this.#isReadOnly) throw errnoError("EROFS");
     return this.#journal.applyOnce(message, isRepeated, (note) => this.#run(change, message, note));
+  }
+
+  /** Returns the node of an open file, whose handle this process may have to open by a name. */
+  locate(id: bigint): FileNode {
+    const node = this.tree.get(id);
+    if (isRecovered(node)) this.hostChanges.relocate(node);
+    return node;
   }
 
   close(): void {

@@ -51,7 +51,7 @@ export interface FileNode extends Identity {
   isFolder: boolean;
   /** A mount lies at or below the node. See `MountPoints`. */
   isPinned?: boolean;
-  /** A search for the folder has failed. */
+  /** A search for the node has failed. */
   isLost?: boolean;
   /** Tells a new folder from a deleted folder that had its inode. */
   generation: bigint;
@@ -64,6 +64,10 @@ export interface FileNode extends Identity {
   /** Null if the folder cannot be watched. */
   watcher?: FSWatcher | null;
 }
+
+/** Whether the guest may have the node from this client's previous process. */
+export const isRecovered = ({ id, lookups }: FileNode): boolean =>
+  lookups === Infinity && id !== ROOT_ID;
 
 export const toPath = (fd: number, name?: string): Buffer =>
   Buffer.from(`/proc/self/fd/${fd}${name === undefined ? "" : `/${name}`}`, "latin1");

@@ -1,6 +1,6 @@
 /** Tells the guest what others have changed in a served folder. */
 import type { BigIntStats } from "node:fs";
-import { MAX_SEARCHED, findMovedFolder, readNames } from "./folder-search.ts";
+import { MAX_SEARCHED, findMoved, readNames } from "./folder-search.ts";
 import { type FileNode, type FolderTree, listNames, statEntry, toStamp } from "./folder-tree.ts";
 import { entryNotice, inodeNotice, lookUpNotice } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
@@ -43,8 +43,10 @@ export class HostChanges {
     if (tree.tryStat(node) !== undefined) return false;
     this.#mounts.settle();
     if (!node.isPinned && tree.tryStat(node) === undefined) {
-      const place = findMovedFolder(tree, node, this.#mounts.place);
-      if (place !== undefined) this.#compareEntry(place.parent, place.name);
+      const place = findMoved(tree, node, this.#mounts.place);
+      if (place === undefined) return false;
+      if (node.isFolder) this.#compareEntry(place.parent, place.name);
+      else tree.move(node, place.parent, place.name);
     }
     return tree.tryStat(node) !== undefined;
   }

@@ -6,7 +6,7 @@
 import { type BigIntStats, readFileSync, readlinkSync, renameSync, writeFileSync } from "node:fs";
 import { posix } from "node:path";
 import { z } from "zod";
-import { type PlaceEntry, findMovedFolder } from "./folder-search.ts";
+import { type PlaceEntry, findMoved } from "./folder-search.ts";
 import { type FileNode, type FolderTree, toPath } from "./folder-tree.ts";
 import { errnoError } from "./fuse-messages.ts";
 
@@ -182,7 +182,7 @@ export class MountPoints {
     const wasLost = node.isLost === true;
     const place =
       [hint, home].find((one) => one && tree.isSame(node, tree.tryStat(one.parent, one.name))) ??
-      findMovedFolder(
+      findMoved(
         tree,
         node,
         (parent, name, stats) => this.#findFolder(stats) ?? tree.place(parent, name, stats),
