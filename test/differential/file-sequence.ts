@@ -62,6 +62,7 @@ export class FileSequence implements Sequence {
     const signal = readApiRestart(step);
     if (first === "restart") this.#descriptors.trackRestart(words[0] ?? "");
     if (signal !== undefined) await this.#product.restartApi(signal);
+    else if (step === "kill docker-api") await this.#product.stopApi("SIGKILL");
     else if (first === "use") await this.#prepare(words);
     else if (first === "restart") await this.#restart(this.#getActor(words.join(" ")));
     else return this.#operate(this.#getActor(first), words.join(" "));

@@ -28,9 +28,13 @@ export class Product extends Engine {
       env: { XDG_STATE_HOME: this.dir },
     });
 
-  async restartApi(signal: NodeJS.Signals): Promise<void> {
+  async stopApi(signal: NodeJS.Signals): Promise<void> {
     this.#api?.child.kill(signal);
     await this.#api?.ended;
+  }
+
+  async restartApi(signal: NodeJS.Signals): Promise<void> {
+    await this.stopApi(signal);
     this.#api = await this.startCli(
       "docker-api",
       "--cpus=1",

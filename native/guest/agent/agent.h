@@ -201,7 +201,7 @@ void serve_folders(const struct pollfd *);
 void close_folders(void);
 
 /* folder-notices.c */
-void pass_notices(int from, int device, const char *path);
+void pass_notices(int from, int device, int proc, const char *path);
 
 /* folder-mount.c */
 enum { IS_FILE = 1, IS_READ_ONLY = 2, IS_VOLUME = 4, CHECKS_PERMISSIONS = 8 };

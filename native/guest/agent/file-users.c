@@ -55,7 +55,7 @@ int maps_for_writing(int proc, int pid, struct file_id file, const char *path) {
   return fclose(maps), found;
 }
 
-static DIR *open_folder_at(int parent, const char *name) {
+DIR *open_folder_at(int parent, const char *name) {
   int fd = openat(parent, name, O_RDONLY | O_DIRECTORY);
   return fd < 0 ? 0 : fdopendir(fd);
 }

@@ -93,11 +93,11 @@ int mount_folder(struct reader from, int device, int report, int notices, uint64
   int flags = read_u32(&from), fd = create_mount(device, flags);
   if (fd < 0) return -1;
   *mount_device = identify_file(fd, "").device;
-  int pid = fork_helper(4, (int[]){notices, report, device, fd});
+  int pid = fork_helper(5, (int[]){notices, report, device, proc_fd, fd});
   if (pid) return close(fd), pid;
-  uint32_t result[4] = {place(3, path, flags, from)};
-  close(3);
+  uint32_t result[4] = {place(4, path, flags, from)};
+  close(4);
   (void)!write(1, result, result[0] ? sizeof *result : sizeof result);
-  if (!result[0]) pass_notices(0, 2, path);
+  if (!result[0]) pass_notices(0, 2, 3, path);
   _exit(0);
 }
