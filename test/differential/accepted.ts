@@ -90,9 +90,16 @@ const TABLE = {
   lockOfMapped: {
     subject: "a lock on a file that another container has mapped for writing",
     reference: "works",
-    product: "gives `EIO`, or `EAGAIN` on the host",
+    product: "gives `EIO`",
     step: / f?lock .*\[mapped elsewhere\]/,
-    error: /I\/O error|temporarily unavailable/,
+    error: /I\/O error/,
+  },
+  rangeOfMapped: {
+    subject: "locks on separate ranges of a bind's file that a container has mapped for writing",
+    reference: "work",
+    product: "conflict between that container and other users of the file",
+    step: /^bind \w+ lock .*(\[mapped elsewhere\]|\[mapped here\] \[opened elsewhere\])/,
+    error: /temporarily unavailable/,
   },
   openOfMapped: {
     subject: "a volume's first writer opens a file that another container has mapped for writing",

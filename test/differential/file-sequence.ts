@@ -135,7 +135,8 @@ export class FileSequence implements Sequence {
     for (const other of this.#actors.values()) other.isCurrent &&= other === actor;
     const product = await actor.product.run(operation);
     if (this.#isRefusal(actor, operation, product)) {
-      if (/^(store|close) /.test(operation)) await this.#abandon(actor, operation.split(" ")[1]!);
+      if (/^(store|close|flock) /.test(operation))
+        await this.#abandon(actor, operation.split(" ")[1]!);
       return `refused: ${product}`;
     }
     const reference = await actor.reference.run(operation);
@@ -147,7 +148,10 @@ export class FileSequence implements Sequence {
     return reference;
   }
 
-  /** A program has no further use for a descriptor whose mapping or `close` has failed. */
+  /**
+   * A program has no further use for a descriptor whose mapping or `close` has failed. As in Linux, a
+   * failed `flock` may have released the descriptor's earlier lock.
+   */
   async #abandon(actor: Actor, slot: string): Promise<void> {
     for (const probe of [actor.product, actor.reference]) await probe.run(`close ${slot}`);
     this.#descriptors.track(actor.name, `close ${slot}`);
