@@ -31,7 +31,8 @@ const TABLE = {
     reference: "work",
     product: "are refused",
     step: /docker (cp|export|commit) .*\[paused\]/,
-    error: /paused/i,
+    // The client takes a refused look at its target for a missing folder.
+    error: /paused|no such directory/i,
   },
   pausedVolume: {
     subject: "a volume whose first writer is paused",
@@ -51,6 +52,13 @@ const TABLE = {
     reference: "cannot start until it is disconnected",
     product: "is disconnected",
     step: /\[stopped member\]/,
+  },
+  missingNetwork: {
+    subject: "`network connect` of a stopped container to a missing network",
+    reference: "works, and the container cannot start until the network exists",
+    product: "is refused",
+    step: /\[missing network\]/,
+    error: /network \S+ not found/,
   },
   bridge: {
     subject: "`network connect` and `disconnect` with the default bridge",
