@@ -254,6 +254,12 @@ test("names and the way out survive a pause, a daemon's restart and a fork", asy
   await own(`network rm --with-sandboxes ${name}`);
 });
 
+test("a member's fork, which is in no network, finds its own name", async () => {
+  const copy = /sb-\w+/.exec(await own("sandbox fork client"))![0];
+  expect(await own(`exec ${copy} sh -c`, "hostname; hostname -i")).toBe(`${copy}\n10.0.2.15\n`);
+  await own(`sandbox delete ${copy}`);
+});
+
 test(
   "a replica on another node counts while it runs, and while its node responds",
   async () => {

@@ -145,6 +145,34 @@ it("keeps the appended lines of several containers whole", async () => {
   expect(await sh("two", "grep -cE '^( {996}two| {994}three)$' /v/lines")).toBe("200");
 });
 
+it.each(["/v", "/w"])(
+  "keeps appended lines whole in a file of %s that may be mapped",
+  async (folder) => {
+    const [file, line] = [`${folder}/mappable`, "a".repeat(2_999)];
+    // The first handle that reads and writes is cached. Most of its lines cross a page's end.
+    const cached = await startProgram("two");
+    expect(await cached(`a+=${file} map`)).toBe("ok ok");
+    const other = sh("three", `until [ -e ${file}.end ]; do echo b; done >>${file}`);
+    await sh("two", `until [ -s ${file} ]; do sleep .1; done`);
+    expect(await cached(`${"line=2999 ".repeat(60)}close`)).toBe("ok ".repeat(61).trim());
+    await sh("two", `touch ${file}.end`);
+    await other;
+    expect(await sh("one", `grep -vx b ${file} | uniq -c`)).toBe(`60 ${line}`);
+  },
+);
+
+it.each(["/v", "/w"])(
+  "an append in %s that ends with its page arrives by itself",
+  async (folder) => {
+    const file = `${folder}/full-page`;
+    const cached = await startProgram("two");
+    expect(await cached(`a+=${file} line=95 line=3999`)).toBe("ok ok ok");
+    await waitFor("the line", async () => (await sh("one", `wc -c <${file}`)) === "4096");
+    expect(await cached("line=95 line=3999 close")).toBe("ok ok ok");
+    expect(await sh("three", `wc -c <${file}`)).toBe("8192");
+  },
+);
+
 it("checks a served volume's permissions, and executes only executable files", async () => {
   await sh(
     "one",

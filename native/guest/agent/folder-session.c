@@ -4,6 +4,7 @@
 #include "agent.h"
 #include "file-users.h"
 #include "folder-session.h"
+#include "split-appends.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -166,6 +167,13 @@ static int take_write_error(struct folder_session *session, const struct fuse_re
   return one && one->is_lost ? (remove_use(session, one), EIO) : 0;
 }
 
+/* The program has had no error for the first part of an append, so its handle reports the loss. */
+static void note_unwritten(struct folder_session *session, const struct fuse_request *request) {
+  if (!count_accepted(request)) return;
+  struct use *one = add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
+  if (one) one->is_lost = 1;
+}
+
 /* Sees each new request. Returns whether the server is not needed for it. */
 int respond_locally(struct folder_session *session, struct fuse_request *request) {
   struct waiter *one;
@@ -226,7 +234,10 @@ int ends_claims(const struct folder_session *session, const struct fuse_request 
 /* Returns 0 if the request is to be sent. Otherwise it has got an error. */
 int prepare_request(struct folder_session *session, struct fuse_request *request, int pending) {
   int error = find_refusal(session, request), opcode = request->opcode;
-  if (error) return remove_waiter(session, request->unique), respond(session, request->unique, error);
+  if (error) {
+    note_unwritten(session, request);
+    return remove_waiter(session, request->unique), respond(session, request->unique, error);
+  }
   if (!needs_response(opcode) || session->has_old_server) return 0;
   int flags = request->extensions & IS_MAPPED, locks = is_lock_request(opcode) && !is_unlock(request);
   if ((locks || opcode == FUSE_READ || opcode == FUSE_WRITE) && is_mapped(session, request)) flags = IS_MAPPED;
@@ -313,8 +324,11 @@ int intercept_response(struct folder_session *session, const struct fuse_request
   case FUSE_OPEN: case FUSE_CREATE: note_open(session, request, body); break;
   case FUSE_WRITE:
     if (!error) add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
-    break;
+    if (!count_accepted(request)) break;
+    if (!finish_append(session->device, request, bytes, count)) note_unwritten(session, request);
+    return 1;
   case FUSE_FSYNC:
+    if (take_write_error(session, request)) return respond(session, request->unique, EIO);
     if (!error) remove_use(session, find_use(session, UNSYNCED, request->node, first_field(request)));
   }
   return 0;
@@ -325,6 +339,7 @@ int intercept_response(struct folder_session *session, const struct fuse_request
 void note_failure(struct folder_session *session, const struct fuse_request *request) {
   int may_have_locked = request->is_repeated && (is_lock_request(request->opcode) || request->extensions & IS_MAPPED);
   remove_waiter(session, request->unique);
+  note_unwritten(session, request);
   if (!note_close(session, request) && !may_have_locked && !is_unlock(request)) return;
   /* A second request for a session would only wait behind the first. */
   if (session->known.locks_id) session->state = SESSION_CLOSED;

@@ -4,6 +4,7 @@
 #include "agent.h"
 #include "folder-cache.h"
 #include "folder-session.h"
+#include "split-appends.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -167,15 +168,34 @@ static void add_request(struct folder *folder, struct fuse_request *request) {
   folder->requests[folder->count++] = request;
 }
 
+/* Returns whether the request has become a part of a waiting append. */
+static int continue_append(struct folder *folder, const struct fuse_request *request) {
+  for (int at = folder->sent; at < folder->count; at++) {
+    if (join_parts(folder->requests + at, request)) return 1;
+  }
+  return 0;
+}
+
+/* A file is closed only after the server has what the kernel takes for written. */
+static int must_follow_append(const struct folder *folder, const struct fuse_request *request) {
+  for (int at = 0; request->opcode == FUSE_FLUSH && at < folder->count; at++) {
+    if (folder->requests[at]->node == request->node && count_accepted(folder->requests[at])) return 1;
+  }
+  return 0;
+}
+
 static void read_requests(struct folder *folder) {
   static union { struct fuse_request head; uint8_t bytes[FRAME_BYTES]; } next;
   while (folder->count < MAX_REQUESTS) {
     ssize_t bytes = read(folder->device, &next, sizeof next);
     if (bytes < 0 && errno == ENODEV) close_folder(folder);
     if (bytes <= 0) return;
-    if (respond_from_cache(&folder->cache, folder->device, &next.head)) continue;
-    void *copy = respond_locally(&folder->session, &next.head) ? 0 : malloc(bytes);
-    if (copy) add_request(folder, memcpy(copy, &next, bytes));
+    if (respond_from_cache(&folder->cache, folder->device, &next.head) || continue_append(folder, &next.head)) continue;
+    if (!must_follow_append(folder, &next.head) && respond_locally(&folder->session, &next.head)) continue;
+    struct fuse_request *copy = malloc(bytes);
+    if (!copy) continue;
+    add_request(folder, memcpy(copy, &next, bytes));
+    if (!folder->is_lost) accept_first_part(folder->device, copy);
   }
 }
 
@@ -187,6 +207,7 @@ static int needs_session(const struct folder *folder) {
 }
 
 static int is_held(const struct folder *folder) {
+  if (folder->sent < folder->count && awaits_second_part(folder->requests[folder->sent])) return 1;
   return folder->count == 1 && !folder->sent && may_wait(&folder->cache, folder->requests[0]) &&
          !ends_claims(&folder->session, folder->requests[0]) && now_ms() - folder->silent_since < HOLD_MS;
 }

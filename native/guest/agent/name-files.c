@@ -53,6 +53,15 @@ static void edit_file(const char *name, void (*edit)(char *old, FILE *next)) {
   free(old), free(text);
 }
 
+/* Reports whether a network's line begins with this name. A fork has a name that none has. */
+static int is_in_network(const char *names) {
+  size_t length = strcspn(names, " ");
+  for (const char *at = hosts; (at = strchr(at, '\t')); at++) {
+    if (!strncmp(at + 1, names, length) && strchr(" \n", at[1 + length])) return 1;
+  }
+  return 0;
+}
+
 /* The names come first, so that the guest's own name means an address that others reach. */
 static void edit_hosts(char *old, FILE *next) {
   fputs(hosts, next);
@@ -60,7 +69,8 @@ static void edit_hosts(char *old, FILE *next) {
     char *line = strsep(&old, "\n"), *mark = strstr(line, OWN_LINE);
     if (mark && !strcmp(mark, OWN_LINE)) continue;
     if (starts_with(line, DISABLED)) line += strlen(DISABLED);
-    fprintf(next, "%s%s\n", has_table && starts_with(line, CARD_LINE) ? DISABLED : "", line);
+    int hides = has_table && starts_with(line, CARD_LINE) && is_in_network(line + strlen(CARD_LINE));
+    fprintf(next, "%s%s\n", hides ? DISABLED : "", line);
   }
 }
 
