@@ -1,10 +1,12 @@
 // Measures the extraction of small files into a bind, and its lower bound. Its image needs root.
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { assembleServicesImage } from "../lib/services-image.mjs";
 import { root, run, startDaemon } from "./daemon-process.mjs";
+import { until } from "./local-cluster.mjs";
+import { readCpuS } from "./processor-time.mjs";
 import { prepareRelease } from "./release.mjs";
 import { printRow } from "./table.mjs";
 import { timeInTurns } from "./turns.mjs";
@@ -35,8 +37,30 @@ async function startSandbox(daemon, dir, ...flags) {
   await daemon.cli("cp", join(dir, "files.tar"), "dev:/files.tar");
 }
 
+/** Returns the background processes of `run` that serve a folder below this one. */
+const findClients = (dir) =>
+  readdirSync("/proc").filter((pid) => {
+    try {
+      return readFileSync(`/proc/${pid}/cmdline`, "utf8").includes(`\0${dir}/bind-`);
+    } catch {
+      return false;
+    }
+  });
+
+async function printProfile(daemon, clientPid) {
+  const { pid } = await daemon.call("GET", "/v1/sandboxes/dev");
+  const parts = Object.entries({ QEMU: pid, "the daemon": daemon.pid, "the client": clientPid });
+  const before = parts.map(([, one]) => readCpuS(one));
+  await extract(daemon, "/host")();
+  const times = parts.map(
+    ([name, one], at) => `${name} ${(readCpuS(one) - before[at]).toFixed(1)} s`,
+  );
+  console.log(`  processor time for the bind: ${times.join(", ")}`);
+}
+
 async function measure(daemon, previous, dir) {
   await startSandbox(daemon, dir, "--container");
+  const [clientPid] = findClients(dir);
   await startSandbox(previous, dir);
   await daemon.cli("cp", join(root, "scripts/bench/empty-filesystem.c"), "dev:/empty.c");
   await shell(daemon, "tcc -o /empty /empty.c; /empty /mnt");
@@ -57,6 +81,7 @@ async function measure(daemon, previous, dir) {
     [`a bind of release ${PREVIOUS_RELEASE}`, previousMs],
   ])
     console.log(`  into ${place}, ${ms.toFixed(0)} ms: ${toRatio(ms)}`);
+  await printProfile(daemon, clientPid);
   return [row];
 }
 
@@ -68,7 +93,10 @@ export async function benchBinds() {
     await writeArchive(dir);
     return await measure(...daemons, dir);
   } finally {
-    for (const daemon of daemons) await daemon.deleteSandboxes().finally(daemon.stop);
+    for (const daemon of daemons) await daemon.deleteSandboxes();
+    // A client ends only if its daemon tells it that the sandbox is gone.
+    await until("the folders' clients to end", () => findClients(dir).length === 0);
+    for (const daemon of daemons) await daemon.stop();
     rmSync(dir, { recursive: true });
   }
 }
