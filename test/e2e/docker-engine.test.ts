@@ -130,3 +130,24 @@ test("a reaper takes only label filters, and spares what is older than itself", 
     "a bind of docker's socket",
   );
 });
+
+test.each([
+  ["reaper_", "org.testcontainers.sessionId"],
+  ["testcontainers-ryuk-", "org.testcontainers.session-id"],
+])("a reaper named %sID removes the older objects of that session only", async (prefix, label) => {
+  const [name, toLabels] = [`${prefix}a-1`, (id: string) => `--label c=3 --label ${label}=${id}`];
+  await docker(`create --name early ${toLabels("a-1")} ${BOX}`);
+  await docker(`network create ${toLabels("a-1")} early`);
+  await docker(`volume create ${toLabels("a-1")} early`);
+  await docker(`volume create ${toLabels("1")} foreign`);
+  await docker("volume create --label c=3 plain");
+  await docker(`run -d --name ${name} -p 8080 -e RYUK_RECONNECTION_TIMEOUT=1s testcontainers/ryuk`);
+  const port = Number(/:(\d+)/.exec(await docker(`port ${name}`))![1]);
+  const client = connect(port, "127.0.0.1").resume();
+  client.end(`label=c=3\nlabel=${label}=1\n`);
+  await waitFor("the cleanup", async () => !(await docker("volume ls -q")).includes("early"));
+  expect(await docker("ps -aq -f label=c")).toBe("");
+  expect(await docker("network ls -q -f label=c")).toBe("");
+  expect(await docker("volume ls -q -f label=c")).toBe("foreign\nplain");
+  await docker("volume rm foreign plain");
+});

@@ -44,6 +44,7 @@ export class ReaperContainer {
       clock: io.clock,
       list: () => listRemovables(engine),
       warn: (text) => io.err(`warning: ${plain(`${this.name}: ${text}`)}\n`),
+      sessionId: /^(?:reaper_|testcontainers-ryuk-)(.+)$/.exec(name)?.[1],
       timeouts: {
         connectionMs: readTimeout("RYUK_CONNECTION_TIMEOUT", "60s"),
         reconnectionMs: readTimeout("RYUK_RECONNECTION_TIMEOUT", "10s"),

@@ -11,12 +11,16 @@ const MAX_LINE_LENGTH = 8_192;
 const MAX_FILTERS = 10_000;
 /** Outlasts a restart of the daemon. */
 const RETRY = { times: 20, pauseMs: 3_000 };
+/** Testcontainers' libraries differ in these names. */
+const SESSION_LABELS = ["org.testcontainers.sessionId", "org.testcontainers.session-id"];
 export const REAPER_HOST = "127.0.0.1";
 
 interface ReaperDeps {
   readonly clock: Clock;
   readonly list: () => Promise<Removable[]>;
   readonly warn: (text: string) => void;
+  /** Must come from docker-api's private socket, never from a client of the reaper's port. */
+  readonly sessionId: string | undefined;
   /** How long to wait for the first client, and for another one after the last. */
   readonly timeouts: { readonly connectionMs: number; readonly reconnectionMs: number };
 }
@@ -27,7 +31,10 @@ export class Reaper {
   readonly #clients = new Set<Socket>();
   readonly #filters = new Map<string, ReturnType<typeof labelFilter>[]>();
   readonly #ended = new AbortController();
-  /** Any user of this machine can connect, so what is older than the reaper stays. */
+  /**
+   * Any user of this machine can connect, so what is older than the reaper stays, except in its own
+   * session: the libraries for Go and Python can create an object before their reaper.
+   */
   #spared = new Set<string>();
   #timer: ReturnType<Clock["after"]> | undefined;
   readonly ended = this.#ended.signal;
@@ -38,8 +45,10 @@ export class Reaper {
 
   /** @returns the port on which it listens */
   async start(port: number): Promise<number> {
-    const { list, timeouts, warn } = this.#deps;
-    this.#spared = new Set((await list()).map(({ key }) => key));
+    const { list, sessionId, timeouts, warn } = this.#deps;
+    const isOfSession = ({ labels }: Removable) =>
+      sessionId !== undefined && SESSION_LABELS.some((name) => labels?.[name] === sessionId);
+    this.#spared = new Set((await list()).filter((one) => !isOfSession(one)).map(({ key }) => key));
     this.ended.throwIfAborted();
     await once(this.#server.listen(port, REAPER_HOST), "listening");
     this.#server.on("error", (error) => warn(errorText(error)));
