@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
@@ -144,6 +144,36 @@ test("a range of host ports gives a port that is free at the start", async () =>
   await expect.poll(() => exchange(port, "GET / HTTP/1.0\r\n\r\n"), WAIT).toContain("the image");
   await docker("rm -f second");
   await expectFailure(`run -p 80/sctp ${BOX}`, 125, "80/sctp is not supported");
+});
+
+test("an image that exposes large ranges runs, and keeps them in a commit", async () => {
+  const text = `FROM ${BOX}\nEXPOSE 80 10000-20000/udp 30000-40000`;
+  expect(await user.attempt("build -t wide -", [], text)).toMatchObject({ exitCode: 0 });
+  const listExposed = async (name: string) =>
+    JSON.parse(await docker("inspect -f", "{{json .Config.ExposedPorts}}", name)) as object;
+  const exposed = await listExposed("wide");
+  expect(Object.keys(exposed)).toHaveLength(20_003);
+  await docker("run -d --name ranges -p 80 wide");
+  await docker("update --restart always ranges");
+  expect(await listExposed("ranges")).toEqual(exposed);
+  expect(await docker("ps --format {{.Names}} -f expose=20000/udp")).toBe("ranges");
+  await docker("commit ranges committed");
+  expect(await listExposed("committed")).toEqual(exposed);
+  await docker("rm -f ranges");
+});
+
+test("too many published ports are refused with their number, and nothing stays", async () => {
+  const mounts = `-v unused:/data -v ${join(user.dir, "unused")}:/bind`;
+  await expectFailure(`create ${mounts} -P wide`, 1, "20003 published");
+  await expectFailure(
+    `create ${mounts} -p 10000-11000:10000-11000/udp ${BOX}`,
+    1,
+    "1001 published",
+  );
+  expect(await own("ps -aq")).toBe("");
+  expect(await docker("volume ls -q")).toBe("");
+  expect(existsSync(join(user.dir, "unused"))).toBe(false);
+  await docker("rm", await docker(`create -p 10000-10499:10000-10499/udp ${BOX}`));
 });
 
 test("run publishes ports on this machine, and frees them while its sandbox is stopped", async () => {

@@ -1,6 +1,11 @@
 /** What docker-api stores with a sandbox: what `inspect` echoes, and its ports and binds. */
 import { z } from "zod";
+import { runSandboxSchema } from "../../domain/index.ts";
 import { containerConfigSchema, portBindingsSchema } from "./container-config.ts";
+import { DockerError } from "./errors.ts";
+import { expandPortRuns, extractPortRuns } from "./port-runs.ts";
+
+const MAX_LENGTH = runSandboxSchema.shape.client_data.unwrap().maxLength ?? Infinity;
 
 export const clientDataSchema = z.object({
   /** Without variables, labels and the command, which the sandbox has. */
@@ -46,6 +51,17 @@ export const clientDataSchema = z.object({
 });
 export type ClientData = z.infer<typeof clientDataSchema>;
 
+const storedSchema = clientDataSchema.extend({
+  /** In place of their keys in `config.ExposedPorts`, where 0.3.0 would take a run for one port. */
+  exposedRuns: z.array(z.string()).optional(),
+});
+
+function separateExposedRuns(data: ClientData): z.infer<typeof storedSchema> {
+  const { runs, rest: ExposedPorts } = extractPortRuns(data.config.ExposedPorts ?? {});
+  if (runs.length === 0) return data;
+  return { ...data, config: { ...data.config, ExposedPorts }, exposedRuns: runs };
+}
+
 function separatePortRanges(data: ClientData): ClientData {
   const { PortBindings: portBindings = {}, ...HostConfig } = data.config.HostConfig;
   const hasRange = Object.values(portBindings)
@@ -55,4 +71,33 @@ function separatePortRanges(data: ClientData): ClientData {
 }
 
 export const formatClientData = (data: ClientData): string =>
-  JSON.stringify(separatePortRanges(clientDataSchema.parse(data)));
+  JSON.stringify(separateExposedRuns(separatePortRanges(clientDataSchema.parse(data))));
+
+/** @throws Error unless a docker-api has stored the text */
+export function parseClientData(text: string): ClientData {
+  const { exposedRuns, ...data } = storedSchema.parse(JSON.parse(text));
+  if (exposedRuns === undefined) return data;
+  const ExposedPorts = { ...data.config.ExposedPorts, ...expandPortRuns(exposedRuns) };
+  return { ...data, config: { ...data.config, ExposedPorts } };
+}
+
+/**
+ * Also counts what is stored only after the sandbox's creation: the signature, and the host's ports.
+ * @throws DockerError if the cluster would refuse the data
+ */
+export function checkClientDataSize(data: ClientData, origin: ClientData["origin"]): void {
+  const { length } = formatClientData({
+    ...data,
+    ports: data.ports.map((port) => ({ ...port, local: 65_535 })),
+    signature: "0".repeat(64),
+    fromOutside: false,
+    origin,
+  });
+  if (length <= MAX_LENGTH) return;
+  const [published, exposed] = [data.ports, Object.keys(data.config.ExposedPorts ?? {})];
+  throw new DockerError(
+    400,
+    `the container's configuration, with ${published.length} published and ${exposed.length} exposed ports, ` +
+      `takes ${length} characters, and the limit is ${MAX_LENGTH}: use fewer ports, mounts or other options`,
+  );
+}

@@ -22,6 +22,7 @@ import { Exchange } from "./exchange.ts";
 import { toImageId } from "./ids.ts";
 import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
 import { getImage, joinName, withScratchFolder } from "./images.ts";
+import { extractPortRuns } from "./port-runs.ts";
 import { toEnvironment } from "./sandbox-request.ts";
 
 const CHANGE =
@@ -92,6 +93,8 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
   const { config: parent } = await getImage(engine.client, variant_of);
   const { Config: own } = inspectContainer(container, engine.io.clock.now());
   const [user, folder] = [given.User || own.User, given.WorkingDir || own.WorkingDir];
+  // Each EXPOSE copies the list of UDP ports, so a line for each port of a range would be slow.
+  const { runs, rest } = extractPortRuns({ ...own.ExposedPorts, ...given.ExposedPorts });
   const lines = [
     "FROM container",
     ...(user ? [`USER ${quote(user)}`] : []),
@@ -100,9 +103,7 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
     ...Object.entries(toEnvironment(given.Env)).map(
       ([name, value]) => `ENV ${name}=${quote(value)}`,
     ),
-    ...Object.keys({ ...own.ExposedPorts, ...given.ExposedPorts }).map(
-      (port) => `EXPOSE ${quote(port)}`,
-    ),
+    ...[...Object.keys(rest), ...runs].map((port) => `EXPOSE ${quote(port)}`),
     ...Object.keys({ ...own.Volumes, ...given.Volumes }).map(
       (path) => `VOLUME ${JSON.stringify([path])}`,
     ),

@@ -11,7 +11,7 @@ import {
   unsupported,
 } from "./container-config.ts";
 import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
-import { clientDataSchema, formatClientData } from "./client-data.ts";
+import { checkClientDataSize, clientDataSchema, formatClientData } from "./client-data.ts";
 import { OWNER } from "./containers.ts";
 import { LINKS_NETWORK } from "./default-bridge.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
@@ -20,6 +20,7 @@ import { Exchange } from "./exchange.ts";
 import { toDockerId } from "./ids.ts";
 import { findPlatform, getImage } from "./images.ts";
 import { listStartNetworks } from "./network-routes.ts";
+import { planPorts } from "./published-ports.ts";
 import {
   toLimits,
   toRestart,
@@ -80,21 +81,29 @@ async function startSandbox(
   given: ContainerConfig,
   image: ImageInfo,
 ) {
-  const { client, ports, size } = engine;
+  const { client, ports, signatures, size } = engine;
   const config = withImageDefaults(given, image);
-  const networks = await listStartNetworks(engine, config);
-  const mounts = await resolveMounts(engine, given);
-  const request = toSandboxRequest(given, image, mounts);
   const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
-  const name = call.text("name").replace(/^\//, "");
-  if (name !== "" && mounts.volumes.length > 0) await refuseTakenName(engine, name);
-  const data = clientDataSchema.parse({
+  const planned = {
     config: { ...kept, Env: Env.filter((variable) => !variable.includes("=")) },
     imageId: image.identity?.id,
     entrypointLength: Entrypoint.length,
-    ...(await ports.choose(config)),
-    binds: mounts.binds,
+    ...planPorts(config),
+    binds: [],
     shares: [],
+  };
+  // The next steps create the network of links and the folders of binds, which would stay.
+  checkClientDataSize(planned, signatures.origin);
+  const networks = await listStartNetworks(engine, config);
+  const mounts = await resolveMounts(engine, given);
+  checkClientDataSize({ ...planned, binds: mounts.binds }, signatures.origin);
+  const request = toSandboxRequest(given, image, mounts);
+  const name = call.text("name").replace(/^\//, "");
+  if (name !== "" && mounts.volumes.length > 0) await refuseTakenName(engine, name);
+  const data = clientDataSchema.parse({
+    ...planned,
+    ports: await ports.choose(planned),
+    binds: mounts.binds,
   });
   const limits = toLimits(given.HostConfig);
   const body = {

@@ -13,7 +13,7 @@ import type { Client } from "../api/client.ts";
 import { takeLease } from "../api/lease.ts";
 import { listAll } from "../api/pages.ts";
 import { deleteContainer } from "../sandboxes/container-deletion.ts";
-import { type ClientData, clientDataSchema, formatClientData } from "./client-data.ts";
+import { type ClientData, formatClientData, parseClientData } from "./client-data.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
 import type { Signatures } from "./signatures.ts";
@@ -95,8 +95,7 @@ export class Containers {
       .catch(ignoreErrors("sandbox_not_found"));
     if (stored?.client_data === undefined) return undefined;
     try {
-      const data = clientDataSchema.parse(JSON.parse(stored.client_data));
-      return { ...toOutline(sandbox), ...data, stored };
+      return { ...toOutline(sandbox), ...parseClientData(stored.client_data), stored };
     } catch {
       return undefined;
     }

@@ -45,6 +45,27 @@ function listBindings({ ExposedPorts = {}, HostConfig: host }: ContainerConfig) 
   return [...exposed.map((port) => ({ ...port, HostIp: "", HostPort: "" })), ...named];
 }
 
+interface PortPlan {
+  /** `local` is 0 where a free port is still to be chosen. */
+  readonly ports: Port[];
+  readonly dualStackPorts: number[];
+}
+
+/** @throws DockerError */
+export function planPorts(config: ContainerConfig): PortPlan {
+  const bindings = listBindings(config);
+  return {
+    ports: bindings.map(({ HostIp, HostPort, ...inner }) => {
+      const [local = 0, next] = listPorts(HostPort);
+      if (local === 0 && !/^0*$/.test(HostPort))
+        throw new DockerError(400, `invalid port specification: "${HostPort}"`);
+      const range = next === undefined ? undefined : HostPort;
+      return { ...inner, host: HostIp || LOOPBACK, local, range };
+    }),
+    dualStackPorts: bindings.flatMap(({ HostIp }, index) => (HostIp === "" ? [index] : [])),
+  };
+}
+
 export class PublishedPorts {
   readonly #signatures: Signatures;
   readonly #containers: Containers;
@@ -75,22 +96,15 @@ export class PublishedPorts {
    * Free ports are chosen at the creation, so that the cluster stores them.
    * @throws DockerError
    */
-  async choose(config: ContainerConfig): Promise<Pick<ClientData, "ports" | "dualStackPorts">> {
-    const ports: Port[] = [];
-    const dualStackPorts: number[] = [];
-    for (const { HostIp, HostPort, ...inner } of listBindings(config)) {
-      const [local = 0, next] = listPorts(HostPort);
-      if (local === 0 && !/^0*$/.test(HostPort))
-        throw new DockerError(400, `invalid port specification: "${HostPort}"`);
-      const range = next === undefined ? undefined : HostPort;
-      const port = { ...inner, host: HostIp || LOOPBACK, local, range };
-      port.local ||= await this.#findFreePort(HostIp || undefined, port.protocol).catch(
-        failBinding(port),
-      );
-      if (HostIp === "") dualStackPorts.push(ports.length);
-      ports.push(port);
+  async choose({ ports, dualStackPorts }: PortPlan): Promise<Port[]> {
+    const chosen: Port[] = [];
+    for (const [index, port] of ports.entries()) {
+      const host = dualStackPorts.includes(index) ? undefined : port.host;
+      const local =
+        port.local || (await this.#findFreePort(host, port.protocol).catch(failBinding(port)));
+      chosen.push({ ...port, local });
     }
-    return { ports, dualStackPorts };
+    return chosen;
   }
 
   /**

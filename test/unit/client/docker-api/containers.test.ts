@@ -10,7 +10,12 @@ import {
   toBind,
   toBindVolumeFields,
 } from "../../../../src/client/docker-api/bind-volumes.ts";
-import { clientDataSchema } from "../../../../src/client/docker-api/client-data.ts";
+import {
+  checkClientDataSize,
+  clientDataSchema,
+  formatClientData,
+  parseClientData,
+} from "../../../../src/client/docker-api/client-data.ts";
 import { listContainers } from "../../../../src/client/docker-api/container-list.ts";
 import { inheritMounts, listMounts } from "../../../../src/client/docker-api/container-mounts.ts";
 import { Containers, OWNER } from "../../../../src/client/docker-api/containers.ts";
@@ -110,6 +115,45 @@ describe("signatures", () => {
       expect(isBindVolume({ ...volume, client_data })).toBe(true);
       expect(() => toBind(signatures, { ...volume, client_data }, mount)).toThrow("another user");
     }
+  });
+});
+
+describe("the stored data of a container", () => {
+  const toKeys = (first: number, count: number, protocol: string, step = 1) =>
+    Array.from({ length: count }, (_, at) => `${first + at * step}/${protocol}`);
+  const toData = (keys: string[]) =>
+    clientDataSchema.parse({
+      ...DATA,
+      config: { Image: "box", ExposedPorts: Object.fromEntries(keys.map((key) => [key, {}])) },
+    });
+  const single = ["80", "0/udp", "081/tcp", "90-99/tcp", "65536/udp", ...toKeys(100, 9, "tcp")];
+  const data = toData([...single, ...toKeys(1, 65_535, "udp"), ...toKeys(200, 10, "tcp")]);
+
+  it("has long runs of exposed ports in a field that 0.3.0 ignores", () => {
+    const text = formatClientData(data);
+    expect(JSON.parse(text)).toEqual({
+      ...toData(single),
+      exposedRuns: ["1-65535/udp", "200-209/tcp"],
+    });
+    expect(parseClientData(text)).toEqual(data);
+  });
+
+  it("is read as 0.3.0 has stored it", () => {
+    const old = toData([...single, ...toKeys(200, 100, "tcp")]);
+    expect(parseClientData(JSON.stringify(old))).toEqual(old);
+  });
+
+  it("is invalid with more ports than exist", () => {
+    const exposedRuns = Array.from({ length: 4_000 }, () => "1-65535/tcp");
+    expect(() => parseClientData(JSON.stringify({ ...DATA, exposedRuns }))).toThrow("invalid");
+  });
+
+  it("is refused if it would not fit with its signature", () => {
+    const check = (keys: string[]) => () => checkClientDataSize(toData(keys), signatures.origin);
+    expect(check(toKeys(1, 6_000, "tcp", 2))).toThrow("0 published and 6000 exposed ports");
+    const key = "x".repeat(65_536 - formatClientData(toData([""])).length);
+    expect(check([key])).toThrow("the limit is 65536");
+    expect(check([key.slice(200)])).not.toThrow();
   });
 });
 
