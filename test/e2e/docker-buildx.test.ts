@@ -5,16 +5,20 @@ import {
   linkSync,
   mkdirSync,
   readFileSync,
+  readdirSync,
+  statSync,
   symlinkSync,
   utimesSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { BUILDX } from "../../scripts/lib/tools.mjs";
+import { buildExecutable } from "../support/build.ts";
+import { waitFor } from "../support/daemon.ts";
 import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
-import { useDockerNode } from "./setup/docker-node.ts";
+import { daemon, useDockerNode } from "./setup/docker-node.ts";
 
 const user = new DockerUser();
 const { dir, attempt, docker, expectFailure } = user;
@@ -25,6 +29,18 @@ function write(files: Record<string, string | Buffer>): void {
     mkdirSync(dirname(join(dir, name)), { recursive: true });
     writeFileSync(join(dir, name), content);
   }
+}
+
+/** Root ignores the modes of files, so it becomes an ordinary user who owns the same files. */
+function runUnprivileged(command: string[], env: Record<string, string> = {}) {
+  const prefix = ["unshare", "--map-user=1000", "--map-group=1000"];
+  const [program = "", ...args] = [...(process.getuid?.() === 0 ? prefix : []), ...command];
+  return execa(program, args, { cwd: dir, env: { ...user.env, ...env }, reject: false });
+}
+
+function setMode(name: string, mode: number): void {
+  chmodSync(join(dir, name), mode);
+  onTestFinished(() => chmodSync(join(dir, name), 0o755));
 }
 
 useDockerNode(user);
@@ -95,4 +111,26 @@ test("reports a failed step, and refuses by name what the builder lacks", async 
   await expectFailure("buildx build --build-context first=plain plain", 1, "the stage first");
   await expectFailure("buildx build -f plain/missing plain", 1, "Cannot locate");
   await docker("builder prune -f");
+});
+
+test("a docker-api without privileges removes its copy of a read-only context", async () => {
+  write({ "fixed/Dockerfile": `FROM ${BOX}\nCOPY . /`, "fixed/größe/inner/a": "a", "kept/a": "a" });
+  symlinkSync(join(dir, "kept"), join(dir, "fixed/link"));
+  for (const name of ["fixed/größe/inner", "fixed/größe", "kept"]) setMode(name, 0o555);
+  const [TMPDIR, socket] = [join(dir, "scratch"), join(dir, "second.sock")];
+  mkdirSync(TMPDIR);
+  const options = `--server ${daemon.url} --token ${user.token} docker-api --memory 160m --socket`;
+  const command = [process.execPath, await buildExecutable(), ...options.split(" "), socket];
+  const api = runUnprivileged(command, { TMPDIR });
+  onTestFinished(async () => {
+    api.kill();
+    await api;
+  });
+  const host = `-H unix://${socket}`;
+  await waitFor("docker-api", async () => (await attempt(`${host} version`)).exitCode === 0);
+  for (const builder of ["build", "buildx build"]) {
+    await docker(`${host} ${builder} fixed`);
+    await waitFor(`the cleanup after ${builder}`, () => readdirSync(TMPDIR).length === 0);
+  }
+  expect(statSync(join(dir, "kept")).mode & 0o777).toBe(0o555);
 });

@@ -27,9 +27,9 @@ import {
   readJsonHeader,
   shortName,
   withErrorLine,
-  withScratchFolder,
 } from "./images.ts";
 import { toMemory } from "./sandbox-request.ts";
+import { withScratchFolder } from "./scratch-folder.ts";
 
 const pairsSchema = z.record(z.string(), z.string());
 
@@ -168,5 +168,5 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
 
 export const buildRoutes: EngineRoutes = {
   "POST /build": (engine, call) =>
-    withErrorLine(call, () => withScratchFolder((dir) => build(engine, call, dir))),
+    withErrorLine(call, () => withScratchFolder(engine, (dir) => build(engine, call, dir))),
 };

@@ -21,9 +21,10 @@ import { DockerError, ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toImageId } from "./ids.ts";
 import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
-import { getImage, joinName, withScratchFolder } from "./images.ts";
+import { getImage, joinName } from "./images.ts";
 import { extractPortRuns } from "./port-runs.ts";
 import { toEnvironment } from "./sandbox-request.ts";
+import { withScratchFolder } from "./scratch-folder.ts";
 
 const CHANGE =
   /^\s*(CMD|ENTRYPOINT|ENV|EXPOSE|HEALTHCHECK|LABEL|ONBUILD|STOPSIGNAL|USER|VOLUME|WORKDIR)\s/i;
@@ -158,5 +159,5 @@ export async function importImage(engine: Engine, call: Exchange, dir: string): 
 }
 
 export const commitRoutes: EngineRoutes = {
-  "POST /commit": (engine, call) => withScratchFolder((dir) => commit(engine, call, dir)),
+  "POST /commit": (engine, call) => withScratchFolder(engine, (dir) => commit(engine, call, dir)),
 };

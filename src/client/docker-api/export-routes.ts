@@ -16,7 +16,8 @@ import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { getIdentity, getImage, listTags, toDockerConfig, withScratchFolder } from "./images.ts";
+import { getIdentity, getImage, listTags, toDockerConfig } from "./images.ts";
+import { withScratchFolder } from "./scratch-folder.ts";
 import { takeLease } from "../api/lease.ts";
 
 const KERNEL_FOLDERS = ["dev", "proc", "sys", "lost+found"];
@@ -238,7 +239,9 @@ export const exportRoutes: EngineRoutes = {
   },
   "GET /containers/*/changes": listChanges,
   "GET /images/get": (engine, call) =>
-    withScratchFolder((dir) => save(engine, call, call.url.searchParams.getAll("names"), dir)),
+    withScratchFolder(engine, (dir) =>
+      save(engine, call, call.url.searchParams.getAll("names"), dir),
+    ),
   "GET /images/*/get": (engine, call, name) =>
-    withScratchFolder((dir) => save(engine, call, [name], dir)),
+    withScratchFolder(engine, (dir) => save(engine, call, [name], dir)),
 };

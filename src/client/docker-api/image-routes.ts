@@ -22,8 +22,8 @@ import {
   shortName,
   toDockerConfig,
   withErrorLine,
-  withScratchFolder,
 } from "./images.ts";
+import { withScratchFolder } from "./scratch-folder.ts";
 import {
   type ReferencePattern,
   parseReferencePattern,
@@ -57,7 +57,7 @@ function withMatchingNames(image: ImageInfo, patterns: readonly ReferencePattern
 
 async function pull(engine: Engine, call: Exchange): Promise<void> {
   if (call.text("fromImage") === "")
-    return withScratchFolder((dir) => importImage(engine, call, dir));
+    return withScratchFolder(engine, (dir) => importImage(engine, call, dir));
   const name = joinName(call.text("fromImage"), call.text("tag"));
   const report = (line: object) => {
     if (!call.hasResponded) call.begin();
@@ -99,7 +99,7 @@ async function compareAge(client: Engine["client"], names: readonly string[] = [
 export const imageRoutes: EngineRoutes = {
   "POST /images/create": (engine, call) => withErrorLine(call, () => pull(engine, call)),
   "POST /images/load": (engine, call) =>
-    withErrorLine(call, () => withScratchFolder((dir) => loadImages(engine, call, dir))),
+    withErrorLine(call, () => withScratchFolder(engine, (dir) => loadImages(engine, call, dir))),
   async "GET /images/json"({ client }, call) {
     const fits = compileFilters<ImageInfo>(call, {
       reference: () => true,

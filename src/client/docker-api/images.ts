@@ -1,7 +1,4 @@
 /** Finds, converts and names images for the routes. */
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { z } from "zod";
 import {
   type ImageIdentity,
@@ -127,11 +124,6 @@ export async function withErrorLine(call: Exchange, work: () => Promise<void>): 
     const { message } = toDockerError(error);
     return call.line({ errorDetail: { message }, error: message });
   });
-}
-
-export async function withScratchFolder(work: (dir: string) => Promise<void>): Promise<void> {
-  const dir = await mkdtemp(join(tmpdir(), "templatecenter-docker-"));
-  await work(dir).finally(() => rm(dir, { recursive: true, force: true }).catch(() => undefined));
 }
 
 export function joinName(repository: string, tag: string): string {

@@ -10,7 +10,7 @@ import { unsupported } from "../container-config.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, toDockerError } from "../errors.ts";
 import { toImageId } from "../ids.ts";
-import { withScratchFolder } from "../images.ts";
+import { withScratchFolder } from "../scratch-folder.ts";
 import { type GrpcCall, GrpcClient, type GrpcHandler, serveGrpc } from "./grpc.ts";
 import { type Fields, type Message, toMapEntries } from "./protobuf.ts";
 import { solveDockerfile } from "./solve.ts";
@@ -113,7 +113,7 @@ function createHandler(engine: Engine, sessions: Arrivals<GrpcClient>): GrpcHand
     if (request.text(15) !== "") print("note: build policies are not applied");
     const getSession = (id = sessionId) => sessions.get(id, signal);
     const wanted = { options, exporters: readExporters(request), getSession, print, signal };
-    await withScratchFolder(async (dir) => {
+    await withScratchFolder(engine, async (dir) => {
       const id = toImageId(await solveDockerfile(engine, wanted, dir));
       print(`writing image ${id}`);
       send({
