@@ -6,6 +6,7 @@ import {
   mkdirSync,
   readFileSync,
   readdirSync,
+  rmSync,
   statSync,
   symlinkSync,
   utimesSync,
@@ -76,6 +77,59 @@ test("builds a folder with arguments, and gives the image of the classic builder
   ).toBe("Dockerfile größe kept.log link many same\n4750:3000000:1600000001\nsaid hello\n7");
   expect(await docker(`build -q ${options}`)).toBe(id);
 });
+
+test("fetches only what the steps use, so other folders may be unreadable", async () => {
+  const trigger = `FROM ${BOX}\nONBUILD COPY inherited /app/`;
+  expect(await attempt("build -t parent -", [], trigger)).toMatchObject({ exitCode: 0 });
+  const names =
+    "inherited mounted lib/a/b/c.txt src/a src/lost data/seed conf/a.json conf/lost.json";
+  write({
+    "part/Dockerfile": `FROM ${BOX} AS unused
+COPY pgdata /
+FROM parent
+ARG FOLDER=src
+COPY conf/*.json conf/none* /data/../data/seed /app/
+COPY $FOLDER/ /app/src
+COPY --parents lib/./**/*.txt /app/
+RUN --mount=source=mounted,target=/mounted cat /mounted >/app/mounted`,
+    "part/bare": `FROM ${BOX}\nVOLUME /data`,
+    "part/.dockerignore": "**/lost*",
+    "part/pgdata/a": "secret",
+    "part/data/pgdata/a": "secret",
+    ...Object.fromEntries(names.split(" ").map((name) => [`part/${name}`, name])),
+  });
+  linkSync(join(dir, "part/pgdata/a"), join(dir, "part/src/same"));
+  symlinkSync("../pgdata", join(dir, "part/src/link"));
+  const id = await docker("build -q part");
+  for (const name of ["part/pgdata", "part/data/pgdata"]) setMode(name, 0);
+  const build = (...args: string[]) =>
+    runUnprivileged([user.program, "buildx", "build", "-q", ...args, "part"]);
+  expect(await build()).toMatchObject({ stdout: id, stderr: "" });
+  expect(await docker(`run --rm -w /app ${id} sh -c`, "echo * src/* a/*/*")).toBe(
+    "a a.json inherited mounted seed src src/a src/link src/same a/b/c.txt",
+  );
+  expect(await build("-f", "part/bare")).toMatchObject({ exitCode: 0 });
+  expect((await build("--target", "unused")).stderr).toContain("permission denied");
+});
+
+test.each(["link", "link/a", "lib/*/link", "lib/one/l*", "[id] !a gr?*e *.json"])(
+  "with links or wildcards, COPY %s gives the image of the classic builder",
+  async (source) => {
+    rmSync(join(dir, "linked"), { recursive: true, force: true });
+    write({
+      "linked/Dockerfile": `FROM ${BOX}\nCOPY ${source} /app/`,
+      "linked/[id]/a": "a",
+      "linked/lib/one/b": "b",
+      "linked/!a": "c",
+      "linked/größe": "d",
+      "linked/a.json": "e",
+    });
+    symlinkSync("[id]", join(dir, "linked/link"));
+    symlinkSync("/link", join(dir, "linked/lib/one/link"));
+    const id = await docker("buildx build -q linked");
+    expect(await docker("build -q linked")).toBe(id);
+  },
+);
 
 test("takes an archive on its input, and named contexts", async () => {
   write({

@@ -18,7 +18,7 @@ import { DockerError } from "./errors.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { parseFields } from "./field-names.ts";
 import { toDockerId, toImageId } from "./ids.ts";
-import { IMAGE_OPTIONS, buildImage } from "./image-build.ts";
+import { type BuildContext, IMAGE_OPTIONS, buildImage } from "./image-build.ts";
 import {
   findImage,
   findPlatform,
@@ -36,7 +36,7 @@ const pairsSchema = z.record(z.string(), z.string());
 const readPairs = (call: Query, name: string) => parseFields(pairsSchema, call.text(name));
 
 interface DockerfileBuild {
-  readonly context: { readonly dir: string; readonly dockerfile: string; readonly file: string };
+  readonly context: BuildContext & { readonly dockerfile: string };
   readonly names: readonly string[];
   readonly print: (line: string) => void;
   readonly findLogin: (host: string) => Promise<object>;

@@ -5,6 +5,7 @@ import {
   DEFAULT_ARCHITECTURE,
 } from "../../domain/index.ts";
 import { cancelBuild, sendUploads } from "../dockerfile/build-calls.ts";
+import type { ContextCopy } from "../dockerfile/plan.ts";
 import { prepareBuild } from "../dockerfile/prepare.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
 import type { ParentImage } from "../dockerfile/scope.ts";
@@ -18,11 +19,18 @@ import { publishImage } from "./images.ts";
 
 export type Parents = ReadonlyMap<string, ParentImage & { readonly template: string }>;
 
+export interface BuildContext {
+  /** The folder, or a function that fetches one with at least the sources of these steps. */
+  readonly dir: string | ((copies: readonly ContextCopy[]) => Promise<string>);
+  readonly dockerfile: string | undefined;
+  readonly file: string;
+}
+
 interface ImageBuild {
   readonly text: string;
   readonly options: TranslateOptions;
   readonly parents: Parents;
-  readonly context: Parameters<typeof prepareBuild>[1];
+  readonly context: BuildContext;
   readonly names: readonly string[];
   /** Adjusts what the Dockerfile says. */
   readonly complete?: (request: BuildTemplateRequest) => BuildTemplateRequest;
@@ -63,7 +71,9 @@ export async function buildImage(
     const parent = parents.get(stage.image ?? "");
     return parent === undefined ? stage : { ...stage, image: undefined, template: parent.template };
   });
-  const files = await prepareBuild({ ...plan, stages }, context);
+  const copies = stages.flatMap(({ steps }) => steps.filter((step) => step.type === "context"));
+  const dir = typeof context.dir === "string" ? context.dir : await context.dir(copies);
+  const files = await prepareBuild({ ...plan, stages }, { ...context, dir });
   for (const note of [...plan.notes, ...files.notes]) print(`note: ${note}`);
   await sendUploads(io, client, files.uploads, false);
 

@@ -108,7 +108,7 @@ export async function fetchFolder(
   session: GrpcClient,
   name: string,
   dir: string,
-  selection: { followpaths: string[] } | { "exclude-patterns": string[] },
+  selection: { followpaths?: string[]; "exclude-patterns"?: string[] },
 ): Promise<void> {
   const metadata = Object.entries({ "dir-name": [name], ...selection }).flatMap(
     ([key, values]): [string, string[]][] => [

@@ -4,11 +4,13 @@ import { mkdtemp } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { parseReference } from "../../../formats/oci/reference.ts";
 import { readTextFile } from "../../../system/text-file.ts";
+import type { ContextCopy } from "../../dockerfile/plan.ts";
 import { buildDockerfile, unpackContext } from "../build-routes.ts";
 import { unsupported } from "../container-config.ts";
 import type { Engine } from "../engine.ts";
 import type { Query } from "../exchange.ts";
 import { IMAGE_OPTIONS, buildImage } from "../image-build.ts";
+import { hasLinkedSource, listFollowPaths } from "./context-selection.ts";
 import type { GrpcClient } from "./grpc.ts";
 import { fetchFolder, fetchLogin, fetchUpload } from "./session.ts";
 
@@ -105,12 +107,23 @@ export async function solveDockerfile(
     );
     return dir;
   };
-  /** Ignored files may be large or unreadable, so they stay with the client. */
-  const fetchContext = async (name: string, ...ignoreFiles: string[]) => {
+  /** Ignored and unused files may be large or unreadable, so they stay with the client. */
+  const fetchContext = async (
+    name: string,
+    copies?: readonly ContextCopy[],
+    ...ignoreFiles: string[]
+  ) => {
+    const paths = copies && listFollowPaths(copies);
+    if (paths?.length === 0) return mkdtemp(join(scratch, "folder-"));
     const own = join(await fetchLocal(name, { followpaths: [".dockerignore"] }), ".dockerignore");
-    return fetchLocal(name, {
+    const excluded = {
       "exclude-patterns": await readPatterns([...ignoreFiles, own].find(existsSync)),
-    });
+    };
+    if (copies !== undefined && paths !== undefined) {
+      const dir = await fetchLocal(name, { ...excluded, followpaths: [".dockerignore", ...paths] });
+      if (!(await hasLinkedSource(dir, copies))) return dir;
+    }
+    return fetchLocal(name, excluded);
   };
 
   const [file, url] = [options.get("filename") || "Dockerfile", options.get("context")];
@@ -121,7 +134,10 @@ export async function solveDockerfile(
       ? unpacked
       : await fetchLocal("dockerfile", { followpaths: [file, `${file}.dockerignore`] });
   const dockerfile = join(dockerfileDir, join("/", file));
-  const dir = unpacked || (await fetchContext("context", `${dockerfile}.dockerignore`));
+  const dir =
+    unpacked ||
+    ((copies: readonly ContextCopy[]) =>
+      fetchContext("context", copies, `${dockerfile}.dockerignore`));
 
   const text = existsSync(dockerfile) ? await readTextFile(dockerfile, "the Dockerfile") : "";
   if (/--mount=\S*type=secret/.test(text))
