@@ -1,10 +1,12 @@
 /** Snapshots, rollbacks and commits of a sandbox with anonymous volumes, with real guests. */
-import { readdir, truncate } from "node:fs/promises";
+import { mkdir, readFile, readdir, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
+import { execa } from "execa";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { callsWith } from "../support/customers.ts";
 import type { Row } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
 import { a, b, cli, sh, tryCli, useVolumePair } from "./setup/volume-pair.ts";
 
 useVolumePair();
@@ -139,6 +141,62 @@ test("a rollback to a snapshot with a damaged volume changes nothing", async () 
   await write("db", "kept");
   expect((await tryCli(a, "snapshot", "rollback", "db", id)).stderr).toContain("index.json");
   expect(await read("db")).toBe(thrice("kept"));
+});
+
+const indexOf = (volume: string) => join(a.dataDir, "volumes", `${volume}.ext4.layers/index.json`);
+const getSandbox = async (id: string) => (await a.request("GET", `/v1/sandboxes/${id}`)).body;
+
+/** Starts a sandbox with the volumes `NAME-1` and `NAME-2`, and changes it after a snapshot. */
+async function startChanged(name: string, settings: object): Promise<void> {
+  const mounts = [anonymous(`${name}-1`, "/data"), anonymous(`${name}-2`, INNER)];
+  const request = { template_id: "web", node: "self", name, mounts, ...settings };
+  expect(await a.request("POST", "/v1/sandboxes", request)).toMatchObject({ status: 201 });
+  onTestFinished(async () => {
+    await a.request("DELETE", `/v1/sandboxes/${name}?volumes=true`);
+  });
+  await write(name, "saved");
+  await cli("snapshot", "create", name, "--name", name);
+  await sh(name, `for file in ${FILES}; do echo unflushed > "$file"; done`);
+}
+
+async function startAndRollBack(name: string): Promise<void> {
+  await cli("sandbox", "start", name);
+  expect(await read(name)).toBe(thrice("unflushed"));
+  await cli("snapshot", "rollback", name, name);
+  expect(await read(name)).toBe(thrice("saved"));
+  const after = await getSandbox(name);
+  expect(after).not.toHaveProperty("stop_keeps");
+  expect(after).not.toHaveProperty("stop_requested");
+}
+
+test("a rollback that fails at its second volume keeps the sandbox and all its files", async () => {
+  await startChanged("failed", { delete_when: "stopped" });
+  const obstacle = `${indexOf("failed-2")}.new`;
+  await mkdir(obstacle);
+  expect((await tryCli(a, "snapshot", "rollback", "failed", "failed")).stderr).toContain("EISDIR");
+  const detail = expect.stringContaining("start it, and repeat the rollback") as string;
+  await expect
+    .poll(() => getSandbox("failed"), { timeout: scaled(30_000) })
+    .toMatchObject({ status: "STOPPED", end: { reason: "killed", detail } });
+  await rm(obstacle, { recursive: true });
+  await startAndRollBack("failed");
+});
+
+test("a daemon's crash between two volumes leaves the sandbox stopped, with all its files", async () => {
+  await startChanged("crashed", { restart: "always" });
+  // The daemon reads this file before it replaces the volume, and a pipe makes it wait there.
+  const obstacle = join(indexOf("crashed-2"), "../writer.json");
+  await rm(obstacle);
+  await execa("mkfifo", [obstacle]);
+  const readFirstIndex = () => readFile(indexOf("crashed-1"), "utf8");
+  const rollback = tryCli(a, "snapshot", "rollback", "crashed", "crashed");
+  await expect.poll(readFirstIndex, { timeout: scaled(60_000) }).not.toContain("overlay");
+  await a.kill();
+  await rm(obstacle);
+  await a.start();
+  await rollback;
+  expect(await getSandbox("crashed")).toMatchObject({ status: "STOPPED", stop_requested: true });
+  await startAndRollBack("crashed");
 });
 
 // This test comes last, because from the first token on all requests need a token.

@@ -333,7 +333,8 @@ export interface RuntimeDriver {
    * `snapshotId`.
    *
    * The sandbox's volumes get the content of the snapshot's volumes. For that the old guest ends
-   * after a trial of the snapshot, so a later failure or a crash leaves the sandbox stopped.
+   * after a trial of the snapshot, so a later failure or a crash leaves the sandbox stopped, with
+   * the files that it had. `beforeGuestEnds` runs right before that end, and prevents it by failing.
    *
    * `timings` has `running_ms`, from the call until the new guest ran, and `switch_ms`, during
    * which neither ran.
@@ -342,7 +343,11 @@ export interface RuntimeDriver {
    */
   rollback(
     input: { sandboxId: string; snapshot: DriverSnapshot; guest: GuestSpec },
-    options?: { signal?: AbortSignal; onStep?: (step: string) => void },
+    options?: {
+      signal?: AbortSignal;
+      onStep?: (step: string) => void;
+      beforeGuestEnds?: () => Promise<void>;
+    },
   ): Promise<DriverSandbox>;
   /**
    * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of

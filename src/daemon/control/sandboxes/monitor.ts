@@ -169,13 +169,13 @@ async function recoverSandbox(
     if (sighting === undefined) await giveUpMissing(context, sandbox);
     else if (sandbox.state.kind === "starting") await undoStart(context, sandbox);
     else await sandbox.record(...(await explainSighting(context, sandbox.info, sighting)));
-    const { stop_requested, status, restart } = sandbox.info;
-    // As in docker, `always` obeys a stop only until the daemon's next start.
-    if (
-      stop_requested &&
-      (status === "RUNNING" || (status === "STOPPED" && restart === "always"))
-    ) {
-      await sandbox.record({ type: "update", fields: { stop_requested: undefined } });
+    const { stop_requested, stop_keeps, status, restart } = sandbox.info;
+    // As in docker, `always` obeys a stop only until the daemon's next start. A rollback also sets
+    // `stop_keeps`, and after its failure only the user starts the sandbox.
+    const startsAgain = status === "STOPPED" && restart === "always" && stop_keeps !== true;
+    if (stop_requested && (status === "RUNNING" || startsAgain)) {
+      const fields = { stop_requested: undefined, stop_keeps: undefined };
+      await sandbox.record({ type: "update", fields });
     }
   });
 }

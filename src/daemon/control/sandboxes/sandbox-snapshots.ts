@@ -81,7 +81,8 @@ export function snapshotSandbox(
 }
 
 /**
- * Until the rollback has succeeded the sandbox runs as before, and both snapshots have a ref.
+ * Until the rollback has succeeded both snapshots have a ref, and the sandbox runs as before. A
+ * sandbox with volumes may be left stopped, and is then neither deleted nor restarted by the node.
  * @throws AppError snapshot_not_found, snapshot_deleting, restore_failed
  */
 export async function rollBackSandbox(
@@ -99,8 +100,15 @@ export async function rollBackSandbox(
     await refs.acquire(sandbox.targetRef, "driver");
     const guest = toGuestSpec(spec, context.isolateGuests);
     await context.beforeProcessEnds(sandbox_id);
-    const found = await driver.rollback({ sandboxId: sandbox_id, snapshot, guest }, { signal });
-    const fields = { rolled_back_at: timestampNow(clock) };
+    const beforeGuestEnds = async () => {
+      await sandbox.commit({ type: "update", fields: { stop_keeps: true, stop_requested: true } });
+    };
+    const found = await driver.rollback(
+      { sandboxId: sandbox_id, snapshot, guest },
+      { signal, beforeGuestEnds },
+    );
+    const { stop_keeps, stop_requested } = info;
+    const fields = { rolled_back_at: timestampNow(clock), stop_keeps, stop_requested };
     const recorded = sandbox.record({ type: "run", found }, { type: "update", fields });
     // The ref is taken in the same turn, so that no refresh gives it another generation.
     const ref = {

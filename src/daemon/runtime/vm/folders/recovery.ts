@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { errorText, type Clock } from "../../../../domain/index.ts";
 import type { FoundVm, VmDeps } from "../hypervisor.ts";
 import { endProcess } from "../../../host/process-id.ts";
+import { undoVolumeRestore } from "./saved-volumes.ts";
 import { assertPausedState } from "./snapshot-record.ts";
 import { exists, foldersIn } from "./sandbox-folders.ts";
 import {
@@ -28,10 +29,12 @@ export async function recoverFolders(deps: VmDeps): Promise<void> {
     const dirs = toSwapFolders(sandboxesDir, name.slice(NEXT_PREFIX.length));
     await settleSwap(dirs, await findVms(dirs.next), clock);
   }
-  // A saved state means that the pause has succeeded, so only its cleanup is left.
   for (const name of await foldersIn(sandboxesDir)) {
     const dir = join(sandboxesDir, name);
-    if (name.startsWith(".") || !(await isPaused(dir).catch(() => false))) continue;
+    if (name.startsWith(".")) continue;
+    await undoVolumeRestore(deps, dir);
+    // A saved state means that the pause has succeeded, so only its cleanup is left.
+    if (!(await isPaused(dir).catch(() => false))) continue;
     for (const { id } of await findVms(dir)) await endProcess(id, clock);
     try {
       // The other files stay beside a damaged state, because they may be needed for a repair.

@@ -2,12 +2,15 @@
  * The volumes in a snapshot's folder. The saved guest has mounted them from its first drives, so it
  * may continue only with exactly their content.
  */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { DriverVolume } from "../../../../domain/index.ts";
 import { readDisk, type DiskLocation } from "../../disk/disk-folder.ts";
 import type { LayeredDisks } from "../../disk/layered-disks.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
-import type { SnapshotRecord } from "../hypervisor.ts";
+import type { SnapshotRecord, VmDeps } from "../hypervisor.ts";
+import { volumesFrom } from "./data-paths.ts";
+import { readVmRecord } from "./vm-folder.ts";
 
 export type WithVolumes = Pick<SnapshotRecord, "volumeBytes">;
 
@@ -68,4 +71,43 @@ export async function planVolumeRestore(
     for (const { from, to, sizeBytes } of copies)
       await disks.read(from, ({ files }) => disks.replace(to, { sizeBytes, files }));
   };
+}
+
+/**
+ * A volume's content from before a rollback. It is in the folder of the old root disk, so the swap
+ * of the sandbox's folders discards both in one step.
+ */
+const replacedDisk = (vmDir: string, slot: number): DiskLocation =>
+  volumeDisk(join(vmDir, `replaced-${savedVolumeName(slot)}`));
+
+/** Links the files of volumes that no VM writes into `vmDir`, for `undoVolumeRestore`. */
+export async function keepReplacedVolumes(
+  disks: LayeredDisks,
+  volumes: readonly DriverVolume[],
+  vmDir: string,
+): Promise<void> {
+  for (const [slot, { path }] of volumes.entries())
+    await disks.read(volumeDisk(path), (disk) => disks.replace(replacedDisk(vmDir, slot), disk));
+}
+
+/** Gives the volumes the content that fits the root disk in `vmDir`, if a rollback has failed. */
+export async function undoVolumeRestore(
+  { hypervisor: { layeredDisks: disks }, log }: Pick<VmDeps, "hypervisor" | "log">,
+  vmDir: string,
+): Promise<void> {
+  if (!existsSync(replacedDisk(vmDir, 0).dir)) return;
+  const { sandboxId, volumes } = (await readVmRecord(vmDir))?.sandbox ?? {};
+  // The first slot comes last, because it shows the next daemon that work is left.
+  for (const [slot, { name, path }] of [...volumesFrom(vmDir, volumes).entries()].reverse()) {
+    const replaced = replacedDisk(vmDir, slot);
+    if (!existsSync(replaced.dir)) continue;
+    await disks
+      .read(replaced, (disk) => disks.replace(volumeDisk(path), disk))
+      // Also after a failure: a later attempt could undo what the volume's next user has written.
+      .finally(() => disks.remove(replaced))
+      .catch((err: unknown) => {
+        const fields = { sandbox_id: sandboxId, volume: name, err };
+        log.warn("a volume may keep the snapshot's files after a failed rollback", fields);
+      });
+  }
 }

@@ -12,9 +12,15 @@ import {
   explainFailure,
 } from "../../../../domain/index.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
-import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
+import {
+  keepReplacedVolumes,
+  listSavedDisks,
+  planVolumeRestore,
+  undoVolumeRestore,
+} from "../folders/saved-volumes.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import { swapFolders, writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
+import { syncGuest } from "../guests/guest-sync.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import { refuseVolumes } from "../guests/volumes.ts";
 import type { PreparedVm, RestoreConfig, Vm } from "../hypervisor.ts";
@@ -65,7 +71,7 @@ export function rollBack(
       const rollback = { ...live, ...swap, config, guest };
       const replacement = await (volumes.length === 0
         ? switchBeside(rollback)
-        : switchWithVolumes(vms, rollback));
+        : switchWithVolumes(vms, rollback, options?.beforeGuestEnds));
       const { vm, sandbox } = replacement;
       vm.dir = swap.dirs.own;
       await endProcess(live.record.process, live.clock).catch((err: unknown) => {
@@ -126,8 +132,12 @@ function switchBeside(rollback: Rollback, endOld?: () => Promise<void>): Promise
 }
 
 /** Ends the old VM only after a trial has shown that the snapshot loads. */
-async function switchWithVolumes(vms: Supervisor, rollback: Rollback): Promise<Replacement> {
-  const { config, record, hypervisor, clock } = rollback;
+async function switchWithVolumes(
+  vms: Supervisor,
+  rollback: Rollback,
+  beforeGuestEnds?: () => Promise<void>,
+): Promise<Replacement> {
+  const { config, record, hypervisor, clock, dirs, onStep } = rollback;
   const restoreVolumes = await withNextFolder(rollback, async (prepare) => {
     const trial = await prepare({ ...config, volumes: [] });
     await trial.load();
@@ -136,11 +146,23 @@ async function switchWithVolumes(vms: Supervisor, rollback: Rollback): Promise<R
     return planVolumeRestore(hypervisor.layeredDisks, saved, config.volumes);
   });
   const switched = rollback.onSwitch(record.sandbox);
-  return switchBeside(rollback, async () => {
-    vms.exits.announce(record.sandbox.sandboxId, INTERRUPTED);
-    await endProcess(record.process, clock);
-    await restoreVolumes();
-  }).finally(switched);
+  try {
+    return await switchBeside(rollback, async () => {
+      // After a failure only the disks are left. A guest that hangs must still allow its rollback.
+      const unsynced = await syncGuest(rollback);
+      if (unsynced !== "") onStep(unsynced);
+      await beforeGuestEnds?.();
+      vms.exits.announce(record.sandbox.sandboxId, INTERRUPTED);
+      await endProcess(record.process, clock);
+      await keepReplacedVolumes(hypervisor.layeredDisks, config.volumes, dirs.own);
+      await restoreVolumes();
+    });
+  } catch (error) {
+    await undoVolumeRestore(rollback, dirs.own);
+    throw error;
+  } finally {
+    switched();
+  }
 }
 
 /** Suspends the old guest, and resolves when the new guest runs in the sandbox's folder. */
