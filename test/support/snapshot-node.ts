@@ -344,7 +344,7 @@ export async function startNode(
       has: () => false,
       get: () => undefined,
       copies: new VolumeCopies(),
-      hooks: { withDisksFree: (_keys, work) => work() },
+      hooks: { withDisksFree: (_keys, work) => work(), whileSoleUser: (_info, work) => work() },
       assertNotHeld: () => undefined,
       assertIntact: async () => undefined,
       imagePath: (name) => name,

@@ -36,7 +36,6 @@ export function createMountWork(
   sandboxes.deletions.prepare = (id, withVolumes) => folderVolumes.beforeDeletion(id, withVolumes);
   const copied = new CopiedVolumes({ ...deps, driver, cleanup });
   state.volumes.hooks.withForkVolumes = copied.withForkVolumes;
-  state.volumes.hooks.assertSoleUser = (info) => copied.assertSoleUser(info);
   sandboxes.withSavedVolumes = (input, start) => copied.withSavedVolumes(input, start);
   sandboxes.deletions.planCleanup = (keys) => cleanup.plan(keys);
   const run: LocalSandboxService["run"] = async (given, context) => {

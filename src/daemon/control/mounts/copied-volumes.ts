@@ -26,7 +26,7 @@ import type { VolumeCleanup } from "./volume-cleanup.ts";
 interface CopyDeps extends NodeDeps<"random"> {
   readonly driver: Pick<RuntimeDriver, "volumes">;
   readonly volumes: Pick<Volumes, "get">;
-  readonly volumeService: Pick<NodeVolumes, "create" | "surveyNeeds">;
+  readonly volumeService: Pick<NodeVolumes, "create">;
   readonly cleanup: Pick<VolumeCleanup, "plan">;
 }
 
@@ -102,18 +102,6 @@ export class CopiedVolumes {
     return this.#withNew({ actor: "snapshot", project: startedBy?.project, requests }, () =>
       start({ ...input, request: { ...withoutFields(request, "volumes"), mounts } }),
     );
-  }
-
-  /** See `VolumeHooks.assertSoleUser`. */
-  async assertSoleUser({ sandbox_id, project, volumes = [] }: SandboxInfo): Promise<void> {
-    for (const key of volumes.map(({ name }) => qualifiedName(project, name))) {
-      const { needsByKey } = await this.#deps.volumeService.surveyNeeds(key);
-      const other = needsByKey.get(key)?.find((need) => need.sandbox_id !== sandbox_id);
-      if (other === undefined) continue;
-      const what = `a rollback would undo what sandbox ${other.sandbox_id} has written to the volume ${key}`;
-      const meta = { sandbox_id: other.sandbox_id };
-      throw new AppError("volume_in_use", `${what}: delete that sandbox first`, { meta });
-    }
   }
 
   #newName = (): string => Buffer.from(this.#deps.random.bytes(32)).toString("hex");

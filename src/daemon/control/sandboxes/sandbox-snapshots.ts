@@ -83,9 +83,20 @@ export function snapshotSandbox(
 /**
  * Until the rollback has succeeded both snapshots have a ref, and the sandbox runs as before. A
  * sandbox with volumes may be left stopped, and is then neither deleted nor restarted by the node.
- * @throws AppError snapshot_not_found, snapshot_deleting, restore_failed
+ * @throws AppError snapshot_not_found, snapshot_deleting, volume_in_use, restore_failed
  */
 export async function rollBackSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  order: RollbackOrder,
+): Promise<SandboxInfo> {
+  const { volumes } = context;
+  const { info } = sandbox.requireRunning();
+  assertOnlyAnonymous(volumes, info, "rollbacks");
+  return volumes.hooks.whileSoleUser(info, () => switchToSnapshot(context, sandbox, order));
+}
+
+async function switchToSnapshot(
   context: SandboxContext,
   sandbox: Sandbox,
   { snapshotId, snapshot, generation, signal, onRestored }: RollbackOrder,
@@ -93,8 +104,6 @@ export async function rollBackSandbox(
   const { refs, driver, clock, registry } = context;
   const { info, spec } = sandbox.requireRunning();
   const { sandbox_id } = info;
-  assertOnlyAnonymous(context.volumes, info, "rollbacks");
-  await context.volumes.hooks.assertSoleUser?.(info);
   sandbox.targetRef = { snapshot_id: snapshotId, sandbox_id, binding_type: ROLLBACK_TARGET };
   try {
     await refs.acquire(sandbox.targetRef, "driver");

@@ -118,6 +118,18 @@ export class ClusterNeeds {
     throw new AppError("peer_unreachable", `${what}: ${advice}`, { meta: { node_id } });
   }
 
+  /** @throws AppError volume_in_use */
+  async assertSoleUser(sandboxId: string, keys: readonly string[]): Promise<void> {
+    for (const key of keys) {
+      const { needsByKey } = await this.survey(key);
+      const other = needsByKey.get(key)?.find(({ sandbox_id }) => sandbox_id !== sandboxId);
+      if (other === undefined) continue;
+      const what = `a rollback would undo what sandbox ${other.sandbox_id} has written to the volume ${key}`;
+      const meta = { sandbox_id: other.sandbox_id };
+      throw new AppError("volume_in_use", `${what}: delete that sandbox first`, { meta });
+    }
+  }
+
   #mayHideContainers(nodeId: string, { project }: Volume): boolean {
     const { inventory, publishesNeeds } = this.#deps;
     if (publishesNeeds(nodeId)) return false;

@@ -18,8 +18,11 @@ export interface VolumeHooks {
    * @throws AppError volume_in_use while a sandbox has its disk, volume_not_found, peer_unreachable
    */
   bringHere?(key: string, signal?: AbortSignal): Promise<void>;
-  /** Call this before a rollback. @throws AppError volume_in_use if others need the sandbox's disks */
-  assertSoleUser?(info: SandboxInfo): Promise<void>;
+  /**
+   * Runs a sandbox's rollback, during which its disks accept no new users.
+   * @throws AppError volume_in_use if another sandbox needs one of the disks
+   */
+  whileSoleUser<T>(info: SandboxInfo, rollBack: () => Promise<T>): Promise<T>;
   /**
    * Runs a fork with the mounts of each copy, which name new volumes in place of anonymous volumes.
    * @throws AppError sandbox_has_volumes, quota_exceeded

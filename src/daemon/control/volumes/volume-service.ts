@@ -77,25 +77,39 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const { nodeId: self, volumes, inventory, sandboxes, driver } = deps;
   const needs = new ClusterNeeds(deps);
   /** Deletions and rollbacks under way. Their volumes accept no new users. */
-  const losses = new Set<{ readonly key: string; readonly loss: VolumeLoss }>();
-  const whileUnneeded = async <T>(
-    volume: StoredVolume,
+  const losses = new Set<{ readonly keys: readonly string[]; readonly loss: VolumeLoss }>();
+  /** @param check surveys the volumes' users, and throws if they forbid the work */
+  const whileClosed = async <T>(
+    keys: readonly string[],
     loss: VolumeLoss,
+    check: () => Promise<void>,
     work: () => Promise<T>,
   ): Promise<T> => {
-    const entry = { key: volumeKey(volume), loss };
-    const check = () => needs.assertUnneeded({ ...volume, node_id: self }, loss);
-    volumes.assertNotHeld(entry.key);
+    const entry = { keys, loss };
     // A request that is refused anyway must not make a start fail. Two surveys also find a sandbox
     // that has moved between two members' responses.
     await check();
     losses.add(entry);
     try {
       await check();
-      return await volumes.hooks.withDisksFree([entry.key], work);
+      return await work();
     } finally {
       losses.delete(entry);
     }
+  };
+  const whileUnneeded = async <T>(
+    volume: StoredVolume,
+    loss: VolumeLoss,
+    work: () => Promise<T>,
+  ): Promise<T> => {
+    const key = volumeKey(volume);
+    const check = () => needs.assertUnneeded({ ...volume, node_id: self }, loss);
+    volumes.assertNotHeld(key);
+    return whileClosed([key], loss, check, () => volumes.hooks.withDisksFree([key], work));
+  };
+  volumes.hooks.whileSoleUser = ({ sandbox_id, project, volumes: disks = [] }, rollBack) => {
+    const keys = disks.map(({ name }) => qualifiedName(project, name));
+    return whileClosed(keys, "rollback", () => needs.assertSoleUser(sandbox_id, keys), rollBack);
   };
   const describe = async (
     volume: StoredVolume,
@@ -116,7 +130,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   };
   const own = async (key?: string, user?: SandboxSummary): Promise<VolumeInfo[]> => {
     if (key !== undefined && user !== undefined && volumes.has(key)) {
-      const loss = [...losses].find((one) => one.key === key)?.loss;
+      const loss = [...losses].find(({ keys }) => keys.includes(key))?.loss;
       const activity = loss === "rollback" ? "rolled back" : "deleted";
       if (loss !== undefined)
         throw new AppError("volume_busy", `volume ${key} is being ${activity}`);

@@ -63,7 +63,10 @@ const toImageFiles = (names: readonly string[]): string[] => [
 
 export class Volumes {
   readonly copies = new VolumeCopies();
-  readonly hooks: VolumeHooks = { withDisksFree: (_keys, work) => work() };
+  readonly hooks: VolumeHooks = {
+    withDisksFree: (_keys, work) => work(),
+    whileSoleUser: (_info, work) => work(),
+  };
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   /** Why files were unusable when they were last read, by their paths. */

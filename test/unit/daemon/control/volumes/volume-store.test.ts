@@ -53,6 +53,7 @@ const sandbox = (sandbox_id: string, status: string, read_only?: boolean) =>
 const context = { requestId: "r", actor: "socket" };
 
 interface Other {
+  readonly volumes?: Volumes;
   readonly driver?: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly ask?: () => Promise<readonly VolumeInfo[]>;
   readonly fetchSandboxes?: () => Promise<SandboxInfo[]>;
@@ -60,6 +61,7 @@ interface Other {
   readonly released?: SandboxInfo[];
 }
 const serve = async ({
+  volumes,
   driver = { name: "qemu", capabilities: toCapabilities(["volumes"]) },
   ask: fetchVolumes,
   fetchSandboxes = async () => [],
@@ -67,7 +69,7 @@ const serve = async ({
 }: Other = {}) =>
   createVolumeService({
     nodeId: "a",
-    volumes: await open(),
+    volumes: volumes ?? (await open()),
     inventory: {
       updateVolume: () => Promise.resolve(),
       volumes: () => [],
@@ -127,6 +129,23 @@ describe("a volume with a sandbox on another node", () => {
     });
     await service.delete("data", context);
     expect(await announcements.at(-1)).toMatchObject({ code: "volume_busy" });
+  });
+
+  test("refuses new sandboxes during the rollback of the sandbox that has its disk", async () => {
+    const volumes = await open();
+    const service = await withVolume({ volumes });
+    const announce = () => service.own("data", summarizeSandbox(remote({ mounts })));
+    const rollback = volumes.hooks.whileSoleUser(sandbox("db", "RUNNING"), announce);
+    await expect(rollback).rejects.toThrow("volume data is being rolled back");
+    expect(await announce()).toHaveLength(1);
+  });
+
+  test("is not rolled back with its sandbox if another appears right after the first survey", async () => {
+    const volumes = await open();
+    const responses = [[], [remote({ mounts })]];
+    await withVolume({ volumes, fetchSandboxes: async () => responses.shift() ?? [] });
+    const rollback = volumes.hooks.whileSoleUser(sandbox("db", "RUNNING"), async () => "done");
+    await expect(rollback).rejects.toThrow("would undo what sandbox box has written");
   });
 
   test("stays for a container to which 0.3.0 serves it", async () => {
