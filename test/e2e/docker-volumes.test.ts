@@ -50,6 +50,15 @@ test("an empty volume is filled, also for a reader, except with nocopy", async (
   );
 });
 
+test("a volume that docker has not created gets an anonymous volume inside it", async () => {
+  await own("volume create app");
+  await sh("--name nested -v app:/app -v /app/modules", "echo inner >/app/modules/file");
+  expect(await listMounted("nested")).toHaveLength(2);
+  await docker("rm -v nested");
+  expect(await sh("--rm -v app:/app", "ls -A /app/modules")).toBe("");
+  await own("volume delete app");
+});
+
 test("a container has 16 volumes, one of them at two paths", async () => {
   const sixteen = Array.from({ length: 16 }, (_, index) => `-v v${index}:/v/${index}`).join(" ");
   const script =

@@ -7850,6 +7850,8 @@ export type Volume = {
   };
   /** kept for the client; not for secrets */
   client_data?: string;
+  /** containers get anonymous volumes inside it; absent if 0.3.0 may have put their files into it */
+  allows_inner_volumes?: boolean;
   /** how often it has moved; absent if never */
   move_count?: number;
   /** oldest first; absent if none */

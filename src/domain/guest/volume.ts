@@ -171,6 +171,12 @@ export const volumeSchema = z.looseObject({
   labels: stringMapSchema.optional(),
   owner: managingClientSchema.optional(),
   client_data: clientDataSchema,
+  allows_inner_volumes: z
+    .boolean()
+    .optional()
+    .describe(
+      "containers get anonymous volumes inside it; absent if 0.3.0 may have put their files into it",
+    ),
   move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
   snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
   copies: z.number().int().optional().describe("nodes that should hold it; absent if 1"),

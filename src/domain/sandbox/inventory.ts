@@ -62,6 +62,7 @@ const volumeFields = z.object({
   created_at: z.string(),
   created_by: z.string().optional(),
   owner: managingClientSchema.optional(),
+  allows_inner_volumes: z.boolean().optional(),
   move_count: z.number().int().optional(),
   copies: z.number().int().optional(),
   snapshots: z.array(z.object(volumeSnapshotSchema.shape).omit({ created_by: true })).optional(),

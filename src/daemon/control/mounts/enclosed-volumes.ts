@@ -1,6 +1,6 @@
 /**
  * In 0.3.0, a `VOLUME` inside a named volume has its files in that named volume. A new anonymous
- * volume would hide these files, so containers get none inside a volume that 0.3.0 may have used.
+ * volume would hide these files, so containers get none inside a volume that 0.3.0 has made.
  */
 import {
   type MountRequest,
@@ -44,8 +44,9 @@ export async function withoutEnclosedVolumes(
   for (const mount of request.mounts) {
     const outer = isReplaceable(mount) ? findOuterVolume(request, mount.path) : undefined;
     const volume = outer && (await find(outer));
-    // The volumes of later releases' docker-api have an owner.
-    const wouldHide = volume !== undefined && volume.owner === undefined;
+    // A later docker-api sets an owner, which also a node with 0.3.0 keeps.
+    const wouldHide =
+      volume !== undefined && volume.allows_inner_volumes !== true && volume.owner === undefined;
     if (!wouldHide || (await find(mount)) !== undefined) mounts.push(mount);
   }
   return { ...request, mounts };

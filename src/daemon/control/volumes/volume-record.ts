@@ -28,6 +28,8 @@ export const recordSchema = z.object({
   labels: stringMapSchema.optional(),
   owner: managingClientSchema.optional(),
   client_data: z.string().optional(),
+  /** 0.3.0 drops this field when it writes the record. See `withoutEnclosedVolumes`. */
+  allows_inner_volumes: z.boolean().optional(),
   move_count: count.optional(),
   /** Nodes that should hold it, with this one. Absent if 1. */
   copies: count.min(2).optional(),

@@ -125,8 +125,9 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const findSource = (project: string | undefined, from: string) => {
     const [name = "", snapshot = ""] = from.split(":");
     const key = ownReference(project, name);
-    const found = findVolumeSnapshot(volumes.require(key), snapshot);
-    return { ...found, image: snapshotImageName(key, snapshot) };
+    const volume = volumes.require(key);
+    const found = findVolumeSnapshot(volume, snapshot);
+    return { ...found, volume, image: snapshotImageName(key, snapshot) };
   };
   const own = async (key?: string, user?: SandboxSummary): Promise<VolumeInfo[]> => {
     if (key !== undefined && user !== undefined && volumes.has(key)) {
@@ -275,6 +276,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
           labels,
           owner,
           client_data,
+          allows_inner_volumes: source === undefined ? true : source.volume.allows_inner_volumes,
         });
       const hooks = volumes.copies.of({ copies });
       hooks?.assertPossible();

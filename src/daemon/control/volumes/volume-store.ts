@@ -216,7 +216,8 @@ export class Volumes {
       from,
       copies = 1,
       ...fields
-    }: Pick<CreateVolumeRequest, "from" | "copies" | "labels" | "owner" | "client_data"> = {},
+    }: Pick<CreateVolumeRequest, "from" | "copies" | "labels" | "owner" | "client_data"> &
+      Pick<StoredVolume, "allows_inner_volumes"> = {},
   ): Promise<StoredVolume> {
     const { clock } = this.#deps;
     const images = this.images;

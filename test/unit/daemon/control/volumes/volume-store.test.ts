@@ -4,6 +4,7 @@ import { readdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { withoutEnclosedVolumes } from "../../../../../src/daemon/control/mounts/enclosed-volumes.ts";
 import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
@@ -86,7 +87,7 @@ const serve = async ({
     driver,
     space: {
       assertWritable: () => Promise.resolve(),
-      reserve: () => Promise.reject(new Error("unused")),
+      reserve: async () => ({ wrote: () => undefined, release: () => undefined }),
     },
     others: () => (fetchVolumes === undefined ? [] : ["b"]),
     fetchVolumes: fetchVolumes ?? (() => Promise.resolve([])),
@@ -165,6 +166,29 @@ describe("a volume with a sandbox on another node", () => {
     const service = await withVolume({ fetchSandboxes: async () => others });
     expect((await service.get("data")).needed_by).toEqual([]);
   });
+});
+
+test("only a volume with files of 0.3.0 takes the place of an anonymous volume inside it", async () => {
+  await writeFile(join(dir, "old.ext4"), "image");
+  const record = { format: 1, size_bytes: 100, created_at: "2026-01-01T00:00:00Z" };
+  await writeFile(join(dir, "old.json"), JSON.stringify(record));
+  const copy = (_from: string, to: string) => writeFile(to, "image");
+  const volumes = await open({ images: { ...images, copy } });
+  const creator = await serve({ volumes });
+  await creator.create({ name: "new" }, context);
+  for (const name of ["old", "new"]) {
+    await volumes.addSnapshot(name, "one", "socket", async () => undefined);
+    await creator.create({ name: `from-${name}`, from: `${name}:one` }, context);
+  }
+  const restarted = await serve();
+  const hasInnerVolume = async (name: string) => {
+    const inner = { name: "inner", path: "/app/modules", anonymous: true };
+    const mounts = [{ name, path: "/app" }, inner];
+    const request = { template_id: "tpl-1", owner: { client: "docker" }, mounts };
+    return (await withoutEnclosedVolumes(restarted, request, undefined)).mounts?.includes(inner);
+  };
+  const found = await Promise.all(["old", "from-old", "new", "from-new"].map(hasInnerVolume));
+  expect(found).toEqual([false, false, true, true]);
 });
 
 test("a sandbox with two volumes ties the sandboxes of both into one group", () => {
