@@ -79,6 +79,10 @@ test("a volume stands for a host folder only if this user has said so", async ()
   await sh("--name writer -v host:/out", "echo written >/out/file");
   expect(await listMounted("writer")).toEqual(["host"]);
   await expectFailure("volume rm host", 1, "in use");
+  for (const line of ["volume delete --if-unused host", "volume delete host"])
+    expect((await (await user.start(line)).ended).stderr).toContain("has the volume");
+  expect(await docker("volume ls -q --filter dangling=true")).not.toContain("host");
+  expect(await docker("inspect -f {{.Config.Labels}} writer")).toBe("map[]");
   await docker("rm writer");
 
   const { client_data } = await user.call("GET", "/volumes/host");

@@ -5998,6 +5998,8 @@ export type RunBatchRequest = {
       size_bytes?: number | undefined;
     } | undefined;
   }> | undefined;
+  /** volumes for which its client serves `guest.folders`; they are not mounted, but list it in needed_by */
+  served_volumes?: ReadonlyArray<string> | undefined;
   /** the client program that manages the object; this grants no access */
   owner?: {
     /** such as docker or mcp */
@@ -6264,6 +6266,8 @@ export type RunSandboxRequest = {
       size_bytes?: number | undefined;
     } | undefined;
   }> | undefined;
+  /** volumes for which its client serves `guest.folders`; they are not mounted, but list it in needed_by */
+  served_volumes?: ReadonlyArray<string> | undefined;
   /** the client program that manages the object; this grants no access */
   owner?: {
     /** such as docker or mcp */

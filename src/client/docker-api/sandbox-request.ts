@@ -16,7 +16,7 @@ import {
 import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
 import { parseExtraHost } from "../sandboxes/extra-host.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
-import { toAnonymousMount } from "./container-mounts.ts";
+import { type ContainerMount, toAnonymousMount } from "./container-mounts.ts";
 import { DockerError } from "./errors.ts";
 import { toLogOptions } from "./log-options.ts";
 import { withBindMode } from "./tmpfs-modes.ts";
@@ -148,7 +148,13 @@ export const toRestart = ({ RestartPolicy: policy }: Host): string | undefined =
 export function toSandboxRequest(
   config: ContainerConfig,
   { template_id: templateId, config: image }: ImageInfo,
-  { volumes, binds }: { volumes: readonly ContainerVolume[]; binds: readonly HostFolder[] },
+  {
+    volumes,
+    binds,
+  }: {
+    volumes: readonly ContainerVolume[];
+    binds: readonly (HostFolder & Pick<ContainerMount, "volume">)[];
+  },
 ): RunSandboxRequest {
   const { HostConfig: host, StopTimeout } = config;
   const { tmpfs, ...options } = toGuestOptions(config);
@@ -177,10 +183,12 @@ export function toSandboxRequest(
     },
   );
   if (request.main === undefined) throw new DockerError(400, "no command specified");
+  const served = binds.flatMap(({ volume }) => volume ?? []);
   return {
     ...request,
     env: toEnvironment(config.Env),
     guest,
+    served_volumes: served.length > 0 ? served : undefined,
     network:
       host.NetworkMode === "none" || config.NetworkDisabled
         ? { allow_internet_access: false }

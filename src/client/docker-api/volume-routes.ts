@@ -8,7 +8,7 @@ import {
   withoutOwnerLabels,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
-import { isBindVolume, readBindData, toBindVolumeFields } from "./bind-volumes.ts";
+import { readBindData, toBindVolumeFields } from "./bind-volumes.ts";
 import { unsupported } from "./container-config.ts";
 import { describeAnonymousVolume } from "./container-mounts.ts";
 import { OWNER } from "./containers.ts";
@@ -55,29 +55,17 @@ async function inspect(client: Client, name: string) {
   return describeVolume(volume);
 }
 
-/** The daemon names the users of a volume, except for binds, which it does not know. */
-async function withUsers({ containers }: Engine, volumes: readonly VolumeInfo[]) {
-  const candidates = volumes.some(isBindVolume) ? await containers.list() : [];
-  return volumes.map((volume) => {
-    const { name, needed_by, use_unknown_on, unreachable } = volume;
-    const users = [
-      ...(needed_by ?? []).map(({ sandbox_id }) => toDockerId(sandbox_id)),
-      ...candidates
-        .filter(({ binds }) => binds.some((bind) => bind.volume === name))
-        .map(({ id }) => id),
-    ];
-    const isKnown = needed_by !== undefined && use_unknown_on === undefined && !unreachable;
-    return { ...volume, users, isUnused: isKnown && users.length === 0 };
-  });
+function withUsers(volume: VolumeInfo) {
+  const { needed_by, use_unknown_on, unreachable } = volume;
+  const users = (needed_by ?? []).map(({ sandbox_id }) => toDockerId(sandbox_id));
+  const isKnown = needed_by !== undefined && use_unknown_on === undefined && !unreachable;
+  return { ...volume, users, isUnused: isKnown && users.length === 0 };
 }
 
 /** Like sandboxes, other volumes stay hidden. They can be used by their name. */
 export async function listVolumes(engine: Engine) {
   const { items } = await engine.client.call("GET /v1/volumes", { query: { owner: OWNER.client } });
-  return withUsers(
-    engine,
-    items.filter(({ project }) => project === engine.project),
-  );
+  return items.filter(({ project }) => project === engine.project).map(withUsers);
 }
 
 /** @throws AppError volume_in_use, volume_not_found; peer_unreachable if the use is unknown */
@@ -89,18 +77,17 @@ export async function removeVolume(engine: Engine, name: string): Promise<void> 
   } catch (error) {
     if (!isAppError(error, "invalid_request")) throw error;
     // A node of 0.3.0 refuses the query, but the node that this client asks knows the users.
-    const [volume] = await withUsers(engine, [await getVolume(engine.client, name)]);
-    if (volume?.isUnused !== true)
+    if (!withUsers(await getVolume(engine.client, name)).isUnused)
       throw new AppError("volume_in_use", `the volume ${name} may be in use`);
     await send({});
   }
 }
 
 async function remove(engine: Engine, name: string): Promise<void> {
-  const [volume] = await withUsers(engine, [await getVolume(engine.client, name)]);
+  const { users } = withUsers(await getVolume(engine.client, name));
   // Clients test for docker's text.
-  if (volume?.users.length)
-    throw new DockerError(409, `remove ${name}: volume is in use - [${volume.users.join(", ")}]`);
+  if (users.length > 0)
+    throw new DockerError(409, `remove ${name}: volume is in use - [${users.join(", ")}]`);
   await removeVolume(engine, name);
 }
 

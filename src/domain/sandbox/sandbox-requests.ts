@@ -22,7 +22,7 @@ import { sizeFields } from "./guest-size.ts";
 import { environmentSchema } from "../guest/process-requests.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
-import { volumeMountsSchema } from "../guest/volume.ts";
+import { volumeMountsSchema, volumeNameSchema } from "../guest/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
 
@@ -127,6 +127,13 @@ export const runSandboxSchema = z.strictObject({
   ports: publishedPortsSchema.optional(),
   volumes: volumeMountsSchema.optional(),
   mounts: mountRequestsSchema.optional(),
+  served_volumes: z
+    .array(volumeNameSchema)
+    .max(32)
+    .optional()
+    .describe(
+      "volumes for which its client serves `guest.folders`; they are not mounted, but list it in needed_by",
+    ),
   owner: managingClientSchema.optional(),
   purpose: z
     .enum(["image", "volume"])

@@ -2,10 +2,20 @@
 import { qualifiedName } from "../access/ownership.ts";
 import { listVolumeNames } from "../guest/mount.ts";
 import type { VolumeNeed } from "../guest/volume.ts";
+import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
-/** 0.3.0's docker-api lists the volumes that it serves to a container in this label. */
+/** Lists the volumes that a client serves to a sandbox. 0.3.0's docker-api sets and reads it too. */
 export const SERVED_LABEL = "templatecenter.docker.shares";
+
+/** Moves `served_volumes` into the label, because 0.3.0 refuses the field but keeps labels. */
+export function withServedLabel({
+  served_volumes = [],
+  ...request
+}: RunSandboxRequest): RunSandboxRequest {
+  if (served_volumes.length === 0) return request;
+  return { ...request, labels: { ...request.labels, [SERVED_LABEL]: served_volumes.join() } };
+}
 
 export interface NeededVolume {
   readonly name: string;

@@ -25,6 +25,7 @@ import {
   labelProblems,
   leastLoaded,
   listVolumeNames,
+  withServedLabel,
   placementError,
   readPlatform,
   sampleNodes,
@@ -155,7 +156,7 @@ export class Scheduler {
       // The sandbox keeps the labels for its moves.
       request: {
         // The default restart policy is not stored.
-        ...withoutFields(request, "restart", "platform"),
+        ...withoutFields(withServedLabel(request), "restart", "platform"),
         ...(platform !== undefined && { platform }),
         ...(hasRestartPolicy(request) && { restart: request.restart }),
         template_id,

@@ -1,6 +1,7 @@
 /** Finds out what a move takes along, and under which record. */
 import {
   AppError,
+  MAX_SANDBOX_VOLUMES,
   listNeededKeys,
   ownerRecordId,
   qualifiedName,
@@ -63,7 +64,8 @@ export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: strin
     const what = `cannot move sandbox ${id}: sandbox ${user.sandbox_id} has its volume ${key}, too`;
     throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
   });
-  return { sandbox, volumes: taken };
+  // Volumes that a client serves come last, and may exceed the limit. They follow the sandbox.
+  return { sandbox, volumes: taken.slice(0, MAX_SANDBOX_VOLUMES) };
 }
 
 /** @throws AppError volume_not_found, volume_in_use */
