@@ -6,6 +6,7 @@ import { guestDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { cli } from "../support/web-cluster.ts";
 import { daemon, useDockerNode } from "./setup/docker-node.ts";
+import { exchange } from "./setup/port-node.ts";
 
 const user = new DockerUser();
 const { docker, expectFailure, own } = user;
@@ -13,7 +14,7 @@ const { docker, expectFailure, own } = user;
 useDockerNode(user);
 
 /** Writes numbered lines of about 1,000 bytes. */
-const flood = (from: number, to: number) =>
+const flood = (from: number | string, to: number | string) =>
   `busybox awk 'BEGIN { p = sprintf("%0990d", 0); for (i = ${from}; i <= ${to}; i++) print i, p }'`;
 const awaitFile = (path: string) => `until [ -e ${path} ]; do sleep .2; done`;
 
@@ -50,6 +51,13 @@ test("max-size and max-file bound the log, and wrong options are refused", async
   await expectFailure(`create --log-opt maxsize=1m ${BOX}`, 1, "unknown log opt 'maxsize'");
 });
 
+test("a container's log takes 64 MiB by default, and then drops its oldest quarter", async () => {
+  await docker(`run -d --name full ${BOX} sh -c`, flood(1, 70_000));
+  expect(await docker("wait full")).toBe("0");
+  expect(toRanges(await docker("logs full"))).toMatch(/^1[5-7]\d{3}-70000$/);
+  await docker("rm full");
+});
+
 test("run has an option for the log's size", async () => {
   await own(`run -d --name own --memory 160m --log-size 8m ${BOX} sh -c`, flood(1, 4_000));
   expect(toRanges(await own("logs -f own"))).toBe("1-4000");
@@ -70,6 +78,58 @@ test("a fast writer loses no line when the daemon is killed", async () => {
   expect(await docker("wait fast")).toBe("3");
   expect(toRanges(await docker("logs fast"))).toBe("1-20000");
   await docker("rm fast");
+});
+
+/** Starts a writer of 2,000 lines with a port of the node, which works without the daemon. */
+async function startWriter(options: string) {
+  const script = `mkdir /data/cgi-bin; cd /data; printf '#!/bin/sh\\n>/go; echo' >cgi-bin/go; busybox chmod +x cgi-bin/go
+httpd -p 8080; ${flood(1, 1)}; ${awaitFile("/go")}; ${flood(2, 50)}; >begun; ${flood(51, 2_000)}; >done; ${awaitFile("/end")}`;
+  const id = (
+    await own(`run -d -m 160m --log-size 8m -p 8080 ${options} ${BOX} sh -c`, script)
+  ).trim();
+  await waitFor("the first line", async () => (await own(`logs ${id}`)) !== "");
+  const { ports } = await user.call("GET", `/sandboxes/${id}`);
+  const { port } = (ports as Record<string, { port: number }>)["8080"]!;
+  const has = async (path: string) =>
+    (await exchange(port, `GET /${path} HTTP/1.0\r\n\r\n`)).includes(" 200 OK");
+  return {
+    has,
+    async readLog() {
+      await own(`exec ${id} sh -c >/end`);
+      const log = await own(`logs -f ${id}`);
+      await own(`rm -f ${id}`);
+      return log;
+    },
+  };
+}
+
+test("while the daemon is down, only --log-blocking waits, and mode=non-blocking continues", async () => {
+  const [blocking, usual] = [
+    await startWriter("--log-blocking"),
+    await startWriter("--name usual"),
+  ];
+  // No port of a container works without the daemon, so this one writes all the time.
+  await docker(
+    `run -d --name steady --log-opt mode=non-blocking ${BOX} sh -c`,
+    `n=0; until [ -e /end ]; do ${flood("'$((n + 1))'", "'$((n += 500))'")}; sleep 1; done`,
+  );
+  await waitFor("the first line", async () => (await docker("logs --tail 1 steady")) !== "");
+  await daemon.kill();
+  await blocking.has("cgi-bin/go");
+  await waitFor("the blocking writer", () => blocking.has("begun"));
+  await usual.has("cgi-bin/go");
+  await waitFor("the other writer's end", () => usual.has("done"));
+  const isDone = await blocking.has("done");
+  await daemon.start();
+  await user.follow(daemon);
+  await docker("exec steady sh -c >/end");
+  expect(await docker("wait steady")).toBe("0");
+  expect(isDone).toBe(false);
+  expect(toRanges(await blocking.readLog())).toBe("1-2000");
+  // The drop can begin and end within a line, which then has no number.
+  expect(toRanges(await usual.readLog())).toMatch(/^1-.* 17\d\d-2000$/);
+  expect(toRanges(await docker("logs steady"))).toMatch(/^1-\d+ .*\d+00$/);
+  await docker("rm steady");
 });
 
 test("a large log counts for the quota, and is whole after a pause, a move and a start", async () => {
