@@ -53,6 +53,22 @@ test("exec and health checks join process 1, also after a pause, a fork and rest
   expect(await docker("diff one")).toBe("");
 });
 
+test("a rollback to a snapshot without the command starts process 1 anew", async () => {
+  await docker(`create --name rolled -m 100m ${BOX} sh -c`, `echo start >>/starts; ${STAY}`);
+  await own("snapshot create rolled --name pending");
+  await docker("start rolled");
+  await awaitOutput("logs rolled", "ready");
+  await own("snapshot create rolled --name running");
+  await own("snapshot create rolled --name files --no-memory");
+  for (const [snapshot, starts] of Object.entries({ files: 2, running: 1, pending: 1 })) {
+    await own(`snapshot rollback rolled ${snapshot}`);
+    const script = "cat /proc/1/comm /sys/fs/cgroup/memory.max; grep -c start /starts; true";
+    await expect.poll(() => inside("rolled", script)).toBe(`sh\n${100 * 2 ** 20}\n${starts}`);
+  }
+  await docker("rm -f rolled");
+  for (const name of ["files", "running", "pending"]) await own(`snapshot delete ${name}`);
+});
+
 test("a stop kills a command without a handler, unless an init passes the signal on", async () => {
   await docker(`run -d --name plain ${BOX}`);
   await docker(`run -d --name below --init -u 70 -e WORD=own ${BOX}`);

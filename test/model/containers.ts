@@ -35,7 +35,7 @@ printf '%${LINE_BYTES - 1}s\\n' $(busybox seq ${(2 * logBytes) / LINE_BYTES}) ${
 /** @param mayBePending a kill or another operation may have come between a boot and the command */
 export async function checkContainer(api: Api, sandbox: Sandbox, mayBePending: boolean) {
   const { id, key, container, address } = sandbox;
-  if (container === undefined || container === "committed") return;
+  if (container === undefined || container === "unknown") return;
   const { hasInit, memoryBytes, logBytes } = container;
   const params = [id];
   const mark = randomUUID();

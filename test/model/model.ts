@@ -34,8 +34,8 @@ export interface Container {
 }
 
 export interface GuestState {
-  /** After a commit, the container runs only where a node loads the saved memory. */
-  container?: Container | "committed";
+  /** After a commit, or a start from a snapshot without memory, the container may not run. */
+  container?: Container | "unknown";
   memory: Checksums;
   disk: Checksums;
   memoryMib: number;
@@ -85,6 +85,8 @@ export interface Source extends Owned, GuestState, StartDefaults {
   /** The template of `run IMAGE` has the default size, and each start asks for `memoryMib`. */
   needsSize?: boolean;
   hasExternalRef?: boolean;
+  /** A new sandbox of this snapshot runs the main command only if it boots. */
+  isWithoutMemory?: boolean;
 }
 
 /** The key and the id are the name with its project. */

@@ -141,6 +141,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });
   opened.push(async () => healthChecks.close());
   runtime.sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
+  runtime.sandboxes.restoreMain = (id) => guests.restoreMain(id);
   const { nodes, inventory } = state;
   const relayDeps = {
     ...runtime,

@@ -70,7 +70,7 @@ const takeSnapshot = onSandbox<Row & { operation?: Row }>({
       apply(sandbox, model, { snapshot_id, snapshotID, operation }) {
         model.sources[key] = {
           ...copyGuestState(sandbox),
-          ...(!memory && { memory: [EMPTY] }),
+          ...(!memory && { memory: [EMPTY], isWithoutMemory: true }),
           key,
           id: String(snapshot_id ?? snapshotID ?? operation?.snapshot_id),
           project: sandbox.project,

@@ -163,6 +163,9 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
           ...copyGuestState(current),
           ...(options.boot && { memory: [EMPTY] }),
           ...(container && { container }),
+          ...(current.container &&
+            current.isWithoutMemory &&
+            !options.boot && { container: "unknown" }),
           restarts: options.restart !== undefined,
           key,
           id,

@@ -255,7 +255,7 @@ const commitSandbox = onSandbox<string>({
     apply(sandbox, model, id) {
       // A node may boot the committed disk instead of loading the saved memory.
       const guest = { ...copyGuestState(sandbox), memory: [...sandbox.memory, EMPTY] };
-      guest.container &&= "committed";
+      guest.container &&= "unknown";
       addTemplate(model, { ...guest, key, id, project: sandbox.project, name: key });
     },
   }),

@@ -76,6 +76,12 @@ export interface SandboxGuests extends TemporaryGuests {
    */
   restartMain(sandboxId: string): Promise<void>;
   /**
+   * Makes the guest and the row agree about the main command after a rollback. A snapshot without
+   * memory lacks the command, and so does a snapshot from before the command's start.
+   * @throws AppError as `start`
+   */
+  restoreMain(sandboxId: string): Promise<void>;
+  /**
    * Boots the sandbox first if it is stopped.
    * @throws AppError as `start`; wrong_status unless the main command is pending
    */
@@ -265,6 +271,24 @@ export function createGuests({
       await starts.placeMounts(sandboxId, { isNew: true });
       if (sandboxes.running(sandboxId).spec.main_command === undefined) return;
       // Without a reader, its output goes only to the log.
+      (await startStoredMain(sandboxId, { mustBePending: false })).output().leave();
+    },
+    async restoreMain(sandboxId) {
+      const { info, spec } = sandboxes.running(sandboxId);
+      if (spec.main_command === undefined || !driver.capabilities.guestAccess) return;
+      const stored = fromMainCommand(spec.main_command);
+      const guest = await access(sandboxId);
+      if (info.main?.pending === true) {
+        if (guest.mainProcess() === undefined) return;
+        await sandboxes.update(sandboxId, () => ({
+          fields: { main: toStarted(info.main, stored) },
+        }));
+        return announceStart(sandboxId);
+      }
+      // The agents of the first releases do not mark the main command.
+      const isMain = (one: GuestProcess) =>
+        one === guest.mainProcess() || one.command.join("\0") === stored.command.join("\0");
+      if ((await guest.processes()).some(isMain)) return;
       (await startStoredMain(sandboxId, { mustBePending: false })).output().leave();
     },
     async startPendingMain(idOrName, request = { idle: true }) {

@@ -207,6 +207,9 @@ export class Sandboxes {
   withSavedVolumes = (input: RunInput, start: (input: RunInput) => Promise<SandboxInfo>) =>
     start(input);
 
+  /** Follows a rollback, outside of its lock. `SandboxGuests` provides this step. */
+  restoreMain = (_sandboxId: string): Promise<void> => Promise.resolve();
+
   run = (input: RunInput): Promise<SandboxInfo> =>
     this.withSavedVolumes(input, (complete) => startSandbox(this.#context, complete));
 

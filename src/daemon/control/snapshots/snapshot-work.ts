@@ -361,6 +361,16 @@ export class SnapshotsWorker {
     });
     const took = Math.round(after.timings["running_ms"] ?? 0);
     this.#say(job, "info", `${sandboxId} runs on ${id} again, after ${took} ms`);
+    await this.#finishRollback(job, sandboxId);
+  }
+
+  /** A main command that cannot start stays pending with its error, as after a boot. */
+  async #finishRollback(job: JobRecord, sandboxId: string): Promise<void> {
+    await this.#deps.sandboxes
+      .restoreMain(sandboxId)
+      .catch((error: unknown) =>
+        this.#say(job, "warn", `the main command did not start: ${errorText(error)}`),
+      );
     await this.#finish(job);
   }
 
@@ -381,7 +391,7 @@ export class SnapshotsWorker {
       const { info } = sandboxes.running(sandboxId);
       const hasMoved = job.from_id !== id || job.phase === "ROLLBACK_RECOVERING";
       if (job.from_id !== undefined && hasMoved && info.snapshot_id === id) {
-        return this.#finish(job);
+        return this.#finishRollback(job, sandboxId);
       }
     }
     throw new AppError("job_interrupted", "the operation was interrupted: try again");
