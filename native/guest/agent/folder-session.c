@@ -25,6 +25,7 @@ struct use {
   uint64_t node, handle;
   uint64_t id;                  /* a lock's owner, or else the handle */
   int kind, is_lost, probes;
+  uint64_t connection;          /* `opening_unique` when the server has last accepted the handle */
   long probed_at;
 };
 
@@ -35,6 +36,8 @@ struct waiter {
   long due;
   int retry_ms, is_interrupted;
 };
+
+struct inode_notice { struct fuse_response head; int64_t node, offset, bytes; };
 
 static const void *body_of(const struct fuse_request *request) { return request + 1; }
 /* The handle, in requests that have one. */
@@ -54,9 +57,13 @@ static struct use *find_use(const struct folder_session *session, int kinds, uin
 
 static struct use *add_use(struct folder_session *session, int kind, uint64_t node, uint64_t handle, uint64_t id) {
   struct use *one = find_use(session, kind, node, id);
-  if (one || !(one = malloc(sizeof *one))) return one;
-  *one = (struct use){.next = session->uses, .node = node, .handle = handle, .id = id, .kind = kind};
-  return session->uses = one;
+  if (!one) {
+    if (!(one = malloc(sizeof *one))) return 0;
+    *one = (struct use){.next = session->uses, .node = node, .handle = handle, .id = id, .kind = kind};
+    session->uses = one;
+  }
+  one->connection = session->opening_unique;
+  return one;
 }
 
 static void remove_use(struct folder_session *session, struct use *one) {
@@ -167,8 +174,23 @@ static int take_write_error(struct folder_session *session, const struct fuse_re
   return one && one->is_lost ? (remove_use(session, one), EIO) : 0;
 }
 
-/* The program has had no error for the first part of an append, so its handle reports the loss. */
+/* Only a handle that the present server has opened or written is known to be usable. */
+int expects_success(struct folder_session *session, const struct fuse_request *request) {
+  if (request->opcode != FUSE_WRITE || session->state != SESSION_OPEN || has_claims(session, 0, 1)) return 0;
+  struct use *one = find_use(session, UNSYNCED, request->node, first_field(request));
+  if (!one) one = find_use(session, MAY_MAP | MAPPING, request->node, first_field(request));
+  return one && !one->is_lost && one->connection == session->opening_unique;
+}
+
+/* Sees each request that has failed. */
 static void note_unwritten(struct folder_session *session, const struct fuse_request *request) {
+  if (request->opcode != FUSE_WRITE) return;
+  /* The kernel would keep the mapped pages, and show readers what the file lacks. */
+  if (((const uint32_t *)body_of(request))[5] & WRITE_FROM_MAPPING) {
+    struct inode_notice notice = {{sizeof notice, INODE_NOTICE, 0}, request->node, 0, 0};
+    (void)!write(session->notices, &notice, sizeof notice);
+  }
+  /* The program has had no error for the first part of an append, so its handle reports the loss. */
   if (!count_accepted(request)) return;
   struct use *one = add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
   if (one) one->is_lost = 1;
@@ -264,8 +286,8 @@ static int note_close(struct folder_session *session, const struct fuse_request 
 /* The helper first drops the file's cached pages and size, after all earlier notices of the server.
  * The pages of a mapped file are the newest. */
 static int grant_lock(struct folder_session *session, const struct fuse_request *request) {
-  struct { struct fuse_response notice; int64_t node, offset, bytes; struct fuse_response grant; } both = {
-    {sizeof both - sizeof both.grant, INODE_NOTICE, 0}, request->node, request->extensions & IS_MAPPED ? -1 : 0, 0,
+  struct { struct inode_notice notice; struct fuse_response grant; } both = {
+    {{sizeof both.notice, INODE_NOTICE, 0}, request->node, request->extensions & IS_MAPPED ? -1 : 0, 0},
     {sizeof both.grant, 0, request->unique},
   };
   return write(session->notices, &both, sizeof both) < 0 ? errno == EAGAIN ? EAGAIN : ENOLCK : 0;
@@ -324,9 +346,10 @@ int intercept_response(struct folder_session *session, const struct fuse_request
   case FUSE_OPEN: case FUSE_CREATE: note_open(session, request, body); break;
   case FUSE_WRITE:
     if (!error) add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
-    if (!count_accepted(request)) break;
-    if (!finish_append(session->device, request, bytes, count)) note_unwritten(session, request);
-    return 1;
+    if (count_accepted(request) ? !finish_append(session->device, request, bytes, count) : error) {
+      note_unwritten(session, request);
+    }
+    return !!count_accepted(request);
   case FUSE_FSYNC:
     if (take_write_error(session, request)) return respond(session, request->unique, EIO);
     if (!error) remove_use(session, find_use(session, UNSYNCED, request->node, first_field(request)));

@@ -195,7 +195,9 @@ static void read_requests(struct folder *folder) {
     struct fuse_request *copy = malloc(bytes);
     if (!copy) continue;
     add_request(folder, memcpy(copy, &next, bytes));
-    if (!folder->is_lost) accept_first_part(folder->device, copy);
+    if (!folder->is_lost && expects_success(&folder->session, copy) && is_attached(folder)) {
+      accept_first_part(folder->device, copy);
+    }
   }
 }
 

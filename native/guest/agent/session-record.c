@@ -91,8 +91,10 @@ void save_session(int with_claims) {
   struct claim claims[MAX_CLAIMS];
   int count = with_claims ? list_mappings(claims, MAX_CLAIMS) : 0;
   if (with_claims && count <= MAX_CLAIMS) count += list_locks(claims + count, MAX_CLAIMS - count);
-  if (count > MAX_CLAIMS) count = 0;
+  int is_complete = with_claims && count <= MAX_CLAIMS;
+  if (!is_complete) count = 0;
   struct record record = {session, time(0), mount_count, change_count, count, 0, {0}};
+  if (!is_complete) record.session.locks_id = 0;
   memcpy(mempcpy(record.lists, claims, count * sizeof *claims), changes, change_count * sizeof *changes);
   /* The record vouches for all that the session has written. */
   int failed = !server.is_read_only && syncfs(volume);
@@ -110,10 +112,13 @@ static void adopt_record(const struct record *record) {
   memcpy(changes, record->lists + record->claim_count * sizeof(struct claim), change_count * sizeof *changes);
 }
 
-/* No process has held the session's locks, so they are lost. */
-void load_session(void) {
+/* No process has held the record's locks, so they are lost. A mount whose locked files have all been
+ * deleted loses nothing, unless the record is older than the mount's latest request. */
+void load_session(uint64_t last_unique) {
   struct record record;
-  if (!read_record(record_name(), &record)) adopt_record(&record), session.locks_id = 0;
+  if (read_record(record_name(), &record)) return;
+  adopt_record(&record);
+  if (record.claim_count || session.last_unique != last_unique) session.locks_id = 0;
 }
 
 static int restore_claims(const struct record *record) {

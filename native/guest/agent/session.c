@@ -84,7 +84,7 @@ static void find_session(struct session wanted) {
     int peer = open_socket(to_address("session", server.device, session.key), SOCK_SEQPACKET, 1);
     if (pass_connection(peer, 1) >= 0) _exit(0);
   }
-  if (server.device) load_session();
+  if (server.device) load_session(wanted.last_unique);
 }
 
 static uint64_t create_id(void) {

@@ -53,7 +53,7 @@ void remember_change(uint64_t result);
 int recall_change(uint64_t *result);
 void keep_changes(unsigned count);
 void save_session(int with_claims);
-void load_session(void);
+void load_session(uint64_t last_unique);
 void delete_record(void);
 int has_records(const char *path);
 void restore_sessions(void);
