@@ -86,6 +86,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     openVolume: unsupported,
     start: unsupported,
     restartMain: unsupported,
+    restoreMain: unsupported,
     startPendingMain: unsupported,
     readConfig: () => ({
       env: [],
