@@ -208,7 +208,7 @@ export class Sandboxes {
     start(input);
 
   /** Follows a rollback, outside of its lock. `SandboxGuests` provides this step. */
-  restoreMain = (_sandboxId: string): Promise<void> => Promise.resolve();
+  restoreMain: (sandboxId: string) => Promise<void> = () => Promise.resolve();
 
   run = (input: RunInput): Promise<SandboxInfo> =>
     this.withSavedVolumes(input, (complete) => startSandbox(this.#context, complete));
