@@ -18,8 +18,8 @@ export default {
     ...DOMAIN.map((folder, index) =>
       only(folder, DOMAIN.slice(0, index + 1), "the domain's folders have a fixed order"),
     ),
-    only("storage", ["storage", "domain"], "storage knows the domain only"),
-    only("gossip", ["gossip", "domain"], "gossip knows the domain only"),
+    only("storage", ["storage", "domain", "formats/packs"], "storage knows the domain and packs"),
+    only("gossip", ["gossip", "domain", "formats/packs"], "gossip knows the domain and packs"),
     {
       name: "libp2p-in-one-place",
       severity: "error",

@@ -125,7 +125,7 @@ async function startPython(empty, template_id) {
 async function emptyCache(empty) {
   await empty.deleteSandboxes();
   await empty.kill();
-  rmSync(join(empty.dataDir, "artifacts/chunks/data"), { recursive: true, force: true });
+  rmSync(join(empty.dataDir, "artifacts/chunks/cache"), { recursive: true, force: true });
   await empty.restart();
   await until("the holder", async () => {
     const { members } = await empty.call("GET", "/v1/cluster");

@@ -4,6 +4,7 @@
  *
  *   <dir>/sha256/<hex>/rootfs.ext4, chunks.bin, packages.gz, <artifact id>.json …
  *   <dir>/partial/<hex>/ chunks fetched so far (partial.ts)
+ *   <dir>/chunks/ the bytes and manifests of packed images (packed-artifacts.ts)
  *
  * A new folder is completed under `<dir>/staging` and published by one rename, so a crash leaves
  * all of it or nothing. Removal is one rename back into staging.
@@ -14,10 +15,12 @@ import { join } from "node:path";
 import {
   AppError,
   CHUNK_SIZE_BYTES,
+  CHUNK_STORE_FOLDER,
   chunkCount,
   decodeChunkManifest,
   encodeChunkManifest,
   errorText,
+  heldManifestPath,
   isNoFile,
   isSafeId,
   KeyedLock,
@@ -29,7 +32,10 @@ import {
   type PartialArtifact,
   type ReadManifest,
   type StoredArtifact,
+  type VerifyOptions,
 } from "../domain/index.ts";
+import { PackStore } from "./chunks/pack-store.ts";
+import { streamRange } from "./chunks/packed-image.ts";
 import { DIGEST, digestHex, parseDigestHex } from "./digest.ts";
 import { CorruptionTracker, isLost } from "./corruption.ts";
 import { dropFolder, makeFolders, replaceFile, syncFile, syncFolder } from "./durable.ts";
@@ -44,6 +50,7 @@ import {
   type ArtifactFolders,
   type HeldBytes,
 } from "./inventory.ts";
+import { PackedArtifactStore } from "./packed-artifacts.ts";
 import { Partials, readChunksAt } from "./partial.ts";
 import { repairFile } from "./repair.ts";
 import { publishFolder } from "./publish-folder.ts";
@@ -61,6 +68,8 @@ export interface ArtifactStoreOptions {
   readonly log: Log;
   /** Hashes a stored file, to verify it against its manifest. */
   readonly readManifest: ReadManifest;
+  /** The chunk store in `dir`. Default: a new one, which works on the caller's thread. */
+  readonly packs?: PackStore;
   /**
    * Returns why bytes must stay although no artifact id refers to them any more, such as a snapshot
    * that depends on them. Throws while nothing may be removed at all.
@@ -68,11 +77,16 @@ export interface ArtifactStoreOptions {
   readonly whyKept?: (digest: string) => Promise<string | undefined>;
 }
 
-export async function openArtifactStore(options: ArtifactStoreOptions): Promise<ArtifactStore> {
+type PackingArtifactStore = ArtifactStore & Required<Pick<ArtifactStore, "packed">>;
+
+export async function openArtifactStore(
+  options: ArtifactStoreOptions,
+): Promise<PackingArtifactStore> {
   const folders: ArtifactFolders = {
     bytes: join(options.dir, "sha256"),
     staging: join(options.dir, "staging"),
     damaged: join(options.dir, "damaged"),
+    chunks: join(options.dir, CHUNK_STORE_FOLDER),
     scratch: join(options.workDir, "artifacts"),
   };
   await prepareFolders(folders);
@@ -86,6 +100,7 @@ export async function openArtifactStore(options: ArtifactStoreOptions): Promise<
 }
 
 class FileArtifactStore implements ArtifactStore {
+  readonly packed: PackedArtifactStore;
   readonly #folders: ArtifactFolders;
   readonly #held: Map<string, HeldBytes>;
   readonly #partials: Partials;
@@ -98,13 +113,15 @@ class FileArtifactStore implements ArtifactStore {
   /** Bytes that failed `verify`: the next publish of the same digest replaces them. */
   readonly #suspect = new Set<string>();
   readonly #lock = new KeyedLock();
+  /** The manifest that was read last, because a packed image is read in many small steps. */
+  #recent: { hex: string; manifest: WeakRef<ChunkManifest> } | undefined;
   #counter = 0;
 
   constructor(
     folders: ArtifactFolders,
     held: Map<string, HeldBytes>,
     partials: Partials,
-    options: Pick<ArtifactStoreOptions, "log" | "readManifest" | "whyKept">,
+    options: Pick<ArtifactStoreOptions, "log" | "readManifest" | "whyKept" | "packs">,
   ) {
     this.#folders = folders;
     this.#held = held;
@@ -113,6 +130,18 @@ class FileArtifactStore implements ArtifactStore {
     this.#readManifest = options.readManifest;
     this.#corruption = new CorruptionTracker(options);
     this.#whyKept = options.whyKept ?? (() => Promise.resolve(undefined));
+    const { packs = new PackStore({ dir: folders.chunks, log: options.log }) } = options;
+    this.packed = new PackedArtifactStore(packs, {
+      folder: (digest) => this.#path(parseDigestHex(digest)),
+      stagingPath: () => this.#stagingPath(),
+      manifest: (digest) => this.manifest(digest),
+      listPacked: () =>
+        [...this.#held.values()].flatMap(({ hex, isPacked }) => (isPacked ? `sha256:${hex}` : [])),
+      isPacked: (digest) => this.#isPacked(digest),
+      convert: (digest, isPacked, change) => this.#convert(digest, isPacked, change),
+      publish: (manifest, sidecar, packages) => this.#publishPacked(manifest, sidecar, packages),
+    });
+    this.packed.addRoots(() => partials.listRoots());
   }
 
   /** A crash between two renames can leave one id at two digests: the newer record wins. */
@@ -170,21 +199,7 @@ class FileArtifactStore implements ArtifactStore {
   ): Promise<StoredArtifact> {
     const hex = parseDigestHex(sidecar.artifact.digest);
     assertSafe(sidecar.artifact.artifact_id, "artifact id");
-    const chunks = encodeChunkManifest(manifest);
-    const { size } = await stat(scratchPath);
-    const stated = sidecar.artifact.ext4_size_bytes;
-    if (
-      size !== manifest.sizeBytes ||
-      size !== stated ||
-      manifest.hashes.length !== chunkCount(manifest) * 32 ||
-      (await digestHex(chunks)) !== hex
-    ) {
-      throw new AppError(
-        "artifact_corrupt",
-        `artifact ${sidecar.artifact.artifact_id} does not match its manifest or digest`,
-        { meta: { size_bytes: size, manifest_size_bytes: manifest.sizeBytes, stated } },
-      );
-    }
+    const chunks = await encodeMatching(manifest, sidecar, (await stat(scratchPath)).size);
     // Before taking the lock, because flushing gigabytes takes long.
     await syncFile(scratchPath, FILE_MODE);
     return this.#withLock(async () => {
@@ -192,9 +207,58 @@ class FileArtifactStore implements ArtifactStore {
       const name = `${sidecar.artifact.artifact_id}.json`;
       const files = { [CHUNKS]: chunks, [name]: text, [PACKAGES]: packages };
       if (this.#held.has(hex)) await this.#adopt(hex, manifest, scratchPath, chunks);
-      else await this.#publishFolder(hex, scratchPath, sidecar, files);
+      else {
+        // An interrupted removal may have left the manifest, which would hide the file.
+        await this.packed.release(sidecar.artifact.digest);
+        await this.#publishFolder(hex, scratchPath, sidecar, files);
+      }
       if (packages !== undefined) await this.#keepPackages(hex, packages);
       return this.#name(hex, sidecar, text);
+    });
+  }
+
+  async #publishPacked(manifest: ChunkManifest, sidecar: ArtifactSidecar, packages?: Uint8Array) {
+    const { artifact_id: id, digest } = sidecar.artifact;
+    const hex = parseDigestHex(digest);
+    assertSafe(id, "artifact id");
+    await encodeMatching(manifest, sidecar, manifest.sizeBytes);
+    return this.#withLock(async () => {
+      const text = sidecarCodec.encode(sidecar);
+      const held = this.#held.get(hex);
+      const isIntact = !this.#suspect.has(hex) && this.findDigest(digest) !== undefined;
+      if (!isIntact) await this.packed.hold(digest, manifest);
+      if (held === undefined) {
+        const files = { [`${id}.json`]: text, [PACKAGES]: packages };
+        await this.#publishFolder(hex, undefined, sidecar, files);
+      } else if (!isIntact) {
+        await makeFolders(this.#path(hex), 0o750);
+        for (const name of [ROOTFS, CHUNKS]) {
+          await rm(this.#path(hex, name), { recursive: true, force: true });
+        }
+        const { sizeBytes } = manifest;
+        this.#held.set(hex, { hex, sizeBytes, sidecars: held.sidecars, isPacked: true });
+        this.#suspect.delete(hex);
+        this.#log.info("an artifact's damaged bytes were replaced", { digest });
+      }
+      if (packages !== undefined) await this.#keepPackages(hex, packages);
+      return this.#name(hex, sidecar, text);
+    });
+  }
+
+  #isPacked(digest: string): boolean | undefined {
+    const held = this.#held.get(parseDigestHex(digest));
+    return held && held.unusableReason === undefined ? held.isPacked === true : undefined;
+  }
+
+  #convert(digest: string, isPacked: boolean, change: () => Promise<void>): Promise<void> {
+    return this.#withLock(async () => {
+      if (this.#isPacked(digest) !== isPacked) return;
+      try {
+        await change();
+      } finally {
+        const [now] = await readInventory(this.#folders, [parseDigestHex(digest)], this.#log);
+        if (now !== undefined) this.#held.set(now.hex, now);
+      }
     });
   }
 
@@ -244,14 +308,19 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   diskBytes(digest: string): number | undefined {
-    return this.#held.get(DIGEST.exec(digest)?.[1] ?? "")?.diskBytes;
+    const held = this.#held.get(DIGEST.exec(digest)?.[1] ?? "");
+    return held?.isPacked === true ? this.packed.ownBytes(digest) : held?.diskBytes;
   }
 
-  findDigest(digest: string): { path: string; sizeBytes: number } | undefined {
+  findDigest(digest: string): ReturnType<ArtifactStore["findDigest"]> {
     const hex = DIGEST.exec(digest)?.[1];
     const held = hex === undefined ? undefined : this.#held.get(hex);
     if (hex === undefined || held === undefined) return undefined;
     const path = this.#path(hex, ROOTFS);
+    if (held.isPacked === true) {
+      const isHeld = statSync(this.#manifestPath(hex), { throwIfNoEntry: false })?.isFile();
+      return isHeld === true ? { path, sizeBytes: held.sizeBytes, isPacked: true } : undefined;
+    }
     const file = statSync(path, { throwIfNoEntry: false });
     const isThere = file?.isFile() === true && file.size === held.sizeBytes;
     return isThere ? { path, sizeBytes: held.sizeBytes } : undefined;
@@ -262,7 +331,7 @@ class FileArtifactStore implements ArtifactStore {
     if (!this.#held.has(hex)) throw missing(digest);
     let bytes: Buffer;
     try {
-      bytes = await readFile(this.#path(hex, CHUNKS));
+      bytes = await readFile(this.#manifestPath(hex));
     } catch (cause) {
       throw missing(digest, cause);
     }
@@ -283,6 +352,10 @@ class FileArtifactStore implements ArtifactStore {
   ): Promise<AsyncIterable<Uint8Array>> {
     const found = this.find(artifactId);
     if (found === undefined) throw missing(artifactId);
+    if (found.isPacked === true) {
+      const { start = 0, end = found.sizeBytes - 1 } = range ?? {};
+      return streamRange(await this.packed.open(found.digest), start, end + 1);
+    }
     try {
       const file = await open(found.path, "r");
       return file.createReadStream({ ...range, highWaterMark: READ_BYTES });
@@ -298,8 +371,11 @@ class FileArtifactStore implements ArtifactStore {
   async readChunks(digest: string, indexes: readonly number[]): Promise<readonly Uint8Array[]> {
     const found = this.findDigest(digest);
     if (found === undefined) throw missing(digest);
-    const { path, sizeBytes } = found;
+    const { path, sizeBytes, isPacked } = found;
     try {
+      if (isPacked === true) {
+        return await this.packed.readChunks(await this.#recentManifest(digest), indexes);
+      }
       const file = await open(path, "r");
       try {
         const manifest = { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES };
@@ -312,8 +388,23 @@ class FileArtifactStore implements ArtifactStore {
     }
   }
 
+  async #recentManifest(digest: string): Promise<ChunkManifest> {
+    const hex = parseDigestHex(digest);
+    const known = this.#recent?.hex === hex ? this.#recent.manifest.deref() : undefined;
+    const manifest = known ?? (await this.manifest(digest));
+    this.#recent = { hex, manifest: new WeakRef(manifest) };
+    return manifest;
+  }
+
   openPartial(artifact: ArtifactRecord, manifest: ChunkManifest): Promise<PartialArtifact> {
     assertSafe(artifact.artifact_id, "artifact id");
+    // A damaged copy is repaired in its own form, because its other chunks are intact.
+    if (this.#isPacked(artifact.digest) ?? this.packed.isWanted(artifact)) {
+      return this.#partials.openPacked(parseDigestHex(artifact.digest), manifest, {
+        store: this.packed.packs,
+        publish: () => this.packed.publish(manifest, { artifact }),
+      });
+    }
     return this.#partials.open(parseDigestHex(artifact.digest), manifest, (path) =>
       this.publish(path, manifest, { artifact }),
     );
@@ -328,15 +419,14 @@ class FileArtifactStore implements ArtifactStore {
     return hex !== undefined && this.#partials.isOpen(hex);
   }
 
-  async verify(
-    digest: string,
-    options: { signal?: AbortSignal; pace?: (bytes: number) => Promise<void> } = {},
-  ): Promise<void> {
+  async verify(digest: string, options: VerifyOptions = {}): Promise<void> {
     const hex = parseDigestHex(digest);
     const bytes = this.findDigest(digest);
     if (bytes === undefined) throw missing(digest);
     const manifest = await this.manifest(digest);
-    const corrupt = await findCorruptChunks(bytes.path, manifest, this.#readManifest, options);
+    const corrupt = await (bytes.isPacked === true
+      ? this.packed.findCorruptChunks(manifest, options)
+      : findCorruptChunks(bytes.path, manifest, this.#readManifest, options));
     if (corrupt.length === 0) {
       this.#suspect.delete(hex);
       return;
@@ -367,6 +457,12 @@ class FileArtifactStore implements ArtifactStore {
     return join(this.#folders.bytes, hex, ...names);
   }
 
+  #manifestPath(hex: string): string {
+    return this.#held.get(hex)?.isPacked === true
+      ? heldManifestPath(this.#folders.chunks, `sha256:${hex}`)
+      : this.#path(hex, CHUNKS);
+  }
+
   #stagingPath(): string {
     return join(this.#folders.staging, String(++this.#counter));
   }
@@ -379,7 +475,7 @@ class FileArtifactStore implements ArtifactStore {
   /** Publishes the bytes of a new digest, complete, by one rename. */
   async #publishFolder(
     hex: string,
-    rootfs: string,
+    rootfs: string | undefined,
     sidecar: ArtifactSidecar,
     files: Readonly<Record<string, Uint8Array | string | undefined>>,
   ): Promise<void> {
@@ -389,7 +485,9 @@ class FileArtifactStore implements ArtifactStore {
     const sidecars = new Map([[id, sidecar]]);
     try {
       await syncFolder(this.#folders.bytes);
-      this.#held.set(hex, { hex, sizeBytes, diskBytes: await measureDiskBytes(dir), sidecars });
+      const form =
+        rootfs === undefined ? { isPacked: true } : { diskBytes: await measureDiskBytes(dir) };
+      this.#held.set(hex, { hex, sizeBytes, sidecars, ...form });
     } catch (error) {
       // An untracked folder would block the next attempt.
       this.#held.set(hex, { hex, sizeBytes: -1, sidecars, unusableReason: errorText(error) });
@@ -430,6 +528,7 @@ class FileArtifactStore implements ArtifactStore {
       diskBytes: await measureDiskBytes(this.#path(hex)),
       sidecars,
     });
+    await this.packed.release(`sha256:${hex}`);
     this.#log.info("an artifact's damaged bytes were replaced", { digest: `sha256:${hex}` });
   }
 
@@ -449,7 +548,9 @@ class FileArtifactStore implements ArtifactStore {
     }
     this.#names.set(artifactId, hex);
     await this.#dropPreviousNames(artifactId);
-    return { artifactId, digest: `sha256:${hex}`, path: this.#path(hex, ROOTFS), sizeBytes };
+    const path = this.#path(hex, ROOTFS);
+    const form = held.isPacked === true && { isPacked: true };
+    return { artifactId, digest: `sha256:${hex}`, path, sizeBytes, ...form };
   }
 
   /**
@@ -488,9 +589,33 @@ class FileArtifactStore implements ArtifactStore {
     await syncFolder(this.#folders.bytes);
     this.#held.delete(hex);
     this.#suspect.delete(hex);
+    await this.packed.release(`sha256:${hex}`);
     await rm(staging, { recursive: true, force: true });
     return true;
   }
+}
+
+/** @returns the encoded manifest @throws AppError artifact_corrupt */
+async function encodeMatching(
+  manifest: ChunkManifest,
+  { artifact }: ArtifactSidecar,
+  size: number,
+) {
+  const chunks = encodeChunkManifest(manifest);
+  const stated = artifact.ext4_size_bytes;
+  if (
+    size !== manifest.sizeBytes ||
+    size !== stated ||
+    manifest.hashes.length !== chunkCount(manifest) * 32 ||
+    (await digestHex(chunks)) !== parseDigestHex(artifact.digest)
+  ) {
+    throw new AppError(
+      "artifact_corrupt",
+      `artifact ${artifact.artifact_id} does not match its manifest or digest`,
+      { meta: { size_bytes: size, manifest_size_bytes: manifest.sizeBytes, stated } },
+    );
+  }
+  return chunks;
 }
 
 function assertSafe(name: string, what: string): void {

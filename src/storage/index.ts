@@ -7,8 +7,10 @@ export {
   type CatalogStats,
   type OpenedCatalog,
 } from "./catalog.ts";
-export { ChunkFiles } from "./chunks/cache.ts";
+export { PackCache } from "./chunks/cache.ts";
 export { ChunkImages } from "./chunks/images.ts";
+export { PackStore } from "./chunks/pack-store.ts";
+export { adoptSingleFiles } from "./chunks/single-files.ts";
 export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";
 export { FileContentStore, listContentFolders } from "./content-store.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";

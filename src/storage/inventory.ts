@@ -1,6 +1,7 @@
 /**
  * Reads from disk alone what the artifact folder holds: one folder for each digest, with the bytes,
- * their chunk manifest, and a sidecar for each artifact id that refers to them.
+ * their chunk manifest, and a sidecar for each artifact id that refers to them. A packed image has
+ * its bytes and its manifest in the chunk store instead.
  *
  * A disk may appear late, go away for a while or refuse a read. So a failed access says nothing
  * about the bytes: they stay in place and are checked again later. Only a file that is there, and
@@ -8,7 +9,15 @@
  */
 import { access, readFile, readdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { artifactRecordSchema, errorText, isAppError, isSafeId } from "../domain/index.ts";
+import {
+  artifactRecordSchema,
+  errorText,
+  heldManifestPath,
+  isAppError,
+  isNoFile,
+  isSafeId,
+  readManifestSize,
+} from "../domain/index.ts";
 import type { ArtifactSidecar, Log } from "../domain/index.ts";
 import { defineCodec } from "./codec.ts";
 import { makeFolders, syncFolder } from "./durable.ts";
@@ -31,8 +40,9 @@ export interface HeldBytes {
   readonly hex: string;
   /** -1, which no file can have, while the bytes cannot be used. */
   readonly sizeBytes: number;
-  /** Space that they take, without holes; absent while the bytes cannot be used. */
+  /** Space that they take, without holes; absent if they are packed or cannot be used. */
   readonly diskBytes?: number;
+  readonly isPacked?: boolean;
   readonly sidecars: Map<string, ArtifactSidecar>;
   /** Why the bytes cannot be used now. */
   readonly unusableReason?: string;
@@ -56,6 +66,8 @@ export interface ArtifactFolders {
   readonly scratch: string;
   /** Folders with damaged bytes, kept for an operator to inspect. */
   readonly damaged: string;
+  /** The chunk store. */
+  readonly chunks: string;
 }
 
 /** Creates the folders, and empties those whose content does not outlive the process. */
@@ -103,6 +115,8 @@ async function readHeld(
     unusableReason,
   });
   try {
+    const packed = await readPacked(folders, hex, log);
+    if (packed !== undefined) return packed;
     const file = await stat(join(dir, ROOTFS));
     if (!file.isFile()) return unusable(`${ROOTFS} is not a regular file`);
     const sidecars = await readSidecars(dir, hex, log);
@@ -126,6 +140,25 @@ async function readHeld(
     if (isAppError(error, "catalog_too_new")) throw error;
     return unusable(errorText(error));
   }
+}
+
+/** Undefined unless the image is packed. The first use of its manifest finds damage to that. */
+async function readPacked(
+  folders: ArtifactFolders,
+  hex: string,
+  log: Log,
+): Promise<HeldBytes | undefined> {
+  const manifest = heldManifestPath(folders.chunks, `sha256:${hex}`);
+  try {
+    await access(manifest);
+  } catch (error) {
+    if (isNoFile(error)) return undefined;
+    throw error;
+  }
+  const sidecars = await readSidecars(join(folders.bytes, hex), hex, log);
+  const [stated] = [...sidecars.values()].map(({ artifact }) => artifact.ext4_size_bytes);
+  const sizeBytes = stated ?? readManifestSize(await readFile(manifest));
+  return { hex, sizeBytes, sidecars, isPacked: true };
 }
 
 async function quarantineFolder(

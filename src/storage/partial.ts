@@ -7,8 +7,11 @@
  * after the chunks it claims were flushed. So what it claims is on disk after any crash. Opening an
  * artifact hashes those chunks again all the same, because a disk may return wrong bytes and
  * nothing else checks them before they are served.
+ *
+ * An image that is fetched into packs has only `chunks.bin` here, which keeps its chunks from being
+ * collected until the next attempt.
  */
-import { mkdir, open, readFile, rm, type FileHandle } from "node:fs/promises";
+import { mkdir, open, readFile, readdir, rm, type FileHandle } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
@@ -20,12 +23,17 @@ import {
   errorText,
   findHoles,
   isNoFile,
+  noneIfMissing,
   type ChunkManifest,
+  type ChunkRoot,
   type Log,
   type PartialArtifact,
   type ReadManifest,
   type StoredArtifact,
 } from "../domain/index.ts";
+import { writeManifestFile } from "./chunks/manifest-file.ts";
+import type { PackStore } from "./chunks/pack-store.ts";
+import { PackedPartial } from "./chunks/packed-partial.ts";
 import { digestHex } from "./digest.ts";
 import { makeFolders, replaceFile, syncFolder, writeFileSynced } from "./durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
@@ -93,13 +101,56 @@ export class Partials {
     }
   }
 
-  async open(hex: string, manifest: ChunkManifest, publish: Publish): Promise<PartialArtifact> {
+  async listRoots(): Promise<ChunkRoot[]> {
+    const names = await readdir(this.#dir).catch(noneIfMissing);
+    return names.map((hex) => ({
+      path: join(this.#dir, hex, CHUNKS),
+      owner: "",
+      isOptional: true,
+    }));
+  }
+
+  /** Marks the artifact as open. @returns the encoded manifest */
+  async #claim(hex: string, manifest: ChunkManifest): Promise<Uint8Array> {
     const encoded = encodeChunkManifest(manifest);
     if ((await digestHex(encoded)) !== hex) {
       throw new AppError("artifact_corrupt", `the manifest does not match sha256:${hex}`);
     }
     if (this.#open.has(hex)) throw new AppError("wrong_status", `partial ${hex} is open`);
     this.#open.add(hex);
+    return encoded;
+  }
+
+  async openPacked(
+    hex: string,
+    manifest: ChunkManifest,
+    { store, publish }: { store: PackStore; publish: () => Promise<StoredArtifact> },
+  ): Promise<PartialArtifact> {
+    await this.#claim(hex, manifest);
+    const dir = join(this.#dir, hex);
+    const release = () => this.#open.delete(hex);
+    try {
+      for (const name of [HAVE, ROOTFS]) await rm(join(dir, name), { force: true });
+      await writeManifestFile(join(dir, CHUNKS), manifest);
+      return await PackedPartial.open({
+        store,
+        digest: `sha256:${hex}`,
+        manifest,
+        release,
+        async publish() {
+          const stored = await publish();
+          await rm(dir, { recursive: true, force: true });
+          return stored;
+        },
+      });
+    } catch (error) {
+      release();
+      throw error;
+    }
+  }
+
+  async open(hex: string, manifest: ChunkManifest, publish: Publish): Promise<PartialArtifact> {
+    const encoded = await this.#claim(hex, manifest);
     let file: FileHandle | undefined;
     try {
       const dir = join(this.#dir, hex);

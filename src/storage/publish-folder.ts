@@ -7,8 +7,8 @@ import { ROOTFS } from "./inventory.ts";
 interface NewFolder {
   /** Where the folder is completed; on the same filesystem. */
   readonly staging: string;
-  /** The flushed file of the bytes, which is moved. */
-  readonly rootfs: string;
+  /** The flushed file of the bytes, which is moved. Undefined for a packed image. */
+  readonly rootfs: string | undefined;
   /** Content of the other files, by name. */
   readonly files: Readonly<Record<string, Uint8Array | string | undefined>>;
   readonly mode: number;
@@ -24,7 +24,7 @@ export async function publishFolder(
     for (const [name, content] of Object.entries(files)) {
       if (content !== undefined) await writeFileSynced(join(staging, name), content, mode);
     }
-    await rename(rootfs, join(staging, ROOTFS));
+    if (rootfs !== undefined) await rename(rootfs, join(staging, ROOTFS));
     await syncFolder(staging);
     await rename(staging, dir);
   } catch (error) {

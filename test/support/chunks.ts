@@ -1,17 +1,18 @@
 /** A node of a `SwarmNet` with a real chunk store. */
 import { randomBytes } from "node:crypto";
-import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { NodeChunkStore, type FetchReason } from "../../src/daemon/control/chunks/chunk-store.ts";
 import { CHUNK_SIZE_BYTES, type ArtifactRecord } from "../../src/domain/index.ts";
-import { ChunkFiles, ChunkImages } from "../../src/storage/index.ts";
+import { ChunkImages, PackCache, PackStore } from "../../src/storage/index.ts";
+import { listStoredChunks } from "./packs.ts";
+import { recordedLog } from "./storage.ts";
 import type { SwarmNet, SwarmNode } from "./swarm.ts";
 
 export const MIB = 1024 * 1024;
 
 export interface ChunkNode extends SwarmNode {
   readonly chunks: NodeChunkStore;
-  readonly cache: ChunkFiles;
+  readonly cache: PackCache;
   /** Number of chunks by the reason for which they were fetched. */
   readonly fetched: Record<FetchReason, number>;
   /** Digests that a snapshot or sandbox is based on. */
@@ -31,10 +32,11 @@ export async function openChunkNode(
   { limitBytes = 1024 * MIB, ...options }: Options = {},
 ): Promise<ChunkNode> {
   const dir = join(net.root, id, "artifacts/chunks");
-  const cache = new ChunkFiles(dir, limitBytes);
+  const packs = new PackStore({ dir, log: recordedLog() });
+  const cache = new PackCache(packs, limitBytes);
   await cache.load();
   const images = new ChunkImages(dir);
-  const node = await net.open(id, { ...options, chunks: { cache, images } });
+  const node = await net.open(id, { ...options, packs, chunks: { cache, images } });
   const fetched = { demand: 0, prefetch: 0, background: 0 };
   const pinned = new Set<string>();
   const artifacts: ArtifactRecord[] = [];
@@ -55,10 +57,7 @@ export async function openChunkNode(
     clock: net.clock,
   });
   const kill = node.kill.bind(node);
-  const files = () =>
-    readdirSync(join(dir, "data"), { recursive: true, withFileTypes: true })
-      .filter((entry) => entry.isFile())
-      .map(({ name }) => name);
+  const files = () => listStoredChunks(dir, "cache").map(({ name }) => name);
   return Object.assign(node, {
     chunks,
     cache,

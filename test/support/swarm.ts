@@ -13,7 +13,7 @@ import {
 } from "../../src/domain/index.ts";
 import type { Liveness, Members, Transport } from "../../src/gossip/ports/ports.ts";
 import { createSwarm, type RunningSwarm, type SwarmDeps } from "../../src/gossip/swarm/swarm.ts";
-import { openArtifactStore } from "../../src/storage/index.ts";
+import { openArtifactStore, type PackStore } from "../../src/storage/index.ts";
 import { createManifest, recordedLog, createSidecar, writeSparse } from "./storage.ts";
 import { realClock } from "./real-clock.ts";
 
@@ -54,7 +54,7 @@ export class SwarmNet {
     id: string,
     options: Partial<
       Pick<SwarmDeps, "uploadLimitBps" | "compress" | "dataChannels" | "chunks" | "bucket">
-    > = {},
+    > & { readonly packs?: PackStore } = {},
   ): Promise<SwarmNode> {
     const log = recordedLog();
     const dir = join(this.root, id);
@@ -63,6 +63,7 @@ export class SwarmNet {
       workDir: join(dir, "work"),
       log,
       readManifest,
+      packs: options.packs,
     });
     const swarm = createSwarm({
       transport: this.#transport(id),

@@ -2280,6 +2280,11 @@ export type Artifact = {
   ext4_size_bytes: number;
   data_bytes: number;
   entries: number;
+  /** what an image that is stored in chunks consists of, from its base up; images that have a part with the same key share its bytes */
+  parts?: Array<{
+    key: string;
+    bytes: number;
+  }>;
   writable_layer_size: string;
   image_config?: {
     architecture: string;

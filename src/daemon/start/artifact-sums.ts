@@ -5,14 +5,15 @@ import type { ArtifactSums } from "../http/kit/ports.ts";
 
 /** Each file is read once, on demand: its bytes never change. */
 export function createArtifactSums(deps: {
-  readonly store: Pick<ArtifactStore, "findDigest">;
+  readonly store: Pick<ArtifactStore, "findDigest" | "packed">;
   readonly sumFile: SumFile;
 }): ArtifactSums {
   const known = new Map<string, string>();
   const inFlight = new Map<string, Promise<string>>();
-  const read = async (digest: string, path: string): Promise<string> => {
+  const read = async (digest: string, stored: { path: string; isPacked?: boolean }) => {
     try {
-      const sum = await deps.sumFile(path);
+      const packed = stored.isPacked === true ? deps.store.packed : undefined;
+      const sum = await (packed?.sum(digest) ?? deps.sumFile(stored.path));
       known.set(digest, sum);
       return sum;
     } finally {
@@ -20,10 +21,10 @@ export function createArtifactSums(deps: {
     }
   };
   const getSum = async (digest: string): Promise<string> => {
-    const path = deps.store.findDigest(digest)?.path;
+    const stored = deps.store.findDigest(digest);
     const found = known.get(digest) ?? inFlight.get(digest);
-    if (found !== undefined || path === undefined) return found ?? "";
-    const begun = read(digest, path);
+    if (found !== undefined || stored === undefined) return found ?? "";
+    const begun = read(digest, stored);
     inFlight.set(digest, begun);
     return begun;
   };

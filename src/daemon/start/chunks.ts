@@ -1,12 +1,10 @@
 /** The part of the composition root for disks on demand: the chunk store and the disk server. */
-import { join } from "node:path";
 import {
-  CHUNK_STORE_FOLDER,
   type ChunkCache,
   type ChunkImageStore,
   type ChunkStoreStatus,
 } from "../../domain/index.ts";
-import { ChunkFiles, ChunkImages } from "../../storage/index.ts";
+import { ChunkImages, PackCache, adoptSingleFiles, type PackStore } from "../../storage/index.ts";
 import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-store.ts";
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { DiskServer } from "../runtime/nbd/disk-server.ts";
@@ -29,13 +27,23 @@ export interface Chunks {
 /** Creates no folder: that waits for the first chunk. */
 export async function openChunkFiles(
   { config, log }: DaemonDeps,
-  artifactsDir: string,
+  packs: PackStore,
+  opened: (() => Promise<void>)[],
 ): Promise<OpenedChunkFiles> {
-  const dir = join(artifactsDir, CHUNK_STORE_FOLDER);
-  const cache = new ChunkFiles(dir, config.chunk_cache_bytes);
-  // The start does not wait for this; writes to the cache do.
-  cache.load().catch((err: unknown) => log.error("the chunk cache cannot be read", { err }));
-  const images = new ChunkImages(dir);
+  const cache = new PackCache(packs, config.chunk_cache_bytes);
+  const closing = new AbortController();
+  // The start does not wait for this; users of the cache wait for `load`.
+  const loading = cache
+    .load()
+    .then(() => adoptSingleFiles(cache, closing.signal))
+    .catch((err: unknown) => {
+      if (!closing.signal.aborted) log.error("the chunk cache cannot be read", { err });
+    });
+  opened.push(() => {
+    closing.abort();
+    return loading;
+  });
+  const images = new ChunkImages(packs.dir);
   const found = await images.list().catch((err: unknown) => {
     log.error("the manifests of the chunk store cannot be read", { err });
     return [];

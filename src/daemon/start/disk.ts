@@ -61,6 +61,9 @@ export function createDisk(
     if (sweep) {
       await dropSpareCopies({ ...state, cleanup });
       await collector.collect({ isUrgent: true });
+      await state.chunkServices?.chunks.trimCache();
+      // The collector's own queue reports a failure.
+      await state.store.packed?.collect({ isThorough: true }).catch(() => 0);
     }
     return { orphans: found, unusable: findUnusable(state), evictions: [...evictions.due()] };
   };

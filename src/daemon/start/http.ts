@@ -61,7 +61,7 @@ const SWEEP_MS = 10 * 60_000;
 /** Checksums of artifacts and the egress CA, which other programs download. */
 const createFileDeps = (
   { config, bulk }: DaemonDeps,
-  store: Pick<ArtifactStore, "findDigest">,
+  store: Pick<ArtifactStore, "findDigest" | "packed">,
 ) => ({
   artifactSums: createArtifactSums({ store, sumFile: bulk.sumFile }),
   egressCa: () => readEgressCa(config.ca_file),
@@ -71,7 +71,7 @@ type ListenerDeps = RelayDeps & {
   catalog: Catalog;
   catchUp: () => Promise<void>;
   queues: WorkQueues;
-  store: Pick<ArtifactStore, "findDigest">;
+  store: Pick<ArtifactStore, "findDigest" | "packed">;
   services: Services;
   guests: SandboxGuests;
   tokenCipher: TokenCipher;

@@ -18,6 +18,7 @@ import { trustPaths } from "../images/source/search-paths.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
 import { ThreadProxy } from "../proxy/proxy.ts";
 import { readLayerManifest } from "../runtime/disk/layer-file.ts";
+import { enablePacks } from "./packed-images.ts";
 import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
 import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
@@ -138,6 +139,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
     ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });
   opened.push(() => made.driver.close({ keepSandboxes: true }));
+  enablePacks(state, made.driver);
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
   const own = { foreignSandboxes, proxy, nodeIp: ownAddress(), availableMemory };
   const reading = { ...bulk, readRecorded: (path: string) => readLayerManifest(bulk, path) };

@@ -3,6 +3,7 @@ import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
+  CHUNK_STORE_FOLDER,
   noChunkStore,
   type ArtifactStore,
   type Catalog,
@@ -22,7 +23,12 @@ import {
   type ClusterOptions,
   type Swarm,
 } from "../../gossip/index.ts";
-import { FileContentStore, createAudit, openArtifactStore } from "../../storage/index.ts";
+import {
+  FileContentStore,
+  PackStore,
+  createAudit,
+  openArtifactStore,
+} from "../../storage/index.ts";
 import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
 import { createProjects, type Projects } from "../control/access/projects.ts";
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
@@ -244,7 +250,11 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   await emptyWork(dirs.work, clock);
   // 0.2.0 kept further links to base memory there. Sandboxes and checkpoints have their own.
   await rm(join(dataDir, "bases"), { recursive: true, force: true }).catch(() => undefined);
+  const chunksDir = join(dirs.artifacts, CHUNK_STORE_FOLDER);
+  const packs = new PackStore({ dir: chunksDir, log, runTask: bulk.runPackTask });
+  opened.push(() => packs.index.close());
   const store = await openArtifactStore({
+    packs,
     dir: dirs.artifacts,
     workDir: dirs.work,
     log,
@@ -286,7 +296,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
     log: log.child({ module: "lanes" }),
   });
   const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, consumers };
-  const chunkFiles = await openChunkFiles(deps, dirs.artifacts);
+  const chunkFiles = await openChunkFiles(deps, packs, opened);
   const bucket =
     config.bucket_url === ""
       ? undefined
@@ -487,6 +497,7 @@ function followReady(catalog: Catalog, nodeId: string): ReadonlySet<string> {
 
 /** The artifact store for the swarm, which reserves disk space before it begins a file. */
 const swarmStore = (store: ArtifactStore, space: Space): ClusterOptions["store"] => ({
+  packed: store.packed,
   find: (artifactId) => store.find(artifactId),
   findDigest: (digest) => store.findDigest(digest),
   manifest: (digest) => store.manifest(digest),

@@ -18,6 +18,7 @@ import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
 import { startContentWork } from "./content.ts";
 import { forModule } from "./deps.ts";
+import { startPackWork } from "./packed-images.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { Control } from "./services.ts";
@@ -57,7 +58,7 @@ export async function startWorkers(
   const { scrubContent, ...contentWork } = startContentWork(state, runtime, { durability, moves });
   awaitAtStop(contentWork);
   awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
-  opened.push(announceCluster(state));
+  opened.push(startPackWork(state), announceCluster(state));
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());

@@ -25,8 +25,12 @@ export const chunkCount = (manifest: { sizeBytes: number; chunkSizeBytes: number
 export const chunkHash = (manifest: ChunkManifest, index: number): Uint8Array =>
   manifest.hashes.subarray(index * CHUNK_HASH_BYTES, (index + 1) * CHUNK_HASH_BYTES);
 
-export const isHole = (manifest: ChunkManifest, index: number): boolean =>
-  chunkHash(manifest, index).every((byte) => byte === 0);
+/** Allocates nothing, because most of the 160,000 chunks of an ordinary image are holes. */
+export function isHole({ hashes }: ChunkManifest, index: number): boolean {
+  const end = Math.min((index + 1) * CHUNK_HASH_BYTES, hashes.length);
+  for (let at = index * CHUNK_HASH_BYTES; at < end; at++) if (hashes[at] !== 0) return false;
+  return true;
+}
 
 export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
   const bytes = new Uint8Array(MANIFEST_HEADER_BYTES + manifest.hashes.length);

@@ -1,4 +1,5 @@
 /** The port of the artifact store, and of the hashing of files. */
+import type { ChunkRoot, PackTicket } from "../base/chunk-layout.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { Bitfield } from "../cluster/swarm.ts";
@@ -46,6 +47,115 @@ export interface StoredArtifact {
   readonly digest: string;
   readonly path: string;
   readonly sizeBytes: number;
+  /** The chunks are in packs. No file is at `path`, which only a driver with `onDemand` takes. */
+  readonly isPacked?: boolean;
+}
+
+/** Where another thread writes chunks to packs, and who learns of them. */
+export interface PackTarget {
+  readonly ticket: PackTicket;
+  /** @param entries as `PackWriter.takeEntries` returns them */
+  readonly onEntries: (entries: Uint8Array) => void;
+}
+
+/** One piece of work that adds chunks. The collector leaves them until the session is closed. */
+export interface PackSession {
+  readonly ticket: PackTicket;
+  /** Flushes the packs of a `PackWriter`'s entries, and makes their chunks part of the store. */
+  add(entries: Uint8Array): Promise<void>;
+  /** Protects the manifest's chunks too. @returns the indexes of those that the store lacks */
+  keep(manifest: ChunkManifest): Promise<number[]>;
+  /** Call it when no thread writes with the ticket any more. May be called twice. */
+  close(): void;
+}
+
+/** An artifact that stays readable until it is closed, even if it is removed. */
+export interface ReadableArtifact {
+  read(
+    target: Uint8Array,
+    offset: number,
+    length: number,
+    position: number,
+  ): Promise<{ bytesRead: number }>;
+  close(): Promise<void>;
+}
+
+export interface PackUsage {
+  /** The space that the packs of held images take. */
+  readonly bytes: number;
+  /** The part of `bytes` that no image uses, and that a collection has not freed yet. */
+  readonly unusedBytes: number;
+  readonly images: number;
+  /** Why nothing can be collected. */
+  readonly problem?: string;
+}
+
+/** The part of the artifact store that keeps images as manifests, and their chunks once. */
+export interface PackedArtifacts {
+  /** The chunk store's folder; see `chunk-layout.ts`. */
+  readonly dir: string;
+  /** False unless this node's driver can read packed images. Other drivers need whole files. */
+  readonly isEnabled: boolean;
+  /**
+   * Lets the store keep new images in packs.
+   * @param isWanted decides about each artifact that is fetched from other nodes
+   */
+  enable(isWanted: (artifact: ArtifactRecord) => boolean): void;
+  /** The digests of the packed images. */
+  list(): string[];
+  /** The session's ticket lets its writer reuse the chunks that the store has. */
+  begin(): PackSession;
+  /**
+   * Like `ArtifactStore.publish`, for an image whose chunks an open session has added or keeps.
+   * @throws AppError artifact_corrupt if chunks are missing
+   */
+  publish(
+    manifest: ChunkManifest,
+    sidecar: ArtifactSidecar,
+    packages?: Uint8Array,
+  ): Promise<StoredArtifact>;
+  /** Adds files whose chunks stay although no image has them. `list` runs for each collection. */
+  addRoots(list: () => Promise<readonly ChunkRoot[]>): void;
+  /** @throws AppError artifact_source_missing */
+  open(digest: string): Promise<ReadableArtifact>;
+  /** Returns an entry for each chunk, for another thread. @throws AppError artifact_source_missing */
+  readonly locate: (manifest: ChunkManifest, indexes: readonly number[]) => Uint8Array;
+  /** The SHA-256 of the file that the image stands for, in hex. */
+  sum(digest: string): Promise<string>;
+  /**
+   * Copies the chunks of a whole file into packs. The file stays until `dropFile`, because a VM may
+   * be about to open it.
+   * @throws AppError artifact_corrupt; errors of the disk
+   */
+  pack(digest: string, options: ConversionOptions): Promise<void>;
+  /** Reports whether a packed image still has its whole file. */
+  hasFile(digest: string): boolean;
+  dropFile(digest: string): Promise<void>;
+  /** Makes a packed image a whole file. @throws errors of the disk, also for a damaged chunk */
+  unpack(digest: string, options: ConversionOptions): Promise<void>;
+  /**
+   * Removes the chunks that nothing uses, and measures what each image alone takes.
+   * @param options.isThorough also rewrites packs of which little is unused
+   * @returns the bytes that became free
+   */
+  collect(options?: { isThorough?: boolean; signal?: AbortSignal }): Promise<number>;
+  /** As of the last collection. */
+  usage(): PackUsage;
+  /** Calls the listener when chunks may have been added or have lost their last use. */
+  onChange(listener: () => void): () => void;
+}
+
+export interface ConversionOptions {
+  readonly signal?: AbortSignal;
+  /** Reserves the space for what is written. */
+  readonly reserve?: (bytes: number) => Promise<{ release(): void }>;
+}
+
+export interface VerifyOptions {
+  readonly signal?: AbortSignal;
+  readonly pace?: (bytes: number) => Promise<void>;
+  /** Remembers what was found intact, so that one round reads the base of many images once. */
+  readonly checked?: Set<string>;
 }
 
 /**
@@ -55,8 +165,10 @@ export interface StoredArtifact {
 export interface PartialArtifact {
   readonly digest: string;
   readonly manifest: ChunkManifest;
-  /** The unfinished file, with each chunk at its final offset. */
+  /** The unfinished file, with each chunk at its final offset; with `packs`, the chunk store. */
   readonly path: string;
+  /** Present if the chunks go into packs. `locate` returns the entries of present chunks. */
+  readonly packs?: PackTarget & { locate(indexes: readonly number[]): Uint8Array };
   /** The chunks that are present, holes included. Changes over time; do not modify it. */
   readonly have: Bitfield;
   /** @param bytes a verified chunk of the exact length */
@@ -75,6 +187,8 @@ export interface PartialArtifact {
 }
 
 export interface ArtifactStore {
+  /** Absent on a host without a chunk store. */
+  readonly packed?: PackedArtifacts;
   /** Gives a path in `work/`, on the store's filesystem, for a file to `publish` later. */
   scratchPath(name: string): string;
   /**
@@ -93,10 +207,13 @@ export interface ArtifactStore {
   keepPackages(digest: string, packages: Uint8Array): Promise<void>;
   /** Adds another artifact id to stored bytes, for artifacts with the same build key. */
   addSidecar(digest: string, sidecar: ArtifactSidecar): Promise<StoredArtifact>;
-  /** Finds the artifact if its file exists, is regular and has the recorded size. */
+  /** Finds the artifact if it is packed, or its file is regular and has the recorded size. */
   find(artifactId: string): StoredArtifact | undefined;
-  findDigest(digest: string): { path: string; sizeBytes: number } | undefined;
-  /** Space that stored bytes take, without holes, as measured when they were stored or found. */
+  findDigest(digest: string): Omit<StoredArtifact, "artifactId" | "digest"> | undefined;
+  /**
+   * Space that stored bytes take, without holes. For a packed image it is the space that its removal
+   * would free, as of the last collection, and unknown before that.
+   */
   diskBytes(digest: string): number | undefined;
   manifest(digest: string): Promise<ChunkManifest>;
   /** @throws AppError artifact_source_missing */
@@ -108,10 +225,7 @@ export interface ArtifactStore {
    * Recomputes the hash of every chunk. @throws AppError artifact_corrupt naming the chunks,
    * artifact_source_missing
    */
-  verify(
-    digest: string,
-    options?: { signal?: AbortSignal; pace?: (bytes: number) => Promise<void> },
-  ): Promise<void>;
+  verify(digest: string, options?: VerifyOptions): Promise<void>;
   /** True after a failed `verify`, until the bytes are replaced or verified. */
   isSuspect(digest: string): boolean;
   /** Reads whole chunks of a stored artifact. @throws AppError artifact_source_missing */

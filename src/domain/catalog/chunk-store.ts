@@ -5,7 +5,7 @@
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import { AppError } from "../base/errors.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
-import type { StoredArtifact } from "./artifact-store.ts";
+import type { PackTarget, StoredArtifact } from "./artifact-store.ts";
 
 export interface ChunkStoreUsage {
   /** Space that the cached chunks take. Equal chunks of all artifacts count once. */
@@ -74,16 +74,18 @@ export interface ChunkSource {
   onStarted(digest: string, indexes: readonly number[]): void;
 }
 
-/** Space in the cache for chunks that are about to arrive. Chunks are named by `chunkName`. */
-export interface ChunkReservation {
+/** Adds the chunks of one image to the cache, from this thread or another. */
+export interface CacheWriter extends PackTarget {
   /** @param bytes a verified chunk */
-  write(name: string, bytes: Uint8Array): Promise<void>;
-  /** Counts a verified chunk that another thread has written. */
-  wrote(name: string): void;
-  release(): void;
+  write(hash: Uint8Array, bytes: Uint8Array): void;
+  /** Resolves when readers find all chunks that were written. @throws errors of the disk */
+  settle(): Promise<void>;
 }
 
-/** Chunks by their hash, within a size limit. */
+/**
+ * Chunks by `chunkName`. It finds those of held images too, but only the others count for the size
+ * limit and are evicted.
+ */
 export interface ChunkCache {
   readonly dir: string;
   readonly bytes: number;
@@ -91,14 +93,17 @@ export interface ChunkCache {
   /** Since the start. */
   readonly evictedBytes: number;
   has(name: string): Promise<boolean>;
-  /** The bytes are not verified. Undefined when the chunk is not cached. */
-  read(name: string): Promise<Uint8Array | undefined>;
-  /** Does nothing if the chunk is gone. */
-  remove(name: string): Promise<void>;
-  /** Evicts other chunks as needed. */
-  reserve(names: readonly string[]): Promise<ChunkReservation>;
+  /** Returns verified chunks, and undefined for those that are missing or damaged. */
+  read(names: readonly string[]): Promise<(Uint8Array | undefined)[]>;
+  /** Forgets the chunk if it is damaged, so that it is fetched again. @returns whether it was */
+  dropDamaged(name: string): Promise<boolean>;
+  openWriter(digest: string): CacheWriter;
+  /** Makes room for chunks that are about to arrive. @returns the function that releases it */
+  reserve(chunks: number): Promise<() => void>;
   /** Evicts the least recently used chunks. @returns the bytes freed */
   reclaim(bytes: number): Promise<number>;
+  /** Evicts the chunks that were fetched for other images. The digest is blank if it is unknown. */
+  keepOnly(isWanted: (digest: string) => boolean): Promise<void>;
 }
 
 /** An artifact whose manifest is on this node. */

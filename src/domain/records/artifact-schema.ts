@@ -45,6 +45,13 @@ export const artifactRecordSchema = z.looseObject({
   ext4_size_bytes: z.number().nonnegative(),
   data_bytes: z.number().nonnegative(),
   entries: z.number().int().nonnegative(),
+  parts: z
+    .array(z.object({ key: shortTextSchema, bytes: z.number().nonnegative() }))
+    .optional()
+    .describe(
+      "what an image that is stored in chunks consists of, from its base up; " +
+        "images that have a part with the same key share its bytes",
+    ),
   writable_layer_size: shortTextSchema,
   image_config: imageConfigSchema.optional(),
   status: z.enum(ARTIFACT_STATUSES),

@@ -10,6 +10,7 @@ import {
   type ChunkManifest,
   type Clock,
   type Log,
+  type PackTarget,
   type Random,
 } from "../../domain/index.ts";
 import { decodeFailure, encodeFailure, unreachable } from "../ports/failure.ts";
@@ -22,7 +23,6 @@ import type {
   FromThread,
   Invitation,
   Outcome,
-  SinkTarget,
   ThreadError,
   ThreadOptions,
   ToThread,
@@ -81,7 +81,8 @@ export interface DataChannels {
   invite(peer: PeerId): Promise<Omit<Invitation, "hosts"> | undefined>;
   /** @throws AppError peer_unreachable */
   connect(peer: PeerId, invitation: Invitation): Promise<DataChannel>;
-  open(path: string, manifest: ChunkManifest, target?: SinkTarget): Promise<ChunkSink>;
+  /** @param target the path of a file, or packs */
+  open(target: string | PackTarget, manifest: ChunkManifest): Promise<ChunkSink>;
   /** Sets the handler for peers' requests, which returns the head of a swarm message. */
   serve(handler: Serve): void;
   /** Closes the data channels of a peer that is no longer a member. */
@@ -138,7 +139,7 @@ class ThreadDataChannels implements DataChannels {
   readonly #deps: DataChannelsDeps;
   readonly #calls = new Map<number, PendingRequest>();
   readonly #open = new Set<number>();
-  readonly #sinks = new Set<number>();
+  readonly #sinks = new Map<number, string | PackTarget>();
   #worker: Worker | undefined;
   #port: Promise<number | undefined> = Promise.resolve(undefined);
   #connections = 0;
@@ -187,15 +188,12 @@ class ThreadDataChannels implements DataChannels {
     };
   }
 
-  async open(
-    path: string,
-    manifest: ChunkManifest,
-    target: SinkTarget = "file",
-  ): Promise<ChunkSink> {
+  async open(wanted: string | PackTarget, manifest: ChunkManifest): Promise<ChunkSink> {
     const sink = this.#next++;
-    this.#sinks.add(sink);
+    this.#sinks.set(sink, wanted);
+    const target = typeof wanted === "string" ? wanted : wanted.ticket;
     try {
-      await this.#call({ kind: "open", sink, path, manifest, target });
+      await this.#call({ kind: "open", sink, manifest, target });
     } catch (error) {
       this.#sinks.delete(sink);
       throw error;
@@ -343,6 +341,11 @@ class ThreadDataChannels implements DataChannels {
         const thrown = error.reason === "disk" ? new DiskFault(error) : new ChannelError(error);
         this.#calls.get(call)?.reject(thrown);
         return void this.#calls.delete(call);
+      }
+      case "entries": {
+        const target = this.#sinks.get(message.sink);
+        if (typeof target === "object") target.onEntries(message.entries);
+        return;
       }
       case "channel_closed":
         return void this.#open.delete(message.channel);

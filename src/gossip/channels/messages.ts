@@ -2,11 +2,13 @@
  * Messages between the data channel thread and the main thread. Both load this file: no schemas
  * here.
  */
-import type { ChunkManifest } from "../../domain/core.ts";
+import type { ChunkManifest, PackTicket } from "../../domain/core.ts";
 
 /** A file of whole chunks, at its current path. */
 export interface ChunkFile {
   readonly path: string;
+  /** For a packed image: an entry for each chunk that is read. `path` is then the chunk store. */
+  readonly entries?: Uint8Array;
   readonly sizeBytes: number;
   readonly chunkSizeBytes: number;
 }
@@ -27,8 +29,8 @@ export type ChunkTable = [index: number, length: number, deflated: boolean][];
 /** The result for each chunk that was to be written. */
 export type Outcome = "written" | "wrong" | "unrequested";
 
-/** What a sink's path names: an artifact's file, or the chunk store's folder. */
-export type SinkTarget = "file" | "cache";
+/** The path of an artifact's file, or the packs that a sink writes. */
+export type SinkTarget = string | PackTicket;
 
 export interface ThreadOptions {
   readonly host: string;
@@ -51,7 +53,6 @@ export type Call =
   | {
       readonly kind: "open";
       readonly sink: number;
-      readonly path: string;
       readonly manifest: ChunkManifest;
       readonly target: SinkTarget;
     }
@@ -96,6 +97,8 @@ export type FromThread =
       readonly peer: string;
       readonly body: Uint8Array;
     }
+  /** A sink has written these chunks to packs. Precedes the outcomes of their response. */
+  | { readonly kind: "entries"; readonly sink: number; readonly entries: Uint8Array }
   | { readonly kind: "channel_closed"; readonly channel: number }
   /** Number of connections that peers have open to this node. */
   | { readonly kind: "connections"; readonly count: number };

@@ -1,17 +1,10 @@
 /** Files that chunks are written to, after each is verified. Runs in the data channel thread. */
 import { hash } from "node:crypto";
-import { mkdir, open, rename, rm, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
-import { threadId } from "node:worker_threads";
-import {
-  CHUNK_FOLDERS,
-  chunkCount,
-  chunkHash,
-  chunkName,
-  chunkPath,
-  isNoFile,
-  type ChunkManifest,
-} from "../../domain/core.ts";
+import { open } from "node:fs/promises";
+import { chunkCount, chunkHash, type ChunkManifest, type PackTicket } from "../../domain/core.ts";
+import { KEY_BYTES, decodeEntry, isEmptyEntry, splitEntries } from "../../formats/packs/entries.ts";
+import { decodeRecord, readRecords } from "../../formats/packs/pack-file.ts";
+import { PackWriter } from "../../formats/packs/pack-writer.ts";
 import type { ChunkFile, Outcome, SinkTarget } from "./messages.ts";
 
 /** An error of this node's disk, not of a peer. */
@@ -20,11 +13,26 @@ export class DiskFault extends Error {}
 const chunkLength = (file: { sizeBytes: number; chunkSizeBytes: number }, index: number): number =>
   Math.min(file.chunkSizeBytes, file.sizeBytes - index * file.chunkSizeBytes);
 
+/** The chunks are not verified, because their receiver does that. */
+async function readPacked(file: ChunkFile, all: Uint8Array, indexes: readonly number[]) {
+  const entries = [...splitEntries(all)];
+  const locations = entries.map((entry) => (isEmptyEntry(entry) ? undefined : decodeEntry(entry)));
+  const records = await readRecords(file.path, locations);
+  return entries.map((entry, n) => {
+    const index = indexes[n] ?? 0;
+    if (isEmptyEntry(entry)) return new Uint8Array(chunkLength(file, index));
+    const chunk = records[n] && decodeRecord(records[n], entry.subarray(0, KEY_BYTES));
+    if (chunk === undefined) throw new RangeError(`chunk ${index} is not in its pack`);
+    return chunk;
+  });
+}
+
 /** @throws RangeError when the file ends before a chunk does, and errors of the disk */
 export async function readChunks(
   file: ChunkFile,
   indexes: readonly number[],
 ): Promise<Uint8Array[]> {
+  if (file.entries !== undefined) return readPacked(file, file.entries, indexes);
   const handle = await open(file.path, "r");
   try {
     return await Promise.all(
@@ -44,6 +52,7 @@ export async function readChunks(
 
 interface Writer {
   write(index: number, bytes: Uint8Array): Promise<void>;
+  takeEntries?(): Uint8Array;
   close(): Promise<void>;
 }
 
@@ -60,27 +69,24 @@ async function openFileWriter(path: string, { chunkSizeBytes }: ChunkManifest): 
   };
 }
 
-const FOLDER_OPTIONS = { recursive: true, mode: 0o750 };
-let nextScratch = 0;
-
-/** Writes each chunk to a file of its own. The daemon's thread has reserved the space. */
-const createCacheWriter = (dir: string, manifest: ChunkManifest): Writer => ({
-  async write(index, bytes) {
-    const scratch = join(dir, CHUNK_FOLDERS.incoming, `${threadId}-${nextScratch++}`);
-    const path = chunkPath(dir, chunkName(manifest, index));
-    for (let isFirst = true; ; isFirst = false) {
-      try {
-        await writeFile(scratch, bytes, { mode: 0o640 });
-        return await rename(scratch, path);
-      } catch (error) {
-        await rm(scratch, { force: true });
-        if (!isFirst || !isNoFile(error)) throw error;
-      }
-      await Promise.all([scratch, path].map((one) => mkdir(dirname(one), FOLDER_OPTIONS)));
-    }
-  },
-  close: () => Promise.resolve(),
-});
+/** The daemon's thread has reserved the space. */
+function createPackWriter(ticket: PackTicket, manifest: ChunkManifest): Writer {
+  const packs = new PackWriter(ticket);
+  let entries: Uint8Array[] = [];
+  return {
+    async write(index, bytes) {
+      packs.put(chunkHash(manifest, index), bytes);
+      // At once, so that a failed write is that of this chunk.
+      entries.push(packs.takeEntries());
+    },
+    takeEntries() {
+      const all = new Uint8Array(Buffer.concat(entries));
+      entries = [];
+      return all;
+    },
+    close: async () => packs.close(),
+  };
+}
 
 export class Sink {
   readonly #writer: Writer;
@@ -92,14 +98,17 @@ export class Sink {
     this.#manifest = manifest;
   }
 
-  static async open(
-    path: string,
-    manifest: ChunkManifest,
-    target: SinkTarget = "file",
-  ): Promise<Sink> {
+  static async open(target: SinkTarget, manifest: ChunkManifest): Promise<Sink> {
     const writer =
-      target === "file" ? await openFileWriter(path, manifest) : createCacheWriter(path, manifest);
+      typeof target === "string"
+        ? await openFileWriter(target, manifest)
+        : createPackWriter(target, manifest);
     return new Sink(writer, manifest);
+  }
+
+  /** Returns the entries of the chunks that were written to packs since the last call. */
+  takeEntries(): Uint8Array {
+    return this.#writer.takeEntries?.() ?? new Uint8Array();
   }
 
   /** Length of that chunk in bytes; 0 when the file has no such chunk. */

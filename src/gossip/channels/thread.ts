@@ -60,10 +60,14 @@ async function perform(call: Call): Promise<unknown> {
     case "fetch": {
       const channel = dataChannels.get(call.channel);
       if (channel === undefined) throw new Error("the data channel is closed");
-      return channel.fetch(call.body, getSink(call.sink), call.requested);
+      const sink = getSink(call.sink);
+      return channel.fetch(call.body, sink, call.requested).finally(() => {
+        const entries = sink.takeEntries();
+        if (entries.length > 0) say({ kind: "entries", sink: call.sink, entries });
+      });
     }
     case "open":
-      return void sinks.set(call.sink, await Sink.open(call.path, call.manifest, call.target));
+      return void sinks.set(call.sink, await Sink.open(call.target, call.manifest));
     case "close": {
       const sink = sinks.get(call.sink);
       sinks.delete(call.sink);

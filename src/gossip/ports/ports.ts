@@ -404,6 +404,8 @@ export interface Swarm {
    * chunk from here.
    */
   onDamaged(listener: (digest: string) => void): () => void;
+  /** Tells the listeners of `onDamaged` that a held artifact lacks a chunk. */
+  reportDamage(digest: string): void;
   /** Resolves when `upload_limit` allows that many bytes of another transfer to the receiver. */
   paceUpload(receiver: string, bytes: number): Promise<void>;
   views(): readonly SwarmView[];

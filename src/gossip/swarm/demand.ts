@@ -9,15 +9,16 @@ import {
   REQUEST_CHUNKS_MAX,
   backoffMs,
   chunkCount,
+  chunkHash,
   chunkName,
   errorText,
   isAppError,
   isHole,
   slices,
   type BucketChunks,
+  type CacheWriter,
   type ChunkCache,
   type ChunkFetcher,
-  type ChunkReservation,
   type PreparedImage,
 } from "../../domain/index.ts";
 import type { Compressor } from "../channels/compression.ts";
@@ -29,6 +30,7 @@ import type { DemandHolders, Holder } from "./demand-holders.ts";
 import { BUCKET_SOURCE } from "./holders.ts";
 import { createRequester, type Requester } from "./manifest.ts";
 import { decodeMessage, startListResponseSchema } from "./messages.ts";
+import type { Chunk } from "./reuse.ts";
 
 const REQUEST_TIMEOUT_MS = 20_000;
 const START_LIST_TIMEOUT_MS = 2_000;
@@ -65,6 +67,7 @@ export class DemandFetcher implements ChunkFetcher {
   readonly #deps: DemandDeps;
   readonly #closed = new AbortController();
   readonly #requester: Requester;
+  readonly #writer: CacheWriter;
   /** By chunk name. */
   readonly #pending = new Map<string, { isUrgent: boolean; done: Promise<void> }>();
   /** Nodes that have sent a wrong chunk of this artifact. They are asked last. */
@@ -78,6 +81,7 @@ export class DemandFetcher implements ChunkFetcher {
     this.#deps = deps;
     setMaxListeners(0, this.#closed.signal);
     this.#requester = createRequester(deps.transport, this.#closed.signal);
+    this.#writer = deps.cache.openWriter(image.digest);
     this.#openSink();
   }
 
@@ -133,8 +137,8 @@ export class DemandFetcher implements ChunkFetcher {
       if (found.length === 0) this.#problem = holders.explainAbsence(this.#image);
       else {
         try {
-          const reservation = await cache.reserve([...batch.missing.values()]);
-          await this.#askInTurn(batch, found, reservation).finally(() => reservation.release());
+          const release = await cache.reserve(batch.missing.size);
+          await this.#askInTurn(batch, found).finally(release);
         } catch (error) {
           this.#problem = `the chunk store cannot be used: ${errorText(error)}`;
         }
@@ -145,7 +149,7 @@ export class DemandFetcher implements ChunkFetcher {
   }
 
   /** Asks the next holder when the last one has failed or is slow, and takes the first response. */
-  async #askInTurn(batch: Batch, found: readonly Holder[], reservation: ChunkReservation) {
+  async #askInTurn(batch: Batch, found: readonly Holder[]) {
     const rank = ({ nodeId }: Holder) => Number(this.#distrusted.has(nodeId));
     let onComplete: () => void = () => undefined;
     const complete = new Promise<void>((resolve) => (onComplete = resolve));
@@ -155,9 +159,7 @@ export class DemandFetcher implements ChunkFetcher {
       if (batch.missing.size === 0 || this.#closed.signal.aborted) return;
       const request = this.#deps.holders.track(holder, patience);
       const asked =
-        holder.nodeId === BUCKET_SOURCE
-          ? this.#askBucket(holder, batch, reservation)
-          : this.#ask(holder, batch, reservation);
+        holder.nodeId === BUCKET_SOURCE ? this.#askBucket(holder, batch) : this.#ask(holder, batch);
       const attempt = asked.then((hasDelivered) => {
         request.end(hasDelivered);
         if (batch.missing.size === 0) onComplete();
@@ -169,7 +171,7 @@ export class DemandFetcher implements ChunkFetcher {
   }
 
   /** @returns false when the holder has failed */
-  async #ask(holder: Holder, batch: Batch, reservation: ChunkReservation): Promise<boolean> {
+  async #ask(holder: Holder, batch: Batch): Promise<boolean> {
     const { compress, pools, onReceived } = this.#deps;
     const { digest, manifest } = this.#image;
     const { isUrgent } = batch;
@@ -189,18 +191,16 @@ export class DemandFetcher implements ChunkFetcher {
         },
       );
       let wrong: number | undefined;
+      const arrived = new Map<number, Chunk>();
       for (const [n, [index, length]] of head.chunks.entries()) {
         onReceived(holder.nodeId, length);
-        const name = names.get(index);
-        if (name === undefined) throw new Error("it sent a chunk that was not requested");
-        names.delete(index);
+        if (!names.delete(index)) throw new Error("it sent a chunk that was not requested");
         if (!batch.missing.has(index)) continue;
         const bytes = await chunk(n);
         if (bytes === undefined) wrong = index;
-        else if (bytes === "written") reservation.wrote(name);
-        else await reservation.write(name, bytes).catch(toDiskFault);
-        if (bytes !== undefined) batch.missing.delete(index);
+        else arrived.set(index, bytes);
       }
+      await this.#store(batch, arrived).catch(toDiskFault);
       if (wrong !== undefined) this.#refuseWrong(holder, wrong);
       if (names.size > 0) throw new Error("it does not have all chunks");
       this.#problem = undefined;
@@ -211,19 +211,28 @@ export class DemandFetcher implements ChunkFetcher {
     }
   }
 
+  async #store({ missing }: Batch, chunks: ReadonlyMap<number, Chunk>): Promise<void> {
+    for (const [index, bytes] of chunks) {
+      if (bytes !== "written") this.#writer.write(chunkHash(this.#image.manifest, index), bytes);
+    }
+    await this.#writer.settle();
+    for (const index of chunks.keys()) missing.delete(index);
+  }
+
   /** The bucket verifies its chunks. @returns false when it has failed */
-  async #askBucket(holder: Holder, { missing }: Batch, reservation: ChunkReservation) {
+  async #askBucket(holder: Holder, batch: Batch) {
     const { bucket, onReceived } = this.#deps;
-    const indexes = [...missing.keys()];
+    const indexes = [...batch.missing.keys()];
     try {
       const chunks = (await bucket?.read(this.#image.digest, indexes)) ?? [];
+      const arrived = new Map<number, Chunk>();
       for (const [n, index] of indexes.entries()) {
-        const [name, bytes] = [missing.get(index), chunks[n]];
-        if (name === undefined || bytes === undefined) continue;
+        const bytes = chunks[n];
+        if (!batch.missing.has(index) || bytes === undefined) continue;
         onReceived(holder.nodeId, bytes.length);
-        await reservation.write(name, bytes).catch(toDiskFault);
-        missing.delete(index);
+        arrived.set(index, bytes);
       }
+      await this.#store(batch, arrived).catch(toDiskFault);
       this.#problem = undefined;
       return true;
     } catch (error) {
@@ -259,11 +268,11 @@ export class DemandFetcher implements ChunkFetcher {
 
   /** Until the sink is open, chunks pass through this thread. */
   #openSink(): void {
-    const { dataChannels, cache } = this.#deps;
+    const { dataChannels } = this.#deps;
     if (dataChannels === undefined || this.#isOpeningSink || this.#sink?.isOpen === true) return;
     this.#isOpeningSink = true;
     void dataChannels
-      .open(cache.dir, this.#image.manifest, "cache")
+      .open(this.#writer, this.#image.manifest)
       .then(async (sink) => {
         this.#sink = sink;
         if (this.#closed.signal.aborted) await sink.close();

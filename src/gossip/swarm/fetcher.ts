@@ -150,7 +150,7 @@ export class FetchTask {
       this.#deps.onProgress(this);
       // Without a sink, chunks pass through this thread, which then gets the disk's error itself.
       this.#sink = await this.#deps.dataChannels
-        ?.open(partial.path, manifest)
+        ?.open(partial.packs ?? partial.path, manifest)
         .catch(() => undefined);
       await this.#reuse(partial);
       this.#bucket = this.#openBucket(partial);
@@ -164,7 +164,8 @@ export class FetchTask {
   }
 
   async #reuse(partial: PartialArtifact): Promise<void> {
-    const before = this.#chunksLeft;
+    // What the packs have already was never counted as missing.
+    const before = partial.packs === undefined ? this.#chunksLeft : this.chunkTotal;
     const { store, log } = this.#deps;
     const put = (index: number, chunk: Chunk) => this.#put(index, chunk);
     const { signal } = this;

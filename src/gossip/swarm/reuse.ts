@@ -1,6 +1,6 @@
 /**
- * Reuses chunks that this node already has, in other artifacts, in a damaged copy of this one, or
- * in the chunk cache.
+ * Reuses chunks that this node already has. The chunk store finds its chunks by their hash. Whole
+ * files have no index, so their manifests are searched, and only for another whole file.
  */
 import { hash } from "node:crypto";
 import {
@@ -20,7 +20,7 @@ import type { ChunkSink } from "../channels/data-channels.ts";
 import type { SwarmStore } from "./store.ts";
 
 /**
- * Searches at most this many artifacts, newest first, because each one costs reading its manifest.
+ * Searches at most this many whole files, newest first, because each one costs reading its manifest.
  */
 const ARTIFACTS_MAX = 256;
 const BATCH_CHUNKS = 16;
@@ -67,6 +67,11 @@ interface ReuseOptions {
  * chunks are left for the network. Only the hashes of this one artifact are kept in memory.
  */
 export async function reuseChunks(options: ReuseOptions): Promise<void> {
+  if (options.partial.packs === undefined) await copyFromFiles(options);
+  await copyFromChunkStore(options);
+}
+
+async function copyFromFiles(options: ReuseOptions): Promise<void> {
   const { store, partial, lacking, signal, log } = options;
   const digests = store
     .inventory()
@@ -74,10 +79,12 @@ export async function reuseChunks(options: ReuseOptions): Promise<void> {
     .sort((a, b) => (a.updated_at < b.updated_at ? 1 : -1))
     .map(({ digest }) => digest);
   // A damaged copy of the same bytes is the best source for its intact chunks.
-  const ordered = [...new Set([partial.digest, ...digests])].slice(0, ARTIFACTS_MAX);
-  for (const digest of ordered) {
-    if (lacking.size === 0) return;
-    if (store.findDigest(digest) === undefined) continue;
+  let searched = 0;
+  for (const digest of new Set([partial.digest, ...digests])) {
+    if (lacking.size === 0 || searched === ARTIFACTS_MAX) return;
+    const found = store.findDigest(digest);
+    if (found === undefined || found.isPacked === true) continue;
+    searched++;
     signal.throwIfAborted();
     try {
       await copyFrom(options, digest, await store.manifest(digest));
@@ -86,19 +93,19 @@ export async function reuseChunks(options: ReuseOptions): Promise<void> {
       log.debug("an artifact cannot be used for its chunks", { digest, reason: errorText(error) });
     }
   }
-  await copyCached(options);
 }
 
-async function copyCached({ cache, partial, lacking, put, signal }: ReuseOptions): Promise<void> {
-  if (cache === undefined || cache.bytes === 0) return;
+async function copyFromChunkStore({ cache, partial, lacking, put, signal }: ReuseOptions) {
+  // A packed image has the kept chunks already.
+  if (cache === undefined || (cache.bytes === 0 && partial.packs !== undefined)) return;
   const { manifest } = partial;
   const wanted = [...lacking.values()].flatMap((same) => same.slice(0, 1));
   for (const some of slices(wanted, BATCH_CHUNKS)) {
     signal.throwIfAborted();
-    const chunks = await Promise.all(some.map((index) => cache.read(chunkName(manifest, index))));
+    const chunks = await cache.read(some.map((index) => chunkName(manifest, index)));
     for (const [n, index] of some.entries()) {
       const chunk = chunks[n];
-      if (chunk !== undefined && matchesHash(manifest, index, chunk)) await put(index, chunk);
+      if (chunk !== undefined) await put(index, chunk);
     }
   }
 }

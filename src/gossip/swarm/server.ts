@@ -67,6 +67,8 @@ interface ServerDeps {
   readonly onChunksKnown: (digest: string, chunks: number) => void;
   /** Called after a node reported a wrong chunk; `isRight`: the chunk on this disk is intact. */
   readonly onAccused: (digest: string, index: number, nodeId: string, isRight: boolean) => void;
+  /** Called when chunks of a packed image that is complete here cannot be read. */
+  readonly onUnreadable: (digest: string) => void;
 }
 
 /** The requesting node, and how chunks get to it. */
@@ -85,6 +87,9 @@ interface Sent {
 interface Source {
   readonly complete: boolean;
   readonly path: string;
+  /** Present if the chunks are in packs. @throws AppError artifact_source_missing */
+  readonly locate?:
+    ((manifest: ChunkManifest, indexes: readonly number[]) => Uint8Array) | undefined;
   readonly read: (indexes: readonly number[]) => Promise<readonly Uint8Array[]>;
   readonly has: (index: number) => boolean;
 }
@@ -176,15 +181,19 @@ export class SwarmServer {
     const whole = this.#isComplete(digest) ? store.findDigest(digest) : undefined;
     if (whole !== undefined) {
       const read = (indexes: readonly number[]) => store.readChunks(digest, indexes);
-      return { complete: true, path: whole.path, read, has: () => true };
+      const packed = whole.isPacked === true ? store.packed : undefined;
+      const path = packed?.dir ?? whole.path;
+      return { complete: true, path, locate: packed?.locate, read, has: () => true };
     }
     const partial = task(digest)?.partial;
     if (partial === undefined) {
       throw new AppError("artifact_source_missing", `this node has no chunks of ${digest}`);
     }
+    const { packs } = partial;
     return {
       complete: false,
       path: partial.path,
+      locate: packs && ((_manifest, indexes) => packs.locate(indexes)),
       read: (indexes) => partial.readChunks(indexes),
       has: (index) => partial.have.has(index),
     };
@@ -301,7 +310,8 @@ export class SwarmServer {
     if (index >= chunkCount(manifest) || isHole(manifest, index) || !has(index)) {
       throw new AppError("wire_invalid", `this node cannot have sent chunk ${index}`);
     }
-    const [chunk] = await read([index]);
+    // A packed image refuses to return a damaged chunk.
+    const [chunk] = await read([index]).catch(() => []);
     const isRight = chunk !== undefined && matchesHash(manifest, index, chunk);
     this.#deps.onAccused(digest, index, nodeId, isRight);
     return encodeMessage({ v: 1 });
@@ -333,6 +343,10 @@ export class SwarmServer {
       for (const [, length] of sent.chunks) total += length;
       onSent(digest, nodeId, total);
       return sent;
+    } catch (error) {
+      const isPacked = this.#deps.store.findDigest(digest)?.isPacked === true;
+      if (isPacked && this.#isComplete(digest)) this.#deps.onUnreadable(digest);
+      throw error;
     } finally {
       limiter.giveBack(taken - total);
     }
@@ -352,20 +366,23 @@ export class SwarmServer {
   }
 
   async #pack(
-    { sizeBytes, chunkSizeBytes }: ChunkManifest,
+    manifest: ChunkManifest,
     digest: string,
     indexes: readonly number[],
     pack: Pack,
   ): Promise<ChunksResponse["chunks"]> {
-    const file = (): ChunkFile => ({ path: this.#source(digest).path, sizeBytes, chunkSizeBytes });
-    const { path } = file();
-    try {
-      return [...(await pack({ path, sizeBytes, chunkSizeBytes }, indexes))];
-    } catch (cause) {
-      // The fetch has been completed meanwhile, so the file has moved.
-      const now = file();
-      if (now.path !== path) return [...(await pack(now, indexes))];
-      throw new AppError("artifact_source_missing", `${digest} cannot be read`, { cause });
-    }
+    const { sizeBytes, chunkSizeBytes } = manifest;
+    const attempt = async () => {
+      const { path, locate } = this.#source(digest);
+      const entries = locate && { entries: locate(manifest, indexes) };
+      const file: ChunkFile = { path, sizeBytes, chunkSizeBytes, ...entries };
+      return [...(await pack(file, indexes))];
+    };
+    // A completed fetch moves its file, and the collector moves chunks.
+    return attempt()
+      .catch(attempt)
+      .catch((cause: unknown) => {
+        throw new AppError("artifact_source_missing", `${digest} cannot be read`, { cause });
+      });
   }
 }

@@ -1,5 +1,5 @@
 /** The parts of the artifact store and the disk that the swarm needs. */
-import type { ArtifactStore } from "../../domain/index.ts";
+import type { ArtifactStore, PackedArtifacts } from "../../domain/index.ts";
 
 /** Disk space reserved for a write. */
 export interface SpaceReservation {
@@ -21,6 +21,7 @@ export type SwarmStore = Pick<
   | "openPartial"
   | "partialManifest"
 > & {
+  readonly packed?: Pick<PackedArtifacts, "dir" | "locate"> | undefined;
   /**
    * Reserves disk space until it is released. Absent: space is not checked.
    * @throws AppError disk_space_low, storage_not_writable

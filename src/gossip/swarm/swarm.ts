@@ -135,6 +135,7 @@ class NodeSwarm implements RunningSwarm {
       onSent: (digest, _nodeId, bytes) => this.#tallies.sent(digest, bytes),
       onChunksKnown: (digest, chunks) => this.#tallies.chunks(digest, chunks),
       onAccused: (...found) => this.#onAccused(...found),
+      onUnreadable: (digest) => this.reportDamage(digest),
     });
   }
 
@@ -201,7 +202,10 @@ class NodeSwarm implements RunningSwarm {
       : "the chunk on this disk is damaged";
     const fields = { digest, chunk: index, node_id: nodeId };
     this.#deps.log.warn(`a peer got a wrong chunk from this node: ${where}`, fields);
-    if (isRight) return;
+    if (!isRight) this.reportDamage(digest);
+  }
+
+  reportDamage(digest: string): void {
     for (const listener of this.#damaged) listener(digest);
   }
 

@@ -1,199 +1,222 @@
 /**
- * Chunks by their hash, one file each, within a size limit. The files are the only state: a chunk
- * appears by a rename and goes by an unlink, so a crash leaves nothing to repair. They are not
- * flushed, because every reader verifies them and a damaged one is fetched again.
- *
- * Memory does not grow with the cache. Hashes spread the chunks evenly over 256 folders, so the
- * oldest chunks of a few folders stand for the oldest of all.
+ * The chunks of images that this node does not hold, in small packs within a size limit. The packs
+ * are not flushed, because every reader verifies a chunk and a damaged one is fetched again. The
+ * pack that was used least recently is evicted first, as a whole.
  */
-import { readFile, readdir, rename, rm, stat, unlink, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { randomInt } from "node:crypto";
+import { open, readdir, rm, stat } from "node:fs/promises";
+import { join } from "node:path";
 import {
   CHUNK_FOLDERS,
   CHUNK_SIZE_BYTES,
+  FIRST_CACHE_WRITER,
   KeyedLock,
-  chunkPath,
-  isNoFile,
+  isCachePack,
   noneIfMissing,
+  packPath,
+  parsePackName,
   slices,
+  type CacheWriter,
   type ChunkCache,
-  type ChunkReservation,
 } from "../../domain/index.ts";
-import { makeFolders } from "../durable.ts";
+import { decodeEntry, encodeEntry, splitEntries } from "../../formats/packs/entries.ts";
+import type { ChunkLocation } from "../../formats/packs/entries.ts";
+import { PACK_HEADER_BYTES, readPackDigest } from "../../formats/packs/pack-file.ts";
+import { PackWriter } from "../../formats/packs/pack-writer.ts";
+import type { PackStore } from "./pack-store.ts";
+import { readByHash } from "./packed-image.ts";
 
-const BUCKETS = Array.from({ length: 256 }, (_, n) => n.toString(16).padStart(2, "0"));
-/** An eviction compares at least this many chunks, or all of a smaller cache. */
-const SAMPLE_CHUNKS = 4_096;
-/** The share of a sample that is evicted, so that one scan makes room for many chunks. */
-const EVICTED_SHARE = 0.1;
+/** An eviction loses little of a small cache, and a large cache has few files. */
+const PACKS_PER_CACHE = 32;
+const MAX_PACK_BYTES = 8 * 1024 * 1024;
+/** The share of the cache that is evicted in advance, so that one scan makes room for many chunks. */
+const EVICTED_SHARE = 0.05;
 /** More would delay the catalog, whose writes use the same threads. */
 const FILES_AT_ONCE = 16;
 
-export class ChunkFiles implements ChunkCache {
+const toHash = (name: string): Buffer => Buffer.from(name, "hex");
+
+export class PackCache implements ChunkCache {
   readonly dir: string;
   readonly limitBytes: number;
-  readonly #maxChunks: number;
-  readonly #counts = new Map<string, number>();
-  /** Chunks that have a reservation. Several may name one chunk. */
-  readonly #incoming = new Map<string, { users: number; isCounted: boolean }>();
+  readonly #store: PackStore;
+  readonly #packs = new Map<number, { bytes: number; digest: string }>();
   readonly #lock = new KeyedLock();
+  #loaded: Promise<unknown> = Promise.resolve();
   #onRelease: (() => void) | undefined;
-  #chunks = 0;
-  #nextBucket = 0;
-  #nextFile = 0;
-  #evictedChunks = 0;
+  #bytes = 0;
+  #incomingBytes = 0;
+  #evictedBytes = 0;
 
-  constructor(dir: string, limitBytes: number) {
-    this.dir = dir;
+  constructor(store: PackStore, limitBytes: number) {
+    this.#store = store;
+    this.dir = store.dir;
     this.limitBytes = limitBytes;
-    this.#maxChunks = Math.floor(limitBytes / CHUNK_SIZE_BYTES);
   }
 
   get bytes(): number {
-    return this.#chunks * CHUNK_SIZE_BYTES;
+    return this.#bytes;
   }
 
   get evictedBytes(): number {
-    return this.#evictedChunks * CHUNK_SIZE_BYTES;
+    return this.#evictedBytes;
   }
 
-  /** Counts the chunks of earlier runs, and applies a limit that was lowered. Call this first. */
+  /** Counts the packs of earlier runs, and applies a limit that was lowered. Call this first. */
   load(): Promise<void> {
-    return this.#lock.run("space", async () => {
-      await rm(join(this.dir, CHUNK_FOLDERS.incoming), { recursive: true, force: true });
-      const present: string[] = await readdir(join(this.dir, CHUNK_FOLDERS.data)).catch(
-        noneIfMissing,
-      );
-      for (const bucket of BUCKETS) if (present.includes(bucket)) await this.#list(bucket);
-      await this.#shrinkTo(this.#maxChunks);
+    const loading = this.#lock.run("space", async () => {
+      const names = await readdir(join(this.dir, CHUNK_FOLDERS.cache)).catch(noneIfMissing);
+      const packs = names.flatMap((name) => parsePackName(name) ?? []).filter(isCachePack);
+      for (const some of slices(packs, FILES_AT_ONCE)) {
+        await Promise.all(some.map((pack) => this.#loadPack(pack).catch(() => this.#evict(pack))));
+      }
+      await this.#shrinkTo(this.limitBytes);
     });
+    this.#loaded = loading.catch(() => undefined);
+    return loading;
   }
 
-  has(name: string): Promise<boolean> {
-    return stat(chunkPath(this.dir, name)).then(
-      () => true,
-      () => false,
-    );
-  }
-
-  read(name: string): Promise<Uint8Array | undefined> {
-    return readFile(chunkPath(this.dir, name)).catch(() => undefined);
-  }
-
-  async remove(name: string): Promise<void> {
+  async #loadPack(pack: number): Promise<void> {
+    const file = await open(packPath(this.dir, pack), "r");
     try {
-      await unlink(chunkPath(this.dir, name));
-      this.#count(name.slice(0, 2), -1);
-    } catch (error) {
-      if (!isNoFile(error)) throw error;
+      const { buffer } = await file.read(Buffer.alloc(PACK_HEADER_BYTES), 0, PACK_HEADER_BYTES, 0);
+      this.#count(pack, (await file.stat()).size, readPackDigest(buffer));
+    } finally {
+      await file.close();
     }
   }
 
-  reserve(names: readonly string[]): Promise<ChunkReservation> {
+  #count(pack: number, bytes: number, digest: string): void {
+    const before = this.#packs.get(pack)?.bytes ?? 0;
+    if (bytes <= before && this.#packs.has(pack)) return;
+    this.#packs.set(pack, { bytes, digest });
+    this.#bytes += bytes - before;
+  }
+
+  readonly #find = (hash: Uint8Array): ChunkLocation | undefined => {
+    const location = this.#store.find(hash);
+    return location && isCachePack(location.pack) && !this.#packs.has(location.pack)
+      ? undefined
+      : location;
+  };
+
+  async has(name: string): Promise<boolean> {
+    await this.#loaded;
+    return this.#find(toHash(name)) !== undefined;
+  }
+
+  async read(names: readonly string[]): Promise<(Uint8Array | undefined)[]> {
+    await this.#loaded;
+    return readByHash(this.dir, this.#find, names.map(toHash)).catch(() =>
+      names.map(() => undefined),
+    );
+  }
+
+  async dropDamaged(name: string): Promise<boolean> {
+    await this.#loaded;
+    const hash = toHash(name);
+    const location = this.#store.find(hash);
+    if (location === undefined) return false;
+    const isEvicted = this.#find(hash) === undefined;
+    const [chunk] = await this.read([name]);
+    if (chunk !== undefined) return false;
+    await this.#store.index.remove(encodeEntry(hash, location));
+    return !isEvicted;
+  }
+
+  openWriter(digest: string): CacheWriter {
+    const ticket = {
+      dir: this.dir,
+      writer: FIRST_CACHE_WRITER + randomInt(FIRST_CACHE_WRITER),
+      maxPackBytes: Math.min(MAX_PACK_BYTES, this.limitBytes / PACKS_PER_CACHE),
+      digest,
+    };
+    const own = new PackWriter(ticket);
+    const adding = new Set<Promise<void>>();
+    const onEntries = (entries: Uint8Array): void => {
+      for (const entry of splitEntries(entries)) {
+        const { pack, offset, length } = decodeEntry(entry);
+        this.#count(pack, offset + length, digest);
+      }
+      const added = this.#store.index.put(entries, (_, present) => !this.#store.isKept(present));
+      adding.add(added);
+      // A failure stays for the next `settle`.
+      added.then(
+        () => adding.delete(added),
+        () => undefined,
+      );
+    };
+    return {
+      ticket,
+      onEntries,
+      write(hash, bytes) {
+        own.put(hash, bytes);
+        onEntries(own.takeEntries());
+      },
+      async settle() {
+        const all = [...adding];
+        await Promise.all(all).finally(() => all.forEach((one) => adding.delete(one)));
+      },
+    };
+  }
+
+  reserve(chunks: number): Promise<() => void> {
+    const bytes = chunks * CHUNK_SIZE_BYTES;
     return this.#lock.run("space", async () => {
       // Otherwise a small cache could evict chunks before their guests have read them.
-      while (this.#incoming.size > 0 && this.#incoming.size + names.length > this.#maxChunks / 2) {
+      while (this.#incomingBytes > 0 && this.#incomingBytes + bytes > this.limitBytes / 2) {
         await new Promise<void>((resolve) => (this.#onRelease = resolve));
       }
-      await this.#shrinkTo(this.#maxChunks - this.#incoming.size - names.length);
-      for (const name of names) {
-        const known = this.#incoming.get(name) ?? { users: 0, isCounted: false };
-        known.users++;
-        this.#incoming.set(name, known);
-      }
-      return {
-        write: (name, bytes) => this.#write(name, bytes),
-        wrote: (name) => this.#wrote(name),
-        release: () => this.#release(names),
+      const room = this.limitBytes - this.#incomingBytes - bytes;
+      if (this.#bytes > room) await this.#shrinkTo(room - this.limitBytes * EVICTED_SHARE);
+      this.#incomingBytes += bytes;
+      return () => {
+        this.#incomingBytes -= bytes;
+        this.#onRelease?.();
       };
     });
   }
 
   async reclaim(bytes: number): Promise<number> {
-    const before = this.evictedBytes;
-    await this.#shrinkTo(this.#chunks - Math.ceil(bytes / CHUNK_SIZE_BYTES));
-    return this.evictedBytes - before;
+    await this.#loaded;
+    const before = this.#evictedBytes;
+    await this.#shrinkTo(this.#bytes - bytes);
+    return this.#evictedBytes - before;
   }
 
-  async #write(name: string, bytes: Uint8Array): Promise<void> {
-    const scratch = join(this.dir, CHUNK_FOLDERS.incoming, `main-${this.#nextFile++}`);
-    const path = chunkPath(this.dir, name);
-    const write = async () => {
-      await writeFile(scratch, bytes, { mode: 0o640 });
-      await rename(scratch, path);
-    };
-    try {
-      await write().catch(async (error: unknown) => {
-        if (!isNoFile(error)) throw error;
-        for (const one of [scratch, path]) await makeFolders(dirname(one), 0o750);
-        await write();
+  async keepOnly(isWanted: (digest: string) => boolean): Promise<void> {
+    await this.#loaded;
+    const unwanted = [...this.#packs].filter(([, { digest }]) => !isWanted(digest));
+    for (const [pack] of unwanted) await this.#evict(pack);
+    if (unwanted.length > 0) await this.#store.dropEmptyIndex();
+  }
+
+  async #shrinkTo(bytes: number): Promise<void> {
+    if (this.#bytes <= bytes) return;
+    const used: { pack: number; at: number }[] = [];
+    for (const some of slices([...this.#packs.keys()], FILES_AT_ONCE)) {
+      const found = some.map(async (pack) => {
+        const file = await stat(packPath(this.dir, pack)).catch(() => undefined);
+        return { pack, at: file?.mtimeMs ?? 0 };
       });
-    } catch (error) {
-      await rm(scratch, { force: true });
-      throw error;
+      used.push(...(await Promise.all(found)));
     }
-    this.#wrote(name);
-  }
-
-  #wrote(name: string): void {
-    const known = this.#incoming.get(name);
-    if (known === undefined || known.isCounted) return;
-    known.isCounted = true;
-    this.#count(name.slice(0, 2), 1);
-  }
-
-  #release(names: readonly string[]): void {
-    for (const name of names) {
-      const known = this.#incoming.get(name);
-      if (known !== undefined && --known.users === 0) this.#incoming.delete(name);
-    }
-    this.#onRelease?.();
-  }
-
-  #count(bucket: string, change: number): void {
-    const before = this.#counts.get(bucket) ?? 0;
-    const after = Math.max(0, before + change);
-    this.#counts.set(bucket, after);
-    this.#chunks += after - before;
-  }
-
-  /** Lists the chunks of a folder that have no reservation, and corrects the folder's count. */
-  async #list(bucket: string): Promise<string[]> {
-    const all = await readdir(join(this.dir, CHUNK_FOLDERS.data, bucket)).catch(noneIfMissing);
-    const names = all.filter((name) => name.length === 64 && name.startsWith(bucket));
-    const counted = names.filter((name) => this.#incoming.get(name)?.isCounted !== false);
-    this.#count(bucket, counted.length - (this.#counts.get(bucket) ?? 0));
-    return names.filter((name) => !this.#incoming.has(name));
-  }
-
-  async #shrinkTo(chunks: number): Promise<void> {
-    while (this.#chunks > Math.max(0, chunks)) {
-      const sample = await this.#takeSample();
-      if (sample.length === 0 || this.#chunks <= chunks) return;
-      const share = Math.max(EVICTED_SHARE, 1 - chunks / this.#chunks);
-      const oldest = sample
-        .sort((a, b) => a.usedAt - b.usedAt)
-        .slice(0, Math.ceil(sample.length * share));
-      for (const some of slices(oldest, FILES_AT_ONCE)) {
-        await Promise.all(some.map(({ name }) => this.remove(name)));
-      }
-      this.#evictedChunks += oldest.length;
+    for (const { pack } of used.sort((a, b) => a.at - b.at)) {
+      if (this.#bytes <= bytes) return;
+      await this.#evict(pack);
     }
   }
 
-  async #takeSample(): Promise<{ name: string; usedAt: number }[]> {
-    const sample: { name: string; usedAt: number }[] = [];
-    for (let left = BUCKETS.length; left > 0 && sample.length < SAMPLE_CHUNKS; left--) {
-      const bucket = BUCKETS[this.#nextBucket++ % BUCKETS.length] ?? "";
-      if ((this.#counts.get(bucket) ?? 0) === 0) continue;
-      for (const some of slices(await this.#list(bucket), FILES_AT_ONCE)) {
-        const found = some.map(async (name) => {
-          const file = await stat(chunkPath(this.dir, name)).catch(() => undefined);
-          return { name, usedAt: file?.mtimeMs ?? 0 };
-        });
-        sample.push(...(await Promise.all(found)));
-      }
-    }
-    return sample;
+  /** An entry that stays in the index does no harm: its pack is known to be gone. */
+  async #evict(pack: number): Promise<void> {
+    const entries = await this.#store
+      .runTask("list", { dir: this.dir, pack })
+      .catch(() => new Uint8Array());
+    await rm(packPath(this.dir, pack), { force: true, recursive: true });
+    const bytes = this.#packs.get(pack)?.bytes ?? 0;
+    this.#packs.delete(pack);
+    this.#bytes -= bytes;
+    this.#evictedBytes += bytes;
+    await this.#store.index.remove(entries).catch(() => undefined);
   }
 }

@@ -11,7 +11,6 @@ import {
   MAX_START_CHUNKS,
   decodeChunkManifest,
   digestToHex,
-  encodeChunkManifest,
   imageFolder,
   manifestPath,
   noneIfMissing,
@@ -20,6 +19,7 @@ import {
 } from "../../domain/index.ts";
 import { DIGEST, digestHex } from "../digest.ts";
 import { makeFolders, replaceFile, syncFolder, type ReplaceOptions } from "../durable.ts";
+import { writeManifestFile } from "./manifest-file.ts";
 
 const ARTIFACT_ID = "artifact-id";
 const START_LIST = "start.json";
@@ -56,7 +56,7 @@ export class ChunkImages implements ChunkImageStore {
 
   write({ artifactId, digest, manifest }: PreparedImage): Promise<void> {
     return this.#lock.run(digest, async () => {
-      await this.#replace(manifestPath(this.#dir, digest), encodeChunkManifest(manifest), "file");
+      await writeManifestFile(manifestPath(this.#dir, digest), manifest);
       await this.#replace(this.#path(digest, ARTIFACT_ID), artifactId, "file-and-folder");
       const images = join(this.#dir, CHUNK_FOLDERS.images);
       await Promise.all([images, this.#dir, dirname(this.#dir)].map(syncFolder));

@@ -14,12 +14,15 @@ import { afterEach, beforeEach, expect, test, describe } from "vitest";
 import {
   CHUNK_SIZE_BYTES,
   chunkName,
-  chunkPath,
   imageFolder,
   manifestPath,
+  packIndexPath,
+  packPath,
   type ArtifactRecord,
 } from "../../../src/domain/index.ts";
+import { adoptSingleFiles } from "../../../src/storage/index.ts";
 import { MIB, openChunkNode, randomChunks, range, type ChunkNode } from "../../support/chunks.ts";
+import { damageChunk, listPacks, listStoredChunks, measurePacks } from "../../support/packs.ts";
 import { createManifest } from "../../support/storage.ts";
 import { SwarmNet } from "../../support/swarm.ts";
 import { DAMAGES } from "../../support/file-damage.ts";
@@ -71,7 +74,10 @@ test("equal chunks are fetched and kept once, within an image and across images"
   expect((await readAll(node, second)).equals(two)).toBe(true);
   expect(node.fetched.background).toBe(11);
   expect(node.files()).toHaveLength(11);
-  expect(node.chunks.usage()).toMatchObject({ bytes: 11 * CHUNK_SIZE_BYTES, images: 2 });
+  expect(node.chunks.usage()).toMatchObject({
+    bytes: measurePacks(node.cache.dir, "cache"),
+    images: 2,
+  });
   expect(net.holdings.get("art-1")?.has("n")).toBe(false);
 });
 
@@ -81,15 +87,19 @@ test("a full cache evicts the least recently used chunks, and stays within its l
   const artifact = await hold(bytes);
   const node = await prepared(artifact, "n", 2 * MIB);
   await node.chunks.supply(artifact.digest, range(0, 16), { signal });
-  const path = (index: number) => chunkPath(node.cache.dir, chunkName(manifest, index));
-  // As the disk server marks chunks that it reads.
-  for (const index of range(0, 16)) utimesSync(path(index), 1, index < 4 ? 4e9 : 1_000 + index);
+  const { dir } = node.cache;
+  const recent = range(0, 4).map((index) => chunkName(manifest, index));
+  // As the disk server marks packs that it reads. In so small a cache, each has one chunk.
+  for (const { name, pack } of listStoredChunks(dir, "cache")) {
+    utimesSync(packPath(dir, pack), 1, recent.includes(name) ? 4e9 : 1_000);
+  }
   for (const index of range(16, 48).reverse()) {
     await node.chunks.supply(artifact.digest, [index], { signal });
-    expect(node.files().length).toBeLessThanOrEqual(32);
+    expect(measurePacks(dir, "cache")).toBeLessThanOrEqual(2 * MIB + 100);
   }
-  expect(range(0, 16).filter((index) => existsSync(path(index)))).toEqual([0, 1, 2, 3]);
-  expect(node.cache.bytes).toBe(node.files().length * CHUNK_SIZE_BYTES);
+  const isCached = (index: number) => node.files().includes(chunkName(manifest, index));
+  expect(range(0, 16).filter(isCached)).toEqual([0, 1, 2, 3]);
+  expect(node.cache.bytes).toBe(measurePacks(dir, "cache"));
   expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
 });
 
@@ -100,20 +110,52 @@ test("after a crash the store has its images and chunks, and repairs what is hal
   await readAll(before, artifact);
   await before.kill();
   const { dir } = before.cache;
-  mkdirSync(join(dir, "incoming"), { recursive: true });
-  writeFileSync(join(dir, "incoming/main-3"), "half");
-  writeFileSync(chunkPath(dir, before.files()[0]!), "");
+  damageChunk(dir, before.files()[0]!);
 
   const node = await openChunkNode(net, "n");
   expect(node.chunks.isPrepared(artifact.digest)).toBe(true);
-  expect(node.cache.bytes).toBe(20 * CHUNK_SIZE_BYTES);
-  expect(existsSync(join(dir, "incoming/main-3"))).toBe(false);
+  expect(node.cache.bytes).toBe(measurePacks(dir, "cache"));
   expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
   expect(node.fetched.background).toBe(1);
 
   await node.kill();
   const lowered = await openChunkNode(net, "n", { limitBytes: 10 * CHUNK_SIZE_BYTES });
-  expect(lowered.files()).toHaveLength(10);
+  expect(lowered.files().length).toBeLessThanOrEqual(10);
+});
+
+test("the cache of 0.3.0 moves into packs, and its chunks need no holder", async () => {
+  const bytes = randomChunks(5);
+  const artifact = await hold(bytes);
+  const node = await prepared(artifact);
+  await net.nodes.get("a")?.kill();
+  for (const index of range(0, 5)) {
+    const name = chunkName(createManifest(bytes), index);
+    const folder = join(node.cache.dir, "data", name.slice(0, 2));
+    mkdirSync(folder, { recursive: true });
+    const start = index * CHUNK_SIZE_BYTES;
+    writeFileSync(join(folder, name), bytes.subarray(start, start + CHUNK_SIZE_BYTES));
+  }
+  await adoptSingleFiles(node.cache, signal);
+  expect(existsSync(join(node.cache.dir, "data"))).toBe(false);
+  expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+});
+
+test("the cached chunks of an image go when the image no longer exists", async () => {
+  const [one, two] = [await hold(randomChunks(3)), await hold(randomChunks(2), ["a"], "art-2")];
+  const node = await prepared(one);
+  await node.chunks.prepare(two, { signal });
+  for (const artifact of [one, two]) await readAll(node, artifact);
+  for (const { digest } of [one, two]) {
+    const release = () => node.chunks.release(digest).then(() => node.chunks.isPrepared(digest));
+    await expect.poll(release, POLL).toBe(false);
+  }
+  node.artifacts.push(two);
+  await node.chunks.trimCache();
+  expect(node.files()).toHaveLength(2);
+  node.artifacts.pop();
+  await node.chunks.trimCache();
+  expect(node.files()).toEqual([]);
+  expect(existsSync(packIndexPath(node.cache.dir))).toBe(false);
 });
 
 test("wrong chunks of a peer never reach the cache, and the peer is told", async () => {
@@ -219,26 +261,29 @@ test("a manifest stays while something is based on it", async () => {
 
 describe.each(DAMAGES)(
   "an image is read whole after a restart with a file that is %s",
-  (how, damage) => {
-    test.each(["chunk", "manifest", "artifact-id", "start.json"])("its %s", async (file) => {
-      const bytes = randomChunks(2);
-      const artifact = await hold(bytes);
-      const first = await prepared(artifact);
-      await readAll(first, artifact);
-      await first.kill();
-      const { dir } = first.cache;
-      const folder = imageFolder(dir, artifact.digest);
-      writeFileSync(join(folder, "start.json"), "[0,1]");
-      const path =
-        { chunk: chunkPath(dir, first.files()[0]!), manifest: manifestPath(dir, artifact.digest) }[
-          file
-        ] ?? join(folder, file);
-      await damage(path);
-      const node = await prepared(artifact);
-      expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
-      // A chunk that cannot be opened counts as evicted, and the other two files are only hints.
-      const isLogged = file === "manifest" || (file === "chunk" && !/missing|unreadable/.test(how));
-      expect(JSON.stringify(node.log).includes(path)).toBe(isLogged);
-    });
+  (_how, damage) => {
+    test.each(["pack", "index", "manifest", "artifact-id", "start.json"])(
+      "its %s",
+      async (file) => {
+        const bytes = randomChunks(2);
+        const artifact = await hold(bytes);
+        const first = await prepared(artifact);
+        await readAll(first, artifact);
+        await first.kill();
+        const { dir } = first.cache;
+        const folder = imageFolder(dir, artifact.digest);
+        writeFileSync(join(folder, "start.json"), "[0,1]");
+        const path =
+          {
+            pack: packPath(dir, listPacks(dir, "cache")[0]!),
+            index: packIndexPath(dir),
+            manifest: manifestPath(dir, artifact.digest),
+          }[file] ?? join(folder, file);
+        await damage(path);
+        const node = await prepared(artifact);
+        expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+        expect(JSON.stringify(node.log).includes(path)).toBe(file === "manifest");
+      },
+    );
   },
 );

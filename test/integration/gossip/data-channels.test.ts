@@ -124,7 +124,8 @@ describe("data channels", () => {
       b.chunks.supply(digest, [0], { signal: never }).catch(() => undefined);
       await waitFor(() => b.swarm.counters()["chunk_mismatch"] === 1);
       expect(b.files()).toHaveLength(399);
-      for (const name of b.files()) expect(hash("sha256", (await b.cache.read(name))!)).toBe(name);
+      for (const name of b.files())
+        expect(hash("sha256", (await b.cache.read([name]))[0]!)).toBe(name);
     }));
 
   it("reuse existing chunks, in an artifact with holes and equal chunks", () =>

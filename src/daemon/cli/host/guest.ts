@@ -87,11 +87,12 @@ export function registerGuest(program: Command, io: CliIo): void {
       };
       show(await installGuestAssets(deps), options.json);
     });
-  const convertData = (name: "expandAll" | "flattenAll") => async (_: object, command: Command) => {
-    const dataDir = namedDir(command) ?? commandDataDir(io.env);
-    const { expandAll, flattenAll } = await import("./whole-files.ts");
-    await { expandAll, flattenAll }[name](resolve(dataDir), io);
-  };
+  const convertData =
+    (name: "expandAll" | "flattenAll" | "unpackAll") => async (_: object, command: Command) => {
+      const dataDir = namedDir(command) ?? commandDataDir(io.env);
+      const { expandAll, flattenAll, unpackAll } = await import("./whole-files.ts");
+      await { expandAll, flattenAll, unpackAll }[name](resolve(dataDir), io);
+    };
   guest
     .command("expand-memory")
     .description("turn memory layers into full files, while the daemon is stopped")
@@ -110,6 +111,15 @@ export function registerGuest(program: Command, io: CliIo): void {
         "\nchanged. Snapshots and forks then no longer share the space of their disks.",
     )
     .action(convertData("flattenAll"));
+  guest
+    .command("unpack-images")
+    .description("turn the images in the chunk store into whole files, while the daemon is stopped")
+    .addHelpText(
+      "after",
+      "\nStop the daemon first. Prints the folder of each image that it has changed. Images then no" +
+        "\nlonger share their space, until a daemon of this release packs them again.",
+    )
+    .action(convertData("unpackAll"));
   guest
     .command("info")
     .description("show what is installed")

@@ -1,9 +1,10 @@
-/** `templatecenter guest expand-memory` and `flatten-disks`: turn layers into whole files. */
+/** `templatecenter guest expand-memory`, `flatten-disks` and `unpack-images`: make whole files. */
 import { access, readdir, rm } from "node:fs/promises";
-import { join } from "node:path";
-import { AppError, errorText } from "../../../domain/index.ts";
+import { dirname, join } from "node:path";
+import { AppError, digestToHex, errorText } from "../../../domain/index.ts";
 import {
   FileContentStore,
+  openArtifactStore,
   withLockedCatalog,
   findLockingProcess,
   listContentFolders,
@@ -34,17 +35,18 @@ async function findUnusedCatalog(dataDir: string): Promise<string> {
   return catalog;
 }
 
-/** @throws ExitCode when a layer is left */
+/** @throws ExitCode when a folder is left as it was */
 async function report(
   results: AsyncIterable<{ dir: string; error?: unknown }>,
   io: CliIo,
+  left = "still has a layer",
 ): Promise<void> {
   let failures = 0;
   for await (const { dir, error } of results) {
     if (error === undefined) io.out(`${dir}\n`);
     else {
       failures++;
-      io.err(`${dir} still has a layer: ${errorText(error)}\n`);
+      io.err(`${dir} ${left}: ${errorText(error)}\n`);
     }
   }
   if (failures > 0) throw new ExitCode(1);
@@ -82,6 +84,43 @@ export async function flattenAll(dataDir: string, io: CliIo): Promise<void> {
       });
       await report(flattenDataFolder(disks, dataDir, io.interrupted), io);
     });
+  } finally {
+    for (const name of await readdir(catalog)) await keepOwner(catalog, join(catalog, name));
+  }
+}
+
+async function* unpackImages(dataDir: string, signal: AbortSignal) {
+  const dir = join(dataDir, "artifacts");
+  const workDir = join(dataDir, "work");
+  const store = await openArtifactStore({ dir, workDir, readManifest, log: SILENT_LOG });
+  try {
+    for (const digest of store.packed.list()) {
+      const folder = join(dir, "sha256", digestToHex(digest));
+      try {
+        await store.packed.unpack(digest, { signal });
+        for (const name of await readdir(folder)) await keepOwner(folder, join(folder, name));
+        yield { dir: folder };
+      } catch (error) {
+        signal.throwIfAborted();
+        yield { dir: folder, error };
+      }
+    }
+    // With images left, the collector would write packs that only this user owns.
+    if (store.packed.list().length === 0) await store.packed.collect({ signal });
+  } finally {
+    // Opening the store creates these folders anew.
+    for (const folder of [join(dir, "staging"), join(workDir, "artifacts")]) {
+      await keepOwner(dirname(folder), folder);
+    }
+  }
+}
+
+export async function unpackAll(dataDir: string, io: CliIo): Promise<void> {
+  const catalog = await findUnusedCatalog(dataDir);
+  try {
+    await withLockedCatalog(catalog, () =>
+      report(unpackImages(dataDir, io.interrupted), io, "is still packed"),
+    );
   } finally {
     for (const name of await readdir(catalog)) await keepOwner(catalog, join(catalog, name));
   }

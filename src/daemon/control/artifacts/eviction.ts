@@ -21,7 +21,7 @@ import type { DiskMeter } from "../disk/meter.ts";
 import type { Orphans } from "../disk/orphans.ts";
 
 export interface EvictionDeps extends NodeDeps<"nodeId" | "log" | "records" | "isInTouch"> {
-  readonly store: Pick<ArtifactStore, "find">;
+  readonly store: Pick<ArtifactStore, "find" | "diskBytes" | "packed">;
   readonly cleanup: Cleanup;
   readonly orphans: Orphans;
   readonly meter: DiskMeter;
@@ -50,7 +50,8 @@ export function createEvictions(deps: EvictionDeps): Evictions {
   ): EvictionCandidate | undefined => {
     const id = artifact.artifact_id;
     const isLeft = artifact.status === "READY" || artifact.status === "CLEANUP_PENDING";
-    if (!isLeft || store.find(id) === undefined) return undefined;
+    const held = isLeft ? store.find(id) : undefined;
+    if (held === undefined) return undefined;
     const kind = isReferenced ? "spare" : "unreferenced";
     // The grace period has begun, and any later use would have renewed the artifact.
     const isLetGo = artifact.unreferenced_at !== undefined || artifact.status !== "READY";
@@ -61,7 +62,8 @@ export function createEvictions(deps: EvictionDeps): Evictions {
       kind === "spare"
         ? `nothing here needs it and ${others.join(", ")} holds it`
         : "nothing refers to it";
-    const bytes = kept.has(artifact.digest) ? 0 : artifact.data_bytes;
+    const own = held.isPacked === true ? store.diskBytes(artifact.digest) : undefined;
+    const bytes = kept.has(artifact.digest) ? 0 : (own ?? artifact.data_bytes);
     const sinceMs = Date.parse(artifact.unreferenced_at ?? artifact.updated_at);
     return { node_id: deps.nodeId, artifact_id: id, bytes, kind, why, sinceMs };
   };
@@ -88,8 +90,13 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     return Math.max(1, Math.ceil(total_bytes - free_bytes - max));
   };
 
+  /** The collector's own queue reports a failure. */
+  const collectChunks = async () =>
+    (await store.packed?.collect({ isThorough: true }).catch(() => 0)) ?? 0;
+
   const run = async (bytes: number): Promise<void> => {
-    let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
+    let left = bytes - (await collectChunks());
+    if (left > 0) left -= (await deps.reclaimCache?.(left)) ?? 0;
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
       if (removed) left -= freed;
     }
@@ -102,6 +109,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
       tried.add(next.artifact_id);
       if (await evict(next)) left -= next.bytes;
     }
+    if (tried.size > 0) await collectChunks();
     await meter.measure();
   };
   /** Continues with the others when one eviction fails. */

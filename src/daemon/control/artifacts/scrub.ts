@@ -51,9 +51,10 @@ export function startScrub(deps: ScrubDeps): Pick<WorkQueue, "stop"> {
     name: "scrub",
     async run(_key, signal) {
       const pace = (bytes: number) => clock.sleep((bytes / RATE_BPS) * 1_000, { signal });
+      const checked = new Set<string>();
       for (const digest of new Set(listHeld().map((artifact) => artifact.digest))) {
         signal.throwIfAborted();
-        await store.verify(digest, { signal, pace }).catch(() => repairs.hurry(digest));
+        await store.verify(digest, { signal, pace, checked }).catch(() => repairs.hurry(digest));
       }
       await deps.scrubContent?.({ signal, pace });
       rounds.addAfter(PAUSE_MS);

@@ -1,5 +1,5 @@
 /** Exports templates and snapshots from this node's files. */
-import { open, type FileHandle } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import {
   AppError,
   BUNDLE_FORMAT,
@@ -48,10 +48,11 @@ interface Opened extends BundleContent {
 async function openContent(
   name: string,
   source: { path: string; digest: string; manifest: BundleContent["manifest"] },
+  openFile = (): Promise<BundleContent["file"]> => open(source.path, "r"),
 ): Promise<Opened> {
-  const { path, digest, manifest } = source;
+  const { digest, manifest } = source;
   // The open file stays readable even if it is removed from now on.
-  const file = await open(path, "r").catch((cause: unknown) => {
+  const file = await openFile().catch((cause: unknown) => {
     throw new AppError("artifact_source_missing", `the file of ${name} is gone`, { cause });
   });
   const part = {
@@ -66,7 +67,7 @@ async function openContent(
 /** Closes the files when the reader finishes or gives up, even before its first byte. */
 function closing(
   body: AsyncGenerator<Uint8Array>,
-  files: readonly FileHandle[],
+  files: readonly BundleContent["file"][],
 ): AsyncIterableIterator<Uint8Array> {
   let closed: Promise<unknown> | undefined;
   const close = () => (closed ??= Promise.all(files.map((file) => file.close())));
@@ -164,7 +165,9 @@ export function createExports(deps: ExportDeps) {
       try {
         const { digest } = artifact;
         const manifest = await store.manifest(digest);
-        opened.push(await openContent(ROOTFS_FILE, { ...bytes, digest, manifest }));
+        const packed = bytes.isPacked === true ? store.packed : undefined;
+        const openPacked = packed && (() => packed.open(digest));
+        opened.push(await openContent(ROOTFS_FILE, { ...bytes, digest, manifest }, openPacked));
         for (const file of snapshot?.files ?? []) opened.push(await openContent(file.name, file));
       } catch (error) {
         await Promise.all(opened.map(({ file }) => file.close()));

@@ -1,5 +1,4 @@
 /** Writes a bundle as a stream: reads, checks and deflates one segment at a time. */
-import type { FileHandle } from "node:fs/promises";
 import { createHash } from "node:crypto";
 import {
   AppError,
@@ -8,6 +7,7 @@ import {
   encodeChunkManifest,
   type BundleManifest,
   type ChunkManifest,
+  type ReadableArtifact,
 } from "../../../domain/index.ts";
 import { zlibCompressor } from "../../../gossip/index.ts";
 import {
@@ -24,7 +24,7 @@ import { END_BYTES, paddingBytes, tarHeader } from "./tar.ts";
 
 export interface BundleContent {
   /** Open for reading. The caller closes it. */
-  readonly file: FileHandle;
+  readonly file: ReadableArtifact;
   readonly manifest: ChunkManifest;
 }
 

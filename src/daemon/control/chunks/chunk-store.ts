@@ -2,7 +2,6 @@
  * The chunk store: decides which chunks are fetched when. Those that a guest waits for come first,
  * with those of the artifact's first start; images in demand are completed in the background.
  */
-import { hash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import {
   AppError,
@@ -15,7 +14,6 @@ import {
   planReadAhead,
   slices,
   wholeFilePath,
-  chunkPath,
   manifestPath,
   type ArtifactRecord,
   type ArtifactStore,
@@ -52,7 +50,7 @@ export interface ChunkStoreDeps extends NodeDeps<"clock" | "log"> {
   readonly images: ChunkImageStore;
   /** The digests that earlier runs have prepared. */
   readonly prepared: readonly string[];
-  readonly swarm: Pick<Swarm, "fetchManifest" | "openFetcher">;
+  readonly swarm: Pick<Swarm, "fetchManifest" | "openFetcher" | "reportDamage">;
   readonly store: Pick<ArtifactStore, "findDigest" | "manifest">;
   readonly records: Pick<Records, "list">;
   readonly pins: Pick<Pins, "refresh" | "whyBytes">;
@@ -154,6 +152,15 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     for (const { digest } of due) if (isDue(digest)) await this.#removeUnlessNeeded(digest);
   }
 
+  /** Evicts the chunks that were fetched for images which no longer exist. */
+  async trimCache(): Promise<void> {
+    const { cache, records } = this.#deps;
+    if (cache.bytes === 0) return;
+    const known = new Set(this.#prepared.keys());
+    for (const { digest } of records.list("artifact")) known.add(digest);
+    await cache.keepOnly((digest) => (digest === "" ? known.size > 0 : known.has(digest)));
+  }
+
   async #removeUnlessNeeded(digest: string): Promise<void> {
     const { images, pins } = this.#deps;
     if (this.#open.isInUse(digest) || pins.whyBytes(digest) !== undefined) return;
@@ -169,6 +176,7 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   ): Promise<void> {
     await this.#use(digest, signal, async (image) => {
       for (const index of damaged) await this.#dropDamaged(image, index);
+      await this.#reportIfHeld(image, indexes);
       const arrived = this.#fetch(image, indexes, "demand");
       const ahead = planReadAhead(image.run, indexes).slice(0, this.#maxPrefetched());
       this.#fetch(image, ahead, "prefetch").catch(() => undefined);
@@ -178,13 +186,17 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     });
   }
 
-  #dropDamaged({ digest, manifest }: OpenImage, index: number): Promise<void> {
-    const name = chunkName(manifest, index);
-    this.#deps.log.warn("a damaged chunk is fetched again", {
-      digest,
-      path: chunkPath(this.dir, name),
-    });
-    return this.#deps.cache.remove(name);
+  async #dropDamaged({ digest, manifest }: OpenImage, index: number): Promise<void> {
+    if (!(await this.#deps.cache.dropDamaged(chunkName(manifest, index)))) return;
+    this.#deps.log.warn("a damaged chunk is fetched again", { digest, chunk: index });
+  }
+
+  /** The guest gets its chunks through the cache, but a holder has to repair its own copy too. */
+  async #reportIfHeld({ digest, manifest }: OpenImage, indexes: readonly number[]): Promise<void> {
+    const { store, cache, swarm } = this.#deps;
+    if (store.findDigest(digest)?.isPacked !== true) return;
+    const found = await Promise.all(indexes.map((index) => cache.has(chunkName(manifest, index))));
+    if (found.includes(false)) swarm.reportDamage(digest);
   }
 
   async *readAll(digest: string, signal: AbortSignal) {
@@ -197,15 +209,17 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   async #readVerified(image: OpenImage, indexes: readonly number[]) {
     const { cache } = this.#deps;
     const found: { at: number; bytes: Uint8Array }[] = [];
+    await this.#reportIfHeld(image, indexes);
     await this.#fetch(image, indexes, "background");
-    for (const index of indexes) {
-      const name = chunkName(image.manifest, index);
-      let bytes = await cache.read(name);
+    const chunks = await cache.read(indexes.map((index) => chunkName(image.manifest, index)));
+    for (const [n, index] of indexes.entries()) {
+      let bytes = chunks[n];
       // The chunk may be damaged, or evicted by now.
-      while (bytes === undefined || hash("sha256", bytes) !== name) {
-        await (bytes === undefined ? cache.remove(name) : this.#dropDamaged(image, index));
+      while (bytes === undefined) {
+        await this.#dropDamaged(image, index);
+        await this.#reportIfHeld(image, [index]);
         await this.#fetch(image, [index], "background");
-        bytes = await cache.read(name);
+        [bytes] = await cache.read([chunkName(image.manifest, index)]);
       }
       found.push({ at: index * CHUNK_SIZE_BYTES, bytes });
     }
@@ -213,6 +227,7 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   }
 
   onGuest(digest: string): void {
+    if (this.#deps.store.findDigest(digest) !== undefined) return;
     this.#touch(digest).guests++;
     this.#prefetch(digest);
     this.#inBackground(digest, "the demand for an image could not be judged", async (image) =>
@@ -221,8 +236,15 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   }
 
   onStarted(digest: string, indexes: readonly number[]): void {
-    const { images } = this.#deps;
-    this.#inBackground(digest, "a start list could not be kept", async ({ fetcher }) => {
+    const { images, store, log } = this.#deps;
+    const failure = "a start list could not be kept";
+    if (store.findDigest(digest) !== undefined) {
+      // Other nodes request the list from the holders.
+      return void images.keepStartList(digest, indexes).catch((error: unknown) => {
+        log.debug(failure, { digest, reason: errorText(error) });
+      });
+    }
+    this.#inBackground(digest, failure, async ({ fetcher }) => {
       if ((await images.readStartList(digest)) !== undefined) return;
       await images.keepStartList(digest, indexes);
       await fetcher.publishStartList(indexes);

@@ -2,6 +2,7 @@
 import { readdir } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
+  CHUNK_FOLDERS,
   CHUNK_STORE_FOLDER,
   isActiveJob,
   isBuildGuest,
@@ -104,11 +105,11 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     },
     layout: [
       { folder: "artifacts", isKnown: (name) => FOLDERS.has(name) },
-      {
-        folder: "artifacts/sha256",
-        isKnown: (name) => isHeld(hex(name)),
-        whyKept: (name) => whyBytes(hex(name)),
-      },
+      ...["sha256", `${CHUNK_STORE_FOLDER}/${CHUNK_FOLDERS.held}`].map((folder) => ({
+        folder: `artifacts/${folder}`,
+        isKnown: (name: string) => isHeld(hex(name)),
+        whyKept: (name: string) => whyBytes(hex(name)),
+      })),
       { folder: "artifacts/staging", isKnown: () => false },
       {
         folder: "artifacts/damaged",

@@ -116,8 +116,8 @@ export class Receiver {
     const stored = content.find(digest) ?? equal.find((one) => one.name !== name);
     if (stored !== undefined) yield stored;
     if (file.is_base !== true) return;
-    const { path } = store.findDigest(digest) ?? {};
-    if (path !== undefined) yield { path, digest };
+    const { path, isPacked } = store.findDigest(digest) ?? {};
+    if (path !== undefined && isPacked !== true) yield { path, digest };
     for (const replica of replicas) {
       const found = await driver.moves?.findFullMemory?.(replica).catch(() => undefined);
       if (found?.digest === digest) yield found;

@@ -10,7 +10,8 @@ import {
   type HashChunks,
   type ReadManifest,
 } from "../../../domain/index.ts";
-import type { TaskResponse, Task, TaskResult } from "./bulk-thread.ts";
+import { runPackTask, type RunPackTask } from "../../../formats/packs/pack-tasks.ts";
+import type { TaskResponse, Task } from "./bulk-thread.ts";
 import { hashChunks, readManifest } from "./file-manifest.ts";
 import { sumFile, type SumFile } from "./file-sum.ts";
 
@@ -26,6 +27,7 @@ export interface Bulk {
   readonly readManifest: ReadManifest;
   readonly sumFile: SumFile;
   readonly hashChunks: HashChunks;
+  readonly runPackTask: RunPackTask;
 }
 
 /**
@@ -37,7 +39,7 @@ export function createBulk(
   clock: Clock,
   entry = import.meta.url.endsWith(".js") ? new URL("./bulk-thread.js", import.meta.url) : null,
 ): Bulk {
-  if (entry === null) return { readManifest, sumFile, hashChunks };
+  if (entry === null) return { readManifest, sumFile, hashChunks, runPackTask };
   const thread = new BulkThread(clock, entry);
   return {
     readManifest: async (path, { signal, ...range } = {}) =>
@@ -47,6 +49,8 @@ export function createBulk(
       bytes.length <= SMALL_BYTES
         ? hashChunks(bytes, chunkBytes)
         : ((await thread.run({ bytes, chunkBytes })) as Uint8Array),
+    runPackTask: ((packTask, input, signal) =>
+      thread.run({ packTask, input }, signal)) as RunPackTask,
   };
 }
 
@@ -67,7 +71,7 @@ class BulkThread {
   /**
    * @throws the error of the read, the signal's reason, or AppError internal when the thread dies
    */
-  async run(task: Task, signal?: AbortSignal): Promise<TaskResult> {
+  async run(task: Task, signal?: AbortSignal): Promise<unknown> {
     signal?.throwIfAborted();
     const worker = this.#begin();
     const { port1: port, port2: theirs } = new MessageChannel();
@@ -78,7 +82,7 @@ class BulkThread {
         signal?.addEventListener("abort", onAbort, { once: true });
         port.once("message", (response: TaskResponse) => {
           if ("result" in response) resolve(response.result);
-          else reject(response.error);
+          else reject(Object.assign(response.error, response.code && { code: response.code }));
         });
         port.once("close", () => {
           const cause = this.#crash;

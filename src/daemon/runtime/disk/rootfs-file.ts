@@ -1,7 +1,8 @@
-/** A root file system is a file or, where that is missing, a manifest in the chunk store. */
+/** A root file system is a file, or a manifest in the chunk store. */
 import { closeSync, openSync, readSync, statSync } from "node:fs";
 import { open, stat } from "node:fs/promises";
 import {
+  heldManifestPath,
   isNoFile,
   MANIFEST_HEADER_BYTES,
   manifestPath,
@@ -16,7 +17,7 @@ import { copySparse } from "../../host/effects/file-copy.ts";
 export interface Rootfs {
   readonly sizeBytes: number;
   /** The artifact's digest, if it must be read on demand. */
-  readonly onDemand?: string;
+  readonly onDemand?: string | undefined;
 }
 
 /**
@@ -24,12 +25,16 @@ export interface Rootfs {
  * @throws the error of the file when there is no manifest either
  */
 export async function findRootfs(path: string, mayBlock = false): Promise<Rootfs> {
+  const artifact = parseWholeFilePath(path);
+  // Comes first, because the file of an image that was just packed is about to be removed.
+  const packed = artifact && readSize(heldManifestPath(artifact.dir, artifact.digest));
+  if (packed !== undefined) return { sizeBytes: packed, onDemand: artifact?.digest };
   try {
     return { sizeBytes: (mayBlock ? statSync(path) : await stat(path)).size };
   } catch (error) {
-    const artifact = isNoFile(error) ? parseWholeFilePath(path) : undefined;
-    const sizeBytes = artifact && readSize(manifestPath(artifact.dir, artifact.digest));
-    if (artifact === undefined || sizeBytes === undefined) throw error;
+    if (artifact === undefined || !isNoFile(error)) throw error;
+    const sizeBytes = readSize(manifestPath(artifact.dir, artifact.digest));
+    if (sizeBytes === undefined) throw error;
     return { sizeBytes, onDemand: artifact.digest };
   }
 }

@@ -1,38 +1,32 @@
 /**
- * Reads one artifact for the disk server: from the chunk cache, or from the whole file if the node
+ * Reads one artifact for the disk server: from packs, or from the whole file if the node
  * has got that meanwhile. A read never fails: it waits until the daemon has supplied its chunks.
  */
 import { hash } from "node:crypto";
-import { closeSync, futimesSync, openSync, read } from "node:fs";
-import { readFile } from "node:fs/promises";
-import { promisify } from "node:util";
+import { open, readFile, utimes } from "node:fs/promises";
 import {
   backoffMs,
-  chunkCount,
   chunkHash,
-  chunkName,
-  chunkPath,
   decodeChunkManifest,
   digestToHex,
+  heldManifestPath,
+  isCachePack,
   isHole,
   manifestPath,
+  packPath,
   wholeFilePath,
   type ChunkManifest,
 } from "../../../domain/core.ts";
+import { ChunkReader } from "../../../formats/packs/chunk-reader.ts";
+import { readRecords, verifyRecord } from "../../../formats/packs/pack-file.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import type { FromServer } from "./messages.ts";
 
-const readAt = promisify(read);
-
-/** A chunk's time of last use is written at most this often. */
+/** A cached pack's time of last use is written at most this often. */
 const TOUCH_SECONDS = 10;
 /** Waiting reads look for their chunks this often, also without word from the daemon. */
 const RECHECK_MS = 1_000;
 const RESUPPLY = { firstMs: 10, maxMs: 1_000 };
-
-/** Bits of a chunk's state: where its bytes have been verified. */
-const VERIFIED = { cache: 1, file: 2 } as const;
-type Source = keyof typeof VERIFIED;
 
 type Need = Extract<FromServer, { kind: "need" }>;
 
@@ -41,8 +35,8 @@ export class ServedImage {
   readonly manifest: ChunkManifest;
   readonly #dir: string;
   readonly #onNeed: (need: Need) => void;
-  readonly #verified: Uint8Array;
-  readonly #touchedAt: Uint32Array;
+  readonly #chunks: ChunkReader;
+  readonly #touchedAt = new Map<number, number>();
   /** Chunks that the daemon was asked for, and those that it is about to be asked for. */
   readonly #requested = new Set<number>();
   #unsent: { indexes: number[]; damaged: number[] } | undefined;
@@ -58,15 +52,24 @@ export class ServedImage {
     this.digest = digest;
     this.manifest = manifest;
     this.#onNeed = onNeed;
-    this.#verified = new Uint8Array(chunkCount(manifest));
-    this.#touchedAt = new Uint32Array(chunkCount(manifest));
+    this.#chunks = new ChunkReader(dir);
   }
 
   /** @throws Error when the manifest is missing or damaged */
   static async open(dir: string, digest: string, onNeed: (need: Need) => void) {
-    const bytes = await readFile(manifestPath(dir, digest));
-    if (hash("sha256", bytes) !== digestToHex(digest)) throw new Error("its manifest is damaged");
-    return new ServedImage(dir, digest, decodeChunkManifest(bytes), onNeed);
+    const read = async (path: string) => {
+      const bytes = await readFile(path);
+      if (hash("sha256", bytes) !== digestToHex(digest)) throw new Error("its manifest is damaged");
+      return decodeChunkManifest(bytes);
+    };
+    const manifest = await read(heldManifestPath(dir, digest)).catch(() =>
+      read(manifestPath(dir, digest)),
+    );
+    return new ServedImage(dir, digest, manifest, onNeed);
+  }
+
+  close(): void {
+    this.#chunks.close();
   }
 
   /** The indexes of the chunks that a range touches. */
@@ -107,68 +110,60 @@ export class ServedImage {
 
   async #readChunk(index: number, from: number, target: Buffer, isWanted: () => boolean) {
     for (let supplies = 0; isWanted();) {
-      const cached = await this.#readFrom("cache", index, from, target);
-      if (cached === "read" || (await this.#readFrom("file", index, from, target)) === "read") {
-        return;
-      }
+      const packed = await this.#readPacked(index);
+      const chunk = typeof packed === "string" ? await this.#readFile(index) : packed;
+      if (chunk !== undefined) return void chunk.copy(target, 0, from);
       // A chunk that is supplied but cannot be read must not keep both processes busy.
       if (!this.#requested.has(index) && ++supplies > 2) {
         await clock.sleep(backoffMs(RESUPPLY, supplies - 2));
       }
-      this.#request(index, cached === "damaged");
+      this.#request(index, packed === "damaged");
       await this.#awaitChange(index);
     }
   }
 
-  /** Verifies a chunk at its first read, so that nothing damaged by a power cut gets through. */
-  async #readFrom(source: Source, index: number, from: number, target: Buffer) {
-    const { manifest } = this;
-    const start = index * manifest.chunkSizeBytes;
-    const base = source === "cache" ? 0 : start;
-    let fd: number;
+  async #readPacked(index: number): Promise<Buffer | "missing" | "damaged"> {
+    const wanted = chunkHash(this.manifest, index);
     try {
-      const isCache = source === "cache";
-      const path = isCache
-        ? chunkPath(this.#dir, chunkName(manifest, index))
-        : wholeFilePath(this.#dir, this.digest);
-      // Opening takes less than the way to a thread and back.
-      fd = openSync(path, "r");
-    } catch {
-      this.#verified[index] = (this.#verified[index] ?? 0) & ~VERIFIED[source];
-      return "missing";
-    }
-    try {
-      if (((this.#verified[index] ?? 0) & VERIFIED[source]) !== 0) {
-        const { bytesRead } = await readAt(fd, target, 0, target.length, base + from);
-        if (bytesRead !== target.length) throw new Error("the chunk is cut off");
-      } else {
-        const length = Math.min(manifest.chunkSizeBytes, manifest.sizeBytes - start);
-        const whole = target.length === length ? target : Buffer.allocUnsafe(length);
-        const { bytesRead } = await readAt(fd, whole, 0, length, base);
-        const sum = hash("sha256", whole.subarray(0, bytesRead), "buffer");
-        if (!sum.equals(chunkHash(manifest, index))) throw new Error("the chunk is damaged");
-        if (whole !== target) whole.copy(target, 0, from);
-        this.#verified[index] = (this.#verified[index] ?? 0) | VERIFIED[source];
+      // The collector may move the chunk during the first attempt.
+      for (let attempts = 2; attempts > 0; attempts--) {
+        const location = this.#chunks.locate(wanted);
+        if (location === undefined) return "missing";
+        const [record] = await readRecords(this.#dir, [location]);
+        const chunk = record && verifyRecord(record, wanted);
+        if (chunk !== undefined) {
+          if (isCachePack(location.pack)) this.#touch(location.pack);
+          return chunk;
+        }
+        this.#chunks.refresh();
       }
-      if (source === "cache") this.#touch(index, fd);
-      return "read";
     } catch {
-      this.#verified[index] = (this.#verified[index] ?? 0) & ~VERIFIED[source];
-      return "damaged";
-    } finally {
-      closeSync(fd);
+      // The daemon reads the chunk itself before it fetches it again.
+    }
+    return "damaged";
+  }
+
+  /** Undefined unless the node has got the whole file meanwhile, and the chunk is intact there. */
+  async #readFile(index: number): Promise<Buffer | undefined> {
+    const { chunkSizeBytes, sizeBytes } = this.manifest;
+    const start = index * chunkSizeBytes;
+    try {
+      const file = await open(wholeFilePath(this.#dir, this.digest), "r");
+      const chunk = Buffer.alloc(Math.min(chunkSizeBytes, sizeBytes - start));
+      await file.read(chunk, 0, chunk.length, start).finally(() => file.close());
+      const isIntact = hash("sha256", chunk, "buffer").equals(chunkHash(this.manifest, index));
+      return isIntact ? chunk : undefined;
+    } catch {
+      return undefined;
     }
   }
 
-  #touch(index: number, fd: number): void {
+  #touch(pack: number): void {
     const seconds = clock.now() / 1_000;
-    if (Math.abs(seconds - (this.#touchedAt[index] ?? 0)) < TOUCH_SECONDS) return;
-    this.#touchedAt[index] = seconds;
-    try {
-      futimesSync(fd, seconds, seconds);
-    } catch {
-      // On a read-only disk the chunk only looks older than it is.
-    }
+    if (Math.abs(seconds - (this.#touchedAt.get(pack) ?? 0)) < TOUCH_SECONDS) return;
+    this.#touchedAt.set(pack, seconds);
+    // On a read-only disk the pack only looks older than it is.
+    utimes(packPath(this.#dir, pack), seconds, seconds).catch(() => undefined);
   }
 
   /** Collects the chunks that the reads of this turn lack into one message. */

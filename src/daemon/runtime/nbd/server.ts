@@ -132,6 +132,7 @@ export class NbdServer {
     this.#guests.delete(name);
     const { digest } = disk.guest;
     if (![...this.#guests.values()].some(({ guest }) => guest.digest === digest)) {
+      this.#images.get(digest)?.close();
       this.#images.delete(digest);
       this.#report({ kind: "unused", digest });
     }

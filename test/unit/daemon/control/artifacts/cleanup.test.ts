@@ -465,7 +465,10 @@ describe("eviction under disk pressure", () => {
     return createEvictions({
       nodeId: name,
       records: records(),
-      store: { find: (id: string) => (files.has(id) ? ({} as never) : undefined) },
+      store: {
+        find: (id: string) => (files.has(id) ? ({} as never) : undefined),
+        diskBytes: () => undefined,
+      },
       cleanup,
       orphans,
       meter: {

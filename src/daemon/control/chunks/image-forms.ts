@@ -1,0 +1,80 @@
+/**
+ * Brings the images on this node into the form that its driver needs. On-demand images that are
+ * whole files, as those of 0.3.0, move into packs. A driver that reads only files gets them back.
+ */
+import type { ArtifactRecord, PackedArtifacts } from "../../../domain/index.ts";
+import { isAppError } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { DiskMeter } from "../disk/meter.ts";
+import { guestReserveBytes, type Space } from "../disk/space.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
+
+/** A VM that has found the file before the image was packed has opened the file by then. */
+const FILE_GRACE_MS = 15_000;
+
+export interface ImageFormDeps extends NodeDeps<"log" | "queues" | "store" | "clock"> {
+  readonly packed: PackedArtifacts;
+  readonly space: Pick<Space, "reserve">;
+  readonly meter: Pick<DiskMeter, "measure">;
+  readonly isWanted: (artifact: ArtifactRecord) => boolean;
+}
+
+export function startImageForms(deps: ImageFormDeps): WorkQueue {
+  const { store, packed, space, meter, log, clock } = deps;
+  /** The digests that some on-demand template uses, as of the last listing. */
+  const wanted = new Set<string>();
+  /** Packed images that are known to have no file any more, so that a listing reads no disk. */
+  const finished = new Set<string>();
+  const packedAt = new Map<string, number>();
+
+  /** A node that takes no more images may still pack them, because that frees space. */
+  const reserve = (bytes: number) =>
+    space.reserve(bytes, "build").catch(async (error: unknown) => {
+      const { free_bytes, total_bytes } = await meter.measure();
+      const hasRoom = free_bytes - bytes > guestReserveBytes(total_bytes) / 2;
+      if (!isAppError(error, "storage_not_writable") || !hasRoom) throw error;
+      return { release: () => undefined };
+    });
+
+  const findChange = (digest: string): "pack" | "dropFile" | "unpack" | undefined => {
+    const found = finished.has(digest) ? undefined : store.findDigest(digest);
+    if (found === undefined || store.isSuspect(digest)) return undefined;
+    if (found.isPacked !== true) return wanted.has(digest) ? "pack" : undefined;
+    if (!packed.isEnabled) return "unpack";
+    if (packed.hasFile(digest)) return "dropFile";
+    finished.add(digest);
+    return undefined;
+  };
+
+  const queue: WorkQueue = deps.queues.start({
+    name: "image-forms",
+    resyncMs: RESYNC_MS,
+    retry: RETRY.rebuild,
+    list() {
+      const held = store.inventory().map(({ artifact }) => artifact);
+      const digests = new Set(held.map(({ digest }) => digest));
+      for (const digest of finished) if (!digests.has(digest)) finished.delete(digest);
+      wanted.clear();
+      for (const one of held) if (packed.isEnabled && deps.isWanted(one)) wanted.add(one.digest);
+      return packed.isEnabled ? new Set([...wanted, ...packedAt.keys()]) : digests;
+    },
+    isDue: (digest) => findChange(digest) !== undefined,
+    async run(digest, signal) {
+      const change = findChange(digest);
+      if (change === "unpack") {
+        await packed.unpack(digest, { signal, reserve });
+        return log.info("an image was made a whole file for this node's driver", { digest });
+      }
+      if (change === "pack") {
+        await packed.pack(digest, { signal, reserve });
+        packedAt.set(digest, clock.monotonic());
+        log.info("an image was moved into the chunk store", { digest });
+      }
+      const leftMs = (packedAt.get(digest) ?? -Infinity) + FILE_GRACE_MS - clock.monotonic();
+      if (leftMs > 0) return queue.addAfter(leftMs, digest);
+      if (change !== undefined) await packed.dropFile(digest);
+      packedAt.delete(digest);
+    },
+  });
+  return queue;
+}

@@ -1,0 +1,33 @@
+/** Moves the cache of 0.3.0, which has one file for each chunk, into packs. */
+import { readFile, readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { CHUNK_SIZE_BYTES, noneIfMissing, type ChunkCache } from "../../domain/index.ts";
+
+const NAME = /^[0-9a-f]{64}$/;
+
+/** May be interrupted and repeated. The chunks are not verified, because their readers do that. */
+export async function adoptSingleFiles(cache: ChunkCache, signal: AbortSignal): Promise<void> {
+  const data = join(cache.dir, "data");
+  const writer = cache.openWriter("");
+  for (const folder of await readdir(data).catch(noneIfMissing)) {
+    for (const name of await readdir(join(data, folder)).catch(() => [])) {
+      signal.throwIfAborted();
+      const path = join(data, folder, name);
+      const bytes = NAME.test(name) ? await readFile(path).catch(() => undefined) : undefined;
+      // First, so that a full disk has room for the copy.
+      await rm(path, { force: true, recursive: true });
+      if (bytes === undefined || bytes.length === 0 || bytes.length > CHUNK_SIZE_BYTES) continue;
+      if (await cache.has(name)) continue;
+      const release = await cache.reserve(1);
+      try {
+        writer.write(Buffer.from(name, "hex"), bytes);
+        await writer.settle();
+      } finally {
+        release();
+      }
+    }
+  }
+  for (const folder of [data, join(cache.dir, "incoming")]) {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
