@@ -26,7 +26,7 @@ async function listPackages(...layers: readonly TarBuilder[]): Promise<PackageLi
   const { packages } = await builder.build(image, output, { sync: false });
   if (packages === undefined) throw new Error("the build has no list");
   // The results of build steps are listed from their file.
-  const read = await readFilePackages(output);
+  const read = await readFilePackages({ path: output });
   expect({ ...read, unread: read.unread.toSorted() }).toEqual({
     ...packages,
     unread: packages.unread.toSorted(),
@@ -125,10 +125,10 @@ test("a filesystem of mke2fs is read too: small blocks, hashed folders, long lin
   const file = join(dir, "mke2fs.ext4");
   execFileSync("/sbin/mke2fs", ["-q", "-t", "ext4", "-b", "1024", "-d", tree, file, "16M"]);
   execFileSync("/sbin/e2fsck", ["-fyD", file], { stdio: "ignore" });
-  const found = names(await readFilePackages(file));
+  const found = names(await readFilePackages({ path: file }));
   expect([found.length, found[0]]).toEqual([301, "deb bash 5"]);
   truncateSync(file, 4_096);
-  await expect(readFilePackages(file)).rejects.toThrow("the filesystem is damaged");
+  await expect(readFilePackages({ path: file })).rejects.toThrow("the filesystem is damaged");
 });
 
 /** A program with the section in which the Go linker names the modules, and nothing else. */

@@ -1,6 +1,6 @@
 /** Messages between the daemon's main thread and the threads of a build. */
 import type { MessagePort } from "node:worker_threads";
-import type { ErrorCode, ErrorMeta } from "../../domain/index.ts";
+import type { ErrorCode, ErrorMeta, RootfsLocation } from "../../domain/index.ts";
 import { AppError, ERRORS, isAppError } from "../../domain/core.ts";
 import type { LayerFacts } from "./layers/layer-content.ts";
 import type { RunProgress, RunRequest, RunResult } from "./rootfs-run.ts";
@@ -43,8 +43,7 @@ export interface TreeInput {
 
 export interface PackagesInput {
   readonly role: "packages";
-  /** Of an ext4 file. */
-  readonly path: string;
+  readonly rootfs: RootfsLocation;
 }
 
 export type ThreadInput = DecoderInput | TreeInput | PackagesInput;

@@ -10,7 +10,7 @@ async function run(): Promise<void> {
     await runDecoder(await input());
   } else if (workerData === "packages") {
     const { readFilePackages } = await import("./packages/file-packages.ts");
-    parentPort?.postMessage(await readFilePackages((await input<PackagesInput>()).path));
+    parentPort?.postMessage(await readFilePackages((await input<PackagesInput>()).rootfs));
   } else {
     const { runTree } = await import("./tree-thread.ts");
     await runTree(await input(), (message) => parentPort?.postMessage(message));

@@ -51,6 +51,10 @@ export interface StoredArtifact {
   readonly isPacked?: boolean;
 }
 
+/** Where another thread reads an image: a file, or the chunks of a manifest in a chunk store. */
+export type RootfsLocation =
+  { readonly path: string } | { readonly dir: string; readonly manifest: ChunkManifest };
+
 /** Where another thread writes chunks to packs, and who learns of them. */
 export interface PackTarget {
   readonly ticket: PackTicket;

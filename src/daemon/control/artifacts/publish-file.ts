@@ -7,6 +7,7 @@ import {
   findHoles,
   timestampNow,
   type ArtifactRecord,
+  type ArtifactSidecar,
   type ArtifactStore,
   type ChunkManifest,
   type Folders,
@@ -16,7 +17,7 @@ import type { EncodedPackages } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
 
 export interface PublisherDeps extends NodeDeps<"clock" | "random" | "records" | "facts"> {
-  readonly store: Pick<ArtifactStore, "scratchPath" | "publish">;
+  readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "addSidecar" | "keepPackages">;
   readonly folders: Pick<Folders, "remove" | "link">;
   readonly provenances: Pick<Provenances, "sign">;
 }
@@ -77,6 +78,9 @@ export function describeFile(
   };
 }
 
+type Origin = Readonly<Record<string, string>>;
+const FROM_SANDBOX: Origin = { made_from: "sandbox" };
+
 /**
  * Makes the file a READY artifact on this node. May be called again for the same bytes.
  * @throws AppError artifact_corrupt when the file differs from its manifest, no_quorum
@@ -85,16 +89,45 @@ export async function publishFile(
   deps: PublisherDeps,
   file: PublishedFile,
   about: About,
-  origin: Readonly<Record<string, string>> = { made_from: "sandbox" },
+  origin = FROM_SANDBOX,
 ): Promise<ArtifactRecord> {
-  const { store, folders, records, facts, clock } = deps;
-  const { artifact_id: id } = about;
-  const { manifest, digest, packages } = file;
-  const scratch = store.scratchPath(id);
+  const { store, folders } = deps;
+  const scratch = store.scratchPath(about.artifact_id);
   if (scratch !== file.path) {
     await folders.remove(scratch);
     await folders.link(file.path, scratch);
   }
+  return publishWith(deps, file, { about, origin }, (sidecar) =>
+    store.publish(scratch, file.manifest, sidecar, file.packages?.bytes),
+  );
+}
+
+/**
+ * Like `publishFile`, for bytes that the store has already, as a file or in packs.
+ * @throws AppError artifact_source_missing, no_quorum
+ */
+export function publishStored(
+  deps: PublisherDeps,
+  bytes: Omit<PublishedFile, "path">,
+  about: About,
+  origin: Origin,
+): Promise<ArtifactRecord> {
+  const { digest, packages } = bytes;
+  return publishWith(deps, bytes, { about, origin }, async (sidecar) => {
+    if (packages !== undefined) await deps.store.keepPackages(digest, packages.bytes);
+    await deps.store.addSidecar(digest, sidecar);
+  });
+}
+
+async function publishWith(
+  deps: PublisherDeps,
+  file: Omit<PublishedFile, "path">,
+  { about, origin }: { readonly about: About; readonly origin: Origin },
+  store: (sidecar: ArtifactSidecar) => Promise<unknown>,
+): Promise<ArtifactRecord> {
+  const { records, facts, clock } = deps;
+  const { artifact_id: id } = about;
+  const { manifest, digest, packages } = file;
   const at = timestampNow(clock);
   const provenance = await deps.provenances.sign({
     image_ref: about.source_image_ref ?? "",
@@ -105,7 +138,7 @@ export async function publishFile(
   });
   const made = { ...(provenance === undefined ? {} : { provenance }), built_on: facts.nodeId };
   const artifact = describeFile(deps, file, { ...made, ...about });
-  await store.publish(scratch, manifest, { artifact }, packages?.bytes);
+  await store({ artifact });
   const written = await records.update("artifact", id, (current) =>
     current?.status === "READY" && current.digest === digest ? undefined : artifact,
   );

@@ -12,6 +12,7 @@ import {
   KeyedLock,
   LIMITS,
   type PackageList,
+  type RootfsLocation,
   type RuntimeDriver,
   SCRATCH,
   type StoredArtifact,
@@ -38,6 +39,7 @@ import type { Swarm } from "../../../gossip/index.ts";
 import {
   FROM_STEPS,
   publishFile,
+  publishStored,
   scratchFor,
   type PublisherDeps,
 } from "../artifacts/publish-file.ts";
@@ -55,13 +57,13 @@ import { Stage, type StageParent, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
 export interface StepBuildDeps extends PublisherDeps, Pick<StageDeps, "egress" | "buildEgress"> {
-  readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "find" | "manifest" | "packages">;
+  readonly store: PublisherDeps["store"] &
+    Pick<ArtifactStore, "find" | "manifest" | "packages" | "packed">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
   readonly cache: StepCache;
   readonly archives: Archives;
-  /** Reads an ext4 file. */
-  readonly listPackages: (path: string, signal: AbortSignal) => Promise<PackageList>;
+  readonly listPackages: (rootfs: RootfsLocation, signal: AbortSignal) => Promise<PackageList>;
   readonly upload: StageDeps["upload"];
   readonly space: Pick<Space, "reserve">;
   readonly quotas: Pick<Quotas, "within" | "limits" | "measureDisk">;
@@ -359,14 +361,20 @@ class StepBuild {
       };
       const origin = { made_from: "steps" };
       if (!("snapshot" in from)) {
-        const manifest = await store.manifest(from.digest);
-        const file = { ...from, manifest, packages: await this.#packages(from) };
-        return { artifact: await publishFile(this.#deps, file, about, origin), fresh: true };
+        const { digest, path, isPacked } = from;
+        const manifest = await store.manifest(digest);
+        const dir = isPacked === true ? store.packed?.dir : undefined;
+        const packages = await this.#packages(
+          digest,
+          dir === undefined ? { path } : { dir, manifest },
+        );
+        const stored = { digest, manifest, packages };
+        return { artifact: await publishStored(this.#deps, stored, about, origin), fresh: true };
       }
       const to = await scratchFor(this.#deps, id);
       const flat = await this.#flatten(from, to);
       const file = { path: to, ...flat.rootfs };
-      const packages = await this.#packages(file);
+      const packages = await this.#packages(file.digest, { path: to });
       const artifact = await publishFile(this.#deps, { ...file, packages }, about, origin);
       say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
       return { artifact, fresh: true };
@@ -376,13 +384,13 @@ class StepBuild {
   }
 
   /** Equal bytes share one list. A filesystem that can't be read does not fail the build. */
-  async #packages(file: { path: string; digest: string }): Promise<EncodedPackages | undefined> {
+  async #packages(digest: string, rootfs: RootfsLocation): Promise<EncodedPackages | undefined> {
     const { store, listPackages } = this.#deps;
     const { signal, say } = this.#hooks;
     try {
-      const stored = await store.packages(file.digest);
+      const stored = await store.packages(digest);
       if (stored !== undefined) return await toEncodedPackages(stored);
-      return await encodePackages(await listPackages(file.path, signal));
+      return await encodePackages(await listPackages(rootfs, signal));
     } catch (error) {
       say(`the packages are not listed: ${errorText(error)}`, "warn");
       return undefined;

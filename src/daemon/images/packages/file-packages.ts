@@ -1,20 +1,16 @@
-/** Lists the packages in an ext4 file, on the caller's thread. */
-import { closeSync, openSync, readSync } from "node:fs";
-import type { PackageList } from "../../../domain/core.ts";
+/** Lists the packages in an ext4 filesystem, on the caller's thread. */
+import type { PackageList, RootfsLocation } from "../../../domain/index.ts";
 import { Ext4Reader } from "../ext4/reader.ts";
 import { LAYER_LIMITS } from "../../../formats/tar/limits.ts";
 import { readPackages } from "./read-packages.ts";
+import { openRootfs } from "./rootfs-reader.ts";
 
 /** @throws Error if the filesystem can't be read */
-export async function readFilePackages(path: string): Promise<PackageList> {
-  const descriptor = openSync(path, "r");
+export async function readFilePackages(location: RootfsLocation): Promise<PackageList> {
+  const rootfs = openRootfs(location);
   try {
-    const tree = new Ext4Reader((position, length) => {
-      const bytes = Buffer.allocUnsafe(length);
-      return bytes.subarray(0, readSync(descriptor, bytes, 0, length, position));
-    });
-    return await readPackages(tree, LAYER_LIMITS, { find: () => undefined });
+    return await readPackages(new Ext4Reader(rootfs.read), LAYER_LIMITS, { find: () => undefined });
   } finally {
-    closeSync(descriptor);
+    rootfs.close();
   }
 }

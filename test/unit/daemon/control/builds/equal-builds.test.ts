@@ -17,7 +17,7 @@ const digest = "sha256:00";
 const image_config = { entrypoint: [], cmd: [], env: [], exposed_ports: [], working_dir: "" };
 const manifest = { sizeBytes: 1, chunkSizeBytes: 65_536, hashes: new Uint8Array(32) };
 
-test("builds with equal results publish their artifact once, from its one scratch file", async () => {
+test("builds with equal results publish their artifact once", async () => {
   const artifacts = new Map<string, ArtifactRecord>();
   const published: string[] = [];
   const nothing = () => undefined;
@@ -29,7 +29,6 @@ test("builds with equal results publish their artifact once, from its one scratc
       probe: nothing,
       versions: async () => ({ extra: {} }),
     },
-    folders: { remove: nothing, link: nothing },
     provenances: { sign: nothing },
     facts: { put: nothing },
     listPackages: () => Promise.reject(new Error("not an ext4 file")),
@@ -48,9 +47,8 @@ test("builds with equal results publish their artifact once, from its one scratc
       find: () => ({ artifactId: "rfs-base", path: "/base", digest }),
       manifest: () => manifest,
       packages: nothing,
-      scratchPath: (id: string) => `/scratch/${id}`,
-      async publish(scratch: string) {
-        published.push(scratch);
+      async addSidecar(_digest: string, { artifact }: { artifact: ArtifactRecord }) {
+        published.push(artifact.artifact_id);
         // The other build goes as far as it can meanwhile.
         await setImmediate();
       },
@@ -68,8 +66,5 @@ test("builds with equal results publish their artifact once, from its one scratc
   const made = await Promise.all([builds.make(job, hooks), builds.make(job, hooks)]);
   expect(made.map(({ fresh }) => fresh).sort()).toEqual([false, true]);
   expect(published).toHaveLength(1);
-  expect(made.map(({ artifact }) => `/scratch/${artifact.artifact_id}`)).toEqual([
-    ...published,
-    ...published,
-  ]);
+  expect(made.map(({ artifact }) => artifact.artifact_id)).toEqual([...published, ...published]);
 });
