@@ -12,6 +12,8 @@ const parts = {
   image: async () => (await import("./bench/image.mjs")).benchImage(),
   "image-speed": async () => (await import("./bench/image-speed.mjs")).benchImageSpeed(),
   "image-tools": async () => (await import("./bench/image-speed.mjs")).benchImageTools(),
+  "image-family": async (groups) =>
+    (await import("./bench/image-family.mjs")).benchImageFamily(groups),
   phases: async () => (await import("./bench/phases.mjs")).benchPhases(),
   start: async () => (await import("./bench/start.mjs")).benchStart(),
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
@@ -54,11 +56,12 @@ const wanted = process.argv.slice(2);
 const names = Object.keys(parts).join(", ");
 if (wanted.includes("--help") || wanted.includes("-h")) {
   console.log(
-    `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}`,
+    `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}\n` +
+      "image-family=GROUP,... measures some of pulls, equal-files, builds, large-builds, sequential, starts",
   );
   process.exit(0);
 }
-const unknown = wanted.filter((name) => !(name in parts));
+const unknown = wanted.filter((name) => !(name.split("=")[0] in parts));
 if (unknown.length > 0) {
   console.error(`unknown: ${unknown.join(", ")}; one of ${names}`);
   process.exit(2);
@@ -66,7 +69,7 @@ if (unknown.length > 0) {
 // An operator's host must not get the programs that the other parts compare with.
 const ALL_NEEDS = [
   ...["demo", "utilities", "buildah", "compilers", "comparisons", "debootstrap", "docker"],
-  ...["npm-clients", "oci-tools", "qemu-img", "registry", "xfs"],
+  ...["dockerd", "npm-clients", "oci-tools", "qemu-img", "registry", "xfs"],
 ];
 provide(wanted.join() === "quick" ? ["demo"] : ALL_NEEDS);
 console.log(
@@ -76,7 +79,8 @@ console.log(
 const rows = [];
 for (const name of wanted.length > 0 ? wanted : Object.keys(parts)) {
   console.log(`\n# ${name}`);
-  rows.push(...(await parts[name]()));
+  const [part, argument] = name.split("=");
+  rows.push(...(await parts[part](argument)));
 }
 const missed = rows.filter((row) => !row.met);
 if (rows.length > 0) console.log(`\n${rows.length - missed.length} of ${rows.length} targets met`);

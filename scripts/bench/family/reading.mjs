@@ -1,0 +1,117 @@
+// Compares guests that read packs through the disk server with guests of the last release whose
+// holders kept whole files. The two take turns, and the host has all files in memory.
+import { run, startDaemon } from "../daemon-process.mjs";
+import { prepareRelease } from "../release.mjs";
+import { LOOPBACK, convertImage, time } from "../sandbox-measures.mjs";
+import { median, printRow } from "../table.mjs";
+import { readAllCpuMs, seconds, untilQuiet } from "./costs.mjs";
+import { debianLayer, randomLayer, taskLayer } from "./layers.mjs";
+
+const RELEASE = "19376bf9";
+const GUESTS = 20;
+const FILES = { count: 5, mebibytes: 64 };
+const ROUNDS = { python: 2, run: 7 };
+const DROP_CACHES = "echo 3 >/proc/sys/vm/drop_caches";
+/** Longer than the pause before the warm pool is filled again. */
+const QUIET_MS = 750;
+
+/** Downloads the release, which is not possible in the bench's namespaces. */
+export const prepareWholeFiles = () => prepareRelease(RELEASE);
+
+/** @returns the median time and processor time of each side */
+async function alternate(sides, rounds, work) {
+  const results = sides.map(() => []);
+  for (let round = 0; round < rounds; round++) {
+    for (const [at, side] of sides.entries()) {
+      await untilQuiet(QUIET_MS);
+      const before = readAllCpuMs();
+      const ms = await time(() => work(side, round));
+      results[at].push({ ms, cpuMs: readAllCpuMs() - before });
+    }
+  }
+  return results.map((all) => ({
+    ms: median(all.map(({ ms }) => ms)),
+    cpuMs: median(all.map(({ cpuMs }) => cpuMs)),
+  }));
+}
+
+function compare(name, [ours, theirs], format = seconds) {
+  const row = printRow({
+    name,
+    ours: format(ours.ms),
+    reference: `${format(theirs.ms)} on whole files`,
+    ratio: (theirs.ms / ours.ms).toFixed(2),
+    target: "at least 0.8 of the speed",
+    met: theirs.ms / ours.ms >= 0.8,
+  });
+  console.log(`  processor time: ${seconds(ours.cpuMs)} against ${seconds(theirs.cpuMs)}`);
+  return row;
+}
+
+const start = (daemon, request) => daemon.call("POST", "/v1/sandboxes", request);
+
+async function* compareSequential(sides, image) {
+  for (const side of sides) {
+    side.reader = await start(side.daemon, await convertImage(side.daemon, image));
+    await run(side.daemon, side.reader, "dd", "if=/usr/bin/git", "of=/dev/null", "bs=1M");
+  }
+  const read = ({ daemon, reader }, n) =>
+    run(daemon, reader, "dd", `if=/task/${n}`, "of=/dev/null", "bs=1M");
+  const rate = (ms) => `${(FILES.mebibytes / (ms / 1_000)).toFixed(0)} MiB/s`;
+  const title = `One sequential read of ${FILES.mebibytes} MiB, median of ${FILES.count} files`;
+  yield compare(title, await alternate(sides, FILES.count, read), rate);
+  for (const { daemon, reader } of sides) await run(daemon, reader, "sh", "-c", DROP_CACHES);
+  const again = await alternate(sides, FILES.count, read);
+  yield compare("The same, when the node has read these files before", again, rate);
+  for (const { daemon } of sides) await daemon.deleteSandboxes();
+}
+
+async function* compareStarts(sides, images) {
+  for (const side of sides) {
+    side.requests = await Promise.all(images.map((image) => convertImage(side.daemon, image)));
+  }
+  const runs = await alternate(sides, ROUNDS.run, ({ daemon }, n) =>
+    daemon.cli("run", "--rm", images[n], "true"),
+  );
+  yield compare(`run --rm IMAGE true, median of ${ROUNDS.run} images`, runs);
+  for (const side of sides) {
+    side.guests = [];
+    for (const request of side.requests) {
+      side.guests.push(await start(side.daemon, { ...request, cpus: "1", memory: "256Mi" }));
+    }
+  }
+  const script = `${DROP_CACHES}; python3 -c "import json"`;
+  const python = await alternate(sides, ROUNDS.python, ({ daemon, guests }) =>
+    Promise.all(guests.map((guest) => run(daemon, guest, "sh", "-c", script))),
+  );
+  yield compare(`${GUESTS} guests of different images start Python at once`, python);
+  for (const { daemon } of sides) await daemon.deleteSandboxes();
+}
+
+export const READING_GROUPS = {
+  async *sequential(sides, registry) {
+    const layers = [await debianLayer(), await randomLayer(FILES.count, FILES.mebibytes)];
+    yield* compareSequential(sides, registry.add("files", layers));
+  },
+  async *starts(sides, registry) {
+    const images = [];
+    for (let n = 0; n < GUESTS; n++) {
+      images.push(registry.add(`guest-${n}`, [await debianLayer(), await taskLayer()]));
+    }
+    yield* compareStarts(sides, images);
+  },
+};
+
+/** @param release the result of `prepareWholeFiles` */
+export async function* measureReading(registry, groups, { main, flags }) {
+  const daemons = await Promise.all([
+    startDaemon(LOOPBACK),
+    startDaemon([...LOOPBACK, ...flags], undefined, [], main),
+  ]);
+  const sides = daemons.map((daemon) => ({ daemon }));
+  try {
+    for (const name of groups) yield* READING_GROUPS[name](sides, registry);
+  } finally {
+    await Promise.all(daemons.map((daemon) => daemon.stop()));
+  }
+}

@@ -1,0 +1,35 @@
+// Measures images with common layers: what they cost beside dockerd, and how fast guests read them.
+import { startCountingRegistry } from "../lib/counting-registry.mjs";
+import { measureIsolated } from "./family/isolate.mjs";
+import { debianLayer, fillerLayers, libraryLayers } from "./family/layers.mjs";
+import { READING_GROUPS, measureReading, prepareWholeFiles } from "./family/reading.mjs";
+import { STORING_GROUPS, measureStoring } from "./family/storing.mjs";
+
+const GROUPS = Object.keys({ ...STORING_GROUPS, ...READING_GROUPS });
+
+/** @param wanted groups of rows, separated by commas */
+export async function benchImageFamily(wanted = GROUPS.join()) {
+  const groups = wanted.split(",");
+  if (!groups.every((name) => GROUPS.includes(name))) {
+    throw new Error(`image-family=${wanted}: the groups are ${GROUPS.join(", ")}`);
+  }
+  const storing = groups.filter((name) => name in STORING_GROUPS);
+  const reading = groups.filter((name) => name in READING_GROUPS);
+  // These need the network the first time.
+  await debianLayer();
+  if (groups.includes("equal-files")) await libraryLayers();
+  if (groups.includes("large-builds")) await fillerLayers();
+  const release = reading.length > 0 ? await prepareWholeFiles() : undefined;
+  const measureGroups = (names, more) =>
+    names.length > 0 ? measureIsolated(import.meta.url, { groups: names, ...more }) : [];
+  return [...(await measureGroups(storing)), ...(await measureGroups(reading, { release }))];
+}
+
+export async function measure({ groups, release }) {
+  const measureGroups = release === undefined ? measureStoring : measureReading;
+  const rows = [];
+  for await (const row of measureGroups(await startCountingRegistry(), groups, release)) {
+    rows.push(row);
+  }
+  return rows;
+}
