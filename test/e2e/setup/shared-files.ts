@@ -29,7 +29,8 @@ export async function startProgram(container: string, command = "/probe stay") {
     `exec -d ${container} sh -c`,
     `exec ${command} <>${pipe}.in 1<>${pipe}.out 2>&1`,
   );
-  return (line: string) => sh(container, `echo "${line}" >${pipe}.in; head -n1 ${pipe}.out`);
+  // The output is opened first, because a pipe loses its content when the program ends.
+  return (line: string) => sh(container, `exec <${pipe}.out; echo "${line}" >${pipe}.in; head -n1`);
 }
 
 export async function restartDaemon(): Promise<void> {
