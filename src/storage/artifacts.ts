@@ -42,6 +42,7 @@ import { dropFolder, makeFolders, replaceFile, syncFile, syncFolder } from "./du
 import {
   CHUNKS,
   PACKAGES,
+  REMOVED,
   ROOTFS,
   prepareFolders,
   readInventory,
@@ -584,7 +585,7 @@ class FileArtifactStore implements ArtifactStore {
       this.#log.debug("an artifact's bytes are kept", { digest: `sha256:${hex}`, reason });
       return false;
     }
-    const staging = this.#stagingPath();
+    const staging = `${this.#stagingPath()}${REMOVED}${hex}`;
     if (!(await isLost(this.#path(hex)))) await rename(this.#path(hex), staging);
     await syncFolder(this.#folders.bytes);
     this.#held.delete(hex);

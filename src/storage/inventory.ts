@@ -26,6 +26,8 @@ export const ROOTFS = "rootfs.ext4";
 export const CHUNKS = "chunks.bin";
 /** Not `.json`, which sidecars have. */
 export const PACKAGES = "packages.gz";
+/** In the name of a folder in `staging`, precedes the digest that is being removed. */
+export const REMOVED = "-removed-";
 const SIDECAR = /^(.+?)\.json(\.bad)?$/;
 const HEX = /^[0-9a-f]{64}$/;
 const PARALLEL = 16;
@@ -72,6 +74,12 @@ export interface ArtifactFolders {
 
 /** Creates the folders, and empties those whose content does not outlive the process. */
 export async function prepareFolders(folders: ArtifactFolders): Promise<void> {
+  // A packed image's manifest goes after its folder, and would keep its chunks after a crash.
+  for (const name of await readdir(folders.staging).catch(() => [])) {
+    const [, hex = ""] = name.split(REMOVED);
+    if (!HEX.test(hex) || (await isThere(join(folders.bytes, hex)))) continue;
+    await rm(heldManifestPath(folders.chunks, `sha256:${hex}`), { force: true, recursive: true });
+  }
   for (const folder of [folders.staging, folders.scratch]) {
     await rm(folder, { recursive: true, force: true });
   }

@@ -2,9 +2,16 @@
  * Finds what a daemon must never leave on the disk or in the process table, whatever happened to
  * it.
  */
+import { hash } from "node:crypto";
 import { readFile, readdir, readlink } from "node:fs/promises";
 import { join } from "node:path";
-import { encodeChunkManifest } from "../../src/domain/index.ts";
+import {
+  chunkHash,
+  decodeChunkManifest,
+  encodeChunkManifest,
+  listDataChunks,
+} from "../../src/domain/index.ts";
+import { ChunkReader } from "../../src/formats/packs/chunk-reader.ts";
 import { processesBelow, type TestDaemon } from "./daemon.ts";
 import { sparseManifest } from "./sparse.ts";
 
@@ -16,6 +23,16 @@ async function filesBelow(dir: string): Promise<string[]> {
   return entries
     .filter((e) => !e.isDirectory() && !isTrial(e.name))
     .map((e) => join(e.parentPath, e.name));
+}
+
+async function brokenChunks(dir: string, hex: string): Promise<string[]> {
+  const bytes = await readFile(join(dir, "held", hex));
+  if (hash("sha256", bytes) !== hex) return [`${dir}/held/${hex} is damaged`];
+  const manifest = decodeChunkManifest(bytes);
+  const reader = new ChunkReader(dir);
+  const lost = listDataChunks(manifest).filter((index) => !reader.read(chunkHash(manifest, index)));
+  reader.close();
+  return lost.map((index) => `${dir} lacks chunk ${index} of ${hex}`);
 }
 
 /**
@@ -30,6 +47,8 @@ async function brokenArtifacts(dataDir: string): Promise<string[]> {
     }
   }
   const bytes = join(dataDir, "artifacts/sha256");
+  const chunks = join(dataDir, "artifacts/chunks");
+  const held = await readdir(join(chunks, "held")).catch((): string[] => []);
   for (const hex of await readdir(bytes).catch(() => [])) {
     const dir = join(bytes, hex);
     const names = await readdir(dir);
@@ -38,6 +57,10 @@ async function brokenArtifacts(dataDir: string): Promise<string[]> {
     const known = new Set(["rootfs.ext4", "chunks.bin", "packages.gz", ...sidecars]);
     for (const name of names) if (!known.has(name)) problems.push(`${dir}/${name} is left over`);
     try {
+      if (held.includes(hex)) {
+        problems.push(...(await brokenChunks(chunks, hex)));
+        continue;
+      }
       const said = await readFile(join(dir, "chunks.bin"));
       const { digest, manifest } = await sparseManifest(join(dir, "rootfs.ext4"));
       if (digest !== `sha256:${hex}`) problems.push(`${dir} has digest ${digest}`);

@@ -9,6 +9,7 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { packIndexPath } from "../../domain/core.ts";
 import { ENTRY_BYTES, KEY_BYTES, isEmptyEntry, toBuffer } from "./entries.ts";
+import { isLostFile } from "./pack-file.ts";
 
 const MAGIC = "TCINDEX1";
 export const BUCKET_BYTES = 64 * ENTRY_BYTES;
@@ -16,8 +17,6 @@ const AT = { bits: 8, salt: 16, end: 32 } as const;
 export const SALT_BYTES = AT.end - AT.salt;
 export const MIN_INDEX_BITS = 4;
 const MAX_BITS = 30;
-/** After these errors a new index takes the place of the file. */
-const LOST = new Set<unknown>(["ENOENT", "ELOOP", "EIO", "EUCLEAN"]);
 
 export interface IndexShape {
   readonly bits: number;
@@ -76,7 +75,7 @@ export class IndexFile implements IndexShape {
     try {
       fd = openSync(path, flags);
     } catch (error) {
-      if (LOST.has((error as NodeJS.ErrnoException).code)) return undefined;
+      if (isLostFile(error)) return undefined;
       throw error;
     }
     let file: IndexFile | undefined;

@@ -8,7 +8,7 @@
  *            set if it is deflated, and the data: the chunk without the zeros at its end
  */
 import { hash } from "node:crypto";
-import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { constants, deflateRawSync, inflateRawSync } from "node:zlib";
 import { CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES, isNoFile, packPath } from "../../domain/core.ts";
@@ -22,6 +22,22 @@ const DEFLATED = 2 ** 31;
 /** A prime, so that the samples do not follow the layout of inodes or blocks. */
 const SAMPLE_STEP = 251;
 const ZEROS = Buffer.alloc(512);
+
+const LOST = new Set<unknown>(["ENOENT", "ELOOP", "EIO", "EUCLEAN"]);
+
+/** Other errors, such as too many open files, say nothing about a file's content. */
+export const isLostFile = (error: unknown): boolean =>
+  LOST.has((error as NodeJS.ErrnoException).code);
+
+/** Returns a pack's size, and 0 for a pack that is lost. */
+export function measurePack(dir: string, pack: number): number {
+  try {
+    return statSync(packPath(dir, pack)).size;
+  } catch (error) {
+    if (isLostFile(error)) return 0;
+    throw error;
+  }
+}
 
 export function encodePackHeader(digest = ""): Buffer {
   const header = Buffer.alloc(PACK_HEADER_BYTES);

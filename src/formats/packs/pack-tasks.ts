@@ -17,7 +17,7 @@ import {
 } from "../../domain/core.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { decodeEntry, splitEntries } from "./entries.ts";
-import { readRecordSync, recordHash, scanPack, verifyEntry } from "./pack-file.ts";
+import { isLostFile, readRecordSync, recordHash, scanPack, verifyEntry } from "./pack-file.ts";
 import { PackWriter, writeAll } from "./pack-writer.ts";
 import { surveyPacks } from "./survey.ts";
 
@@ -96,8 +96,7 @@ const TASKS = {
       try {
         if (verifyEntry(readRecordSync(input.dir, decodeEntry(entry)), entry)) continue;
       } catch (error) {
-        // Other errors, such as too many open files, say nothing about the record.
-        if ((error as NodeJS.ErrnoException).code !== "EIO") throw error;
+        if (!isLostFile(error)) throw error;
       }
       damaged.push(entry);
     }

@@ -1,19 +1,18 @@
 /** Finds out which chunks of the kept packs are in use, and by which image. Changes nothing. */
 import { hash } from "node:crypto";
-import { readFileSync, readSync, statSync } from "node:fs";
+import { readFileSync, readSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   decodeChunkManifest,
   digestToHex,
   errorText,
   isCachePack,
-  packPath,
   type ChunkRoot,
 } from "../../domain/core.ts";
 import { ChunkMarks, FIRST_USER, SHARED, UNUSED } from "./chunk-marks.ts";
 import { ENTRY_BYTES, decodeEntry, isEmptyEntry, toKey } from "./entries.ts";
 import { BUCKET_BYTES, IndexFile, bucketPosition } from "./index-file.ts";
-import { PACK_HEADER_BYTES, scanPack } from "./pack-file.ts";
+import { PACK_HEADER_BYTES, measurePack, scanPack } from "./pack-file.ts";
 
 const BUCKETS_PER_TURN = 256;
 
@@ -103,7 +102,7 @@ export async function surveyPacks(input: SurveyInput, signal: AbortSignal): Prom
     });
     const sizes = input.packs.map((pack) => ({
       pack,
-      fileBytes: statSync(packPath(input.dir, pack), { throwIfNoEntry: false })?.size ?? 0,
+      fileBytes: measurePack(input.dir, pack),
     }));
     const isWasteful = ({ pack, fileBytes }: (typeof sizes)[number]) => {
       const used = byPack.get(pack) ?? 0;

@@ -10,7 +10,6 @@
  *   that are open, whose threads may have found a chunk there. Their entries restore the pack.
  */
 import { randomInt } from "node:crypto";
-import { statSync } from "node:fs";
 import { open, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -32,6 +31,7 @@ import {
 } from "../../domain/index.ts";
 import { ENTRY_BYTES, decodeEntry, toBuffer } from "../../formats/packs/entries.ts";
 import type { ChunkLocation } from "../../formats/packs/entries.ts";
+import { measurePack } from "../../formats/packs/pack-file.ts";
 import { runPackTask, type RunPackTask } from "../../formats/packs/pack-tasks.ts";
 import { syncFolder } from "../durable.ts";
 import { ENTRIES_PER_TURN, PackIndex } from "./pack-index.ts";
@@ -154,7 +154,7 @@ export class PackStore {
     // An operator may have removed a pack, and a fetch that is under way makes packs longer.
     const isInPack = ({ pack, offset, length }: ChunkLocation): boolean => {
       if (offset + length > (sizes.get(pack) ?? 0)) {
-        sizes.set(pack, statSync(packPath(this.dir, pack), { throwIfNoEntry: false })?.size ?? 0);
+        sizes.set(pack, measurePack(this.dir, pack));
       }
       return offset + length <= (sizes.get(pack) ?? 0);
     };

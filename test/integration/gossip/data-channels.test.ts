@@ -13,6 +13,7 @@ import {
 import { TLS } from "../../../src/gossip/channels/tls.ts";
 import { openChunkNode, randomChunks, range } from "../../support/chunks.ts";
 import { compileSource } from "../../support/compile.ts";
+import { numberedChunks, publishPacked, readArtifact } from "../../support/packs.ts";
 import { realClock } from "../../support/real-clock.ts";
 import {
   imageBytes,
@@ -72,6 +73,26 @@ async function openChannels(
 }
 
 describe("data channels", () => {
+  it("carry only the lacking chunks of a packed image, from packs into packs", () =>
+    withNet(async (net) => {
+      const a = await openChunkNode(net, "a", { dataChannels: createChannels() });
+      const b = await openChunkNode(net, "b", { dataChannels: createChannels() });
+      await openChannels(net, a, [b]);
+      b.store.packed.enable(() => true);
+      await publishPacked(b.store, "base", numberedChunks(range(1, 200)));
+      const bytes = numberedChunks([...range(0, 300), 250, 0]);
+      const artifact = await publishPacked(a.store, "image", bytes);
+      const { digest, ext4_size_bytes: size_bytes } = artifact;
+      net.hold("a", "image", { artifact_id: "image", digest, size_bytes, complete: true });
+      const before = { streamed: streamed(net), received: b.swarm.counters()["received_bytes"]! };
+      await b.swarm.fetch(artifact, { signal: never });
+      expect(b.store.find("image")).toMatchObject({ isPacked: true });
+      expect((await readArtifact(b.store, "image")).equals(bytes)).toBe(true);
+      const received = b.swarm.counters()["received_bytes"]! - before.received;
+      expect(received).toBeLessThanOrEqual(101 * CHUNK_SIZE_BYTES);
+      expect(streamed(net) - before.streamed).toBeLessThan(CHUNK_SIZE_BYTES);
+    }));
+
   it("carry an artifact to several nodes; the members' connections only carry small messages", () =>
     withNet(async (net) => {
       const ids = ["a", "b", "c", "d"];
