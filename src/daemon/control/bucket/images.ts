@@ -89,7 +89,9 @@ export class BucketImages implements ItemSource {
       upload: (signal) => {
         const file = {
           digest,
-          similar: [this.#findSimilar(artifacts) ?? []].flat(),
+          similar: [
+            ...new Set([this.#findRelated(artifacts), this.#findSimilar(artifacts)]),
+          ].flatMap((one) => one ?? []),
           manifest: () => store.manifest(digest),
           read: async (indexes: readonly number[]) =>
             Buffer.concat(await store.readChunks(digest, indexes)),
@@ -97,6 +99,18 @@ export class BucketImages implements ItemSource {
         return entries.write(key, [file], signal);
       },
     };
+  }
+
+  /** The image in the bucket that has the most bytes in common parts, such as a base. */
+  #findRelated(artifacts: readonly ArtifactRecord[]): string | undefined {
+    const { records, files } = this.#deps;
+    const keys = new Set(artifacts.flatMap(({ parts = [] }) => parts.map(({ key }) => key)));
+    let best = { digest: undefined as string | undefined, bytes: 0 };
+    for (const { digest, parts = [] } of keys.size === 0 ? [] : records.list("artifact")) {
+      const bytes = parts.reduce((sum, part) => sum + (keys.has(part.key) ? part.bytes : 0), 0);
+      if (bytes > best.bytes && files.isIntact(digest)) best = { digest, bytes };
+    }
+    return best.digest;
   }
 
   /** The newest other version of the image in the bucket. */
