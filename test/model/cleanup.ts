@@ -66,7 +66,8 @@ const KEPT: Readonly<Record<string, RegExp>> = {
   "outboxes of deleted templates, until the next sweep": /^entry cluster outbox-/,
   "the key of secrets, and certificate authorities": /^(file secret-keys\/|entry authority )/,
   "single values of the node": /^row setting [^/]+$/,
-  "the cache of on-demand images": /^file artifacts\/chunks\//,
+  "the cache of on-demand images, and their index":
+    /^file artifacts\/chunks\/(cache\/|images\/|server\/|index$)/,
 };
 
 /** The other tables are histories, or belong to the protocols between members. */
