@@ -335,7 +335,9 @@ export const configSchema = z.strictObject({
       "must be a size of at least 16Mi, such as 20Gi",
     )
     .default("20Gi")
-    .describe("disk space for chunks of on-demand images; the least recently used go first"),
+    .describe(
+      "disk space for chunks of on-demand images that other nodes hold; the least recently used go first",
+    ),
   sandbox_pool_size: z
     .union([z.literal("auto"), count(0, 64)], "must be auto or a whole number from 0 to 64")
     .default(LIMITS.sandboxPoolSize)
