@@ -4,6 +4,9 @@ import type { RunProgress } from "./rootfs-run.ts";
 /** Shortest time between two progress reports. People need no more. */
 const INTERVAL_MS = 200;
 
+const sumBytes = (layers: readonly LayerDescriptor[]): number =>
+  layers.reduce((sum, layer) => sum + layer.sizeBytes, 0);
+
 /**
  * Combines the progress of sources and build, limits the rate of reports, and measures the phases.
  * PULLING lasts until the first layer's bytes are being unpacked.
@@ -17,18 +20,20 @@ export class BuildMeter {
   #reported = Number.NEGATIVE_INFINITY;
   #progress: RootfsBuildProgress;
 
+  /** @param skipped number of the lowest layers that are not read, and count as done */
   constructor(
     clock: Clock,
     layers: readonly LayerDescriptor[],
     report?: (progress: RootfsBuildProgress) => void,
+    skipped = 0,
   ) {
     this.#clock = clock;
     this.#report = report;
     this.#started = this.#phaseStarted = clock.monotonic();
     this.#progress = {
-      downloadedBytes: 0,
-      totalBytes: layers.reduce((sum, layer) => sum + layer.sizeBytes, 0),
-      completedLayers: 0,
+      downloadedBytes: sumBytes(layers.slice(0, skipped)),
+      totalBytes: sumBytes(layers),
+      completedLayers: skipped,
       totalLayers: layers.length,
       entries: 0,
       writtenBytes: 0,

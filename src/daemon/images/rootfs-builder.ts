@@ -1,16 +1,25 @@
 /** Implements `RootfsBuilder`. Each build runs in threads of its own (thread-build.ts). */
 import { availableParallelism } from "node:os";
-import type { Clock, ResolvedImage, RootfsBuilder, RootfsBuildResult } from "../../domain/index.ts";
+import type {
+  Clock,
+  PackedBuildHooks,
+  PackedBuildResult,
+  ResolvedImage,
+  RootfsBuilder,
+  RootfsBuildOptions,
+} from "../../domain/index.ts";
 import { BuildMeter } from "./build-meter.ts";
 import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
+import { listLayerKeys } from "./layer-keys.ts";
 import { LAYER_LIMITS, type LayerLimits } from "../../formats/tar/limits.ts";
 import { evenPieces, ownMemory } from "../../formats/compression/pieces.ts";
 import { withLocationInMessage } from "../../formats/image-error.ts";
 import type { RunHooks, RunRequest, RunResult } from "./rootfs-run.ts";
-import { ThreadBuild } from "./thread-build.ts";
+import { ThreadBuild, type ThreadBuildInput } from "./thread-build.ts";
 
-type BuildOptions = Parameters<RootfsBuilder["build"]>[2];
+/** A build into a file has nothing to report about packs. */
+const NO_PACKS: PackedBuildHooks = { onEntries: () => undefined, onState: () => undefined };
 
 export interface RootfsBuilderDeps {
   readonly clock: Clock;
@@ -24,51 +33,55 @@ export interface RootfsBuilderDeps {
   readonly cores?: number;
 }
 
-export function createRootfsBuilder(deps: RootfsBuilderDeps): RootfsBuilder {
-  const threadEntry = deps.threadEntry === undefined ? THREAD_ENTRY : deps.threadEntry;
+export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBuilder> {
+  const entry = deps.threadEntry === undefined ? THREAD_ENTRY : deps.threadEntry;
+  const limits = { ...LAYER_LIMITS, ...deps.limits };
+
+  async function build(
+    image: ResolvedImage,
+    output: RunRequest["output"],
+    options: RootfsBuildOptions,
+    hooks: PackedBuildHooks,
+  ): Promise<PackedBuildResult> {
+    const { signal } = options;
+    signal?.throwIfAborted();
+    const skipped = "states" in output ? output.states.length : 0;
+    const meter = new BuildMeter(deps.clock, image.layers, options.onProgress, skipped);
+    const request: RunRequest = {
+      output,
+      imageDigest: image.digest,
+      layers: image.layers.map(({ digest, diffId, sizeBytes }) => {
+        return { digest, diffId, sizeBytes };
+      }),
+      inject: options.inject ?? {},
+      freeBytes: options.freeBytes ?? FREE_BYTES,
+      limits,
+    };
+    const input = { request, image, meter, signal, hooks };
+    const cores = deps.cores ?? availableParallelism();
+    const work =
+      entry === null ? buildHere(input) : new ThreadBuild({ ...input, cores, entry }).run();
+    const result = await work.catch((error: unknown) => {
+      throw withLocationInMessage(error, image);
+    });
+    return { ...result, timings: meter.end() };
+  }
+
   return {
-    async build(image, outputPath, options) {
-      options.signal?.throwIfAborted();
-      const meter = new BuildMeter(deps.clock, image.layers, options.onProgress);
-      const request: RunRequest = {
-        outputPath,
-        imageDigest: image.digest,
-        layers: image.layers.map(({ digest, diffId, sizeBytes }) => {
-          return { digest, diffId, sizeBytes };
-        }),
-        inject: options.inject ?? {},
-        freeBytes: options.freeBytes ?? FREE_BYTES,
-        sync: options.sync,
-        limits: { ...LAYER_LIMITS, ...deps.limits },
-      };
-      const { signal } = options;
-      const cores = deps.cores ?? availableParallelism();
-      const work =
-        threadEntry === null
-          ? buildHere(request, image, options, meter)
-          : new ThreadBuild({ request, image, meter, signal, cores, entry: threadEntry }).run();
-      const result = await work.catch((error: unknown) => {
-        throw withLocationInMessage(error, image);
-      });
-      return toBuildResult(result, meter);
+    build: (image, path, options) => build(image, { path, sync: options.sync }, options, NO_PACKS),
+    packed: {
+      listKeys: (image, project) => listLayerKeys(image.layers, project, limits),
+      build: (image, output, options) => build(image, output, options, options),
     },
   };
 }
 
-const toBuildResult = (result: RunResult, meter: BuildMeter): RootfsBuildResult => ({
-  ...result,
-  timings: meter.end(),
-});
-
-async function buildHere(
-  request: RunRequest,
-  image: ResolvedImage,
-  { signal }: BuildOptions,
-  meter: BuildMeter,
-): Promise<RunResult> {
+async function buildHere(input: Omit<ThreadBuildInput, "cores" | "entry">): Promise<RunResult> {
+  const { request, image, meter, signal } = input;
   const { layerContent } = await import("./layers/layer-content.ts");
   const { runBuild } = await import("./rootfs-run.ts");
   const hooks: RunHooks = {
+    ...input.hooks,
     signal,
     openContent: (index, facts) => {
       const blob = image.openLayer(index, { signal, onBytes: meter.onBytes });

@@ -1,6 +1,6 @@
 /** Messages between the daemon's main thread and the threads of a build. */
 import type { MessagePort } from "node:worker_threads";
-import type { ErrorCode, ErrorMeta, RootfsLocation } from "../../domain/index.ts";
+import type { ErrorCode, ErrorMeta, LayerState, RootfsLocation } from "../../domain/index.ts";
 import { AppError, ERRORS, isAppError } from "../../domain/core.ts";
 import type { LayerFacts } from "./layers/layer-content.ts";
 import type { RunProgress, RunRequest, RunResult } from "./rootfs-run.ts";
@@ -16,6 +16,8 @@ export interface SerializedError {
 
 export type FromThread =
   | { readonly kind: "progress"; readonly progress: RunProgress }
+  | { readonly kind: "entries"; readonly entries: Uint8Array }
+  | { readonly kind: "state"; readonly layer: number; readonly state: LayerState }
   | { readonly kind: "done"; readonly result: RunResult }
   | { readonly kind: "failed"; readonly error: SerializedError };
 

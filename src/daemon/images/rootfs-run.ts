@@ -1,10 +1,19 @@
 /**
- * Builds one filesystem file from one image: all layers in the manifest's order, then the injected
+ * Builds one filesystem from one image: all layers in the manifest's order, then the injected
  * files, then the filesystem's own structures. Runs in the tree thread (tree-thread.ts), or on the
  * caller's thread in tests, where a thread can't load TypeScript.
  */
 import { createHash } from "node:crypto";
-import type { InjectInputs, RootfsBuildProgress, RootfsBuildResult } from "../../domain/index.ts";
+import type {
+  InjectInputs,
+  PackedBuildHooks,
+  PackedBuildResult,
+  PackedOutput,
+  RootfsBuildProgress,
+} from "../../domain/index.ts";
+import { INODE_BYTES } from "../../formats/ext4/layout.ts";
+import { FORMAT_VERSION } from "./layer-keys.ts";
+import { LayerStates } from "./layer-states.ts";
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { LayerLimits } from "../../formats/tar/limits.ts";
@@ -13,30 +22,30 @@ import { parseCa } from "./layers/ca.ts";
 import { applyLayer } from "./layers/layer-stream.ts";
 import { Overlay } from "./layers/overlay.ts";
 import { Ext4Writer } from "./ext4/writer.ts";
+import { PackOutput } from "./ext4/pack-output.ts";
 import { readPackages } from "./packages/read-packages.ts";
 
 /**
  * Everything that determines a build, except the layers' bytes. It is sent to the thread as it is.
  */
 export interface RunRequest {
-  readonly outputPath: string;
+  readonly output: { readonly path: string; readonly sync: boolean } | PackedOutput;
   /** Digest of the image, `sha256:<hex>`. */
   readonly imageDigest: string;
   readonly layers: readonly LayerFacts[];
   readonly inject: InjectInputs;
   readonly freeBytes: number;
-  readonly sync: boolean;
   readonly limits: LayerLimits;
 }
 
-export type RunResult = Required<Omit<RootfsBuildResult, "timings">>;
+export type RunResult = Required<Omit<PackedBuildResult, "timings">>;
 
 export type RunProgress = Pick<
   RootfsBuildProgress,
   "completedLayers" | "entries" | "writtenBytes" | "phase"
 >;
 
-export interface RunHooks {
+export interface RunHooks extends PackedBuildHooks {
   /** Opens the tar archive of a layer. Reading it to its end checks its digests. */
   openContent(index: number, facts: LayerFacts): AsyncIterable<Piece>;
   /** Called for every piece, so it must be cheap. */
@@ -44,32 +53,33 @@ export interface RunHooks {
   readonly signal?: AbortSignal;
 }
 
-/** Part of every filesystem's UUID. Increase it when the same image results in different bytes. */
-const FORMAT_VERSION = 1;
+async function openTree(request: RunRequest, hooks: RunHooks) {
+  const { output, freeBytes } = request;
+  const options = { uuid: filesystemUuid(request), freeBytes };
+  if ("path" in output) {
+    return { writer: await Ext4Writer.create(output.path, { ...options, sync: output.sync }) };
+  }
+  const packs = new PackOutput(output.ticket, hooks.onEntries);
+  const writer = new Ext4Writer(packs, options);
+  return { writer, states: new LayerStates(writer, packs, output) };
+}
 
 /**
- * Builds the file, and removes it after a failure.
- * @throws AppError image_refused, image_too_large, image_digest_mismatch, ca_invalid, and errors of
- * the layers' sources
+ * Builds the filesystem, and removes its file after a failure.
+ * @throws AppError image_refused, image_too_large, image_digest_mismatch, ca_invalid,
+ * artifact_corrupt, and errors of the layers' sources
  */
 export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<RunResult> {
+  const { inject, limits } = request;
   // Checked first, so that an invalid certificate does not waste a build.
-  if (request.inject.caPem !== undefined) parseCa(request.inject.caPem);
-  const tree = await Ext4Writer.create(request.outputPath, {
-    uuid: filesystemUuid(request),
-    freeBytes: request.freeBytes,
-    sync: request.sync,
-  });
+  if (inject.caPem !== undefined) parseCa(inject.caPem);
+  const { writer, states } = await openTree(request, hooks);
   try {
-    const overlay = new Overlay(tree, request.limits);
-    let completedLayers = 0;
+    const tree = states?.tree ?? writer;
+    const overlay = new Overlay(tree, limits);
     const report = (phase: RunProgress["phase"]): void => {
       const { entries, bytes } = overlay.counts;
-      hooks.onProgress({ completedLayers, entries, writtenBytes: bytes, phase });
-    };
-    const { limits } = request;
-    const onPiece = () => {
-      report("UNPACKING");
+      hooks.onProgress({ completedLayers, entries, writtenBytes: bytes - restoredBytes, phase });
     };
     const run: LayerRun = {
       tree,
@@ -78,28 +88,37 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
       expandedBytes: 0,
       blobBytes: 0,
       signal: hooks.signal,
-      onPiece,
+      onPiece: () => report("UNPACKING"),
     };
-    for (const [index, layer] of request.layers.entries()) {
-      await applyLayer(run, index, hooks.openContent(index, layer));
+    let completedLayers = (await states?.restore(run)) ?? 0;
+    const restoredBytes = overlay.counts.bytes;
+    for (const layer of request.layers.slice(completedLayers)) {
+      await applyLayer(run, completedLayers, hooks.openContent(completedLayers, layer));
+      const state = await states?.save(run);
+      if (state !== undefined) hooks.onState(completedLayers, state);
       completedLayers++;
       report("UNPACKING");
     }
     hooks.signal?.throwIfAborted();
     report("BUILDING_EXT4");
-    const injected = await injectFiles(tree, request.inject, limits);
-    const packages = await readPackages(tree, limits, overlay.notes);
-    const made = await tree.finish();
+    const injected = await injectFiles(writer, inject, limits);
+    const packages = await readPackages(writer, limits, overlay.notes);
+    const made = await writer.finish();
     hooks.signal?.throwIfAborted();
+    const { entries, bytes } = overlay.counts;
+    const layerBytes = states?.layerBytes ?? [];
+    const otherBytes = layerBytes.reduce((rest, one) => rest - one, bytes);
+    const ownBytes = otherBytes + (inject.envd?.length ?? 0) + made.entries * INODE_BYTES;
     return {
       ...made,
-      entries: overlay.counts.entries,
+      entries,
       inject: injected,
       notes: overlay.dropped.lines(),
       packages,
+      partBytes: [...layerBytes, ownBytes],
     };
   } catch (error) {
-    await tree.abort();
+    await writer.abort();
     throw error;
   }
 }

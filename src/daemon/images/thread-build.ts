@@ -6,7 +6,7 @@
  */
 import { rm } from "node:fs/promises";
 import type { Worker } from "node:worker_threads";
-import type { ResolvedImage } from "../../domain/index.ts";
+import type { PackedBuildHooks, ResolvedImage } from "../../domain/index.ts";
 import { AppError } from "../../domain/core.ts";
 import type { BuildMeter } from "./build-meter.ts";
 import { takeThread } from "./build-threads.ts";
@@ -25,6 +25,7 @@ export interface ThreadBuildInput {
   readonly request: RunRequest;
   readonly image: ResolvedImage;
   readonly meter: BuildMeter;
+  readonly hooks: PackedBuildHooks;
   readonly signal: AbortSignal | undefined;
   readonly entry: URL;
   readonly cores: number;
@@ -38,11 +39,13 @@ export class ThreadBuild {
   /** Errors of the source by layer. They would lose their class and cause between threads. */
   readonly #sourceErrors = new Map<unknown, Error>();
   #tree: Worker | undefined;
-  #nextLayer = 0;
+  #nextLayer: number;
   #treeFailed = false;
 
   constructor(input: ThreadBuildInput) {
     this.#input = input;
+    const { output } = input.request;
+    this.#nextLayer = "states" in output ? output.states.length : 0;
   }
 
   async run(): Promise<RunResult> {
@@ -55,7 +58,8 @@ export class ThreadBuild {
       await this.#tree?.terminate();
       // A thread that fails removes its file. A thread that is terminated or crashes can't.
       const isLeft = this.#tree !== undefined && !this.#treeFailed;
-      if (isLeft) await rm(this.#input.request.outputPath, { force: true });
+      const { output } = this.#input.request;
+      if (isLeft && "path" in output) await rm(output.path, { force: true });
       throw error;
     } finally {
       this.#stop.abort();
@@ -72,7 +76,7 @@ export class ThreadBuild {
       worker.postMessage(input, ports);
       return worker.on("error", (error) => onCrash(crashError(error)));
     };
-    const plan = planThreads(request.layers, cores);
+    const plan = planThreads(request.layers, cores, this.#nextLayer);
     const contents = Array.from({ length: plan.decoders }, () => {
       const [to, from] = [createPipe(plan.blobPipeBytes), createPipe(plan.contentPipeBytes)];
       const ends = { blobs: to.reading, contents: from.writing };
@@ -85,11 +89,13 @@ export class ThreadBuild {
   }
 
   #follow(tree: Worker, resolve: (result: RunResult) => void, reject: (error: Error) => void) {
-    const { signal, meter } = this.#input;
+    const { signal, meter, hooks } = this.#input;
     const onAbort = () => reject(signal?.reason as Error);
     signal?.addEventListener("abort", onAbort, { once: true });
     tree.on("message", (message: FromThread) => {
       if (message.kind === "progress") meter.onRun(message.progress);
+      else if (message.kind === "entries") hooks.onEntries(message.entries);
+      else if (message.kind === "state") hooks.onState(message.layer, message.state);
       else if (message.kind === "done") resolve(message.result);
       else {
         this.#treeFailed = true;

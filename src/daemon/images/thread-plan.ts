@@ -19,8 +19,9 @@ export interface ThreadPlan {
   readonly treeDiffIds: readonly string[];
 }
 
-export function planThreads(layers: readonly LayerFacts[], cores: number): ThreadPlan {
-  const large = layers.filter(({ sizeBytes }) => sizeBytes >= WORTH_A_THREAD_BYTES);
+/** @param first the lowest layer that is read */
+export function planThreads(layers: readonly LayerFacts[], cores: number, first = 0): ThreadPlan {
+  const large = layers.slice(first).filter(({ sizeBytes }) => sizeBytes >= WORTH_A_THREAD_BYTES);
   const decoders = Math.max(1, Math.min(large.length, cores, MAX_DECODERS));
   // The tree thread would wait for a layer that can't be decoded ahead, so it shares the hashing.
   const isShared = ({ digest, diffId, sizeBytes }: LayerFacts) =>

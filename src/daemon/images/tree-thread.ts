@@ -1,4 +1,4 @@
-/** Applies the decoders' output to the tree in the order of the layers, and writes the file. */
+/** Applies the decoders' output to the tree in the order of the layers, and writes the image. */
 import { PipeReader } from "./layer-pipe.ts";
 import { verifyContent } from "./layers/layer-content.ts";
 import { serializeError, type FromThread, type TreeInput } from "./rootfs-messages.ts";
@@ -15,6 +15,8 @@ export async function runTree(
   let last: RunProgress | undefined;
   const hooks: RunHooks = {
     openContent: (layer) => verifyContent(reader.read(layer), diffIds[layer] ?? ""),
+    onEntries: (entries) => say({ kind: "entries", entries }),
+    onState: (layer, state) => say({ kind: "state", layer, state }),
     onProgress(progress) {
       const due =
         last?.phase !== progress.phase ||

@@ -1,6 +1,11 @@
 /** The part of the composition root that makes artifacts from images. */
 import { join } from "node:path";
-import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
+import {
+  KeyedLock,
+  type ResolvedImage,
+  type RootfsBuilder,
+  type RuntimeDriver,
+} from "../../domain/index.ts";
 import { makeFolders } from "../../storage/durable.ts";
 import { serveJobRpc } from "../control/jobs/job-rpc.ts";
 import { Variants } from "../control/templates/variants.ts";
@@ -9,6 +14,7 @@ import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
 import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/builder.ts";
+import { PackedConversions } from "../control/artifacts/packed-conversions.ts";
 import { neededBytes } from "../images/disk-space.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../images/rootfs-builder.ts";
@@ -136,12 +142,20 @@ export function createBuilds(
     grace,
     files,
   });
+  const reserveSpace = (image: Pick<ResolvedImage, "layers">) =>
+    space.reserve(neededBytes(image), "build");
+  const { packed } = state.store;
+  const conversions =
+    packed &&
+    builder.packed &&
+    new PackedConversions({ packed, builder: builder.packed, reserveSpace });
   const artifacts = createArtifacts({
     ...forModule(state, "artifacts"),
     cleanup,
     files,
     builder,
-    reserveSpace: (image) => space.reserve(neededBytes(image), "build"),
+    conversions,
+    reserveSpace,
     isBuilding,
     confirmBuilding: async (builder) =>
       isLedBy(

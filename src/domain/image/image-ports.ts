@@ -1,5 +1,6 @@
 /** Ports that read OCI images and build root filesystems from them. */
 import type { ProjectReach } from "../access/project-reach.ts";
+import type { PackTicket } from "../base/chunk-layout.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { ImageExtras } from "./image-inspection.ts";
 import type { PackageList } from "./packages.ts";
@@ -111,6 +112,8 @@ export interface RootfsBuildOptions {
   /** Bytes that a guest can write. 256 MiB by default. */
   readonly freeBytes?: number;
   readonly inject?: InjectInputs;
+  readonly signal?: AbortSignal;
+  readonly onProgress?: (progress: RootfsBuildProgress) => void;
 }
 
 export interface RootfsBuildProgress {
@@ -141,7 +144,55 @@ export interface RootfsBuildResult {
   readonly timings: Readonly<Record<string, number>>;
 }
 
+/**
+ * What a layer has added to a conversion. It names chunks in packs: first those of a log of the
+ * layer's changes, then those of its files. The files may include some that a later layer deletes,
+ * so no guest may read a state.
+ */
+export type LayerState = ChunkManifest;
+
+export interface PackedOutput {
+  /** Must allow reuse. */
+  readonly ticket: PackTicket;
+  /** As `listKeys` returns them. */
+  readonly keys: readonly string[];
+  /** The states of the lowest layers, which are then not opened. The store has their chunks. */
+  readonly states: readonly LayerState[];
+}
+
+export interface PackedBuildHooks {
+  /** Receives entries for `PackSession.add`. */
+  readonly onEntries: (entries: Uint8Array) => void;
+  /** Called for each layer that has a key and was read, after the entries of its chunks. */
+  readonly onState: (layer: number, state: LayerState) => void;
+}
+
+export interface PackedBuildResult extends RootfsBuildResult {
+  /** The bytes of files that the layer of each key adds, and then the bytes of everything else. */
+  readonly partBytes: readonly number[];
+}
+
+export interface PackedRootfsBuilder {
+  /**
+   * Returns a key for each layer, up to the first whose content cannot be verified. A key stands
+   * for the project, the layer and all layers below it.
+   */
+  listKeys(image: Pick<ResolvedImage, "layers">, project: string | undefined): string[];
+  /**
+   * Like `RootfsBuilder.build`, with the same result, but writes the chunks into packs.
+   * @throws AppError also artifact_corrupt if a state or a chunk cannot be read, with the `layer`
+   * of a damaged state
+   */
+  build(
+    image: ResolvedImage,
+    output: PackedOutput,
+    options: RootfsBuildOptions & PackedBuildHooks,
+  ): Promise<PackedBuildResult>;
+}
+
 export interface RootfsBuilder {
+  /** Absent where there is no chunk store. */
+  readonly packed?: PackedRootfsBuilder;
   /**
    * Streams the layers into a new ext4 file at `outputPath`, and flushes it if `sync` is set.
    * Removes the file on failure.
@@ -151,10 +202,6 @@ export interface RootfsBuilder {
   build(
     image: ResolvedImage,
     outputPath: string,
-    options: RootfsBuildOptions & {
-      sync: boolean;
-      signal?: AbortSignal;
-      onProgress?: (progress: RootfsBuildProgress) => void;
-    },
+    options: RootfsBuildOptions & { sync: boolean },
   ): Promise<RootfsBuildResult>;
 }

@@ -16,8 +16,19 @@ const KINDS = {
 /** Length of an example in a line. */
 const EXAMPLE_CHARACTERS = 200;
 
+type Found = [kind: keyof typeof KINDS, { count: number; readonly example: string }];
+
 export class Dropped {
-  readonly #found = new Map<keyof typeof KINDS, { count: number; readonly example: string }>();
+  #found = new Map<Found[0], Found[1]>();
+
+  /** The counts as plain data, so that another build can continue with them. */
+  get counts(): readonly Found[] {
+    return structuredClone([...this.#found]);
+  }
+
+  set counts(found: readonly Found[]) {
+    this.#found = new Map(structuredClone(found));
+  }
 
   /** @param example readable text, such as an entry's name */
   add(kind: keyof typeof KINDS, example: () => string): void {

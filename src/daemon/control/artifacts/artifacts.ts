@@ -13,6 +13,7 @@ import {
   errorText,
   fingerprintInput,
   parseSizeBytes,
+  projectField,
   timestampNow,
   qualifiedName,
   type ArtifactRecord,
@@ -30,6 +31,8 @@ import type { Builder } from "./builder.ts";
 import type { Reservation } from "../disk/space.ts";
 import type { Cleanup, ReleaseOptions } from "./cleanup.ts";
 import { encodePackages } from "./package-lists.ts";
+import { trackWrites, type Conversion } from "./conversion.ts";
+import type { PackedConversions } from "./packed-conversions.ts";
 import { describeOrigin, type Provenances } from "./provenance.ts";
 import { createRecovery } from "./recovery.ts";
 
@@ -45,6 +48,7 @@ export interface ArtifactSpec {
   readonly artifactId: string;
   readonly fingerprint: string;
   readonly buildKey: string;
+  readonly project?: string;
 }
 
 export interface EnsureHooks {
@@ -94,6 +98,8 @@ export interface ArtifactDeps extends NodeDeps<
 > {
   readonly folders: Pick<Folders, "remove">;
   readonly builder: RootfsBuilder;
+  /** Absent where there is no chunk store. */
+  readonly conversions?: Pick<PackedConversions, "planParts" | "convert"> | undefined;
   readonly cleanup: Pick<Cleanup, "release">;
   readonly provenances: Pick<Provenances, "sign" | "getStatus">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
@@ -128,7 +134,7 @@ interface Claimant {
 }
 
 export function createArtifacts(deps: ArtifactDeps): Artifacts {
-  const { records, facts, store, clock } = deps;
+  const { records, facts, store, clock, conversions } = deps;
   const oneBuild = new KeyedLock();
   const iso = () => timestampNow(clock);
   const deadline = () => Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
@@ -196,6 +202,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       }
       const isUsable = isAvailable(current) && !isForged;
       if (isUsable || isBuiltByOther(current, builder, ended)) return undefined;
+      const parts = request.on_demand === true ? conversions?.planParts(image, spec) : undefined;
       return {
         artifact_id: spec.artifactId,
         template_spec_fingerprint: spec.fingerprint,
@@ -206,6 +213,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         ext4_size_bytes: 0,
         data_bytes: 0,
         entries: 0,
+        ...(parts && { parts }),
         writable_layer_size: request.writable_layer_size,
         image_config: { ...image.config } as NonNullable<ArtifactRecord["image_config"]>,
         status: artifactMachine.next(spec.artifactId, current?.status ?? "PENDING", "build"),
@@ -222,7 +230,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     });
 
   const ready = (
-    { builder: _ended, ...claimed }: ArtifactRecord,
+    { builder: _ended, parts: _planned, ...claimed }: ArtifactRecord,
     made: Partial<ArtifactRecord>,
   ): ArtifactRecord => ({
     ...claimed,
@@ -247,6 +255,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         ext4_size_bytes: other.ext4_size_bytes,
         data_bytes: other.data_bytes,
         entries: other.entries,
+        ...(other.parts && { parts: other.parts }),
         // The bytes come from there, whatever this request calls the image.
         ...(other.provenance === undefined ? {} : { provenance: other.provenance }),
         cube_egress_ca_baked: other.cube_egress_ca_baked,
@@ -258,29 +267,37 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     return undefined;
   };
 
-  const buildBytes = async (
+  const buildFile = async (conversion: Conversion): Promise<ArtifactRecord> => {
+    const { claimed, image } = conversion;
+    const scratch = store.scratchPath(`${claimed.artifact_id}.ext4`);
+    await deps.folders.remove(scratch);
+    const reservation = await deps.reserveSpace(image);
+    try {
+      const onProgress = trackWrites(reservation, conversion);
+      const result = await deps.builder.build(image, scratch, {
+        ...conversion,
+        sync: true,
+        onProgress,
+      });
+      const { artifact, packages } = await conversion.describe(result);
+      await store.publish(scratch, result.manifest, { artifact }, packages);
+      return artifact;
+    } catch (error) {
+      await deps.folders.remove(scratch);
+      throw error;
+    } finally {
+      reservation.release();
+    }
+  };
+
+  const buildBytes = (
     claimed: ArtifactRecord,
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
-    hooks: EnsureHooks,
+    { signal, onProgress, onLog }: EnsureHooks,
   ): Promise<ArtifactRecord> => {
-    const scratch = store.scratchPath(`${claimed.artifact_id}.ext4`);
-    await deps.folders.remove(scratch);
-    const reservation = await deps.reserveSpace(image);
-    let written = 0;
-    try {
-      const result = await deps.builder.build(image, scratch, {
-        sync: true,
-        freeBytes: freeBytes(request),
-        inject: injection.inputs,
-        signal: hooks.signal,
-        onProgress(progress) {
-          reservation.wrote(progress.writtenBytes - written);
-          written = progress.writtenBytes;
-          hooks.onProgress(progress);
-        },
-      });
+    const describe: Conversion["describe"] = async (result, parts) => {
       const packages = result.packages && (await encodePackages(result.packages));
       const origin = describeOrigin(image, request, injection, { ...result, packages });
       const provenance = await deps.provenances.sign(origin);
@@ -290,18 +307,17 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         ext4_size_bytes: result.sizeBytes,
         data_bytes: result.dataBytes,
         entries: result.entries,
+        ...(parts && { parts }),
         cube_egress_ca_baked: result.inject.ca_baked,
         cube_egress_ca_targets_written: result.inject.ca_targets_written,
       });
-      for (const note of result.notes) hooks.onLog(note);
-      await store.publish(scratch, result.manifest, { artifact }, packages?.bytes);
-      return artifact;
-    } catch (error) {
-      await deps.folders.remove(scratch);
-      throw error;
-    } finally {
-      reservation.release();
-    }
+      for (const note of result.notes) onLog(note);
+      return { artifact, packages: packages?.bytes };
+    };
+    const options = { freeBytes: freeBytes(request), inject: injection.inputs, signal, onProgress };
+    const conversion = { ...options, claimed, image, onLog, describe };
+    const isPacked = claimed.parts !== undefined && conversions !== undefined;
+    return isPacked ? conversions.convert(conversion) : buildFile(conversion);
   };
 
   /** Resolves when the artifact's record has changed, or after a while. */
@@ -422,6 +438,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         artifactId: toArtifactId(fingerprint),
         fingerprint,
         buildKey: hash(JSON.stringify(bytes)),
+        ...projectField(owner ?? {}),
       };
     },
     ensure,

@@ -26,6 +26,12 @@ const RUN_FILES = 24;
 /** Longest run of blocks that one extent can describe. */
 const MAX_EXTENT = 32_768;
 
+/** Everything that decides where the next file is placed. */
+export interface AllocatorPosition {
+  readonly next: number;
+  readonly afterLarge: boolean;
+}
+
 export class Allocator {
   #next = RESERVED_BLOCKS;
   #afterLarge = false;
@@ -34,6 +40,15 @@ export class Allocator {
   /** First block after the last placed one. */
   get end(): number {
     return this.#next;
+  }
+
+  get position(): AllocatorPosition {
+    return { next: this.#next, afterLarge: this.#afterLarge };
+  }
+
+  set position({ next, afterLarge }: AllocatorPosition) {
+    this.#next = next;
+    this.#afterLarge = afterLarge;
   }
 
   /** Released blocks, in the order of their release. */

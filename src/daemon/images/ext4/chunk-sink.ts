@@ -1,21 +1,18 @@
 /**
- * Writes the image file. Bytes are collected in slabs of 16 chunks. When a slab is complete, each
- * of its chunks is hashed once, chunks of zeros are skipped, and the rest is written in long runs.
- * Bytes may go anywhere in an open slab. A closed slab is read back when it changes again, which
- * only happens to chunks with released blocks.
+ * Cuts the image into chunks. Bytes are collected in slabs of 16 chunks. When a slab is complete,
+ * each of its chunks is hashed once, chunks of zeros are skipped, and the rest is stored in long
+ * runs. Bytes may go anywhere in an open slab. A stored chunk is read back when it changes again,
+ * which only happens to chunks with released blocks, and to the last chunk of a layer.
  */
 import assert from "node:assert";
 import { hash } from "node:crypto";
-import { read as readCallback, readSync, write as writeCallback } from "node:fs";
-import { open, type FileHandle } from "node:fs/promises";
 import { AppError, CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES } from "../../../domain/core.ts";
+import { toWriteFailure, type ChunkOutput } from "./chunk-output.ts";
 
 const SLAB_CHUNKS = 16;
 const SLAB_BYTES = SLAB_CHUNKS * CHUNK_SIZE_BYTES;
 /** Number of slabs being written. Above half of it, `pressure` makes callers wait. */
 const MAX_PENDING = 8;
-/** Reads up to this size don't leave the thread. */
-const SMALL_BYTES = 16 * 1024;
 const ZERO_CHUNK = Buffer.alloc(CHUNK_SIZE_BYTES);
 
 interface Slab {
@@ -25,20 +22,22 @@ interface Slab {
   touched: number;
 }
 
+/** Chunks that are not zeros: their indexes in the image, and their hashes in the same order. */
+export interface StoredChunks {
+  readonly indexes: readonly number[];
+  readonly hashes: Uint8Array;
+}
+
 export class ChunkSink {
-  readonly #file: FileHandle;
+  readonly #output: ChunkOutput;
   #slab: Slab | undefined;
-  #hashes = new Map<number, Buffer>();
+  readonly #hashes = new Map<number, Uint8Array>();
   readonly #spare: Buffer[] = [];
   readonly #pending = new Set<Promise<void>>();
   #failure: Error | undefined;
 
-  private constructor(file: FileHandle) {
-    this.#file = file;
-  }
-
-  static async create(path: string): Promise<ChunkSink> {
-    return new ChunkSink(await open(path, "wx+", 0o640));
+  constructor(output: ChunkOutput) {
+    this.#output = output;
   }
 
   /** Bytes of the chunks that are not zeros. */
@@ -76,7 +75,7 @@ export class ChunkSink {
     await Promise.all(this.#pending);
     this.#check();
     const bytes = Buffer.alloc(length);
-    await this.#pread(bytes, position);
+    await this.#output.read(bytes, position, this.#hashes);
     const slab = this.#slab;
     if (slab !== undefined) {
       const base = slab.index * SLAB_BYTES;
@@ -95,7 +94,7 @@ export class ChunkSink {
    * The ranges are in bytes, sorted, and don't overlap.
    */
   async clear(ranges: readonly { start: number; end: number }[]): Promise<void> {
-    await this.#settle();
+    await this.settle();
     let chunk = -1;
     let bytes = Buffer.alloc(0);
     const finish = async () => {
@@ -112,7 +111,9 @@ export class ChunkSink {
           await finish();
           chunk = index;
           bytes = Buffer.alloc(CHUNK_SIZE_BYTES);
-          if (this.#hashes.has(index)) await this.#pread(bytes, index * CHUNK_SIZE_BYTES);
+          if (until - at < CHUNK_SIZE_BYTES && this.#hashes.has(index)) {
+            await this.#output.read(bytes, index * CHUNK_SIZE_BYTES, this.#hashes);
+          }
         }
         bytes.fill(0, at % CHUNK_SIZE_BYTES, until - index * CHUNK_SIZE_BYTES);
         at = until;
@@ -123,24 +124,57 @@ export class ChunkSink {
 
   async #rewrite(chunk: number, bytes: Buffer): Promise<void> {
     if (!this.#hashes.has(chunk)) return;
-    if (bytes.equals(ZERO_CHUNK)) this.#hashes.delete(chunk);
-    else this.#hashes.set(chunk, hash("sha256", bytes, "buffer"));
-    await this.#pwrite(bytes, chunk * CHUNK_SIZE_BYTES, bytes.length);
+    const sum = bytes.equals(ZERO_CHUNK) ? undefined : hash("sha256", bytes, "buffer");
+    if (sum === undefined) this.#hashes.delete(chunk);
+    else this.#hashes.set(chunk, sum);
+    await this.#output.write(chunk, bytes, [sum]).catch((error: unknown) => {
+      throw toWriteFailure(error);
+    });
   }
 
-  /** Sets the file's size and returns the hashes of all chunks. */
-  async finish(sizeBytes: number, sync: boolean): Promise<Uint8Array> {
-    await this.#settle();
-    await this.#file.truncate(sizeBytes);
-    if (sync) await this.#file.datasync();
+  /** Lists the stored chunks that have bytes from `start` to before `end`. Call `settle` first. */
+  list(start: number, end: number): StoredChunks {
+    const indexes: number[] = [];
+    const hashes: Uint8Array[] = [];
+    const first = Math.floor(start / CHUNK_SIZE_BYTES);
+    for (let index = first; index * CHUNK_SIZE_BYTES < end; index++) {
+      const sum = this.#hashes.get(index);
+      if (sum === undefined) continue;
+      indexes.push(index);
+      hashes.push(sum);
+    }
+    return { indexes, hashes: Buffer.concat(hashes) };
+  }
+
+  /** Takes over chunks that the output has from an earlier build. */
+  adopt({ indexes, hashes }: StoredChunks): void {
+    indexes.forEach((index, at) => {
+      this.#hashes.set(index, hashes.subarray(at * CHUNK_HASH_BYTES, (at + 1) * CHUNK_HASH_BYTES));
+    });
+  }
+
+  /** Lets `put` continue at `position`, whose chunk may be stored already. */
+  async reopen(position: number): Promise<void> {
+    const chunk = Math.floor(position / CHUNK_SIZE_BYTES);
+    if (!this.#hashes.has(chunk)) return;
+    const bytes = await this.read(chunk * CHUNK_SIZE_BYTES, CHUNK_SIZE_BYTES);
+    this.#hashes.delete(chunk);
+    this.put(chunk * CHUNK_SIZE_BYTES, bytes);
+  }
+
+  /** Completes the output and returns the hashes of all chunks. */
+  async finish(sizeBytes: number): Promise<Uint8Array> {
+    await this.settle();
+    await this.#output.finish(sizeBytes);
     const hashes = new Uint8Array(Math.ceil(sizeBytes / CHUNK_SIZE_BYTES) * CHUNK_HASH_BYTES);
     for (const [chunk, digest] of this.#hashes) hashes.set(digest, chunk * CHUNK_HASH_BYTES);
     return hashes;
   }
 
-  async close(): Promise<void> {
+  /** @param isComplete false after a failure, which removes what was written */
+  async close(isComplete: boolean): Promise<void> {
     await Promise.allSettled(this.#pending);
-    await this.#file.close();
+    await this.#output.close(isComplete);
   }
 
   #open(index: number): Slab {
@@ -153,7 +187,7 @@ export class ChunkSink {
 
   #flush(slab: Slab): void {
     const writes: Promise<void>[] = [];
-    let from = -1;
+    let sums: Buffer[] = [];
     for (let chunk = 0; chunk <= SLAB_CHUNKS; chunk++) {
       const start = chunk * CHUNK_SIZE_BYTES;
       const piece = slab.bytes.subarray(start, start + CHUNK_SIZE_BYTES);
@@ -162,23 +196,26 @@ export class ChunkSink {
       if (full) {
         const index = slab.index * SLAB_CHUNKS + chunk;
         if (this.#hashes.has(index)) throw new AppError("internal", `chunk ${index} written twice`);
-        this.#hashes.set(index, hash("sha256", piece, "buffer"));
-        if (from < 0) from = start;
-      } else if (from >= 0) {
-        const run = slab.bytes.subarray(from, start);
-        writes.push(this.#pwrite(run, slab.index * SLAB_BYTES + from, run.length));
-        from = -1;
+        const sum = hash("sha256", piece, "buffer");
+        this.#hashes.set(index, sum);
+        sums.push(sum);
+      } else if (sums.length > 0) {
+        const first = chunk - sums.length;
+        const run = slab.bytes.subarray(first * CHUNK_SIZE_BYTES, start);
+        writes.push(this.#output.write(slab.index * SLAB_CHUNKS + first, run, sums));
+        sums = [];
       }
     }
     const done = Promise.all(writes).then(
       () => void this.#spare.push(slab.bytes),
-      (error: unknown) => void (this.#failure ??= asFailure(error)),
+      (error: unknown) => void (this.#failure ??= toWriteFailure(error)),
     );
     this.#pending.add(done);
     void done.finally(() => this.#pending.delete(done));
   }
 
-  async #settle(): Promise<void> {
+  /** Stores the open slab, and waits for all writes. */
+  async settle(): Promise<void> {
     if (this.#slab !== undefined) this.#flush(this.#slab);
     this.#slab = undefined;
     await Promise.all(this.#pending);
@@ -188,54 +225,4 @@ export class ChunkSink {
   #check(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
-
-  /**
-   * Uses the callback API, because FileHandle's promises cost several microtasks and an object per
-   * call.
-   */
-  #pwrite(bytes: Buffer, position: number, length: number): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const next = (done: number) => {
-        if (done === length) return resolve();
-        writeCallback(this.#file.fd, bytes, done, length - done, position + done, (error, count) =>
-          error === null ? next(done + count) : reject(error),
-        );
-      };
-      next(0);
-    });
-  }
-
-  #pread(bytes: Buffer, position: number): Promise<void> {
-    if (bytes.length <= SMALL_BYTES) {
-      // The bytes were just written, so they are in memory, and a turn of the thread pool takes
-      // longer.
-      for (let done = 0, n = 1; n > 0 && done < bytes.length; done += n) {
-        n = readSync(this.#file.fd, bytes, done, bytes.length - done, position + done);
-      }
-      return Promise.resolve();
-    }
-    return new Promise((resolve, reject) => {
-      const next = (done: number) =>
-        readCallback(
-          this.#file.fd,
-          bytes,
-          done,
-          bytes.length - done,
-          position + done,
-          (error, n) => {
-            if (error !== null) reject(error);
-            else if (n === 0 || done + n === bytes.length) resolve();
-            else next(done + n);
-          },
-        );
-      next(0);
-    });
-  }
 }
-
-const asFailure = (error: unknown): Error =>
-  (error as { code?: string }).code === "ENOSPC"
-    ? new AppError("disk_space_low", "the disk is full while the image is written", {
-        cause: error,
-      })
-    : new AppError("internal", "the image file cannot be written", { cause: error });

@@ -41,7 +41,6 @@ export interface FinishInput {
   readonly allocator: Allocator;
   readonly identity: FilesystemIdentity;
   readonly freeBytes: number;
-  readonly sync: boolean;
 }
 
 export interface Finished {
@@ -117,7 +116,7 @@ export async function finishImage(input: FinishInput): Promise<Finished> {
     directories: countDirectories(root, live),
   });
   await placement.flush(sink);
-  const hashes = await sink.finish(plan.sizeBytes, input.sync);
+  const hashes = await sink.finish(plan.sizeBytes);
   return { sizeBytes: plan.sizeBytes, hashes, dataBytes, entries };
 }
 
@@ -139,14 +138,16 @@ function beginWork({ allocator, identity }: FinishInput, inodes: number): Work {
   };
 }
 
+/** Joins neighbours, so that a chunk of many released files need not be read to be cleared. */
 function mergeRanges(freed: readonly { start: number; length: number }[]) {
-  return [...freed]
-    .filter(({ length }) => length > 0)
-    .sort((a, b) => a.start - b.start)
-    .map(({ start, length }) => ({
-      start: start * BLOCK_BYTES,
-      end: (start + length) * BLOCK_BYTES,
-    }));
+  const ranges: { start: number; end: number }[] = [];
+  for (const { start, length } of [...freed].sort((a, b) => a.start - b.start)) {
+    const last = ranges.at(-1);
+    const end = (start + length) * BLOCK_BYTES;
+    if (last?.end === start * BLOCK_BYTES) last.end = end;
+    else if (length > 0) ranges.push({ start: start * BLOCK_BYTES, end });
+  }
+  return ranges;
 }
 
 /** Creates the folder where e2fsck puts recovered files, unless the image has one. */

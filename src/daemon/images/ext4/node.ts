@@ -15,6 +15,8 @@ export class Ext4Node implements TreeNode {
   parent: Ext4Node | undefined;
   /** For directories: hash of the path, which places small files. */
   pathHash = 0;
+  /** Its place in the order of creation. The root has 0. */
+  index = 0;
   /** Assigned when the image is finished. */
   number = 0;
 

@@ -5,14 +5,15 @@
  */
 import assert from "node:assert";
 import { createHash } from "node:crypto";
-import { rm } from "node:fs/promises";
 import { FREE_BYTES } from "../free-space.ts";
 import type { ChunkManifest } from "../../../domain/index.ts";
 import { AppError, CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../../domain/core.ts";
 import type { FileWriter, NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { Allocator, hashName } from "./allocator.ts";
-import { ChunkSink } from "./chunk-sink.ts";
+import { Allocator, hashName, type AllocatorPosition, type Extent } from "./allocator.ts";
+import type { ChunkOutput } from "./chunk-output.ts";
+import { ChunkSink, type StoredChunks } from "./chunk-sink.ts";
 import { FileData } from "./file-data.ts";
+import { FileOutput } from "./file-output.ts";
 import { finishImage } from "./finish.ts";
 import { BLOCK_BYTES, blocksFor } from "../../../formats/ext4/layout.ts";
 import { Ext4Node, directoryEntries } from "./node.ts";
@@ -25,8 +26,13 @@ export interface Ext4Options {
   readonly label?: string;
   /** Free space beyond the default size. */
   readonly freeBytes?: number;
-  /** Flush the file to the disk before `finish` resolves. */
-  readonly sync: boolean;
+}
+
+/** The file data that a layer has added. */
+export interface LayerData {
+  readonly position: AllocatorPosition;
+  /** Also the chunks that the layer shares with its neighbours, as they are at its end. */
+  readonly chunks: StoredChunks;
 }
 
 export interface Ext4Result {
@@ -51,29 +57,40 @@ const ROOT_METADATA: NodeMetadata = {
 
 export class Ext4Writer implements RootfsTree {
   readonly root: Ext4Node;
-  readonly #path: string;
   readonly #options: Ext4Options;
   readonly #sink: ChunkSink;
   readonly #allocator = new Allocator();
   /** In the order of their creation, which determines the inode numbers. */
   readonly #nodes: Ext4Node[] = [];
   #writing = false;
+  /** The first block of the current layer. */
+  #layerStart = 0;
 
-  private constructor(path: string, options: Ext4Options, sink: ChunkSink) {
-    this.#path = path;
+  constructor(output: ChunkOutput, options: Ext4Options) {
     this.#options = options;
-    this.#sink = sink;
+    this.#sink = new ChunkSink(output);
     this.root = new Ext4Node("directory", ROOT_METADATA);
     this.root.parent = this.root;
     this.root.linkCount = 2;
   }
 
-  /** @param outputPath must not exist yet */
-  static async create(outputPath: string, options: Ext4Options): Promise<Ext4Writer> {
+  /**
+   * @param outputPath must not exist yet
+   * @param options.sync flush the file to the disk before `finish` resolves
+   */
+  static async create(
+    outputPath: string,
+    options: Ext4Options & { readonly sync: boolean },
+  ): Promise<Ext4Writer> {
     for (const id of [options.uuid, options.hashSeed ?? options.uuid]) {
       assert.equal(id.length, 16, "a file system's uuid and hash seed have 16 bytes");
     }
-    return new Ext4Writer(outputPath, options, await ChunkSink.create(outputPath));
+    return new Ext4Writer(await FileOutput.create(outputPath, options.sync), options);
+  }
+
+  /** Finds a node by its `index`, also after it was removed. */
+  nodeAt(index: number): Ext4Node | undefined {
+    return index === 0 ? this.root : this.#nodes[index - 1];
   }
 
   child(directory: TreeNode, name: string): Ext4Node | undefined {
@@ -98,13 +115,35 @@ export class Ext4Writer implements RootfsTree {
     return node;
   }
 
-  addFile(parent: TreeNode, name: string, metadata: NodeMetadata, sizeBytes: number): FileWriter {
+  /** @param onEnd called when all data is placed */
+  addFile(
+    parent: TreeNode,
+    name: string,
+    metadata: NodeMetadata,
+    sizeBytes: number,
+    onEnd?: (node: Ext4Node) => void,
+  ): FileWriter {
     if (this.#writing) throw new AppError("internal", "another file is still being written");
     const node = this.#add(parent as Ext4Node, name, new Ext4Node("file", metadata));
     node.sizeBytes = sizeBytes;
     this.#allocator.startFile(hashName((parent as Ext4Node).pathHash, name), blocksFor(sizeBytes));
     this.#writing = true;
-    return new FileData(node, this.#allocator, this.#sink, () => (this.#writing = false));
+    return new FileData(node, this.#allocator, this.#sink, () => {
+      this.#writing = false;
+      onEnd?.(node);
+    });
+  }
+
+  /** Adds a file whose data `adoptLayer` brings. */
+  addPlacedFile(
+    parent: TreeNode,
+    name: string,
+    metadata: NodeMetadata,
+    data: { sizeBytes: number; extents: Extent[] },
+  ): void {
+    const node = this.#add(parent as Ext4Node, name, new Ext4Node("file", metadata));
+    node.sizeBytes = data.sizeBytes;
+    node.extents = data.extents;
   }
 
   addSymlink(parent: TreeNode, name: string, metadata: NodeMetadata, target: string): TreeNode {
@@ -194,9 +233,28 @@ export class Ext4Writer implements RootfsTree {
     return this.#sink.pressure();
   }
 
-  /** Writes the metadata and closes the file. @throws AppError image_too_large, disk_space_low */
+  /** Stores all file data so far. Call `resume` before anything else is added. */
+  async endLayer(): Promise<LayerData> {
+    await this.#sink.settle();
+    const { position, end } = this.#allocator;
+    return { position, chunks: this.#sink.list(this.#layerStart * BLOCK_BYTES, end * BLOCK_BYTES) };
+  }
+
+  /** Takes over what `endLayer` has returned in an earlier build. Call `resume` after the last. */
+  adoptLayer({ position, chunks }: LayerData): void {
+    this.#allocator.position = position;
+    this.#sink.adopt(chunks);
+  }
+
+  /** Continues after the end of a layer, whose last chunk later files may share. */
+  resume(): Promise<void> {
+    this.#layerStart = this.#allocator.end;
+    return this.#sink.reopen(this.#layerStart * BLOCK_BYTES);
+  }
+
+  /** Writes the metadata and closes the output. @throws AppError image_too_large, disk_space_low */
   async finish(): Promise<Ext4Result> {
-    const { uuid, hashSeed = Buffer.from(uuid).reverse(), label = "", sync } = this.#options;
+    const { uuid, hashSeed = Buffer.from(uuid).reverse(), label = "" } = this.#options;
     const { sizeBytes, hashes, dataBytes, entries } = await finishImage({
       root: this.root,
       nodes: this.#nodes,
@@ -204,18 +262,16 @@ export class Ext4Writer implements RootfsTree {
       allocator: this.#allocator,
       identity: { uuid, hashSeed, label },
       freeBytes: this.#options.freeBytes ?? FREE_BYTES,
-      sync,
     });
-    await this.#sink.close();
+    await this.#sink.close(true);
     const manifest = { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES, hashes };
     const digest = createHash("sha256").update(encodeChunkManifest(manifest)).digest("hex");
     return { digest: `sha256:${digest}`, manifest, sizeBytes, dataBytes, entries };
   }
 
-  /** Closes and removes the file. */
-  async abort(): Promise<void> {
-    await this.#sink.close();
-    await rm(this.#path, { force: true });
+  /** Closes the output, and removes a file. */
+  abort(): Promise<void> {
+    return this.#sink.close(false);
   }
 
   #add(parent: Ext4Node, name: string, node: Ext4Node): Ext4Node {
@@ -227,7 +283,7 @@ export class Ext4Writer implements RootfsTree {
     this.remove(parent, name);
     directoryEntries(parent).set(name, node);
     node.linkCount = 1;
-    this.#nodes.push(node);
+    node.index = this.#nodes.push(node);
     return node;
   }
 }

@@ -1,0 +1,32 @@
+/** Names the states of a conversion after each of its layers. */
+import { hash } from "node:crypto";
+import type { LayerDescriptor } from "../../domain/index.ts";
+import type { LayerLimits } from "../../formats/tar/limits.ts";
+
+/** Part of every filesystem's UUID. Increase it when the same image results in different bytes. */
+export const FORMAT_VERSION = 1;
+/** Increase it when a state's encoding changes, or what a layer leaves in a state. */
+const STATE_VERSION = 1;
+const KEY_CHARACTERS = 32;
+
+/**
+ * A key includes the blob and not only its content, because the extents of very large files depend
+ * on where the pieces of the decoded blob end. It includes the project, so that nobody gets another
+ * project's layer by naming its digest.
+ */
+export function listLayerKeys(
+  layers: readonly LayerDescriptor[],
+  project: string | undefined,
+  limits: LayerLimits,
+): string[] {
+  const keys: string[] = [];
+  let chain = JSON.stringify([FORMAT_VERSION, STATE_VERSION, limits, project ?? null]);
+  for (const { digest, diffId, sizeBytes, compression } of layers) {
+    if (diffId === "") break;
+    // The blob decides about its compression, whatever a manifest declares.
+    const blob = digest === "" ? compression : digest;
+    chain = hash("sha256", JSON.stringify([chain, blob, diffId, sizeBytes]));
+    keys.push(chain.slice(0, KEY_CHARACTERS));
+  }
+  return keys;
+}
