@@ -29,6 +29,7 @@ export * from "./base/nearest.ts";
 export * from "./image/local-image.ts";
 export * from "./cluster/reach.ts";
 export * from "./image/packages.ts";
+export * from "./image/registry-wait.ts";
 export * from "./guest/capabilities.ts";
 export * from "./guest/guest-groups-text.ts";
 export * from "./guest/network-text.ts";

@@ -116,6 +116,7 @@ export type * from "./image/image-ports.ts";
 export * from "./image/local-image.ts";
 export * from "./image/packages.ts";
 export * from "./image/registry-mirror.ts";
+export * from "./image/registry-wait.ts";
 export * from "./maintenance/attention.ts";
 export * from "./maintenance/collection.ts";
 export * from "./maintenance/compat-matrix.ts";

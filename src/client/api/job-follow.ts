@@ -5,6 +5,7 @@ import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { wantsColor } from "./io.ts";
 import { CLEAR_LINE, phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
+import { createWaitPrinter } from "./registry-wait.ts";
 
 /**
  * Follows a job: with a progress bar on a terminal, with plain lines elsewhere.
@@ -66,7 +67,9 @@ export class Interrupted extends Error {
 function progressPrinter(io: CliIo, isAside = false): (job: JobInfo) => void {
   let last = "";
   const plainLine = isAside ? phaseText : progressLine;
+  const printWait = createWaitPrinter(io);
   return (job) => {
+    if (job.registry_wait !== undefined) printWait(job.registry_wait);
     const line = io.isTty ? progressBar(job, io.columns || 80, wantsColor(io)) : plainLine(job);
     if (line === last) return;
     last = line;

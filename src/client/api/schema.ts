@@ -4290,6 +4290,8 @@ export type Job = {
     started_at: string;
     ended_at?: string;
   }>;
+  worked_ms?: number;
+  /** later by the time that it waits for a slot or a registry */
   deadline_at: string;
   created_at: string;
   updated_at: string;
@@ -4303,6 +4305,11 @@ export type Job = {
   entries: number;
   phase_ratio: number;
   note: string;
+  /** while the job waits for a registry that limits requests */
+  registry_wait?: {
+    registry: string;
+    retry_at: string;
+  };
   artifact_digest: string;
   [field: string]: unknown;
 };

@@ -1,6 +1,7 @@
 /** Routes that pull, load, list, name and remove images. */
-import { type ImageInfo, labelFilter } from "../../domain/index.ts";
+import { type ImageInfo, type JobInfo, labelFilter } from "../../domain/index.ts";
 import { isSameName } from "../../formats/oci/reference.ts";
+import { createWaitNotice } from "../api/registry-wait.ts";
 import { importImage } from "./commit-routes.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { replaceError } from "./errors.ts";
@@ -63,19 +64,19 @@ async function pull(engine: Engine, call: Exchange): Promise<void> {
     if (!call.hasResponded) call.begin();
     return call.line(line);
   };
+  let outcome = "Image is up to date";
+  const onJob = (job: JobInfo) => {
+    outcome = "Downloaded newer image";
+    const progressDetail = { current: job.pull_downloaded_bytes, total: job.pull_total_bytes };
+    const id = toDockerId(job.template_id).slice(0, 12);
+    void report({ status: "Downloading", id, progressDetail });
+  };
   const image = await pullImage(
     engine,
     call,
     name,
     readJsonHeader(call, "x-registry-auth", loginSchema),
-    (job) => {
-      const progressDetail = { current: job.pull_downloaded_bytes, total: job.pull_total_bytes };
-      void report({
-        status: "Downloading",
-        id: toDockerId(job.template_id).slice(0, 12),
-        progressDetail,
-      });
-    },
+    { onJob, onWait: createWaitNotice(engine.io.clock, (status) => void report({ status })) },
   ).catch(
     replaceError(
       "image_not_found",
@@ -83,7 +84,6 @@ async function pull(engine: Engine, call: Exchange): Promise<void> {
       `manifest for ${shortName(name)} not found: No such image`,
     ),
   );
-  const outcome = call.hasResponded ? "Downloaded newer image" : "Image is up to date";
   if (image.source !== undefined)
     await report({ status: `Digest: ${image.source.replace(/.*@/, "")}` });
   await report({ status: `Status: ${outcome} for ${shortName(name)}` });

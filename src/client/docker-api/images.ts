@@ -5,6 +5,7 @@ import {
   type ImageInfo,
   type ImageTemplateRequest,
   type JobInfo,
+  type RegistryWait,
   type RemoveImageOptions,
   isAppError,
   splitLocalImage,
@@ -13,6 +14,7 @@ import {
 import type { Client } from "../api/client.ts";
 import { requireReady } from "../api/job-follow.ts";
 import { watchJob } from "../api/job-watch.ts";
+import { awaitRegistry } from "../api/registry-wait.ts";
 import { parsePlatform } from "../sandboxes/platform.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
@@ -76,23 +78,31 @@ export async function publishImage(
   return getImage(client, templateId);
 }
 
-/** @param onJob is called only if the image needs a conversion */
+export interface PullProgress {
+  /** Is called only if the image needs a conversion. */
+  readonly onJob?: (job: JobInfo) => void;
+  readonly onWait?: (wait: RegistryWait) => void;
+}
+
 export async function convertImage(
   engine: Engine,
   call: Query,
   request: ImageTemplateRequest,
   names: readonly string[],
-  onJob: (job: JobInfo) => void = () => undefined,
+  { onJob = () => undefined, onWait = () => undefined }: PullProgress = {},
 ): Promise<ImageInfo> {
   const { io, client } = engine;
   const { signal } = call;
-  const { template_id, job_id } = await client.call("POST /v1/images/template", {
-    body: { ...request, pull: "always", platform: findPlatform(call) },
-    signal,
-    silenceMs: 0,
-  });
+  const body = { ...request, pull: "always", platform: findPlatform(call) } as const;
+  const { template_id, job_id } = await awaitRegistry(
+    { clock: io.clock, signal, onWait },
+    (options) => client.call("POST /v1/images/template", { body, ...options }),
+  );
+  const handlers = {
+    onJob: (job: JobInfo) => (job.registry_wait ? onWait(job.registry_wait) : onJob(job)),
+  };
   if (job_id !== undefined)
-    requireReady(await watchJob(client, io, job_id, { onJob }, { signal, intervalMs: 1_000 }));
+    requireReady(await watchJob(client, io, job_id, handlers, { signal, intervalMs: 1_000 }));
   return publishImage(engine, template_id, names);
 }
 
@@ -101,14 +111,14 @@ export const pullImage = (
   call: Query,
   image: string,
   login: object,
-  onJob?: (job: JobInfo) => void,
+  progress?: PullProgress,
 ) =>
   convertImage(
     engine,
     call,
     { image, ...login },
     image.includes("@") || splitLocalImage(image) ? [] : [image],
-    onJob,
+    progress,
   ).catch(async (error: unknown) => {
     // The role `use` may not contact a registry, and many clients pull before each run.
     const isUse = isAppError(error, "forbidden") && error.meta["role_needed"] === "write";

@@ -6,6 +6,7 @@ import { followJob, requireReady } from "../api/job-follow.ts";
 import { absoluteReference, registryPassword } from "./image-source.ts";
 import { expandId } from "../api/id-prefix.ts";
 import { plain } from "../api/plain-text.ts";
+import { awaitRegistry, createWaitPrinter } from "../api/registry-wait.ts";
 import type { CliIo } from "../api/io.ts";
 import { findImageId } from "../api/image-names.ts";
 
@@ -21,6 +22,18 @@ interface WantedImage {
   readonly size?: { readonly cpus?: string | number; readonly memory?: string };
 }
 
+/** Returns the fields of an image's request that the flags give. */
+export async function readImageFlags(io: CliIo, flags: ImageFlags) {
+  const { registryUsername: registry_username } = flags;
+  const password = await registryPassword(io, flags);
+  return {
+    pull: flags.pull,
+    platform: flags.platform,
+    writable_layer_size: flags.writableLayerSize,
+    ...(registry_username === undefined ? {} : { registry_username, registry_password: password }),
+  };
+}
+
 /**
  * Resolves when the image's template is ready. Progress goes to standard error.
  * @throws AppError of the image's source, or of the conversion; `Interrupted`
@@ -31,20 +44,22 @@ export async function prepareImage(
   reference: string,
   { flags, size }: WantedImage,
 ): Promise<ImageTemplate> {
-  const { registryUsername: registry_username } = flags;
-  const password = await registryPassword(io, flags);
+  const { quiet = false } = flags;
   const body = {
     image: absoluteReference(reference),
-    pull: flags.pull,
-    platform: flags.platform,
-    writable_layer_size: flags.writableLayerSize,
+    ...(await readImageFlags(io, flags)),
     cpus: size?.cpus?.toString(),
     memory: size?.memory,
-    ...(registry_username === undefined ? {} : { registry_username, registry_password: password }),
   };
-  const image = await client.call("POST /v1/images/template", { body, silenceMs: 0 });
+  const waiting = {
+    clock: io.clock,
+    signal: io.interrupted,
+    onWait: quiet ? () => undefined : createWaitPrinter(io),
+  };
+  const image = await awaitRegistry(waiting, (options) =>
+    client.call("POST /v1/images/template", { body, ...options }),
+  );
   if (image.job_id === undefined) return image;
-  const { quiet = false } = flags;
   if (!quiet) io.err(`converting ${plain(reference)}; later runs reuse its template\n`);
   requireReady(await followJob(io, client, image.job_id, { quiet, isAside: true }));
   return image;

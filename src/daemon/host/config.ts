@@ -352,7 +352,9 @@ export const configSchema = z.strictObject({
     .describe("memory in MiB that new sandboxes leave free; auto: 5 %, at most 256 MiB"),
   job_deadline: duration("30s, 15m or 2h")
     .default("1h")
-    .describe("time after which a running job fails: 30s, 15m, 2h; 0s: never"),
+    .describe(
+      "time after which a running job fails, without its waits for a slot or a registry's limit: 30s, 15m, 2h; 0s: never",
+    ),
   artifact_grace: duration("0s, 15m or 2h")
     .default("1h")
     .describe("how long an unreferenced artifact can still be undeleted: 0s, 15m, 2h"),

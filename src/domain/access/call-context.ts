@@ -7,6 +7,8 @@ export interface CallContext {
   /** Limits what a caller with the role `use` may do. Absent for the daemon's own work. */
   readonly caller?: Caller;
   readonly signal?: AbortSignal;
+  /** Longest wait for a registry that limits requests. */
+  readonly maxWaitMs?: number | undefined;
   /**
    * A repeated request, with the same id and content, gets the active job of the first request
    * instead of a job of its own.

@@ -90,6 +90,30 @@ export class FairSlots {
 
   /** @throws the reason of `signal` if that aborts before the task has started */
   run<T>(project: Project, task: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    return this.#enqueue(project, () => this.#runInSlot(project, task), signal);
+  }
+
+  /**
+   * Waits for a slot, for work that gives its slot up and takes it again.
+   * @returns a function to call once, which frees the slot
+   * @throws the reason of `signal` if that aborts before a slot is free
+   */
+  acquire(project: Project, signal?: AbortSignal): Promise<() => void> {
+    return this.#enqueue(project, () => Promise.resolve(this.take(project)), signal);
+  }
+
+  /** Like `acquire`, but takes the slot at once, also beyond the limit. */
+  take(project: Project): () => void {
+    const end = this.#queue.begin(project);
+    this.#free--;
+    return () => {
+      end();
+      this.#free++;
+      this.#startNext();
+    };
+  }
+
+  #enqueue<T>(project: Project, work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       signal?.throwIfAborted();
       const leave = (): void => {
@@ -98,7 +122,7 @@ export class FairSlots {
       };
       const start = (): void => {
         signal?.removeEventListener("abort", leave);
-        resolve(this.#runInSlot(project, task));
+        resolve(work());
       };
       signal?.addEventListener("abort", leave, { once: true });
       this.#queue.add(project, start);
@@ -114,14 +138,11 @@ export class FairSlots {
   }
 
   async #runInSlot<T>(project: Project, task: () => Promise<T>): Promise<T> {
-    const end = this.#queue.begin(project);
-    this.#free--;
+    const release = this.take(project);
     try {
       return await task();
     } finally {
-      end();
-      this.#free++;
-      this.#startNext();
+      release();
     }
   }
 }

@@ -3,7 +3,7 @@
  * between projects (fair-shares.ts).
  */
 export const LIMITS = {
-  /** A job that is still active after this time ends as FAILED with `job_deadline_exceeded`. */
+  /** A job that has worked for this long ends as FAILED with `job_deadline_exceeded`. */
   jobDeadlineMs: 60 * 60_000,
   /** Builds compete for CPU cores and one disk: more of them in parallel slow each other down. */
   concurrentBuilds: 2,

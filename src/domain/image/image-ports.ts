@@ -4,6 +4,7 @@ import type { PackTicket } from "../base/chunk-layout.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { ImageExtras } from "./image-inspection.ts";
 import type { PackageList } from "./packages.ts";
+import type { RegistryWait } from "./registry-wait.ts";
 import type { GuestStart } from "../guest/runtime-driver.ts";
 
 /** Registry credentials are used and then dropped: never stored, never logged. */
@@ -89,6 +90,10 @@ export interface ImageSource {
       listedBy?: string;
       /** Limits paths, addresses and saved logins. Absent for the operator's images. */
       reach?: ProjectReach | undefined;
+      /** Longest wait of a request for a registry that responds with 429. Default: two minutes. */
+      maxWaitMs?: number | undefined;
+      /** Gets each change of that wait until the image is closed, and undefined at its end. */
+      onWait?: (wait: RegistryWait | undefined) => void;
     },
   ): Promise<ResolvedImage>;
 }

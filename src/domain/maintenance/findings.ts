@@ -3,6 +3,7 @@ import type { AppError } from "../base/errors.ts";
 import { shellWord } from "../base/text.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
+import { describeRegistryWait } from "../image/registry-wait.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { chunkStoreText } from "../node/chunk-store-text.ts";
 import type { ChunkStoreStatus, StorageList } from "../node/storage-status.ts";
@@ -220,10 +221,19 @@ function drainFindings({ members }: ClusterView): Finding[] {
 }
 
 export function jobFinding(items: readonly JobInfo[], now: number): Finding {
-  const stuck = items.filter(
-    (job) => isActiveJob(job) && now - Date.parse(job.updated_at) > STUCK_MS,
-  );
+  const limited = items.flatMap(({ registry_wait }) => registry_wait ?? []);
+  const isOld = (job: JobInfo) => now - Date.parse(job.updated_at) > STUCK_MS;
+  // A queued job is stuck only if the jobs before it are.
+  const hasQueueMoved = items.some((job) => job.status !== "PENDING" && !isOld(job));
+  const stuck = items
+    .filter((job) => isActiveJob(job) && isOld(job) && job.registry_wait === undefined)
+    .filter((job) => job.status !== "PENDING" || !hasQueueMoved);
   const [first] = stuck;
+  if (first === undefined && limited[0] !== undefined) {
+    const detail = `${limited.length} ${describeRegistryWait(limited[0])}`;
+    const fix = "they continue by themselves; a login or a mirror may raise the limit";
+    return { check: "jobs", result: "warn", detail, fix };
+  }
   if (first === undefined) {
     const detail = `${items.filter(isActiveJob).length} active, all making progress`;
     return { check: "jobs", result: "ok", detail };

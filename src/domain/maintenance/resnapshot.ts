@@ -182,7 +182,11 @@ function turnStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
   const { template_id, node_id, request_id } = turn;
   const job = sight.job(request_id);
   if (job === undefined) return unrequestedStep(turn, sight);
-  if (isActiveJob(job)) return { step: "wait", ms: until(job.deadline_at, sight.now) };
+  if (isActiveJob(job)) {
+    const ms = until(job.deadline_at, sight.now);
+    // A job that was queued outlasts that time.
+    return { step: "wait", ms: ms > 0 ? ms : RESNAPSHOT_HEAR_MS };
+  }
   if (job.status !== "READY") {
     if (sight.template(template_id) === undefined) return { step: "drop" };
     return { step: "fail", error: job.error_message || "its redo failed" };

@@ -114,12 +114,19 @@ export const jobRecordSchema = z.looseObject({
       ended_at: timestampSchema.optional(),
     }),
   ),
-  deadline_at: timestampSchema,
+  /** Time that counted for its deadline, when it last entered a phase. */
+  worked_ms: z.number().nonnegative().optional(),
+  deadline_at: timestampSchema.describe("later by the time that it waits for a slot or a registry"),
   created_at: timestampSchema,
   updated_at: timestampSchema,
   ended_at: timestampSchema.optional(),
 });
 export type JobRecord = z.infer<typeof jobRecordSchema>;
+
+const registryWaitSchema = z
+  .object({ registry: textSchema, retry_at: timestampSchema })
+  .optional()
+  .describe("while the job waits for a registry that limits requests");
 
 export const jobProgressSchema = z.looseObject({
   job_id: shortTextSchema,
@@ -133,6 +140,7 @@ export const jobProgressSchema = z.looseObject({
   written_bytes: z.number().nonnegative(),
   entries: z.number().int().nonnegative(),
   note: z.string(),
+  registry_wait: registryWaitSchema,
 });
 export type JobProgress = z.infer<typeof jobProgressSchema>;
 
@@ -148,6 +156,7 @@ export const jobInfoSchema = jobRecordSchema
     entries: z.number(),
     phase_ratio: z.number(),
     note: z.string(),
+    registry_wait: registryWaitSchema,
     artifact_digest: z.string(),
   });
 export type JobInfo = z.infer<typeof jobInfoSchema>;

@@ -117,6 +117,22 @@ export const phaseOrdinal = (phase: string): number =>
 /** Time limit of a job that may take any time: its deadline is a date that nobody will see. */
 export const NO_DEADLINE_MS = 100 * 365 * 86_400_000;
 
+interface Timed {
+  readonly deadline_at: string;
+  readonly created_at: string;
+}
+
+/** The time for which the job may work. */
+export const timeLimitMs = (job: Timed): number =>
+  Date.parse(job.deadline_at) - Date.parse(job.created_at);
+
 /** Reports whether the job has a time limit. */
-export const hasDeadline = (job: { deadline_at: string; created_at: string }): boolean =>
-  Date.parse(job.deadline_at) - Date.parse(job.created_at) < NO_DEADLINE_MS;
+export const hasDeadline = (job: Timed): boolean => timeLimitMs(job) < NO_DEADLINE_MS;
+
+/** Estimates when a running job fails. Each wait has moved that time beyond `deadline_at`. */
+export const expectedDeadlineMs = (
+  job: Timed & { readonly updated_at: string; readonly worked_ms?: number | undefined },
+): number =>
+  job.worked_ms === undefined
+    ? Date.parse(job.deadline_at)
+    : Date.parse(job.updated_at) + timeLimitMs(job) - job.worked_ms;

@@ -40,6 +40,12 @@ export const SOURCE_LIMITS = {
   backoffCapMs: 15_000,
   /** Longest accepted `Retry-After` of a server. */
   retryAfterCapMs: 60_000,
+  /** Pauses after a 429 without `Retry-After`. */
+  ratePause: { firstMs: 1_000, maxMs: 5 * 60_000 },
+  /** Longest pause after a 429. Docker Hub names six hours, but frees its pulls one by one. */
+  rateRetryAfterCapMs: 10 * 60_000,
+  /** Longest wait for such a limit, for a caller who can't be told of the wait. */
+  rateWaitMs: 2 * 60_000,
   /** Requests for one resource: without a login, with one, and twice with a new token. */
   authRounds: 4,
   /** Lifetime of a token if the server does not state one (docker token specification). */

@@ -1,5 +1,5 @@
 import type { JobInfo } from "../../domain/index.ts";
-import { hasDeadline, isActiveJob } from "../../domain/index.ts";
+import { expectedDeadlineMs, hasDeadline, isActiveJob } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { sentenceCase, status } from "../frame/status.ts";
@@ -68,8 +68,8 @@ export const jobFacts = (job: JobInfo, now: number): Html =>
       ["Ended", job.ended_at === undefined ? undefined : timeAgo(job.ended_at, now)],
       [
         "Deadline",
-        isActiveJob(job) && hasDeadline(job)
-          ? job.deadline_at.slice(0, 19).replace("T", " ")
+        job.status === "RUNNING" && job.registry_wait === undefined && hasDeadline(job)
+          ? new Date(expectedDeadlineMs(job)).toISOString().slice(0, 19).replace("T", " ")
           : undefined,
       ],
       ["Request", copyable(job.request_id)],

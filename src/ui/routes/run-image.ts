@@ -11,17 +11,18 @@ import { toContainerRequest } from "../../domain/core.ts";
 import type { Ui } from "./context.ts";
 
 /** Browsers and proxies give up on a request that takes much longer. */
-const CONVERSION = { waitMs: 45_000, pollMs: 250 } as const;
+const CONVERSION = { waitMs: 45_000, pollMs: 250, registryWaitMs: 10_000 } as const;
 
 async function awaitConversion({ services, clock }: Ui, jobId: string): Promise<void> {
   for (const end = clock.monotonic() + CONVERSION.waitMs; ; await clock.sleep(CONVERSION.pollMs)) {
-    const { status, progress, error_message } = services.jobs.get(jobId);
+    const { status, progress, error_message, registry_wait, note } = services.jobs.get(jobId);
     if (status === "READY") return;
     if (status === "FAILED") throw new AppError("image_refused", error_message);
     if (clock.monotonic() < end) continue;
+    const state = registry_wait === undefined ? `${Math.round(progress)} %` : note;
     throw new AppError(
       "template_has_no_ready_replica",
-      `the image is still being converted (${Math.round(progress)} %): send this form again to go on waiting`,
+      `the image is still being converted (${state}): send this form again to go on waiting`,
     );
   }
 }
@@ -37,7 +38,7 @@ export async function runImage(
   const image = await templates
     .ensureForImage(
       { image: reference, platform, cpus: cpus?.toString(), memory },
-      context,
+      { ...context, maxWaitMs: CONVERSION.registryWaitMs },
       context.signal,
     )
     .catch((error: unknown) => {

@@ -209,7 +209,7 @@ describe("a registry that is busy or broken", () => {
       return true;
     };
     await resolve();
-    expect(clock.sleeps).toEqual([7000, 250, 500]);
+    expect(clock.sleeps).toEqual([7000, 125, 250]);
   });
 
   it("fails with status and host, without a retry where none can help", async () => {

@@ -26,6 +26,7 @@ import { readInjectionPlan } from "../../start/injected-files.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
 import { givenLogin, registryOptions, type LoginFlags } from "./image-source.ts";
+import { createWaitPrinter } from "../../../client/api/registry-wait.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
 
@@ -82,11 +83,14 @@ export async function buildImage(
   // Layers are large: `/tmp` may be in memory, while the output's disk must have free space anyway.
   const scratchDir = await mkdtemp(join(dirname(target), ".templatecenter-image-"));
   const signal = io.interrupted;
+  const printWait = createWaitPrinter(io);
   try {
     const image = await source.resolve(reference, {
       platform: hostPlatform(options.platform ?? process.arch),
       scratchDir,
       signal,
+      maxWaitMs: Infinity,
+      onWait: (wait) => wait && printWait(wait),
       ...login,
     });
     const resolved = clock.monotonic();

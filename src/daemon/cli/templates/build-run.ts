@@ -37,6 +37,7 @@ import { followLog } from "../../../client/api/job-lines.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { json } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import { awaitRegistry, createWaitPrinter } from "../../../client/api/registry-wait.ts";
 import { newKey } from "../kit/template-args.ts";
 import { sendUploads, cancelBuild } from "../../../client/dockerfile/build-calls.ts";
 
@@ -77,10 +78,14 @@ export async function runBuild(
   flags: BuildFlags,
 ): Promise<void> {
   const { io } = context;
+  const onWait = flags.quiet === true ? () => undefined : createWaitPrinter(io);
+  const waiting = { clock: io.clock, signal: io.interrupted, onWait };
   const inspect: ParentImageDeps["inspect"] = (body) =>
-    context.withClient(command, async (client) => {
-      return await client.call("POST /v1/images/inspect", { body, silenceMs: 0 });
-    });
+    context.withClient(command, (client) =>
+      awaitRegistry(waiting, (options) =>
+        client.call("POST /v1/images/inspect", { body, ...options }),
+      ),
+    );
   const dockerfile = await readDockerfile(io, dir, flags);
   const { platform } = flags;
   // A check needs no daemon. For a build, a later request reports what is wrong with the daemon.

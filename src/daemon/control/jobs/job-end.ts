@@ -1,6 +1,7 @@
 import {
   AppError,
   isActiveJob,
+  timeLimitMs,
   type Catalog,
   type Clock,
   type JobRecord,
@@ -48,6 +49,17 @@ export async function jobEnd(
   } finally {
     unsubscribe();
   }
+}
+
+/** Like `jobEnd`, for as long as the job may take. The job's time in the queue does not count. */
+export async function jobEndInTime(
+  deps: Parameters<typeof jobEnd>[0],
+  job: JobRecord,
+  signal?: AbortSignal,
+): Promise<JobRecord> {
+  const later = await jobEnd(deps, job, timeLimitMs(job), signal);
+  const wasQueued = job.status === "PENDING" && isActiveJob(later);
+  return wasQueued ? jobEndInTime(deps, later, signal) : later;
 }
 
 export interface RedoDeps extends NodeDeps<"clock" | "catalog" | "records"> {

@@ -10,6 +10,7 @@ import {
   isAppError,
   isTemplateJob,
   parseReservedBuild,
+  timeLimitMs,
   type JobRecord,
   type RegistryCredentials,
 } from "../../../domain/index.ts";
@@ -20,6 +21,7 @@ import type { WorkQueues } from "../work/work-queues.ts";
 import { activeJobIds } from "../records/records.ts";
 import { endWith, isLeftToOthers } from "./job-capacity.ts";
 import { JobRun, cancelled, type BuildDeps } from "./job-run.ts";
+import { JobTurn } from "./job-turn.ts";
 
 /** Reasons to stop a run and leave the job to the next leader, which may be this node. */
 const PARKED = new Set(["daemon_draining", "leadership_lost", "fenced", "no_quorum"]);
@@ -34,6 +36,7 @@ export class BuildsWorker {
   readonly queue: WorkQueue;
   /** Active jobs. Events come by the thousand when a node joins, and skip the rest. */
   readonly #open = new Set<string>();
+  /** Limits the time in which the steps of a reserved build must come. */
   readonly #times: JobTimes;
   readonly #credentials = new Map<string, RegistryCredentials>();
   readonly #slots: FairSlots;
@@ -50,7 +53,7 @@ export class BuildsWorker {
     this.queue = deps.queues.create({
       name: "builds",
       resyncMs: RESYNC_MS,
-      // A job holds its lease and keeps its deadline while it waits for a slot.
+      // A job holds its lease while it waits for a slot.
       concurrency: Infinity,
       watch: () => [
         catalog.subscribe((entry) => entry.kind === "job" && this.#follow(entry.id)),
@@ -105,27 +108,27 @@ export class BuildsWorker {
     const job = records.get("job", jobId);
     if (job === undefined) return;
     const signal = AbortSignal.any([aborted, lease.signal]);
-    const deadline = clock.after(this.#times.leftMs(job), () => {
-      const minutes = Math.round(
-        (Date.parse(job.deadline_at) - Date.parse(job.created_at)) / 60_000,
-      );
-      this.queue.abort(
-        jobId,
-        new AppError("job_deadline_exceeded", `the job did not end within ${minutes} minutes`),
-      );
+    const limitMs = timeLimitMs(job);
+    const tooLate = `the job did not end within ${Math.round(limitMs / 60_000)} minutes`;
+    const turn = new JobTurn({
+      clock,
+      slots: job.variant_of === undefined ? this.#slots : this.#variantSlots,
+      project: job.project,
+      signal,
+      limitMs,
+      workedMs: job.worked_ms ?? 0,
+      onDeadline: () => this.queue.abort(jobId, new AppError("job_deadline_exceeded", tooLate)),
     });
     const run = new JobRun(this.#deps, {
       jobId,
       lease,
       signal,
+      turn,
       credentials: await this.#findCredentials(job),
     });
     try {
-      await (job.variant_of === undefined ? this.#slots : this.#variantSlots).run(
-        job.project,
-        () => run.drive(),
-        signal,
-      );
+      await turn.begin();
+      await run.drive().finally(() => turn.end());
     } catch (thrown) {
       // When a step was aborted, the reason for the abort matters, not the error that it caused.
       const error: unknown = signal.aborted ? signal.reason : thrown;
@@ -137,7 +140,6 @@ export class BuildsWorker {
       const latest = records.get("job", jobId) ?? job;
       await run.fail(endWith(latest, error, nodes), this.#stop.signal);
     } finally {
-      deadline.cancel();
       await this.#dropScratch(jobId);
       const ended = records.get("job", jobId);
       if (ended !== undefined && !isActiveJob(ended)) this.#deps.onJobEnd(ended);

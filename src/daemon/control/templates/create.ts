@@ -20,7 +20,7 @@ import {
   withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { jobEnd } from "../jobs/job-end.ts";
+import { jobEndInTime } from "../jobs/job-end.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes } from "../records/nodes.ts";
@@ -58,7 +58,7 @@ export async function createTemplate(
   await deps.templateQuota.assertFits(toNewTemplate(job));
   await records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
-  const ended = await jobEnd(deps, job, deps.jobDeadlineMs, context.signal);
+  const ended = await jobEndInTime(deps, job, context.signal);
   if (ended.status === "READY") return templates.get(id);
   const code = ended.error_code ?? "";
   throw new AppError(

@@ -9,7 +9,7 @@ import {
   readPurpose,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { jobEnd } from "../jobs/job-end.ts";
+import { jobEndInTime } from "../jobs/job-end.ts";
 import { type BuildRequestDeps, submitBuild } from "./build-request.ts";
 
 const REQUEST: BuildTemplateRequest = {
@@ -42,7 +42,7 @@ export async function ensureEmptyImage(
     [...records.list("job")].find(
       (job) => isOwn(job) && job.purpose === "empty" && isActiveJob(job),
     ) ?? records.get("job", await submitBuild(deps, REQUEST, context, undefined, "empty"));
-  const ended = begun && (await jobEnd(deps, begun, deps.jobDeadlineMs, context.signal));
+  const ended = begun && (await jobEndInTime(deps, begun, context.signal));
   if (ended?.status !== "READY") {
     const why = ended?.error_message || "its job has not ended";
     const text = `the image for temporary guests was not built: ${why}`;

@@ -19,6 +19,7 @@ interface InspectDeps extends NodeDeps<"random" | "records" | "nodes"> {
 export interface InspectCall {
   readonly project: string | undefined;
   readonly signal: AbortSignal | undefined;
+  readonly maxWaitMs?: number | undefined;
 }
 
 /** @throws AppError as `ImageSource.resolve` */
@@ -30,7 +31,7 @@ export async function inspectImage(
     registry_username: username = "",
     registry_password: password,
   }: InspectImageRequest,
-  { project, signal }: InspectCall,
+  { project, signal, maxWaitMs }: InspectCall,
 ): Promise<ImageInspection> {
   const id = `inspect-${random.uuid()}`;
   try {
@@ -41,6 +42,7 @@ export async function inspectImage(
         source.resolve(image, {
           platform: toPlatform(architecture),
           reach: findReach(records, { project }),
+          maxWaitMs,
           scratchDir: await scratchDir(id),
           ...(signal === undefined ? {} : { signal }),
           ...(password === undefined ? {} : { credentials: { username, password } }),

@@ -12,6 +12,7 @@ import {
   type RegistryCredentials,
   type ResolvedImage,
   backoffMs,
+  describeRegistryWait,
   errorText,
   imageInfo,
   isActiveJob,
@@ -48,6 +49,7 @@ import { afterFailure } from "./job-failure.ts";
 import { defineImported, sourceIsGone } from "./job-import.ts";
 import { leftToOthers } from "./job-capacity.ts";
 import { recordedSource } from "./job-source.ts";
+import type { JobTurn } from "./job-turn.ts";
 import { createProgress, type ProgressReporter } from "./progress.ts";
 import { Variants } from "./variants.ts";
 
@@ -85,6 +87,7 @@ export interface RunInput {
   readonly jobId: string;
   readonly lease: Lease;
   readonly signal: AbortSignal;
+  readonly turn: JobTurn;
   readonly credentials: RegistryCredentials | undefined;
 }
 
@@ -94,6 +97,7 @@ export class JobRun {
   readonly #input: RunInput;
   /** Phase that was last logged. A phase is entered again to add details to the record. */
   #loggedPhase: JobPhase | undefined;
+  #hasLoggedWait = false;
 
   constructor(deps: BuildDeps, input: RunInput) {
     this.#deps = deps;
@@ -125,10 +129,11 @@ export class JobRun {
     phase: JobPhase,
     change: Partial<JobRecord> = {},
   ): Promise<JobRecord> {
+    const worked_ms = this.#input.turn.workedMs;
     const job = await this.#records.update("job", jobId, (current) =>
       current === undefined || !isActiveJob(current)
         ? undefined
-        : { ...enterPhase(current, phase, this.#now()), ...change },
+        : { ...enterPhase(current, phase, this.#now()), worked_ms, ...change },
     );
     if (job === undefined || !isActiveJob(job)) {
       throw new AppError("job_not_active", `job ${jobId} has ended`);
@@ -284,9 +289,21 @@ export class JobRun {
       : undefined;
   }
 
+  /** Returns the source of the job's images, which shows its waits for a registry. */
+  #openSource(progress: ProgressReporter): ImageSource {
+    const { jobId, turn } = this.#input;
+    return turn.wrap(this.#deps.source, (wait) => {
+      progress.registryWait(wait);
+      if (wait === undefined || this.#hasLoggedWait) return;
+      this.#hasLoggedWait = true;
+      this.#deps.jobLog.append(jobId, "warn", describeRegistryWait(wait));
+    });
+  }
+
   async #runSteps(jobId: string, progress: ProgressReporter) {
     const { credentials, signal, lease } = this.#input;
-    const made = await makeFromSteps(this.#deps, this.#records.get("job", jobId), {
+    const deps = { ...this.#deps, source: this.#openSource(progress) };
+    const made = await makeFromSteps(deps, this.#records.get("job", jobId), {
       credentials,
       signal,
       progress,
@@ -314,7 +331,7 @@ export class JobRun {
     const records = this.#records;
     const recorded = recordedSource(records, records.get("job", jobId));
     const request = recorded?.request ?? requireRequest(records.get("job", jobId));
-    const image = await this.#resolve(jobId, request, signal);
+    const image = await this.#resolve(jobId, request, this.#openSource(progress));
     try {
       const injection = await this.#deps.planInjection(request);
       const found = artifacts.resolveSpec(image, request, injection, records.get("job", jobId));
@@ -361,9 +378,9 @@ export class JobRun {
   async #resolve(
     jobId: string,
     request: CreateFromImageRequest,
-    signal: AbortSignal,
+    source: ImageSource,
   ): Promise<ResolvedImage> {
-    const { credentials } = this.#input;
+    const { credentials, signal } = this.#input;
     if (request.registry_username !== undefined && credentials === undefined) {
       throw new AppError(
         "job_interrupted",
@@ -374,7 +391,7 @@ export class JobRun {
     const job = this.#records.get("job", jobId);
     const listedBy = job?.source_index_digest;
     return tryArchitectures(listJobCandidates(this.#deps, job), async (architecture) =>
-      this.#deps.source.resolve(imageReference(job, request), {
+      source.resolve(imageReference(job, request), {
         platform: toPlatform(architecture),
         scratchDir: await this.#deps.scratchDir(jobId),
         signal,

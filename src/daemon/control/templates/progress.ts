@@ -4,8 +4,11 @@
  */
 import {
   LIMITS,
+  describeRegistryWait,
+  withoutUndefined,
   type Clock,
   type JobProgress,
+  type RegistryWait,
   type ResolvedImage,
   type RootfsBuildProgress,
 } from "../../../domain/index.ts";
@@ -15,6 +18,7 @@ import type { Facts } from "../records/records.ts";
 export interface ProgressReporter {
   layers(image: ResolvedImage): void;
   build(state: RootfsBuildProgress): void;
+  registryWait(wait: RegistryWait | undefined): void;
   replicas(ended: number, expected: number): void;
   /** Writes the last state. Later calls do nothing. */
   end(): void;
@@ -51,7 +55,7 @@ export function createProgress(deps: {
   };
   const change = (next: Partial<JobProgress>) => {
     if (ended) return;
-    state = { ...state, ...next };
+    state = withoutUndefined({ ...state, ...next });
     if (timer !== undefined) return;
     const wait = writtenAt + LIMITS.progressIntervalMs - clock.monotonic();
     if (wait <= 0) write();
@@ -87,6 +91,12 @@ export function createProgress(deps: {
         entries: progress.entries,
       });
     },
+    registryWait: (wait) =>
+      change({
+        registry_wait: wait,
+        note: wait === undefined ? "" : describeRegistryWait(wait),
+        pull_speed_bps: 0,
+      }),
     replicas: (done, expected) =>
       change({
         phase_ratio: expected === 0 ? 1 : done / expected,

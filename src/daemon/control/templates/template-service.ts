@@ -145,7 +145,8 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     },
     async inspectImage(request, context, signal) {
       deps.checkReference(request.image);
-      return deps.inspectImage(request, { project: context.caller?.project, signal });
+      const { caller, maxWaitMs } = context;
+      return deps.inspectImage(request, { project: caller?.project, signal, maxWaitMs });
     },
     ensureForImage: (request, context, signal) =>
       ensureImageTemplate(deps, { ...service, createFromImage }, request, { context, signal }),

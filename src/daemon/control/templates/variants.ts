@@ -12,6 +12,7 @@ import {
   awaitsRestore,
   candidateOrder,
   errorText,
+  expectedDeadlineMs,
   getArchitecture,
   getPreferredArchitecture,
   isActiveJob,
@@ -63,7 +64,8 @@ export class Variants {
     if (!listReplicas(catalog, job.template_id).some(({ status }) => status === "READY")) return;
     const say = (text: string) => jobLog.append(job.job_id, "info", text);
     for (const architecture of this.#listMissing(template, job.operation === "REDO")) {
-      const waitMs = Math.max(0, AWAITED_SHARE * (Date.parse(job.deadline_at) - clock.now()));
+      const deadlineMs = expectedDeadlineMs(records.get("job", job.job_id) ?? job);
+      const waitMs = Math.max(0, AWAITED_SHARE * (deadlineMs - clock.now()));
       const error = await this.#make(template, architecture, access, waitMs, say).catch(errorText);
       access.signal.throwIfAborted();
       if (error !== undefined)
@@ -90,7 +92,7 @@ export class Variants {
       resyncMs: RESYNC_MS,
       waitsForResync: true,
       keysPerTurn: SCANNED_PER_TURN,
-      // Thousands of jobs at once would run into their deadlines.
+      // Thousands of jobs at once would delay the variants of new templates.
       concurrency: 2,
       retry: RETRY.bulk,
       findProject: (id) => records.get("template", id)?.project,

@@ -6,10 +6,23 @@ import {
   imageTemplateSchema,
   removedImageSchema,
 } from "../../../domain/index.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { json } from "../kit/response.ts";
 import { type Route, flag, route } from "../kit/route.ts";
+import { waitSeconds } from "../middleware/prefer-wait.ts";
 import { ImageInspection, InspectImage, listSchema, named } from "./schemas.ts";
 import { callContext } from "./templates.ts";
+
+const headers = {
+  Prefer:
+    "wait=N waits at most N seconds (default 120) for a registry that limits requests. " +
+    "The error then has the reason rate_limited, retry_at and retry_after_ms",
+};
+
+function lookupContext(c: AppContext) {
+  const seconds = waitSeconds(c.req.header("prefer"));
+  return { ...callContext(c), maxWaitMs: seconds === undefined ? undefined : seconds * 1_000 };
+}
 
 const inspect = route(
   {
@@ -21,11 +34,12 @@ const inspect = route(
     ownership: "none",
     summary: "Read the configuration of an image, without its layers",
     tag: "templates",
+    headers,
     body: InspectImage,
     responses: { 200: { description: "the configuration", schema: ImageInspection } },
   },
   async ({ services }, c, { body }) =>
-    json(await services.templates.inspectImage(body, callContext(c), c.req.raw.signal)),
+    json(await services.templates.inspectImage(body, lookupContext(c), c.req.raw.signal)),
 );
 
 const template = route(
@@ -39,6 +53,7 @@ const template = route(
     summary:
       "Find the template in which commands of an image run, or create it with the role write. It expires when unused",
     tag: "templates",
+    headers,
     body: named("ImageTemplateRequest", imageTemplateRequestSchema),
     responses: {
       200: {
@@ -48,7 +63,7 @@ const template = route(
     },
   },
   async ({ services }, c, { body }) =>
-    json(await services.templates.ensureForImage(body, callContext(c), c.req.raw.signal)),
+    json(await services.templates.ensureForImage(body, lookupContext(c), c.req.raw.signal)),
 );
 
 const Image = named("Image", imageInfoSchema);

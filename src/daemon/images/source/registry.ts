@@ -21,6 +21,7 @@ import type { LoginSearch } from "./login.ts";
 import type { ManifestCache } from "./manifest-cache.ts";
 import { ACCEPTED_MANIFESTS, INDEX_TYPE } from "./manifest.ts";
 import type { Descriptor } from "./manifest.ts";
+import type { PullLimits } from "./rate-limits.ts";
 import { apiHost } from "../../../formats/oci/reference.ts";
 import type { RegistryReference } from "../../../formats/oci/reference.ts";
 import { Backoff, retrying, TransientFailure } from "./retry.ts";
@@ -33,6 +34,8 @@ export interface RegistryInput {
   readonly http: HttpOptions;
   readonly ports: RetryPorts;
   readonly manifests: ManifestCache;
+  /** Absent for a mirror, which is left for the next server instead. */
+  readonly limits: PullLimits | undefined;
   /** Ends all requests when the job ends. */
   readonly signal: AbortSignal;
 }
@@ -158,14 +161,27 @@ export class RegistrySession {
     return await retrying(this.#input.ports, this.#input.signal, work);
   }
 
-  /**
-   * Sends one request with the required authorisation. @throws for any status except 200 and 206
-   */
+  /** Waits while the registry or its token server responds with 429. @throws as `#send` */
   async #request(
     path: string,
     headers: Readonly<Record<string, string>>,
     signal: AbortSignal,
     method: "GET" | "HEAD" = "GET",
+  ): Promise<HttpResponse> {
+    const send = () => this.#send(path, headers, signal, method);
+    const resource = path.startsWith("blobs/") ? "blobs" : "manifests";
+    const isCounted = method === "GET";
+    return await (this.#input.limits?.send({ resource, isCounted, signal, send }) ?? send());
+  }
+
+  /**
+   * Sends one request with the required authorisation. @throws for any status except 200 and 206
+   */
+  async #send(
+    path: string,
+    headers: Readonly<Record<string, string>>,
+    signal: AbortSignal,
+    method: "GET" | "HEAD",
   ): Promise<HttpResponse> {
     const { reference, ports } = this.#input;
     this.#base ??= this.#findBase();
@@ -207,6 +223,7 @@ export class RegistrySession {
     const { signal } = this.#input;
     const first = await this.#client.get({ url: new URL("/v2/", base), signal });
     await first.discard();
+    if (first.status === 429) throw statusFailure(first, this.#input.ports.clock);
     return says(first) ? first : undefined;
   }
 

@@ -21,6 +21,9 @@ export class TransientFailure extends Error {
   }
 }
 
+/** The response 429. rate-limits.ts waits for its end, except at a mirror. */
+export class TooManyRequests extends TransientFailure {}
+
 export interface RetryPorts {
   readonly clock: Clock;
   readonly random: Random;

@@ -19,6 +19,7 @@ import type {
   Random,
   RegistryCredentials,
   RegistryMirror,
+  RegistryWait,
   ResolvedImage,
 } from "../../../domain/index.ts";
 import { openArchive, type ArchiveFiles } from "../../../formats/oci/archive.ts";
@@ -41,6 +42,7 @@ import type { OpenOptions } from "./prefetch.ts";
 import { normalizedReference, parseReference } from "../../../formats/oci/reference.ts";
 import type { LocalReference, RegistryReference } from "../../../formats/oci/reference.ts";
 import type { Proxies } from "./proxies.ts";
+import { RateLimits, type PullLimits } from "./rate-limits.ts";
 import { RegistrySession } from "./registry.ts";
 import { assertSigned } from "./signatures.ts";
 import { withLocationInMessage } from "../../../formats/image-error.ts";
@@ -81,6 +83,8 @@ interface ResolveOptions {
   readonly signal?: AbortSignal;
   readonly listedBy?: string;
   readonly reach?: ProjectReach | undefined;
+  readonly maxWaitMs?: number | undefined;
+  readonly onWait?: (wait: RegistryWait | undefined) => void;
 }
 
 /**
@@ -90,7 +94,8 @@ interface ResolveOptions {
 export function createImageSource(input: SourceInput): ImageSource {
   const { trust } = input.options ?? {};
   const store = trust && new TrustStore(trust, input.log);
-  const deps = { ...input, trust: store, manifests: new ManifestCache() };
+  const rateLimits = new RateLimits(input);
+  const deps = { ...input, trust: store, manifests: new ManifestCache(), rateLimits };
   return {
     async resolve(text: string, options: ResolveOptions): Promise<ResolvedImage> {
       const reference = parseReference(text);
@@ -177,12 +182,13 @@ async function checkSignature(
 interface RemoteDeps extends SourceInput {
   readonly trust: TrustStore | undefined;
   readonly manifests: ManifestCache;
+  readonly rateLimits: RateLimits;
 }
 
 async function openSession(
   { clock, random, log, options = {}, trust, manifests }: RemoteDeps,
   reference: RegistryReference,
-  { reach, signal, ...given }: ResolveOptions & { readonly signal: AbortSignal },
+  { reach, signal, limits, ...given }: ResolveOptions & { signal: AbortSignal; limits: PullLimits },
   isMirror: boolean,
 ): Promise<RegistrySession> {
   // Saved logins and client certificates are the operator's, and may open private repositories.
@@ -209,6 +215,7 @@ async function openSession(
       reach: reach && { ...reach, private_addresses: listed },
     },
     manifests,
+    limits: isMirror ? undefined : limits,
     signal,
   });
 }
@@ -224,10 +231,16 @@ async function resolveRemote(
   if (policy !== undefined) assertImageAllowed(policy, reference, normalizedReference(reference));
   const stop = linkedAbort(request.signal);
   const { signal } = stop;
+  const limits = deps.rateLimits.open({
+    registry: reference.host,
+    account: JSON.stringify([request.reach?.name, request.credentials?.username]),
+    maxWaitMs: request.maxWaitMs ?? SOURCE_LIMITS.rateWaitMs,
+    onWait: request.onWait,
+  });
   const registry = new MirroredRegistry({
     reference,
     mirrors,
-    open: (server, isMirror) => openSession(deps, server, { ...request, signal }, isMirror),
+    open: (server, isMirror) => openSession(deps, server, { ...request, signal, limits }, isMirror),
     signal,
     log,
   });
@@ -240,6 +253,7 @@ async function resolveRemote(
     });
   } catch (error) {
     stop.end();
+    limits.close();
     await registry.close();
     throw error;
   }
@@ -264,6 +278,7 @@ async function resolveRemote(
     openLayer: (index, opened) => (at(layers, index), prefetch.open(index, opened)),
     close: async () => {
       stop.end();
+      limits.close();
       await prefetch.close();
       await registry.close();
     },

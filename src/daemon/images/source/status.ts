@@ -3,7 +3,7 @@ import type { Clock } from "../../../domain/index.ts";
 import { unavailable } from "./http.ts";
 import type { HttpResponse } from "./http.ts";
 import { documentTooLarge } from "../../../formats/oci/refusals.ts";
-import { parseRetryAfter, TransientFailure } from "./retry.ts";
+import { parseRetryAfter, TooManyRequests, TransientFailure } from "./retry.ts";
 
 /**
  * Converts an unsuccessful response to an error. Quotes nothing of the body, because a server may
@@ -21,14 +21,10 @@ export function statusFailure(response: HttpResponse, clock: Clock): AppError | 
     const message = `registry ${url.host} has no such image`;
     return new AppError("image_not_found", message, { meta });
   }
-  const advice = status === 429 ? ": too many requests; a login may raise its limit" : "";
-  const failure = unavailable(url.host, `responded with ${status}${advice}`, { status });
-  const isTransient = status === 429 || status === 408 || status >= 500;
-  if (!isTransient) return failure;
-  return new TransientFailure(
-    failure,
-    parseRetryAfter(response.header("retry-after"), clock.now()),
-  );
+  const failure = unavailable(url.host, `responded with ${status}`, { status });
+  const retryAfterMs = parseRetryAfter(response.header("retry-after"), clock.now());
+  if (status === 429) return new TooManyRequests(failure, retryAfterMs);
+  return status === 408 || status >= 500 ? new TransientFailure(failure, retryAfterMs) : failure;
 }
 
 /** @throws AppError image_refused reason `document_too_large` as soon as the limit is exceeded */
